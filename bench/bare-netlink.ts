@@ -22,15 +22,15 @@ const { addAddress, addRoute, changeLink, createLink, deleteLink, setBridgePort 
  * without the fabric, the store or DNS. Everything is created in one host namespace.
  */
 export class BareNetlink {
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #hostFd: number;
   readonly #route: NetlinkSocket;
   readonly #netfilter: NetlinkSocket;
   #index = 1 << 20;
 
-  /** Operates on the namespace at `host`. Sandbox namespaces are mounted under `folder`. */
-  constructor(host: string, folder: string) {
-    this.#folder = folder;
+  /** Operates on the namespace at `host`. Sandbox namespaces are mounted under `dir`. */
+  constructor(host: string, dir: string) {
+    this.#dir = dir;
     this.#hostFd = openNetns(host);
     this.#route = inNetns(this.#hostFd, () => NetlinkSocket.open(NETLINK_ROUTE));
     this.#netfilter = inNetns(this.#hostFd, () => NetlinkSocket.open(NETLINK_NETFILTER));
@@ -81,7 +81,7 @@ export class BareNetlink {
 
   /** Creates a namespace and its /etc files, and brings up loopback. Returns the namespace path. */
   createSandbox(n: number): string {
-    const path = join(this.#folder, `bare${n}`);
+    const path = join(this.#dir, `bare${n}`);
     createNetns(path);
     const files = `${path}.files`;
     mkdirSync(files);

@@ -1,7 +1,7 @@
 import { databaseOptions, membershipProfile } from "../src/cluster/node/endpoint-gossip.ts";
 import { addressToBytes, type IpAddress, macFromIpv4, parseAddress, parseIpv4 } from "../src/core/index.ts";
 import {
-  type Environment,
+  type GossipEnv,
   Keyring,
   type MemberRecord,
   Membership,
@@ -45,17 +45,17 @@ const port = 7946;
 export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> {
   const time = new VirtualTime();
   const random = seededRandom(7);
-  const wires = new MemoryNetwork(time, random, { delay: [1, 5] });
+  const memoryNet = new MemoryNetwork(time, random, { delay: [1, 5] });
   let ago = 0;
   const timers: Timers = {
     monotonic: () => time.monotonic() - ago,
     after: (delay, task) => time.after(delay, task),
   };
-  const environment: Environment = { timers, random, log: { warn: () => {}, info: () => {} } };
+  const environment: GossipEnv = { timers, random, log: { warn: () => {}, info: () => {} } };
   const members = Array.from({ length: nodeCount }, (_, number) => memberOf(number));
   const entries = knownEntries();
   const nodes = members.map((member, number) => {
-    const transport = wires.transport(member);
+    const transport = memoryNet.transport(member);
     // Keep the queues short: each node starts with updates that its peers already have.
     const database = new NetworkDb(environment, { ...databaseOptions, maxQueued: 1 });
     const keyring = new Keyring([Buffer.alloc(32, 1)]);
@@ -77,7 +77,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
   const databases = nodes.map(({ database }) => database);
   const figures: ClusterGossipFigures[] = [];
   for (const loss of [0, 0.25]) {
-    wires.conditions.loss = loss;
+    memoryNet.conditions.loss = loss;
     const sent = () =>
       nodes.reduce(
         (sum, { transport: { traffic } }) => sum + traffic.packetBytesSent + traffic.streamBytesSent,
@@ -103,7 +103,7 @@ export async function clusterGossip(): Promise<readonly ClusterGossipFigures[]> 
 async function spread(
   time: VirtualTime,
   databases: readonly NetworkDb[],
-  teller: number,
+  publisher: number,
   key: string,
 ): Promise<readonly number[]> {
   const start = time.monotonic();
@@ -113,10 +113,10 @@ async function spread(
       if (change.key === key) delays[node] = time.monotonic() - start;
     }),
   );
-  databases[teller]?.create(network, table, key, endpointOf(nodeCount));
+  databases[publisher]?.create(network, table, key, endpointOf(nodeCount));
   await time.run(spreadMs);
   for (const stop of unwatch) stop();
-  return delays.filter((_, node) => node !== teller);
+  return delays.filter((_, node) => node !== publisher);
 }
 
 export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): readonly string[] {
@@ -163,7 +163,7 @@ function knownEntries(): readonly Uint8Array[] {
   });
 }
 
-/** Builds a table entry in the format written by `EndpointGossip.tell()`. */
+/** Builds a table entry in the format written by `EndpointGossip.publish()`. */
 function endpointOf(number: number): Uint8Array {
   const address = addressOf(172, number);
   const macAddress = macFromIpv4(parseIpv4(address));

@@ -23,11 +23,11 @@ export async function manyNodes(): Promise<ClusterScaleFigures> {
     const nodes = JSON.parse(await lab.ok("exec", "node1", "weft", "node", "ls", "--format", "json"));
     const ready = nodes.filter(({ Status }: { readonly Status: string }) => Status === "ready").length;
     const daemons = daemonsOf(lab);
-    const each = (what: (pid: number) => number) => daemons.reduce((sum, pid) => sum + what(pid), 0) / count;
+    const mean = (what: (pid: number) => number) => daemons.reduce((sum, pid) => sum + what(pid), 0) / count;
     return {
       [`start a ${count}-node lab cluster (${ready} ready)`]: `${seconds.toFixed(1)} s`,
-      "  startup CPU time per daemon": `${(each(busyOf) / 1000).toFixed(2)} s`,
-      "  memory per daemon (PSS)": `${each(memoryOf).toFixed(0)} MB`,
+      "  startup CPU time per daemon": `${(mean(cpuTimeOf) / 1000).toFixed(2)} s`,
+      "  memory per daemon (PSS)": `${mean(memoryOf).toFixed(0)} MB`,
     };
   } finally {
     await lab.remove();
@@ -44,7 +44,7 @@ export async function manyNetworks(): Promise<ClusterScaleFigures> {
     const clients = lab.nodes.map(
       ({ process }) => new WeftClient({ socketPath: `/proc/${process?.pid}/root/run/weft/weft.sock` }),
     );
-    const busy = () => daemons.reduce((sum, pid) => sum + busyOf(pid), 0);
+    const busy = () => daemons.reduce((sum, pid) => sum + cpuTimeOf(pid), 0);
     const networks: { readonly wall: number; readonly busy: number }[] = [];
     for (let network = 0; network < networkCount; network++) {
       const Name = `n${network}`;
@@ -82,16 +82,16 @@ export function clusterScaleTable(figures: ClusterScaleFigures): readonly string
 }
 
 /** Returns the daemon PID of each node. */
-export function daemonsOf({ folder, nodes }: TestLab): readonly number[] {
+export function daemonsOf({ dir, nodes }: TestLab): readonly number[] {
   return nodes.map(({ name }) => {
-    const pid = lockHolder(join(folder, "nodes", name, "weft/lock"));
+    const pid = lockHolder(join(dir, "nodes", name, "weft/lock"));
     if (pid === undefined) throw new Error(`no daemon runs on ${name}`);
     return pid;
   });
 }
 
 /** Returns the CPU time used by a process, in ms. See proc_pid_stat(5). */
-export function busyOf(pid: number): number {
+export function cpuTimeOf(pid: number): number {
   const fields = readFileSync(`/proc/${pid}/stat`, "utf8")
     .replace(/^.*\) /, "")
     .split(" ");

@@ -2,7 +2,7 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type Network } from "../src/index.ts";
-import { unmountPrivateFolder } from "../src/kernel/index.ts";
+import { unmountPrivateDir } from "../src/kernel/index.ts";
 import { WireDriver } from "../test/cnm/wire-driver.ts";
 import { type TestNetns, withNetns } from "../test/netns-fixture.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
@@ -16,8 +16,8 @@ export interface ConflictProbeFigures {
 
 const runs = 30;
 /** Number of concurrent joins, and number of repetitions. */
-const crowd = 50;
-const crowdRuns = 5;
+const concurrency = 50;
+const concurrentRuns = 5;
 
 /** Times joins with and without the conflict probe, on networks shared with an external host. */
 export function conflictProbe(): Promise<ConflictProbeFigures> {
@@ -35,28 +35,28 @@ export function conflictProbe(): Promise<ConflictProbeFigures> {
         await controller.purge();
       }
     } finally {
-      unmountPrivateFolder(join(root, "run"));
+      unmountPrivateDir(join(root, "run"));
       rmSync(root, { recursive: true, force: true });
     }
   });
 }
 
 async function rowsOf(controller: Controller, host: TestNetns, machine: TestNetns) {
-  const silent = await wireNetwork(controller, host, machine, 0, false);
-  const asking = await wireNetwork(controller, host, machine, 1, true);
-  const held = await wireNetwork(controller, host, machine, 2, true);
+  const unprobed = await wireNetwork(controller, host, machine, 0, false);
+  const probed = await wireNetwork(controller, host, machine, 1, true);
+  const conflicting = await wireNetwork(controller, host, machine, 2, true);
   machine.exec("ip", "address", "add", "10.52.0.2/16", "dev", "m2");
   const row = async (operation: string, work: Promise<Timing>) => ({ operation, timing: await work });
   return [
-    await row("create an endpoint and join, without the probe", joins(controller, silent)),
-    await row("the same with the probe", joins(controller, asking)),
-    await row("the same, with a conflict on the first free address", joins(controller, held)),
-    await row("reject an address used by another host", refusals(controller, held)),
+    await row("create an endpoint and join, without the probe", joins(controller, unprobed)),
+    await row("the same with the probe", joins(controller, probed)),
+    await row("the same, with a conflict on the first free address", joins(controller, conflicting)),
+    await row("reject an address used by another host", rejections(controller, conflicting)),
     await row(
-      `${crowd} concurrent sandboxes with an endpoint, without the probe`,
-      crowds(controller, silent),
+      `${concurrency} concurrent sandboxes with an endpoint, without the probe`,
+      concurrentJoins(controller, unprobed),
     ),
-    await row("the same with the probe", crowds(controller, asking)),
+    await row("the same with the probe", concurrentJoins(controller, probed)),
   ];
 }
 
@@ -88,7 +88,7 @@ async function joins(controller: Controller, network: Network): Promise<Timing> 
   return timing;
 }
 
-async function refusals(controller: Controller, network: Network): Promise<Timing> {
+async function rejections(controller: Controller, network: Network): Promise<Timing> {
   const sandbox = await controller.createSandbox("refused");
   const timing = await timed(runs, async () => {
     const error: unknown = await sandbox.connect(network, { ipv4Address: "10.52.0.2" }).catch((e) => e);
@@ -98,10 +98,10 @@ async function refusals(controller: Controller, network: Network): Promise<Timin
   return timing;
 }
 
-async function crowds(controller: Controller, network: Network): Promise<Timing> {
+async function concurrentJoins(controller: Controller, network: Network): Promise<Timing> {
   const samples: Timing[] = [];
-  for (let run = 0; run < crowdRuns; run++) {
-    const names = Array.from({ length: crowd }, (_, i) => `${network.name}-${run}-${i}`);
+  for (let run = 0; run < concurrentRuns; run++) {
+    const names = Array.from({ length: concurrency }, (_, i) => `${network.name}-${run}-${i}`);
     const endpoints = [{ network }];
     samples.push(
       await timed(

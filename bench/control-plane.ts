@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type Endpoint, type Network, type Sandbox } from "../src/index.ts";
-import { createNetns, mountPrivateFolder, removeNetns, unmountPrivateFolder } from "../src/kernel/index.ts";
+import { createNetns, mountPrivateDir, removeNetns, unmountPrivateDir } from "../src/kernel/index.ts";
 import { LmdbStore } from "../src/store/index.ts";
 import { BareNetlink } from "./bare-netlink.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
@@ -28,21 +28,21 @@ const runs = 30;
 
 /** Times weft's operations against the kernel baseline. `sizes` are counts of existing networks. */
 export async function controlPlane(sizes: readonly number[]): Promise<ControlPlaneFigures> {
-  const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
-  const namespaces = join(folder, "netns");
-  mountPrivateFolder(namespaces);
+  const dir = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
+  const namespaces = join(dir, "netns");
+  mountPrivateDir(namespaces);
   // Defer namespace deletion to the end. Tearing down many bridges takes the kernel many seconds, during
   // which it holds the lock that every measured operation needs.
-  const atTheEnd: (() => unknown)[] = [];
+  const cleanups: (() => unknown)[] = [];
   try {
-    const commit = await durableCommit(join(folder, "store"));
+    const commit = await durableCommit(join(dir, "store"));
     const rows: ControlPlaneRow[] = [];
-    for (const size of sizes) rows.push(...(await atSize(folder, namespaces, size, atTheEnd)));
+    for (const size of sizes) rows.push(...(await atSize(dir, namespaces, size, cleanups)));
     return { commit, rows };
   } finally {
-    for (const step of atTheEnd) await step();
-    unmountPrivateFolder(namespaces);
-    rmSync(folder, { recursive: true, force: true });
+    for (const step of cleanups) await step();
+    unmountPrivateDir(namespaces);
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -62,31 +62,31 @@ async function durableCommit(path: string): Promise<Timing> {
 }
 
 async function atSize(
-  folder: string,
+  dir: string,
   namespaces: string,
   size: number,
-  atTheEnd: (() => unknown)[],
+  cleanups: (() => unknown)[],
 ): Promise<ControlPlaneRow[]> {
-  const bare = await bareShares(namespaces, size, atTheEnd);
+  const bare = await kernelBaselines(namespaces, size, cleanups);
   const host = join(namespaces, `host${size}`);
   createNetns(host);
-  const root = join(folder, `root${size}`);
+  const root = join(dir, `root${size}`);
   mkdirSync(root);
   const controller = await Controller.open({
     root,
     hostNetns: host,
     defaultAddressPools: [{ base: "10.0.0.0/8", size: 24 }],
   });
-  atTheEnd.push(async () => {
+  cleanups.push(async () => {
     await controller.close();
     removeNetns(host);
-    unmountPrivateFolder(join(root, "run"));
+    unmountPrivateDir(join(root, "run"));
   });
   for (let i = 0; i < size; i++) await controller.createNetwork("bridge", `there${i}`);
   return weftRows(controller, size, bare);
 }
 
-interface BareShares {
+interface Baselines {
   readonly network: Timing;
   readonly networkDelete: Timing;
   readonly join: Timing;
@@ -95,37 +95,37 @@ interface BareShares {
 }
 
 /** Measures the kernel baseline for each operation, with `size` existing bridges. */
-async function bareShares(
+async function kernelBaselines(
   namespaces: string,
   size: number,
-  atTheEnd: (() => unknown)[],
-): Promise<BareShares> {
+  cleanups: (() => unknown)[],
+): Promise<Baselines> {
   const host = join(namespaces, `bare-host${size}`);
   createNetns(host);
-  const sandboxFolder = join(namespaces, `bare-sandboxes${size}`);
-  mkdirSync(sandboxFolder);
-  const bare = new BareNetlink(host, sandboxFolder);
-  atTheEnd.push(() => {
+  const sandboxDir = join(namespaces, `bare-sandboxes${size}`);
+  mkdirSync(sandboxDir);
+  const bare = new BareNetlink(host, sandboxDir);
+  cleanups.push(() => {
     bare.close();
     removeNetns(host);
   });
   for (let i = 0; i < size; i++) bare.createNetwork(i);
-  const made: number[] = [];
-  const network = await timed(runs, (run) => made.push(bare.createNetwork(size + run)));
-  const sandboxes = made.map((_index, run) => bare.createSandbox(run));
-  const ends: number[] = [];
+  const bridges: number[] = [];
+  const network = await timed(runs, (run) => bridges.push(bare.createNetwork(size + run)));
+  const sandboxes = bridges.map((_index, run) => bare.createSandbox(run));
+  const veths: number[] = [];
   const joined = await timed(runs, (run) =>
-    ends.push(bare.join(run, at(made, run), at(sandboxes, run), size + run)),
+    veths.push(bare.join(run, at(bridges, run), at(sandboxes, run), size + run)),
   );
   const more: string[] = [];
   const sandboxWithEndpoint = await timed(runs, (run) => {
     const path = bare.createSandbox(sandboxes.length + run);
     more.push(path);
-    bare.join(1000 + run, at(made, run), path, size + run);
+    bare.join(1000 + run, at(bridges, run), path, size + run);
   });
-  const leave = await timed(runs, (run) => bare.leave(at(ends, run)));
-  const networkDelete = await timed(runs, (run) => bare.deleteNetwork(size + run, at(made, run)));
-  atTheEnd.push(() => {
+  const leave = await timed(runs, (run) => bare.leave(at(veths, run)));
+  const networkDelete = await timed(runs, (run) => bare.deleteNetwork(size + run, at(bridges, run)));
+  cleanups.push(() => {
     for (const path of [...sandboxes, ...more]) bare.deleteSandbox(path);
   });
   return { network, networkDelete, join: joined, leave, sandboxWithEndpoint };
@@ -137,7 +137,7 @@ function at<T>(list: readonly T[], index: number): T {
   return value;
 }
 
-async function weftRows(controller: Controller, size: number, bare: BareShares): Promise<ControlPlaneRow[]> {
+async function weftRows(controller: Controller, size: number, bare: Baselines): Promise<ControlPlaneRow[]> {
   const networks: Network[] = [];
   const create = await timed(runs, async (run) =>
     networks.push(await controller.createNetwork("bridge", `bench${run}`)),
@@ -152,12 +152,12 @@ async function weftRows(controller: Controller, size: number, bare: BareShares):
   const sandboxWith = await timed(runs, async (run) =>
     whole.push(await controller.createSandbox(`w${run}`, { endpoints: [{ network: at(networks, run) }] })),
   );
-  const leave = await answeredAndDone(controller, (run) => at(endpoints, run).leave());
-  const remove = await answeredAndDone(controller, (run) => at(whole, run).delete());
+  const leave = await timeTeardown(controller, (run) => at(endpoints, run).leave());
+  const remove = await timeTeardown(controller, (run) => at(whole, run).delete());
   for (const endpoint of endpoints) await endpoint.delete();
   for (const sandbox of sandboxes) await sandbox.delete();
   await controller.idle();
-  const networkDelete = await answeredAndDone(controller, (run) => at(networks, run).delete());
+  const networkDelete = await timeTeardown(controller, (run) => at(networks, run).delete());
   return [
     { operation: "create a bridge network", networks: size, weft: create, kernel: bare.network, commits: 1 },
     {
@@ -206,7 +206,7 @@ async function weftRows(controller: Controller, size: number, bare: BareShares):
 }
 
 /** Measures both the time until the call returns and the time until background teardown finishes. */
-async function answeredAndDone(controller: Controller, work: (run: number) => Promise<void>) {
+async function timeTeardown(controller: Controller, work: (run: number) => Promise<void>) {
   const answered: number[] = [];
   const done = await timed(runs, async (run) => {
     const start = performance.now();

@@ -97,16 +97,16 @@ async function udpRate(port: number, message: Buffer): Promise<number> {
     client.send(message);
   });
   for (let i = 0; i < inFlight; i++) client.send(message);
-  await passed(500);
+  await sleep(500);
   const before = received;
   const start = performance.now();
-  await passed(seconds * 1000);
+  await sleep(seconds * 1000);
   const perSecond = ((received - before) * 1000) / (performance.now() - start);
   await closeSocket(client);
   return perSecond;
 }
 
-function passed(ms: number): Promise<void> {
+function sleep(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 

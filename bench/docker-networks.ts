@@ -6,7 +6,7 @@ import { until } from "../test/e2e/until.ts";
 import { TestLab } from "../test/lab/test-lab.ts";
 import { DockerApi } from "../test/peers/docker-api.ts";
 import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
-import type { BesideFigures } from "./peers/beside.ts";
+import type { Comparison } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
 export const dockerNetworksPart = "docker-networks";
@@ -18,14 +18,14 @@ const networks = [
 ] as const;
 
 /** Compares the latency of Docker container operations on weft networks and native networks. */
-export async function dockerNetworks(rounds: number): Promise<BesideFigures> {
+export async function dockerNetworks(rounds: number): Promise<Comparison> {
   const lab = new TestLab();
   try {
     await lab.ok("up", "--nodes", "1", "--no-cluster");
     const [found] = lab.nodes;
     assert.ok(found !== undefined);
     const node = new TestNode(lab, found);
-    makeBusyboxRoot(join(lab.folder, "nodes", node.name));
+    makeBusyboxRoot(join(lab.dir, "nodes", node.name));
     await addDocker(lab, node);
     await node.ok("network", "create", "app");
     await shell(lab, node, "docker network create own && docker network create base");

@@ -1,7 +1,7 @@
 import { createServer, connect as dial, type Server } from "node:net";
 import { parseAddress, systemRandom } from "../src/core/index.ts";
 import type { Cluster, Member } from "../src/gossip/cluster.ts";
-import { type Environment, systemTimers } from "../src/gossip/environment.ts";
+import { type GossipEnv, systemTimers } from "../src/gossip/environment.ts";
 import { NetworkDb } from "../src/gossip/networkdb/index.ts";
 import { memoryInUse } from "./measure.ts";
 
@@ -20,7 +20,7 @@ export interface GossipDbFigures {
   readonly joinCpuMs: number;
   readonly sentBytes: number;
   /** Longest event loop iteration. */
-  readonly longestTurnMs: number;
+  readonly maxTurnMs: number;
 }
 
 const entries = 100_000;
@@ -43,20 +43,20 @@ export async function gossipDb(): Promise<GossipDbFigures> {
     await new Promise((resolve) => setTimeout(resolve, 1_000)); // with no other members, queued broadcasts get dropped
     const written = memoryInUse();
     joiner.db.mergeState(writer.db.localState(true), true); // sync network membership to the joiner
-    const turns = watchTurns();
+    const loop = watchEventLoop();
     const start = performance.now();
     const cpuBefore = process.cpuUsage();
     await joiner.db.joinNetwork("n1");
     const joinMs = performance.now() - start;
     const cpu = process.cpuUsage(cpuBefore);
     const joinCpuMs = (cpu.user + cpu.system) / 1000;
-    const longestTurnMs = turns.end();
+    const maxTurnMs = loop.end();
     const found = joiner.db.list("n1", "endpoint_table").length;
     if (found !== entries) throw new Error(`the joiner has ${found} entries`);
     const joined = memoryInUse();
     const sentBytes = writer.db.counters().syncBytesSent;
     const bytes = { writerBytes: written - empty, joinerBytes: joined - written };
-    return { entries, valueBytes, ...bytes, joinMs, joinCpuMs, sentBytes, longestTurnMs };
+    return { entries, valueBytes, ...bytes, joinMs, joinCpuMs, sentBytes, maxTurnMs };
   } finally {
     writer.close();
     joiner.close();
@@ -64,8 +64,7 @@ export async function gossipDb(): Promise<GossipDbFigures> {
 }
 
 export function gossipDbTable(figures: GossipDbFigures): readonly string[] {
-  const { entries, valueBytes, writerBytes, joinerBytes, joinMs, joinCpuMs, sentBytes, longestTurnMs } =
-    figures;
+  const { entries, valueBytes, writerBytes, joinerBytes, joinMs, joinCpuMs, sentBytes, maxTurnMs } = figures;
   const megabytes = (bytes: number) => `${(bytes / 1e6).toFixed(1)} MB`;
   const rows = [
     [`memory of ${entries} entries of ${valueBytes} bytes, on the writer`, megabytes(writerBytes)],
@@ -73,7 +72,7 @@ export function gossipDbTable(figures: GossipDbFigures): readonly string[] {
     ["bulk sync to a joining node over loopback", `${(joinMs / 1000).toFixed(2)} s`],
     ["  CPU time of both nodes", `${(joinCpuMs / 1000).toFixed(2)} s`],
     ["  bytes sent", megabytes(sentBytes)],
-    ["  longest event loop stall, both nodes in one process", `${longestTurnMs.toFixed(0)} ms`],
+    ["  longest event loop stall, both nodes in one process", `${maxTurnMs.toFixed(0)} ms`],
   ];
   return rows.map(([what = "", figure = ""]) => what.padEnd(70) + figure.padStart(12));
 }
@@ -158,7 +157,7 @@ class LoopbackNode implements Cluster {
   }
 }
 
-function environment(): Environment {
+function environment(): GossipEnv {
   return {
     timers: systemTimers,
     random: systemRandom,
@@ -167,17 +166,17 @@ function environment(): Environment {
 }
 
 /** Times event loop iterations. `end` stops measuring and returns the longest, in ms. */
-function watchTurns(): { end(): number } {
+function watchEventLoop(): { end(): number } {
   let last = performance.now();
   let longest = 0;
   let next: NodeJS.Immediate;
-  const look = () => {
+  const tick = () => {
     const now = performance.now();
     longest = Math.max(longest, now - last);
     last = now;
-    next = setImmediate(look);
+    next = setImmediate(tick);
   };
-  next = setImmediate(look);
+  next = setImmediate(tick);
   return {
     end: () => {
       clearImmediate(next);

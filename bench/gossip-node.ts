@@ -12,7 +12,7 @@ import {
 } from "../src/gossip/index.ts";
 
 /** Configuration sent by the parent process. */
-export interface IdleOrder {
+export interface IdleConfig {
   readonly join: SocketAddress;
   /** Base64-encoded gossip key. */
   readonly key: string;
@@ -29,26 +29,26 @@ export interface IdleUsage {
   readonly receivedPerSecond: number;
 }
 
-const [order] = (await once(process, "message")) as [IdleOrder]; // sent by bench/gossip.ts
+const [config] = (await once(process, "message")) as [IdleConfig]; // sent by bench/gossip.ts
 const transport = await openSocketTransport({ bind: { address: parseAddress("127.0.0.1"), port: 0 } });
 const log = { warn: () => {}, info: () => {} };
 const node = new Membership({
   name: "measured",
   transport,
   environment: { timers: systemTimers, random: systemRandom, log },
-  keyring: new Keyring([Buffer.from(order.key, "base64")]),
+  keyring: new Keyring([Buffer.from(config.key, "base64")]),
 });
 node.start();
-await node.join([order.join]);
-await delay(order.settleMs);
+await node.join([config.join]);
+await delay(config.settleMs);
 const before = { ...node.counters };
 const cpu = process.cpuUsage();
 const start = performance.now();
-await delay(order.measureMs);
+await delay(config.measureMs);
 const seconds = (performance.now() - start) / 1000;
 const used = process.cpuUsage(cpu);
-if (node.members().length !== order.nodes)
-  throw new Error(`it sees ${node.members().length} members of ${order.nodes}`);
+if (node.members().length !== config.nodes)
+  throw new Error(`it sees ${node.members().length} members of ${config.nodes}`);
 const usage: IdleUsage = {
   corePercent: (100 * (used.user + used.system)) / 1e6 / seconds,
   sentPerSecond: (node.counters.bytesSent - before.bytesSent) / seconds,

@@ -14,7 +14,7 @@ import {
   openPacket,
   wrapPacket,
 } from "../src/gossip/wire/index.ts";
-import type { IdleOrder, IdleUsage } from "./gossip-node.ts";
+import type { IdleConfig, IdleUsage } from "./gossip-node.ts";
 import { quantile } from "./measure.ts";
 
 export const gossipPart = "gossip";
@@ -83,13 +83,13 @@ const alive = (i: number) => ({
 /** Enough messages to fill a packet of about 1,400 bytes. */
 const messages = Array.from({ length: 20 }, (_, i) => alive(i));
 /** The encoded messages, as stored in the broadcast queue. */
-const written = messages.map(encodeAlive);
+const encoded = messages.map(encodeAlive);
 const warmRounds = 5;
 const rounds = 15;
 const packetsPerRound = 2000;
 
 function makePacket(keyring: Keyring): Buffer {
-  return wrapPacket(keyring, encodeCompound(written, crcBytes), true);
+  return wrapPacket(keyring, encodeCompound(encoded, crcBytes), true);
 }
 
 function packetWork(keyBytes: number): () => void {
@@ -99,7 +99,7 @@ function packetWork(keyBytes: number): () => void {
 
 /** Baseline: encrypts and decrypts the same payload directly with node:crypto. */
 function bareAes(): () => void {
-  const bytes = encodeCompound(written, crcBytes);
+  const bytes = encodeCompound(encoded, crcBytes);
   const [secret, nonce] = [createSecretKey(Buffer.alloc(16, 1)), Buffer.alloc(12)];
   return () => {
     const cipher = createCipheriv("aes-128-gcm", secret, nonce);
@@ -150,7 +150,7 @@ const measureMs = 30_000;
 async function idleNode(): Promise<GossipFigures["idle"]> {
   const address = parseAddress("127.0.0.1");
   const log = { warn: () => {}, info: () => {} };
-  const here: Membership[] = [];
+  const peers: Membership[] = [];
   const child = fork(fileURLToPath(new URL("./gossip-node.js", import.meta.url)));
   try {
     for (let i = 1; i < nodes; i++) {
@@ -158,24 +158,24 @@ async function idleNode(): Promise<GossipFigures["idle"]> {
       const environment = { timers: systemTimers, random: systemRandom, log };
       const one = new Membership({ name: `n${i}`, transport, environment, keyring: new Keyring([key]) });
       one.start();
-      const [first] = here;
+      const [first] = peers;
       if (first !== undefined) await one.join([first.socketAddress]);
-      here.push(one);
+      peers.push(one);
     }
-    const [first] = here;
+    const [first] = peers;
     if (first === undefined) throw new Error("no node");
-    const order: IdleOrder = {
+    const config: IdleConfig = {
       join: first.socketAddress,
       key: key.toString("base64"),
       nodes,
       settleMs,
       measureMs,
     };
-    child.send(order);
+    child.send(config);
     const [usage] = (await once(child, "message")) as [IdleUsage]; // sent by gossip-node.ts
     return { nodes, ...usage };
   } finally {
     child.kill();
-    await Promise.all(here.map((one) => one.close()));
+    await Promise.all(peers.map((one) => one.close()));
   }
 }

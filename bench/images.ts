@@ -9,7 +9,7 @@ import { debianImage } from "../test/peers/debian-images.ts";
 import { newestDocker, newestDockerClient, versionOf } from "../test/peers/docker-releases.ts";
 import { withDockerd } from "../test/peers/dockerd.ts";
 import { ownNetns, runProgram } from "../test/peers/programs.ts";
-import type { BesideFigures } from "./peers/beside.ts";
+import type { Comparison } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
 export const imagesPart = "images";
@@ -21,12 +21,12 @@ interface Runner {
   readonly command: readonly [string, ...string[]];
   readonly netns: string;
   /** Image storage directory. */
-  readonly folder: string;
+  readonly dir: string;
 }
 
 /** Compares pull time, disk usage and `run --rm` latency with the latest Docker. */
-export async function images(rounds: number): Promise<BesideFigures> {
-  let figures: BesideFigures = { versions: {}, rows: [] };
+export async function images(rounds: number): Promise<Comparison> {
+  let figures: Comparison = { versions: {}, rows: [] };
   await withDaemon((daemon) =>
     withNetns(["host"], ({ host }) =>
       withDockerd(host.path, {}, async ({ socketPath }) => {
@@ -36,13 +36,13 @@ export async function images(rounds: number): Promise<BesideFigures> {
             who: "weft",
             command: [process.execPath, weftProgram, "-H", daemon.socketPath],
             netns: daemon.netns.path,
-            folder: join(daemon.root, "images"),
+            dir: join(daemon.root, "images"),
           },
           {
             who: "dockerd",
             command: [newestDockerClient(), "-H", `unix://${socketPath}`],
             netns: host.path,
-            folder: join(dirname(socketPath), "data"),
+            dir: join(dirname(socketPath), "data"),
           },
         ]);
         const weft = await daemon.ok("version", "--format", "{{.Client.Version}}");
@@ -60,7 +60,7 @@ async function measure(rounds: number, runners: readonly Runner[]) {
   const run = new Samples("run --rm of a pulled image", "ms");
   const timeOf = async ({ command: [program, ...options] }: Runner, ...args: string[]) => {
     const start = performance.now();
-    await runProgram(ownNetns, program, [...options, ...args], { limitMs: 120_000 });
+    await runProgram(ownNetns, program, [...options, ...args], { timeoutMs: 120_000 });
     return performance.now() - start;
   };
   const ten = Array.from({ length: 10 }, () =>
@@ -68,13 +68,13 @@ async function measure(rounds: number, runners: readonly Runner[]) {
   );
   for (const runner of runners) {
     const registry = await FakeRegistry.start(runner.netns);
-    const before = megabytesIn(runner.folder);
+    const before = megabytesIn(runner.dir);
     for (const [at, image] of ten.entries())
       (at === 0 ? firstPull : laterPull).add(
         runner.who,
         await timeOf(runner, "pull", registry.push(`app:${at}`, image)),
       );
-    disk.add(runner.who, megabytesIn(runner.folder) - before);
+    disk.add(runner.who, megabytesIn(runner.dir) - before);
     await timeOf(runner, "tag", `${registry.host}/app:0`, "app");
     await registry.close();
   }
@@ -86,7 +86,7 @@ async function measure(rounds: number, runners: readonly Runner[]) {
   return [firstPull, laterPull, disk, run].map((samples) => samples.row());
 }
 
-function megabytesIn(folder: string): number {
+function megabytesIn(dir: string): number {
   const script = 'mkdir -p "$0"; du --summarize --one-file-system --block-size=1 "$0"';
-  return Number.parseInt(execFileSync("sh", ["-c", script, folder], { encoding: "utf8" }), 10) / 1e6;
+  return Number.parseInt(execFileSync("sh", ["-c", script, dir], { encoding: "utf8" }), 10) / 1e6;
 }

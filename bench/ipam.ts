@@ -42,11 +42,11 @@ export function millionAtRandom(): readonly IpamFigure[] {
   const elapsed = elapsedNs(() => {
     for (const address of addresses) timed.allocator.requestAddress(timed.poolId, { address, options: {} });
   });
-  const weighed = withPool("10.0.0.0/12");
+  const profiled = withPool("10.0.0.0/12");
   const before = memoryInUse();
   let worst = 0;
   for (const [i, address] of addresses.entries()) {
-    weighed.allocator.requestAddress(weighed.poolId, { address, options: {} });
+    profiled.allocator.requestAddress(profiled.poolId, { address, options: {} });
     if (i % 65_536 === 65_535) worst = Math.max(worst, memoryInUse() - before);
   }
   return [
@@ -61,7 +61,7 @@ export function millionAtRandom(): readonly IpamFigure[] {
 /** Releases and reallocates addresses in a half-full /16. Reports ns per pair of operations. */
 export function releaseAndRequest(): readonly IpamFigure[] {
   const { allocator, poolId } = withPool("10.0.0.0/16");
-  const held = takeMany(allocator, poolId, 32_768);
+  const held = allocateMany(allocator, poolId, 32_768);
   const elapsed = elapsedNs(() => {
     for (let i = 0; i < million; i++) {
       const slot = (i * 0x9e3b1) % held.length;
@@ -78,7 +78,7 @@ export function releaseAndRequest(): readonly IpamFigure[] {
 /** Allocates from an IPv6 /64, first sequentially and then at random addresses. */
 export function inIpv6(): readonly IpamFigure[] {
   const { allocator, poolId } = withPool("fd00:1:2:3::/64");
-  const ordered = elapsedNs(() => takeMany(allocator, poolId, 100_000));
+  const ordered = elapsedNs(() => allocateMany(allocator, poolId, 100_000));
   const chosen = Array.from({ length: 100_000 }, (_, i) => {
     const high = (Math.imul(i + 1, 0x9e3779b1) >>> 0).toString(16).padStart(8, "0");
     const low = (Math.imul(i + 1, 0x85ebca6b) >>> 0).toString(16).padStart(8, "0");
@@ -120,7 +120,7 @@ export async function thousandInOneTransaction(store: Store, name: string): Prom
   const count = 1000;
   const start = process.hrtime.bigint();
   for (let round = 0; round < rounds; round++) {
-    const held = takeMany(allocator, poolId, count);
+    const held = allocateMany(allocator, poolId, count);
     await store.transact((transaction) => {
       for (const address of held) {
         writeLease(transaction, {
@@ -148,7 +148,7 @@ export async function oneByOne(store: Store, name: string): Promise<readonly Ipa
   const { allocator, poolId } = withPool("10.0.0.0/16");
   const count = 200;
   const start = process.hrtime.bigint();
-  for (const address of takeMany(allocator, poolId, count)) {
+  for (const address of allocateMany(allocator, poolId, count)) {
     const lease = { driver: allocator.name, poolId, address, owner: "bench", kind: "endpoint" as const };
     await store.transact((transaction) => writeLease(transaction, lease));
   }
@@ -171,10 +171,10 @@ export async function measureLedger(store: Store, name: string): Promise<readonl
 
 /** Benchmarks the allocator, and the lease ledger on both an in-memory and an on-disk store. */
 export async function measureIpam(): Promise<readonly IpamFigure[]> {
-  const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
+  const dir = mkdtempSync(join(tmpdir(), "weft-bench-"));
   const memory = new MemoryStore();
   const schema = { version: 1, migrations: [] };
-  const durable = await LmdbStore.open({ path: join(folder, "store"), schema });
+  const durable = await LmdbStore.open({ path: join(dir, "store"), schema });
   try {
     return [
       ...measureAllocator(),
@@ -184,7 +184,7 @@ export async function measureIpam(): Promise<readonly IpamFigure[]> {
   } finally {
     await memory.close();
     await durable.close();
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
@@ -199,7 +199,7 @@ function withPool(pool: string, family: Family = pool.includes(":") ? 6 : 4) {
   return { allocator, poolId: allocator.requestPool(request).poolId };
 }
 
-function takeMany(allocator: BuiltinAllocator, poolId: PoolId, count: number): IpAddress[] {
+function allocateMany(allocator: BuiltinAllocator, poolId: PoolId, count: number): IpAddress[] {
   return Array.from({ length: count }, () =>
     addressPart(allocator.requestAddress(poolId, { options: {} }).address),
   );

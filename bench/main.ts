@@ -29,8 +29,8 @@ import { taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/overlay.ts";
-import { beside, besideParts } from "./peers/beside.ts";
-import { besideTable } from "./peers/table.ts";
+import { compare, comparisonParts } from "./peers/beside.ts";
+import { comparisonTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
 import { portForward, portForwardPart } from "./port-forward.ts";
 import { portScale, portScalePart, portScaleTable } from "./port-scale/port-scale.ts";
@@ -43,7 +43,7 @@ import { tracePart, traces } from "./trace.ts";
 const allParts = [
   "control-plane",
   conflictProbePart,
-  ...besideParts,
+  ...comparisonParts,
   overlayPart,
   lanOverlayPart,
   dockerNetworksPart,
@@ -98,10 +98,10 @@ function print({ commit, rows }: ControlPlaneFigures): void {
     `${"median ms".padEnd(50)}${"networks".padStart(9)}${"weft".padStart(9)}${"p95".padStart(9)}${"kernel".padStart(9)}${"2k + c".padStart(9)}`,
   );
   for (const { operation, networks, weft, kernel } of rows) {
-    const aim = kernel === undefined ? "" : (2 * kernel.medianMs + commit.medianMs).toFixed(2);
+    const target = kernel === undefined ? "" : (2 * kernel.medianMs + commit.medianMs).toFixed(2);
     const p95 = weft.p95Ms.toFixed(2).padStart(9);
     console.log(
-      `${operation.padEnd(50)}${String(networks).padStart(9)}${ms(weft)}${p95}${ms(kernel)}${aim.padStart(9)}`,
+      `${operation.padEnd(50)}${String(networks).padStart(9)}${ms(weft)}${p95}${ms(kernel)}${target.padStart(9)}`,
     );
   }
   console.log();
@@ -113,18 +113,18 @@ const control = parts.has("control-plane")
 if (control !== undefined && !values.json) print(control);
 const probe = parts.has(conflictProbePart) ? await conflictProbe() : undefined;
 if (probe !== undefined && !values.json) for (const line of conflictProbeTable(probe)) console.log(line);
-const figures = besideParts.some((part) => parts.has(part)) ? await beside(parts, rounds) : undefined;
-if (figures !== undefined && !values.json) for (const line of besideTable(figures)) console.log(line);
+const figures = comparisonParts.some((part) => parts.has(part)) ? await compare(parts, rounds) : undefined;
+if (figures !== undefined && !values.json) for (const line of comparisonTable(figures)) console.log(line);
 const hosts = parts.has(overlayPart) ? await overlay(rounds) : undefined;
-if (hosts !== undefined && !values.json) for (const line of besideTable(hosts)) console.log(line);
+if (hosts !== undefined && !values.json) for (const line of comparisonTable(hosts)) console.log(line);
 const lan = parts.has(lanOverlayPart) ? await lanOverlay(rounds) : undefined;
-if (lan !== undefined && !values.json) for (const line of besideTable(lan)) console.log(line);
+if (lan !== undefined && !values.json) for (const line of comparisonTable(lan)) console.log(line);
 const engines = parts.has(dockerNetworksPart) ? await dockerNetworks(rounds) : undefined;
-if (engines !== undefined && !values.json) for (const line of besideTable(engines)) console.log(line);
+if (engines !== undefined && !values.json) for (const line of comparisonTable(engines)) console.log(line);
 const podman = parts.has(podmanNetworksPart) ? await podmanNetworks(rounds) : undefined;
-if (podman !== undefined && !values.json) for (const line of besideTable(podman)) console.log(line);
+if (podman !== undefined && !values.json) for (const line of comparisonTable(podman)) console.log(line);
 const pulled = parts.has(imagesPart) ? await images(rounds) : undefined;
-if (pulled !== undefined && !values.json) for (const line of besideTable(pulled)) console.log(line);
+if (pulled !== undefined && !values.json) for (const line of comparisonTable(pulled)) console.log(line);
 const remotes = parts.has(remoteEndpointsPart) ? await remoteEndpoints() : undefined;
 if (remotes !== undefined && !values.json)
   for (const line of remoteEndpointsTable(remotes)) console.log(line);

@@ -1,5 +1,5 @@
 import { TestNode } from "../test/cluster/test-cluster.ts";
-import { byLeadership, etcdOf, killManager } from "../test/cluster/test-managers.ts";
+import { etcdPid, killManager, leaderFirst } from "../test/cluster/test-managers.ts";
 import { until } from "../test/e2e/until.ts";
 import { TestLab } from "../test/lab/test-lab.ts";
 import { type ClusterScaleFigures, daemonsOf, memoryOf } from "./cluster-scale.ts";
@@ -33,9 +33,9 @@ export async function severalManagers(): Promise<ClusterScaleFigures> {
     return {
       "container with a manager-allocated address, 1 manager | 3 managers": `${one} | ${three}`,
       "memory of a manager's daemon, 1 manager | 3 managers": `${memory(daemonsOf(single)[0])} | ${memory(daemonsOf(triple)[0])}`,
-      "memory of each etcd": managers.map((node) => memory(etcdOf(triple, node))).join(", "),
-      "weft run after the leader was killed": await afterLosses(triple, managers, workers[1], "killed"),
-      "weft run after the leader was cut off": await afterLosses(triple, managers, workers[1], "cut off"),
+      "memory of each etcd": managers.map((node) => memory(etcdPid(triple, node))).join(", "),
+      "weft run after the leader was killed": await failoverTime(triple, managers, workers[1], "killed"),
+      "weft run after the leader was cut off": await failoverTime(triple, managers, workers[1], "cut off"),
     };
   } finally {
     await Promise.all([single.remove(), triple.remove()]);
@@ -56,7 +56,7 @@ async function workerOf(lab: TestLab, managers: number): Promise<TestNode> {
 }
 
 /** Times `weft run --ip` right after losing the leader. Returns the median and max of five runs. */
-async function afterLosses(
+async function failoverTime(
   lab: TestLab,
   managers: readonly TestNode[],
   worker: TestNode,
@@ -64,7 +64,7 @@ async function afterLosses(
 ): Promise<string> {
   const seconds: number[] = [];
   for (let round = 0; round < 5; round++) {
-    const [leader, ...others] = await byLeadership(managers);
+    const [leader, ...others] = await leaderFirst(managers);
     if (loss === "killed") killManager(lab, leader);
     else
       await leader.exec(
@@ -74,7 +74,7 @@ async function afterLosses(
     const run = () =>
       worker.ok("run", "-d", "--network", "app", "--ip", nextAddress(), "-w", "/", "--rootfs", "/", "true");
     seconds.push((await timed(1, run, 0)).medianMs / 1000);
-    await byLeadership(others);
+    await leaderFirst(others);
     await (loss === "killed" ? lab.ok("start", leader.name) : leader.exec("nft", "delete table inet cut"));
   }
   return `${timingOf(seconds).medianMs.toFixed(1)} s, at most ${Math.max(...seconds).toFixed(1)} s`;

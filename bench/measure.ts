@@ -25,9 +25,9 @@ export function timingOf(samples: readonly number[]): Timing {
 }
 
 /** Returns the given quantile (0 to 1). Throws RangeError if there are no samples. */
-export function quantile(samples: readonly number[], share: number): number {
+export function quantile(samples: readonly number[], fraction: number): number {
   const sorted = [...samples].sort((a, b) => a - b);
-  const found = sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];
+  const found = sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * fraction))];
   if (found === undefined) throw new RangeError("no samples");
   return found;
 }

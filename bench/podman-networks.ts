@@ -4,7 +4,7 @@ import { addPodman, shell } from "../test/cluster/engines.ts";
 import { TestNode } from "../test/cluster/test-cluster.ts";
 import { TestLab } from "../test/lab/test-lab.ts";
 import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
-import type { BesideFigures } from "./peers/beside.ts";
+import type { Comparison } from "./peers/beside.ts";
 import { Samples } from "./peers/row.ts";
 
 export const podmanNetworksPart = "podman-networks";
@@ -16,14 +16,14 @@ const networks = [
 ] as const;
 
 /** Compares connect and disconnect latency on weft and native networks, using Debian's Podman. */
-export async function podmanNetworks(rounds: number): Promise<BesideFigures> {
+export async function podmanNetworks(rounds: number): Promise<Comparison> {
   const lab = new TestLab();
   try {
     await lab.ok("up", "--nodes", "1", "--no-cluster");
     const [found] = lab.nodes;
     assert.ok(found !== undefined);
     const node = new TestNode(lab, found);
-    makeBusyboxRoot(join(lab.folder, "nodes", node.name));
+    makeBusyboxRoot(join(lab.dir, "nodes", node.name));
     await addPodman(lab, node);
     await node.ok("network", "create", "app");
     const run = (line: string) => shell(lab, node, line);

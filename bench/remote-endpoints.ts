@@ -1,4 +1,4 @@
-import type { Controller, RemoteNews } from "../src/cnm/index.ts";
+import type { Controller, RemoteUpdate } from "../src/cnm/index.ts";
 import {
   type Id,
   type IpAddress,
@@ -30,7 +30,7 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
     tunnelEnds: () => undefined,
     encryption: () => undefined,
     joinNetwork: async () => [parseInterfaceAddress("10.88.255.254/16")],
-    hearOf: async () => {},
+    subscribe: async () => {},
     wireguard: () => undefined,
     whyAbsent: () => undefined,
     leaveNetwork: () => {},
@@ -52,25 +52,29 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
         ipam: { subnets: [{ subnet: "10.88.0.0/16" }] },
       });
       await host.controller.createSandbox("box", { endpoints: [{ network, ipv4Address: "10.88.255.1" }] });
-      const news = Array.from({ length: count }, (_, number) => newsOf(network.id, number));
+      const updates = Array.from({ length: count }, (_, number) => updateOf(network.id, number));
       const before = memoryInUse();
       await time(`${count} endpoints on ${nodes} other nodes, in one batch`, () =>
-        host.controller.hear(news),
+        host.controller.updateRemotes(updates),
       );
       figures["  memory per endpoint"] = `${((memoryInUse() - before) / count / 1000).toFixed(1)} kB`;
       await time(`  ${more} more, one after the other`, async () => {
-        for (let i = 0; i < more; i++) await host.controller.hear([newsOf(network.id, count + i)]);
+        for (let i = 0; i < more; i++) await host.controller.updateRemotes([updateOf(network.id, count + i)]);
       });
-      await time("  duplicate updates", () => host.controller.hear(news));
-      await time("  all nodes become unreachable", () => host.controller.hear(news.map(silence)));
-      await time("  all nodes return", () => host.controller.hear(news));
-      await time("  drift check", () => noDrift(host.controller));
-      await host.controller.hear(Array.from({ length: more }, (_, i) => end(newsOf(network.id, count + i))));
+      await time("  duplicate updates", () => host.controller.updateRemotes(updates));
+      await time("  all nodes become unreachable", () =>
+        host.controller.updateRemotes(updates.map(markSilent)),
+      );
+      await time("  all nodes return", () => host.controller.updateRemotes(updates));
+      await time("  drift check", () => assertNoDrift(host.controller));
+      await host.controller.updateRemotes(
+        Array.from({ length: more }, (_, i) => removal(updateOf(network.id, count + i))),
+      );
       await host.controller.close();
       await time("  controller restart", () => host.open());
-      await time("  resync after the restart", () => host.controller.hear(news));
-      await noDrift(host.controller);
-      await time("  remove all endpoints", () => host.controller.hear(news.map(end)));
+      await time("  resync after the restart", () => host.controller.updateRemotes(updates));
+      await assertNoDrift(host.controller);
+      await time("  remove all endpoints", () => host.controller.updateRemotes(updates.map(removal)));
     },
     { overlay },
   );
@@ -81,12 +85,12 @@ export function remoteEndpointsTable(figures: RemoteEndpointsFigures): readonly 
   return Object.entries(figures).map(([what, figure]) => what.padEnd(60) + figure);
 }
 
-type Endpoint = Extract<RemoteNews, { news: "endpoint" }>;
+type Endpoint = Extract<RemoteUpdate, { kind: "endpoint" }>;
 
-function newsOf(network: Id, number: number): Endpoint {
+function updateOf(network: Id, number: number): Endpoint {
   const address: IpAddress = parseAddress(`10.88.${number >> 8}.${number & 255}`);
   return {
-    news: "endpoint",
+    kind: "endpoint",
     endpoint: {
       id: idOf(`e${number}`),
       network,
@@ -103,13 +107,13 @@ function idOf(start: string): Id {
   return start.padEnd(64, "f") as Id; // 64 hexadecimal digits
 }
 
-const silence = ({ endpoint }: Endpoint): RemoteNews => ({
-  news: "endpoint",
+const markSilent = ({ endpoint }: Endpoint): RemoteUpdate => ({
+  kind: "endpoint",
   endpoint: { ...endpoint, silent: true },
 });
-const end = ({ endpoint: { id } }: Endpoint): RemoteNews => ({ news: "end", id });
+const removal = ({ endpoint: { id } }: Endpoint): RemoteUpdate => ({ kind: "end", id });
 
-async function noDrift(controller: Controller): Promise<void> {
+async function assertNoDrift(controller: Controller): Promise<void> {
   const { length } = await controller.drift();
   if (length > 0) throw new Error(`${length} objects differ`);
 }

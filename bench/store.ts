@@ -24,19 +24,19 @@ function putThree(tx: Transaction, name: string): void {
 
 /** Compares store transactions with raw LMDB, on the disk that backs the temp directory. */
 export async function storeFigures(): Promise<readonly StoreFigure[]> {
-  const folder = mkdtempSync(join(tmpdir(), "weft-bench-store-"));
-  const store = await LmdbStore.open({ path: join(folder, "weft"), schema: { version: 1, migrations: [] } });
+  const dir = mkdtempSync(join(tmpdir(), "weft-bench-store-"));
+  const store = await LmdbStore.open({ path: join(dir, "weft"), schema: { version: 1, migrations: [] } });
   try {
     return [
-      await rawLmdb(join(folder, "lmdb")),
+      await rawLmdb(join(dir, "lmdb")),
       await oneAtATime(store),
       await manyInOne(store),
-      await manyAtOnce(store),
+      await concurrent(store),
       reading(store),
     ];
   } finally {
     await store.close();
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -67,7 +67,7 @@ async function manyInOne(store: Store): Promise<StoreFigure> {
   return { what: "a transaction of 1,000 puts, awaited", figure: spread(times) };
 }
 
-async function manyAtOnce(store: Store): Promise<StoreFigure> {
+async function concurrent(store: Store): Promise<StoreFigure> {
   const times = await repeat(20, (n) =>
     Promise.all(Array.from({ length: 1000 }, (_, i) => store.transact((tx) => putThree(tx, `at/${n}/${i}`)))),
   );

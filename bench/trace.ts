@@ -28,8 +28,8 @@ export async function traces(): Promise<ClusterScaleFigures> {
     const gbits = async () =>
       JSON.parse(await a.exec("iperf3", "--json", "--time", "2", "--client", b.address("ipv4"))).end
         .sum_received.bits_per_second / 1e9;
-    const time = async (...words: readonly string[]) =>
-      `${(await timed(9, () => one.weft(...words), 1)).medianMs.toFixed(0)} ms`;
+    const time = async (...args: readonly string[]) =>
+      `${(await timed(9, () => one.weft(...args), 1)).medianMs.toFixed(0)} ms`;
     const throughput = async () => {
       const rates: number[] = [];
       for (let round = 0; round < 5; round++) rates.push(await gbits());

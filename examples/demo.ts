@@ -8,9 +8,9 @@ import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { messageOf } from "../src/core/index.ts";
-import { openLabShop } from "./demo/lab-shop.ts";
+import { startLabShop } from "./demo/lab-shop.ts";
 import { Shell, weftProgram } from "./demo/shell.ts";
-import { buildStage, type Stage } from "./demo/stage.ts";
+import { createDemoEnv, type DemoEnv } from "./demo/stage.ts";
 
 const node = process.execPath;
 /** `weft run` arguments that run this Node.js binary on a private copy of the host's filesystem. */
@@ -31,8 +31,8 @@ function count(text: string, part: string): number {
   return text.split(part).length - 1;
 }
 
-async function play(folders: readonly string[], stage: Stage, host: Shell, outside: Shell): Promise<void> {
-  const up = ["up", "--netns", stage.host, ...folders];
+async function hostDemo(dirs: readonly string[], env: DemoEnv, host: Shell, outside: Shell): Promise<void> {
+  const up = ["up", "--netns", env.host, ...dirs];
   await host.weft(up);
 
   say(
@@ -59,8 +59,8 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
   say("Other machines reach the published port. So does the host itself, also by its loopback addresses:");
   const published = ["http://192.0.2.1:8000/", "http://[2001:db8::1]:8000/"];
   const inward = await outside.run([node, "fetch.js", "10000", ...published]);
-  const own = await host.run([node, "fetch.js", "10000", "http://127.0.0.1:8000/", "http://[::1]:8000/"]);
-  expect(count(inward + own, "hello from web") === 4, "the published port does not lead to web");
+  const local = await host.run([node, "fetch.js", "10000", "http://127.0.0.1:8000/", "http://[::1]:8000/"]);
+  expect(count(inward + local, "hello from web") === 4, "the published port does not lead to web");
 
   say("A container on the other network reaches the server neither by name nor by address:");
   const address = await host.weft(["container", "inspect", "-f", "{{.Networks.front.IPAddress}}", "web"]);
@@ -90,22 +90,21 @@ async function play(folders: readonly string[], stage: Stage, host: Shell, outsi
 }
 
 /** Inline scripts, because lab nodes can't see the demo's files if the repository is under /tmp. */
-const lineServer = `require("http").createServer((_, answer) => answer.end("hello from node1")).listen(80)`;
-const lineClient = `fetch("http://web/").then((answer) => answer.text()).then(console.log)`;
+const serverScript = `require("http").createServer((_, answer) => answer.end("hello from node1")).listen(80)`;
+const clientScript = `fetch("http://web/").then((answer) => answer.text()).then(console.log)`;
 
-async function playCluster(host: Shell): Promise<void> {
+async function clusterDemo(host: Shell): Promise<void> {
   if (statfsSync("/").type === OVERLAYFS_SUPER_MAGIC)
     return say("No cluster: this machine's root is an overlay, and the kernel stacks only two overlays.");
   say("Create a cluster of three small hosts on this machine, and a network that spans them:");
   await host.weft(["lab", "up"]);
-  const on = (name: string, ...words: readonly string[]) =>
-    host.weft(["lab", "exec", name, "weft", ...words]);
+  const on = (name: string, ...args: readonly string[]) => host.weft(["lab", "exec", name, "weft", ...args]);
   await on("node1", "node", "ls");
   await on("node1", "network", "create", "-d", "overlay", "app");
 
   say("A client on node3 finds a web server on node1 by its name:");
-  await on("node1", "run", "-d", "--name", "web", "--network", "app", ...hostNode, "-e", lineServer);
-  const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", lineClient);
+  await on("node1", "run", "-d", "--name", "web", "--network", "app", ...hostNode, "-e", serverScript);
+  const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", clientScript);
   expect(answer.includes("hello from node1"), "node3 does not reach web on node1");
 
   say(
@@ -126,38 +125,38 @@ async function playCluster(host: Shell): Promise<void> {
   await host.weft(["lab", "down"]);
 }
 
-async function playAll(): Promise<void> {
+async function fullDemo(): Promise<void> {
   const start = performance.now();
-  const stage = buildStage();
-  const run = join(stage.folder, "run");
-  const folders = ["--root", stage.root, "--run", run];
-  const host = new Shell(stage.host, "host ", {
+  const env = createDemoEnv();
+  const run = join(env.dir, "run");
+  const dirs = ["--root", env.root, "--run", run];
+  const host = new Shell(env.host, "host ", {
     WEFT_HOST: join(run, "weft.sock"),
-    WEFT_LAB: join(stage.folder, "lab"),
+    WEFT_LAB: join(env.dir, "lab"),
   });
-  const outside = new Shell(stage.outside, "world ");
+  const outside = new Shell(env.outside, "world ");
   const server = outside.start([node, "web-server.js", "8080", "hello from outside"]);
-  let over = false;
+  let finished = false;
   try {
-    await play(folders, stage, host, outside);
-    await playCluster(host);
-    over = true;
+    await hostDemo(dirs, env, host, outside);
+    await clusterDemo(host);
+    finished = true;
   } finally {
     // Clean up after a failure without masking the original error.
-    if (!over) {
-      await host.weft(["down", "--purge", "-f", "--netns", stage.host, ...folders]).catch(() => {});
+    if (!finished) {
+      await host.weft(["down", "--purge", "-f", "--netns", env.host, ...dirs]).catch(() => {});
       await host.weft(["lab", "down"]).catch(() => {});
     }
     await server.end();
-    stage.strike();
+    env.tearDown();
   }
   say(`Nothing is left. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
 }
 
 /** Unlike the other demos, this one leaves its lab running. */
-async function playMap(): Promise<void> {
+async function mapDemo(): Promise<void> {
   const host = new Shell("/proc/self/ns/net", "host ");
-  await openLabShop(host);
+  await startLabShop(host);
   say(`The shop runs. Try these in another terminal, and watch the map:
 
   alias weft='${node} ${weftProgram}'
@@ -172,7 +171,7 @@ Ctrl-C ends the map, and the lab stays. \`weft lab ui\` shows it again, and \`we
 
 try {
   const { values } = parseArgs({ options: { ui: { type: "boolean" } } });
-  await (values.ui ? playMap() : playAll());
+  await (values.ui ? mapDemo() : fullDemo());
 } catch (error) {
   console.error(messageOf(error));
   process.exitCode = 1;

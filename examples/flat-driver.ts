@@ -12,10 +12,10 @@ import type {
   DriverKit,
   DriverNetwork,
   DriverOptions,
+  DriverState,
   DriverTables,
   IpAddress,
   KernelObject,
-  NetworkAnswer,
   Wanted,
 } from "../src/index.ts";
 
@@ -47,7 +47,7 @@ export default function flatDriver({
       hostNetns: false,
       imperative: false,
     };
-    #ownAddress: IpAddress | undefined;
+    #localAddress: IpAddress | undefined;
 
     /** Each host publishes its endpoints' MAC addresses, plus `floodMac` to subscribe to broadcasts. */
     readonly tables: DriverTables = {
@@ -83,12 +83,12 @@ export default function flatDriver({
     }
 
     async discover(hosts: readonly ClusterHost[]): Promise<void> {
-      this.#ownAddress = hosts.find(({ isSelf }) => isSelf)?.address;
+      this.#localAddress = hosts.find(({ isSelf }) => isSelf)?.address;
     }
 
     /** Called on every node. Returns the local address for storage, since plans may only read records. */
-    override async createNetwork(): Promise<NetworkAnswer> {
-      return { local: this.#ownAddress };
+    override async createNetwork(): Promise<DriverState> {
+      return { local: this.#localAddress };
     }
 
     planNetwork(network: DriverNetwork): readonly Wanted[] {

@@ -3,7 +3,7 @@
 // Run as root, after npm run build: node dist/examples/library-demo.js
 import { fileURLToPath } from "node:url";
 import { type Container, type ContainerInit, Controller, Launcher, type Network } from "../src/index.ts";
-import { buildStage } from "./demo/stage.ts";
+import { createDemoEnv } from "./demo/stage.ts";
 
 const programs = fileURLToPath(new URL("./demo/", import.meta.url));
 const program = (name: string) => `${programs}${name}.js`;
@@ -27,35 +27,35 @@ function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }
 
-const stage = await step("make a throw-away host and a namespace outside of it", buildStage);
-const launcher = new Launcher({ root: stage.root });
+const env = await step("make a throw-away host and a namespace outside of it", createDemoEnv);
+const launcher = new Launcher({ root: env.root });
 const servers: Container[] = [];
 let controller: Controller | undefined;
 
-type Place = ContainerInit["sandbox"];
+type SandboxRef = ContainerInit["sandbox"];
 
 /** Wraps a namespace that weft doesn't manage, so that containers can run in it. */
-function elsewhere(name: string, key: string): Place {
+function unmanaged(name: string, key: string): SandboxRef {
   return { key, files: [], info: () => ({ containerId: name, hostname: name, domainName: "" }) };
 }
 
-async function serve(sandbox: Place, port: string, greeting: string): Promise<void> {
+async function serve(sandbox: SandboxRef, port: string, greeting: string): Promise<void> {
   const command = [process.execPath, program("web-server"), port, greeting];
   const server = await launcher.create({ sandbox, command, mounts });
   servers.push(server);
   const streams = launcher.attach(server.id);
   await server.start();
   // The server prints its first line once it is listening.
-  for await (const _piece of streams.output()) break;
+  for await (const _chunk of streams.output()) break;
 }
 
-async function fetchIn(sandbox: Place, timeoutMs: number, ...urls: readonly string[]): Promise<string> {
+async function fetchIn(sandbox: SandboxRef, timeoutMs: number, ...urls: readonly string[]): Promise<string> {
   const command = [process.execPath, program("fetch"), String(timeoutMs), ...urls];
   const client = await launcher.create({ sandbox, command, mounts });
   const streams = launcher.attach(client.id);
   await client.start();
   let text = "";
-  for await (const piece of streams.output()) text += String(piece.text);
+  for await (const chunk of streams.output()) text += String(chunk.text);
   await client.exited;
   await launcher.remove(client.id);
   show(text);
@@ -72,7 +72,7 @@ function subnets(network: Network): string {
 try {
   const opened = await step("open a controller there", () =>
     // The throwaway host has no upstream DNS server.
-    Controller.open({ root: stage.root, hostNetns: stage.host, resolvConf: `${stage.root}/no-resolv.conf` }),
+    Controller.open({ root: env.root, hostNetns: env.host, resolvConf: `${env.root}/no-resolv.conf` }),
   );
   controller = opened;
 
@@ -89,13 +89,13 @@ try {
   const client = await step("create sandbox client on front", () =>
     opened.createSandbox("client", { endpoints: [{ network: front }] }),
   );
-  const stranger = await step("create sandbox stranger on back", () =>
+  const isolated = await step("create sandbox stranger on back", () =>
     opened.createSandbox("stranger", { endpoints: [{ network: back }] }),
   );
 
   await step("start a web server in web", () => serve(web, "80", "hello from web"));
   await step("start a web server outside", () =>
-    serve(elsewhere("outside", stage.outside), "8080", "hello from outside"),
+    serve(unmanaged("outside", env.outside), "8080", "hello from outside"),
   );
 
   const byName = await step("client fetches http://web/ by name", () =>
@@ -112,7 +112,7 @@ try {
   );
 
   const inward = await step("the outside and the host itself fetch from the published port", async () => {
-    const [outside, host] = [elsewhere("outside", stage.outside), elsewhere("host", stage.host)];
+    const [outside, host] = [unmanaged("outside", env.outside), unmanaged("host", env.host)];
     return (
       (await fetchIn(outside, 2000, "http://192.0.2.1:8000/", "http://[2001:db8::1]:8000/")) +
       (await fetchIn(host, 2000, "http://127.0.0.1:8000/", "http://[::1]:8000/"))
@@ -123,20 +123,20 @@ try {
   const { ipv4Address } = (await web.endpoints()[0]?.info()) ?? {};
   const webUrl = `http://${ipv4Address?.split("/")[0]}/`;
   const denied = await step(`stranger tries web by name and by address, ${webUrl}`, () =>
-    fetchIn(stranger, 500, "http://web/", webUrl),
+    fetchIn(isolated, 500, "http://web/", webUrl),
   );
   expect(!denied.includes("hello") && denied.split("failed").length === 3, "the other network reaches web");
 
   await step("end the programs", () =>
     Promise.all(
       servers.splice(0).map(async (server) => {
-        await server.end({ graceMs: 1000 });
+        await server.stop({ graceMs: 1000 });
         await launcher.remove(server.id);
       }),
     ),
   );
   await step("delete the sandboxes", async () => {
-    for (const sandbox of [web, client, stranger]) await sandbox.delete();
+    for (const sandbox of [web, client, isolated]) await sandbox.delete();
   });
   await step("delete the networks", async () => {
     for (const network of [front, back]) await network.delete();
@@ -147,6 +147,6 @@ try {
   await step("remove the throw-away host", async () => {
     await controller?.purge();
     await launcher.close();
-    stage.strike();
+    env.tearDown();
   });
 }

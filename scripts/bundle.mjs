@@ -8,7 +8,7 @@ const outdir = "dist/bundle";
 rmSync(outdir, { recursive: true, force: true });
 
 /** Library entry points ("exports" in package.json). */
-const entrances = {
+const libraryEntries = {
   index: "src/index.ts",
   client: "src/api/client/index.ts",
 };
@@ -86,17 +86,17 @@ const command = await build({
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // Build client and daemon chunks separately: the daemon loads native modules a client may not have.
-const isClients = ([, source]) => ["src/cli", "src/ui"].some((folder) => source.startsWith(resolve(folder)));
+const isClientPart = ([, source]) => ["src/cli", "src/ui"].some((dir) => source.startsWith(resolve(dir)));
 const buildParts = (isWanted) =>
   build({
     ...modules,
     entryPoints: Object.fromEntries(Object.entries(parts).filter(isWanted)),
     splitting: true,
   });
-const builtParts = [await buildParts(isClients), await buildParts((part) => !isClients(part))];
+const builtParts = [await buildParts(isClientPart), await buildParts((part) => !isClientPart(part))];
 // No code splitting for workers and child processes: shared chunks would make them load unused code.
 await build({ ...modules, entryPoints: programs });
-await build({ ...modules, entryPoints: entrances, splitting: true });
+await build({ ...modules, entryPoints: libraryEntries, splitting: true });
 
 // The `weft ui` page. It imports a few pure functions from src/core; esbuild drops the Node-only files.
 const page = await build({
@@ -119,9 +119,9 @@ const packages = new Set(
 );
 writeFileSync(`${outdir}/licenses.txt`, [...packages].sort().map(licenseOf).join("\n"));
 
-function licenseOf(folder) {
-  const { name, version, license } = JSON.parse(readFileSync(`${folder}/package.json`, "utf8"));
-  const file = readdirSync(folder).find((entry) => /^licen[cs]e/i.test(entry));
-  const text = file === undefined ? "" : `\n${readFileSync(`${folder}/${file}`, "utf8")}`;
+function licenseOf(dir) {
+  const { name, version, license } = JSON.parse(readFileSync(`${dir}/package.json`, "utf8"));
+  const file = readdirSync(dir).find((entry) => /^licen[cs]e/i.test(entry));
+  const text = file === undefined ? "" : `\n${readFileSync(`${dir}/${file}`, "utf8")}`;
   return `${name} ${version}, license: ${license}\n${text}`;
 }

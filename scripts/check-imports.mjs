@@ -55,8 +55,8 @@ for (const breach of breaches) console.error(breach);
 if (breaches.length > 0) process.exit(1);
 console.log(`${graph.size} files: every import goes down the list of folders, and there is no import cycle`);
 
-function sourceFiles(folder) {
-  return readdirSync(folder, { recursive: true, withFileTypes: true })
+function sourceFiles(dir) {
+  return readdirSync(dir, { recursive: true, withFileTypes: true })
     .filter((entry) => entry.isFile() && /\.tsx?$/.test(entry.name))
     .map((entry) => join(entry.parentPath ?? entry.path, entry.name));
 }
@@ -85,8 +85,8 @@ function check(from, target) {
 }
 
 /** Returns the allowed imports from a directory's index.ts header (main.ts for cli, which has no index). */
-function mayImport(folder) {
-  const text = readFileSync(join(root, folder, folder === "cli" ? "main.ts" : "index.ts"), "utf8");
+function mayImport(dir) {
+  const text = readFileSync(join(root, dir, dir === "cli" ? "main.ts" : "index.ts"), "utf8");
   return /^\/\/ .+\n\/\/ Start with .+\n\/\/ May import: (.+)\.$/m.exec(text)?.[1].split(", ") ?? [];
 }
 

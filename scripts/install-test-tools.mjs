@@ -23,19 +23,19 @@ const services = {
 /** Consulted before an install starts a service (Debian Policy 9.3.3.1). Exit code 101 denies it. */
 const policyFile = "/usr/sbin/policy-rc.d";
 /** Wait up to 300 seconds for the dpkg lock, in case another install is running. */
-const patience = ["-o", "DPkg::Lock::Timeout=300"];
+const timeout = ["-o", "DPkg::Lock::Timeout=300"];
 
-const folders = [
+const dirs = [
   ...(process.env.PATH ?? "").split(delimiter),
   "/usr/sbin",
   "/sbin",
   "/usr/lib/podman",
   "/usr/lib/cni",
 ];
-const isThere = (program) =>
-  folders.some((folder) => {
+const isInstalled = (program) =>
+  dirs.some((dir) => {
     try {
-      accessSync(join(folder, program), constants.X_OK);
+      accessSync(join(dir, program), constants.X_OK);
       return true;
     } catch {
       return false;
@@ -47,20 +47,20 @@ const order = ["run", "test", "full", "bench"];
 const last = order.indexOf(process.argv[2] ?? "test");
 const wanted = Object.assign({}, ...order.slice(0, last + 1).map((set) => sets[set]));
 const missing = Object.entries(wanted)
-  .filter(([program]) => !isThere(program))
+  .filter(([program]) => !isInstalled(program))
   .map(([, name]) => name);
 if (missing.length > 0) {
   console.log(`installing ${missing.join(", ")}`);
-  const newcomers = Object.keys(services).filter((program) => !isThere(program));
+  const newDaemons = Object.keys(services).filter((program) => !isInstalled(program));
   const installed = withoutServices(() =>
     [
       ["apt-get", "update", "-q"],
-      ["apt-get", "install", "-q", "-y", "--no-install-recommends", ...patience, ...missing],
+      ["apt-get", "install", "-q", "-y", "--no-install-recommends", ...timeout, ...missing],
     ].every(run),
   );
   if (!installed) process.exit(1);
-  const enabled = newcomers.filter(isThere).flatMap((program) => services[program]);
-  if (enabled.length > 0 && isThere("systemctl")) run(["systemctl", "--quiet", "disable", ...enabled]);
+  const enabled = newDaemons.filter(isInstalled).flatMap((program) => services[program]);
+  if (enabled.length > 0 && isInstalled("systemctl")) run(["systemctl", "--quiet", "disable", ...enabled]);
 }
 
 /** Runs `work` with service startup disabled. An existing policy-rc.d is left untouched. */

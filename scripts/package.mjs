@@ -54,27 +54,27 @@ process.umask(0o022);
 const { version, description, engines } = readJson("package.json");
 if (options["pin-node"]) pinNode();
 else {
-  for (const name of positionals.length > 0 ? positionals : Object.keys(architectures)) makePackage(name);
+  for (const name of positionals.length > 0 ? positionals : Object.keys(architectures)) buildPackage(name);
   writeChecksums();
 }
 
-function makePackage(architecture) {
+function buildPackage(architecture) {
   const { cpu, platform } = architectures[architecture];
   const root = join(options.output, architecture);
   const deb = join(options.output, `weft_${version}_${architecture}.deb`);
   rmSync(root, { recursive: true, force: true });
   const pins = readJson(pinsFile)[platform];
-  const nodeFolder = join(root, home, "node");
+  const nodeDir = join(root, home, "node");
   console.error(`${architecture}: adding Node`);
-  const nodeLicenses = addNode(platform, pins, nodeFolder);
+  const nodeLicenses = addNode(platform, pins, nodeDir);
   console.error(`${architecture}: adding weft`);
-  addProgram(root, cpu);
+  addWeft(root, cpu);
   const licenses = [...nodeLicenses, ...npmLicenses(root)].sort();
   write(
     join(options.output, `weft-${version}-linux-${architecture}.licenses.txt`),
     `${licenses.join("\n")}\n`,
   );
-  addTexts(root);
+  addDocsAndConfig(root);
   addControl(root, architecture);
   setModes(root);
   console.error(`${architecture}: writing ${deb}`);
@@ -99,30 +99,30 @@ function addNode(platform, pins, target) {
     );
     return [];
   }
-  const folder = join(options.output, "node");
-  const packages = installFromConda(platform, Object.keys(pins), folder);
+  const dir = join(options.output, "node");
+  const packages = installFromConda(platform, Object.keys(pins), dir);
   for (const { spec, sha256, licenses } of packages) {
     if (pins[spec] !== sha256) throw new Error(`${spec} has the checksum ${sha256}, not ${pins[spec]}`);
     if (existsSync(licenses)) copy(licenses, join(target, "licenses", spec));
   }
-  const libraries = readdirSync(join(folder, "lib")).filter((file) => file.includes(".so."));
+  const libraries = readdirSync(join(dir, "lib")).filter((file) => file.includes(".so."));
   for (const file of ["bin/node", ...libraries.map((library) => `lib/${library}`)])
-    copy(join(folder, file), join(target, file));
-  rmSync(folder, { recursive: true });
+    copy(join(dir, file), join(target, file));
+  rmSync(dir, { recursive: true });
   return packages.map(({ name, version, license }) => `${name} ${version}, license: ${license}`);
 }
 
 /** Returns one license line each for weft, its bundled packages and its external dependencies. */
 function npmLicenses(root) {
-  const folder = join(root, home);
-  const bundled = readFileSync(join(folder, "dist/bundle/licenses.txt"), "utf8").match(
+  const dir = join(root, home);
+  const bundled = readFileSync(join(dir, "dist/bundle/licenses.txt"), "utf8").match(
     /^\S+ \S+, license: .+$/gm,
   );
-  const beside = readdirSync(folder, { recursive: true })
+  const external = readdirSync(dir, { recursive: true })
     .filter((file) => /^(.*node_modules\/(@[^/]+\/)?[^/]+\/)?package\.json$/.test(file))
-    .map((file) => readJson(join(folder, file)))
+    .map((file) => readJson(join(dir, file)))
     .map(({ name, version, license }) => `${name} ${version}, license: ${license}`);
-  return new Set([...bundled, ...beside]);
+  return new Set([...bundled, ...external]);
 }
 
 /** Writes SHA256SUMS for the artifacts in the output directory, for `sha256sum --check`. */
@@ -136,32 +136,32 @@ function writeChecksums() {
 }
 
 function pinNode() {
-  const folder = join(options.output, "node");
+  const dir = join(options.output, "node");
   const pins = readJson(pinsFile);
   for (const { platform } of Object.values(architectures)) {
     try {
-      const packages = installFromConda(platform, [nodeLine], folder);
+      const packages = installFromConda(platform, [nodeLine], dir);
       pins[platform] = Object.fromEntries(packages.map(({ spec, sha256 }) => [spec, sha256]));
     } catch (error) {
       console.error(`${nodeLine} is not pinned for ${platform}: ${error.message}`);
     }
   }
-  rmSync(folder, { recursive: true, force: true });
+  rmSync(dir, { recursive: true, force: true });
   writeFileSync(pinsFile, `${JSON.stringify(pins, undefined, 2)}\n`);
 }
 
-/** Recreates `folder` as a conda-forge environment. Returns the installed packages. */
-function installFromConda(platform, specs, folder) {
-  rmSync(folder, { recursive: true, force: true });
+/** Recreates `dir` as a conda-forge environment. Returns the installed packages. */
+function installFromConda(platform, specs, dir) {
+  rmSync(dir, { recursive: true, force: true });
   if (spawnSync("micromamba", ["--version"]).error !== undefined) {
     console.error(
       "micromamba is missing, which fetches Node: install it, or name a Node of its makers with --node FILE",
     );
     process.exit(1);
   }
-  const place = ["--prefix", folder, "--relocate-prefix", `/${home}/node`, "--platform", platform];
-  run("micromamba", ["create", "--yes", "--quiet", "--channel", "conda-forge", ...place, ...specs]);
-  const records = join(folder, "conda-meta");
+  const prefixArgs = ["--prefix", dir, "--relocate-prefix", `/${home}/node`, "--platform", platform];
+  run("micromamba", ["create", "--yes", "--quiet", "--channel", "conda-forge", ...prefixArgs, ...specs]);
+  const records = join(dir, "conda-meta");
   return readdirSync(records)
     .filter((file) => file.endsWith(".json"))
     .map((file) => readJson(join(records, file)))
@@ -176,44 +176,43 @@ function installFromConda(platform, specs, folder) {
 }
 
 /** Regenerates the V8 code caches with the bundled Node, which can't use those from another build. */
-function replaceCodeCaches(folder) {
-  const bundle = join(folder, "dist/bundle");
+function replaceCodeCaches(dir) {
+  const bundle = join(dir, "dist/bundle");
   for (const name of readdirSync(bundle)) if (name.endsWith(".cache")) rmSync(join(bundle, name));
-  run(join(folder, "node/bin/node"), ["scripts/write-code-caches.mjs", bundle]);
+  run(join(dir, "node/bin/node"), ["scripts/write-code-caches.mjs", bundle]);
 }
 
 /** Adds the bundle and its external dependencies. */
-function addProgram(root, cpu) {
-  const folder = join(root, home);
-  copy("dist/bundle", join(folder, "dist/bundle"));
-  for (const file of ["package.json", "package-lock.json"]) copy(file, join(folder, file));
+function addWeft(root, cpu) {
+  const dir = join(root, home);
+  copy("dist/bundle", join(dir, "dist/bundle"));
+  for (const file of ["package.json", "package-lock.json"]) copy(file, join(dir, file));
   const target = ["--os=linux", `--cpu=${cpu}`, "--libc=glibc"];
   run("npm", [
     "ci",
     "--silent",
     "--prefix",
-    folder,
+    dir,
     "--omit=dev",
     "--ignore-scripts",
     "--prefer-offline",
     ...target,
   ]);
   // zod is already bundled. Only the npm package's type declarations need a separate copy.
-  for (const file of ["package-lock.json", "node_modules/zod"])
-    rmSync(join(folder, file), { recursive: true });
+  for (const file of ["package-lock.json", "node_modules/zod"]) rmSync(join(dir, file), { recursive: true });
 
-  const program = join(folder, "dist/bundle/main.cjs");
-  const node = existsSync(join(folder, "node")) ? `/${home}/node/bin/node` : "/usr/bin/node";
+  const program = join(dir, "dist/bundle/main.cjs");
+  const node = existsSync(join(dir, "node")) ? `/${home}/node/bin/node` : "/usr/bin/node";
   writeFileSync(program, readFileSync(program, "utf8").replace(/^#!.*/, `#!${node} --`));
   chmodSync(program, 0o755);
-  if (cpu === process.arch && existsSync(join(folder, "node"))) replaceCodeCaches(folder);
+  if (cpu === process.arch && existsSync(join(dir, "node"))) replaceCodeCaches(dir);
   mkdirSync(join(root, "usr/bin"), { recursive: true });
   symlinkSync("../lib/weft/dist/bundle/main.cjs", join(root, "usr/bin/weft"));
   copy("scripts/package/weft-cni", join(root, "usr/lib/cni/weft-cni"));
   copy("scripts/package/weft-netavark", join(root, "usr/lib/netavark/weft")); // named after the driver
 }
 
-function addTexts(root) {
+function addDocsAndConfig(root) {
   const share = join(root, "usr/share");
   for (const unit of ["weft.service", "weft-docker.socket"])
     copy(`systemd/${unit}`, join(root, "usr/lib/systemd/system", unit));

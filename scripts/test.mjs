@@ -19,7 +19,7 @@ import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
 import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
 import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
-import { debianSystemWithPrograms } from "../dist/test/peers/debian-system.js";
+import { debianSystemWithDeps } from "../dist/test/peers/debian-system.js";
 import { dockerReleases } from "../dist/test/peers/docker-releases.js";
 import {
   debianKernel,
@@ -32,7 +32,7 @@ import {
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** Files to run in parallel. Most tests just wait on the kernel; the long ones run whole clusters. */
-const together = { quick: 3, long: 2 };
+const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
 const batchSize = 16;
 /** Matches files that need their own process: top-level hooks or await, mocks, or process state. */
@@ -41,7 +41,7 @@ const usesProcess =
 /** VM timeouts. Its CPUs are emulated, so tests run many times slower than on the host. */
 const limitMinutes = { chosen: 45, all: 360 };
 
-const { values: options, positionals: words } = asked();
+const { values: options, positionals: filters } = parseOptions();
 
 try {
   process.exitCode = await main();
@@ -50,7 +50,7 @@ try {
   process.exitCode = 1;
 }
 
-function asked() {
+function parseOptions() {
   try {
     return parseArgs({
       allowPositionals: true,
@@ -85,22 +85,22 @@ async function main() {
   if (options.help) return help();
   const { host, guest, isMeasured } = chosenFiles();
   if (isMeasured) return runWithCoverage(host);
-  const inHost = host.length === 0 ? undefined : runHere(host);
+  const inHost = host.length === 0 ? undefined : runOnHost(host);
   const inGuest = guest.length === 0 ? undefined : await runInGuests(guest);
   if (inHost !== undefined && inGuest !== undefined)
-    console.log(`${told("here", host, inHost)}; ${told("in the guest", guest, inGuest)}`);
+    console.log(`${summary("here", host, inHost)}; ${summary("in the guest", guest, inGuest)}`);
   return inHost || inGuest || 0;
 }
 
 function chosenFiles() {
-  const files = findTestFiles(process.cwd(), words);
-  const unknown = words.filter((word) => !files.some(({ source }) => source.includes(word)));
+  const files = findTestFiles(process.cwd(), filters);
+  const unknown = filters.filter((filter) => !files.some(({ source }) => source.includes(filter)));
   if (unknown.length > 0) throw new Error(`no test file has ${unknown.join(" or ")} in its path`);
   if (options.group !== undefined) return groupFiles(files, options.group.split(","));
   if (!options.vm) {
-    if (options.full || words.length > 0) return divide(files, missingFeatures(files));
+    if (options.full || filters.length > 0) return divide(files, missingFeatures(files));
     const host = quick(files);
-    console.log(`${counted(host)}; npm run test:full runs the other ${files.length - host.length} too`);
+    console.log(`${fileCount(host)}; npm run test:full runs the other ${files.length - host.length} too`);
     return { host, guest: [], isMeasured: true };
   }
   if (options.update) throw new Error("nothing that a guest writes outlives it: --update is for npm test");
@@ -126,7 +126,7 @@ function groupFiles(files, groups) {
 
 function guestFiles(files) {
   if (options.all) return kernelTests(process.cwd(), files);
-  return words.length > 0 ? files : files.filter(({ needs }) => needs.length > 0);
+  return filters.length > 0 ? files : files.filter(({ needs }) => needs.length > 0);
 }
 
 /** Returns the kernel features that the files require and the host doesn't have. */
@@ -141,15 +141,15 @@ function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
   mkdirSync(records);
-  const status = runHere(inBatches(files), ["--import", resolve("dist/test/coverage/record.js")], {
+  const status = runOnHost(inBatches(files), ["--import", resolve("dist/test/coverage/record.js")], {
     WEFT_COVERAGE: records,
   });
   const coverage = readCoverage(records, resolve("dist/src"));
   rmSync(records, { recursive: true });
   writeFileSync("dist/coverage.json", JSON.stringify(coverage));
-  const { text, isEnough } = reportCoverage(coverage);
+  const { text, passed } = reportCoverage(coverage);
   console.log(`\nLines that the tests have run in their own processes:\n${text}`);
-  return status || (isEnough ? 0 : 1);
+  return status || (passed ? 0 : 1);
 }
 
 /**
@@ -161,24 +161,24 @@ function inBatches(files) {
   mkdirSync("dist/batches", { recursive: true });
   const batches = Array.from({ length: Math.ceil(sharing.length / batchSize) }, (_, number) => {
     const compiled = `dist/batches/${number}.js`;
-    const own = sharing.slice(number * batchSize, (number + 1) * batchSize);
-    const imports = own.map((file) => `import ${JSON.stringify(pathToFileURL(file.compiled).href)};\n`);
+    const batch = sharing.slice(number * batchSize, (number + 1) * batchSize);
+    const imports = batch.map((file) => `import ${JSON.stringify(pathToFileURL(file.compiled).href)};\n`);
     writeFileSync(compiled, imports.join(""));
     return { compiled };
   });
   return [...batches, ...files.filter((file) => !sharing.includes(file))];
 }
 
-function runHere(files, nodeOptions = [], variables = {}) {
+function runOnHost(files, nodeOptions = [], variables = {}) {
   // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates on each of our thousands of spawns.
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
   if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/npm-environment.ts
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
-  const atOnce = options.full ? together.long : together.quick;
+  const jobs = options.full ? concurrency.long : concurrency.quick;
   const args = [
     ...nodeOptions,
     ...testOptions,
-    `--test-concurrency=${atOnce}`,
+    `--test-concurrency=${jobs}`,
     ...files.map(({ compiled }) => compiled),
   ];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
@@ -196,21 +196,21 @@ async function runInGuests(files) {
       source.startsWith("test/cluster/") || readFileSync(source, "utf8").includes("clusterTests("),
   );
   const others = files.filter((file) => !clusters.includes(file));
-  const statuses = others.length === 0 ? [] : [await runThere(others, { countsInstructions: false })];
+  const statuses = others.length === 0 ? [] : [await runInVm(others, { countsInstructions: false })];
   const runClusters = async () => {
     for (let file = clusters.shift(); file !== undefined; file = clusters.shift())
-      statuses.push(await runThere([file], { countsInstructions: true }));
+      statuses.push(await runInVm([file], { countsInstructions: true }));
   };
-  await Promise.all(Array.from({ length: together.long }, runClusters));
+  await Promise.all(Array.from({ length: concurrency.long }, runClusters));
   return statuses.find((status) => status !== 0) ?? 0;
 }
 
-async function runThere(files, { countsInstructions }) {
+async function runInVm(files, { countsInstructions }) {
   const kernel = debianKernel(console.log);
   const uses = (peer) => usesPeer(process.cwd(), files, peer);
-  if (uses("docker-releases.ts")) for (const release of dockerReleases) release.folders();
-  if (uses("debian-system.ts")) debianSystemWithPrograms();
-  console.log(`\n== ${counted(files)} of tests in a guest with Linux ${kernel.version}`);
+  if (uses("docker-releases.ts")) for (const release of dockerReleases) release.dirs();
+  if (uses("debian-system.ts")) debianSystemWithDeps();
+  console.log(`\n== ${fileCount(files)} of tests in a guest with Linux ${kernel.version}`);
   const minutes =
     options.limit === undefined ? limitMinutes[options.all ? "all" : "chosen"] : Number(options.limit);
   if (!(minutes > 0)) throw new Error(`--limit takes minutes, not "${options.limit}"`);
@@ -223,16 +223,16 @@ async function runThere(files, { countsInstructions }) {
       command: [
         process.execPath,
         ...testOptions,
-        `--test-concurrency=${together.long}`,
+        `--test-concurrency=${concurrency.long}`,
         ...files.map(({ compiled }) => compiled),
       ],
-      folder: process.cwd(),
+      dir: process.cwd(),
       env: {
-        ...settings(),
+        ...guestEnv(),
         ...(process.stdout.isTTY ? { TERM: process.env.TERM ?? "linux" } : { NO_COLOR: "1" }),
       },
       countsInstructions,
-      limitMs: minutes * 60_000,
+      timeoutMs: minutes * 60_000,
       signal: interrupt.signal,
       output: (chunk) => process.stdout.write(chunk),
     });
@@ -245,15 +245,15 @@ async function runThere(files, { countsInstructions }) {
  * Returns the WEFT_* variables for the VM, such as WEFT_CRASH_SEED. Omits the scenario update flag, because
  * files written in the VM are discarded.
  */
-function settings() {
+function guestEnv() {
   const { WEFT_UPDATE_SCENARIOS: _, ...others } = process.env;
   return Object.fromEntries(Object.entries(others).filter(([name]) => name.startsWith("WEFT_")));
 }
 
-function told(where, files, status) {
-  return `${counted(files)} ${where}: ${status === 0 ? "passed" : `failed, status ${status}`}`;
+function summary(where, files, status) {
+  return `${fileCount(files)} ${where}: ${status === 0 ? "passed" : `failed, status ${status}`}`;
 }
 
-function counted(files) {
+function fileCount(files) {
   return files.length === 1 ? "1 file" : `${files.length} files`;
 }

@@ -40,11 +40,11 @@ function commandsBelow(path) {
 /** Memoized, because each help text is needed several times and requires spawning the CLI. */
 function helpOf(path) {
   const key = path.join(" ");
-  if (!helps.has(key)) helps.set(key, askForHelp(path));
+  if (!helps.has(key)) helps.set(key, runHelp(path));
   return helps.get(key);
 }
 
-function askForHelp(path) {
+function runHelp(path) {
   return execFileSync(process.execPath, [program, ...path, "--help"], {
     encoding: "utf8",
     env: { COLUMNS: "80" },

@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { z } from "zod";
-import { FiltersText, Tail } from "../dist/src/api/http/route.js";
+import { FiltersParam, Tail } from "../dist/src/api/http/route.js";
 import { routes } from "../dist/src/api/http/routes/index.js";
 import * as schemas from "../dist/src/api/schema/index.js";
 
@@ -40,7 +40,7 @@ else if (!existsSync(root + path) || readFileSync(root + path, "utf8") !== text)
 
 function methodOf(route) {
   const parameters = parametersOf(route);
-  const { reader, type } = resultOf(route.answer);
+  const { reader, type } = resultOf(route.response);
   const call = [JSON.stringify(route.method), JSON.stringify(route.path)];
   if (parameters.length > 0) call.push(`{ ${parameters.map(({ field }) => field).join(", ")} }`);
   const declarations = parameters.map(({ declaration }) => declaration).join(", ");
@@ -74,7 +74,7 @@ function queryDeclaration({ shape }) {
 
 /** Returns the caller-facing type of a query parameter. The schema's input type is always a string. */
 function queryType(schema) {
-  if (schema === FiltersText) return "api.Filters";
+  if (schema === FiltersParam) return "api.Filters";
   if (schema === Tail) return 'number | "all"';
   if (schemaNames.has(schema)) return nameOf(schema);
   const { type } = z.toJSONSchema(schema, { io: "input" });
@@ -84,18 +84,18 @@ function queryType(schema) {
 }
 
 /** Returns the BaseClient method that reads this kind of response, and its return type. */
-function resultOf(answer) {
-  switch (answer.kind) {
+function resultOf(response) {
+  switch (response.kind) {
     case "json":
-      return { reader: "json", type: `Promise<${nameOf(answer.schema)}>` };
+      return { reader: "json", type: `Promise<${nameOf(response.schema)}>` };
     case "list":
-      return { reader: "json", type: `Promise<readonly ${nameOf(answer.item)}[]>` };
+      return { reader: "json", type: `Promise<readonly ${nameOf(response.item)}[]>` };
     case "nothing":
       return { reader: "json", type: "Promise<void>" };
     case "text":
       return { reader: "text", type: "Promise<string>" };
     case "lines":
-      return { reader: "lines", type: `AsyncGenerator<${nameOf(answer.item)}>` };
+      return { reader: "lines", type: `AsyncGenerator<${nameOf(response.item)}>` };
     case "bytes":
       return { reader: "bytes", type: "AsyncGenerator<Uint8Array>" };
     case "upgrade":

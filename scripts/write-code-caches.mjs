@@ -17,14 +17,14 @@ const commands = {
 
 await writeCodeCaches(resolve(process.argv[2]));
 
-async function writeCodeCaches(folder) {
-  const socketFolder = mkdtempSync(join(tmpdir(), "weft-build-"));
-  const socket = join(socketFolder, "socket");
-  const server = createServer((_request, answer) => answer.end("[]")).listen(socket);
+async function writeCodeCaches(dir) {
+  const socketDir = mkdtempSync(join(tmpdir(), "weft-build-"));
+  const socket = join(socketDir, "socket");
+  const server = createServer((_request, response) => response.end("[]")).listen(socket);
   try {
     await once(server, "listening");
     for (const [name, run] of Object.entries(commands)) {
-      const bundle = join(folder, name);
+      const bundle = join(dir, name);
       const { exports, script } = loadBundle(bundle);
       if ((await run(exports, environmentFor(socket))) !== 0)
         throw new Error(`the command of ${name} has failed`);
@@ -32,7 +32,7 @@ async function writeCodeCaches(folder) {
     }
   } finally {
     server.close();
-    rmSync(socketFolder, { recursive: true });
+    rmSync(socketDir, { recursive: true });
   }
 }
 

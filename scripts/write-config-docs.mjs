@@ -20,8 +20,8 @@ const [before, after] = [written.split(begin)[0], written.split(end)[1]];
 if (after === undefined) throw new Error(`docs/guides/daemon.md has no ${begin.trim()} and ${end.trim()}`);
 
 let stale = false;
-hold(schemaFile, `${JSON.stringify(schema, null, 2)}\n`);
-hold(page, before + begin + table + end + after);
+writeOrCheck(schemaFile, `${JSON.stringify(schema, null, 2)}\n`);
+writeOrCheck(page, before + begin + table + end + after);
 const policyFile = {
   title: "weft's network policies",
   ...z.toJSONSchema(z.union([Policy, z.array(Policy)]), { io: "input" }),
@@ -29,13 +29,13 @@ const policyFile = {
 // The CLI reads label values verbatim, so numbers and booleans are valid too.
 for (const name of ["PolicySelector", "PolicyPeer"])
   policyFile.$defs[name].properties.labels.additionalProperties.type = ["string", "number", "boolean"];
-hold(
+writeOrCheck(
   new URL("../docs/reference/policy.schema.json", import.meta.url),
   `${JSON.stringify(policyFile, null, 2)}\n`,
 );
 if (stale) process.exit(1);
 
-function hold(file, text) {
+function writeOrCheck(file, text) {
   if (!process.argv.includes("--check")) writeFileSync(file, text);
   else if (!existsSync(file) || readFileSync(file, "utf8") !== text) {
     console.error(`${file.pathname} is not what the schema in src/ says: run npm run config-docs`);
@@ -46,7 +46,7 @@ function hold(file, text) {
 /** Returns a human-readable description of a schema's type. */
 function typeOf({
   const: only,
-  enum: words,
+  enum: choices,
   type,
   minimum,
   maximum,
@@ -55,7 +55,7 @@ function typeOf({
   additionalProperties,
 }) {
   if (only !== undefined) return `\`${JSON.stringify(only)}\``;
-  if (words !== undefined) return words.map((word) => `\`"${word}"\``).join(", ");
+  if (choices !== undefined) return choices.map((choice) => `\`"${choice}"\``).join(", ");
   if (type === "array")
     return `a list of ${items.type === "object" ? fieldsOf(items.properties) : `${items.type}s`}`;
   if (properties !== undefined) return fieldsOf(properties);

@@ -15,7 +15,7 @@ for (const proto of protos.sort()) {
   const target = join(root, "src", proto.replace(/\.proto$/, "_pb.ts"));
   const text = withoutEnums(generated(join(root, "src", proto)));
   if (!check) writeFileSync(target, text);
-  else if (readOr(target) !== text) {
+  else if (tryRead(target) !== text) {
     console.error(`${target} is not what its .proto says: run npm run proto`);
     stale++;
   }
@@ -53,7 +53,7 @@ function withoutEnums(text) {
   });
 }
 
-function readOr(file) {
+function tryRead(file) {
   try {
     return readFileSync(file, "utf8");
   } catch {

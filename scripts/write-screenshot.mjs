@@ -2,12 +2,12 @@
 import { mkdtempSync, rmdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openLabShop } from "../dist/examples/demo/lab-shop.js";
+import { startLabShop } from "../dist/examples/demo/lab-shop.js";
 import { Shell } from "../dist/examples/demo/shell.js";
 import { withMap } from "../dist/test/ui/page/map-page.js";
 import { startUi } from "../dist/test/ui/running-ui.js";
 
-async function photograph(map) {
+async function capture(map) {
   await map.line("denied", "report", "db").waitFor();
   await map.panel.getByText("What the map lacks").waitFor({ state: "detached" });
   await (await map.rowsOf("Flows"))
@@ -19,14 +19,14 @@ async function photograph(map) {
   await map.page.screenshot({ path: "docs/images/map.png" });
 }
 
-const folder = mkdtempSync(join(tmpdir(), "weft-screenshot-"));
-const env = { WEFT_LAB: join(folder, "lab") };
+const dir = mkdtempSync(join(tmpdir(), "weft-screenshot-"));
+const env = { WEFT_LAB: join(dir, "lab") };
 const host = new Shell("/proc/self/ns/net", "host ", env);
 try {
-  await openLabShop(host);
+  await startLabShop(host);
   try {
     const ui = await startUi(["lab", "ui", "--no-open"], env);
-    await withMap(ui.url, photograph, {
+    await withMap(ui.url, capture, {
       viewport: { width: 1240, height: 856 },
       deviceScaleFactor: 1.5,
     }).finally(ui.stop);
@@ -34,5 +34,5 @@ try {
     await host.weft(["lab", "down"]);
   }
 } finally {
-  rmdirSync(folder);
+  rmdirSync(dir);
 }

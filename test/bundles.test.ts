@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "./fixture-file.ts";
+import { repositoryDir } from "./fixture-file.ts";
 
 /** Returns the source of a bundle file and everything it statically imports. */
 function loadedBy(file: string): string {
-  const text = readFileSync(join(repositoryFolder(), "dist/bundle", file), "utf8");
+  const text = readFileSync(join(repositoryDir(), "dist/bundle", file), "utf8");
   const imported = [...text.matchAll(/^(?:import|\} from|import .* from) "\.\/([^"]+)";$/gm)];
   return [text, ...imported.map(([, name = ""]) => loadedBy(name))].join("\n");
 }

@@ -3,11 +3,11 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ciGroups } from "./ci-groups.ts";
-import { repositoryFolder } from "./fixture-file.ts";
+import { repositoryDir } from "./fixture-file.ts";
 
 test("every file listed in a CI group exists and is listed only once", () => {
   const files = Object.values(ciGroups).flat();
-  const missing = files.filter((file) => !existsSync(join(repositoryFolder(), file)));
+  const missing = files.filter((file) => !existsSync(join(repositoryDir(), file)));
   assert.deepEqual(missing, []);
   assert.deepEqual(files, [...new Set(files)]);
 });

@@ -3,21 +3,21 @@ import path from "node:path";
 import { fileURLToPath } from "node:url";
 
 /** Returns the repository root. Tests run from dist, but fixtures stay in the source tree. */
-export function repositoryFolder(): string {
-  let folder = path.dirname(fileURLToPath(import.meta.url));
+export function repositoryDir(): string {
+  let dir = path.dirname(fileURLToPath(import.meta.url));
   for (;;) {
-    const file = path.join(folder, "package.json");
+    const file = path.join(dir, "package.json");
     if (existsSync(file)) {
       const { name } = JSON.parse(readFileSync(file, "utf8")) as { name?: unknown }; // npm's format
-      if (name === "weft") return folder;
+      if (name === "weft") return dir;
     }
-    const parent = path.dirname(folder);
-    if (parent === folder) throw new Error("no package.json of weft above the tests");
-    folder = parent;
+    const parent = path.dirname(dir);
+    if (parent === dir) throw new Error("no package.json of weft above the tests");
+    dir = parent;
   }
 }
 
 /** Reads a text file under test/fixtures. */
 export function readFixture(name: string): string {
-  return readFileSync(path.join(repositoryFolder(), "test/fixtures", name), "utf8");
+  return readFileSync(path.join(repositoryDir(), "test/fixtures", name), "utf8");
 }

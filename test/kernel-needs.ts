@@ -10,14 +10,14 @@ import * as sys from "../src/kernel/syscalls.ts";
  */
 export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter", "AppArmor"] as const;
 
-export type Need = (typeof needNames)[number];
+export type KernelNeed = (typeof needNames)[number];
 
 export const IPPROTO_SCTP = 132;
 
 /** Returns the required features that this kernel is missing, with their module names. */
 export function unmetNeeds(
-  needs: readonly Need[],
-): readonly { readonly name: Need; readonly module: string }[] {
+  needs: readonly KernelNeed[],
+): readonly { readonly name: KernelNeed; readonly module: string }[] {
   const features = probeFeatures(
     needs.filter(
       (need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter" && need !== "AppArmor",

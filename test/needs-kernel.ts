@@ -1,4 +1,4 @@
-import { type Need, unmetNeeds } from "./kernel-needs.ts";
+import { type KernelNeed, unmetNeeds } from "./kernel-needs.ts";
 
 /**
  * Declares the kernel features that a test file requires, and throws if any is missing. Call it unindented,
@@ -9,9 +9,9 @@ import { type Need, unmetNeeds } from "./kernel-needs.ts";
  * scripts/test.mjs parses the call without running the file. If the local kernel is missing a feature, the
  * file runs in a VM with Debian's kernel (CONTRIBUTING.md, "Tests that need kernel features").
  */
-export function needsKernel(...names: readonly Need[]): void {
+export function needsKernel(...names: readonly KernelNeed[]): void {
   const missing = unmetNeeds(names);
   if (missing.length === 0) return;
-  const words = missing.map(({ name, module }) => `${name} (module ${module})`).join(", ");
-  throw new Error(`this kernel lacks ${words}; npm run test:vm runs these tests on one that has it`);
+  const list = missing.map(({ name, module }) => `${name} (module ${module})`).join(", ");
+  throw new Error(`this kernel lacks ${list}; npm run test:vm runs these tests on one that has it`);
 }

@@ -18,10 +18,10 @@ import {
   createNetns,
   inNetns,
   inNetnsAt,
-  mountPrivateFolder,
+  mountPrivateDir,
   openNetns,
   removeNetns,
-  unmountPrivateFolder,
+  unmountPrivateDir,
 } from "../src/kernel/netns.ts";
 import * as sys from "../src/kernel/syscalls.ts";
 
@@ -93,7 +93,7 @@ let fdsBefore: ReadonlyMap<string, string> = new Map();
 /** One test's namespaces under a private mount, plus the processes and sockets to clean up first. */
 class NetnsGroup {
   readonly members: readonly TestNetns[];
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #children = new Set<ChildProcess>();
   readonly #sockets: NetlinkSocket[] = [];
   #removed = false;
@@ -104,8 +104,8 @@ class NetnsGroup {
       inNetnsAt("/proc/thread-self/ns/net", () => {}); // caches the home netns fd before the leak baseline
     }
     if (active.size === 0) fdsBefore = openFds();
-    this.#folder = path.join(realpathSync(os.tmpdir()), `${folderPrefix}${process.pid}-${started++}`);
-    mountPrivateFolder(this.#folder);
+    this.#dir = path.join(realpathSync(os.tmpdir()), `${dirPrefix}${process.pid}-${started++}`);
+    mountPrivateDir(this.#dir);
     const members: TestNetns[] = [];
     this.members = members;
     active.add(this);
@@ -118,7 +118,7 @@ class NetnsGroup {
   }
 
   #create(name: string): TestNetns {
-    const file = path.join(this.#folder, name);
+    const file = path.join(this.#dir, name);
     createNetns(file);
     const fd = openNetns(file);
     return {
@@ -144,20 +144,20 @@ class NetnsGroup {
 
   /** Tears everything down and throws if the test leaked any resources. */
   async end(): Promise<void> {
-    const left: string[] = [];
+    const leaks: string[] = [];
     try {
-      await Promise.all([...this.#children].map(killed));
+      await Promise.all([...this.#children].map(killAndWait));
       for (const socket of this.#sockets) socket.close();
       // Keep the namespaces open during this check, or their inode numbers could be reused.
-      left.push(...(await gone(() => processesIn(this.members))));
+      leaks.push(...(await pollLeaks(() => processesIn(this.members))));
     } finally {
       this.remove();
     }
-    if (existsSync(this.#folder)) left.push(`folder ${this.#folder}`);
-    left.push(...mountsBelow(this.#folder));
+    if (existsSync(this.#dir)) leaks.push(`folder ${this.#dir}`);
+    leaks.push(...mountsBelow(this.#dir));
     // Concurrent tests share one fd table, so only the last one to finish checks for leaked fds.
-    if (active.size === 0) left.push(...(await gone(fdsSince)));
-    if (left.length > 0) throw new Error(`the test left behind: ${left.join(", ")}`);
+    if (active.size === 0) leaks.push(...(await pollLeaks(fdsSince)));
+    if (leaks.length > 0) throw new Error(`the test left behind: ${leaks.join(", ")}`);
   }
 
   /** Removes the namespaces and their directory. Synchronous so that it can run on process exit. */
@@ -169,7 +169,7 @@ class NetnsGroup {
       sys.close(fd);
       removeNetns(file);
     }
-    unmountPrivateFolder(this.#folder);
+    unmountPrivateDir(this.#dir);
   }
 }
 
@@ -177,16 +177,16 @@ process.once("exit", () => {
   for (const group of [...active]) group.remove();
 });
 
-const folderPrefix = "weft-test-";
+const dirPrefix = "weft-test-";
 
 /** Removes directories left behind by test processes that were killed. */
 function removeLeftovers(): void {
   const parent = realpathSync(os.tmpdir());
   for (const name of readdirSync(parent)) {
-    const pid = name.startsWith(folderPrefix) ? Number.parseInt(name.slice(folderPrefix.length), 10) : 0;
+    const pid = name.startsWith(dirPrefix) ? Number.parseInt(name.slice(dirPrefix.length), 10) : 0;
     if (!(pid > 0) || existsSync(`/proc/${pid}`)) continue;
     try {
-      unmountPrivateFolder(path.join(parent, name));
+      unmountPrivateDir(path.join(parent, name));
     } catch {
       // A concurrent test process removed it first.
     }
@@ -202,7 +202,7 @@ function execute(command: string, args: readonly string[]): string {
   );
 }
 
-async function killed(child: ChildProcess): Promise<void> {
+async function killAndWait(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return;
   const exited = once(child, "exit");
   child.kill("SIGKILL");
@@ -214,7 +214,7 @@ async function killed(child: ChildProcess): Promise<void> {
  * spent sleeping counts: one check can block past the grace period while the kernel grows the fd table, and
  * no close callbacks can run during that time.
  */
-async function gone(find: () => string[]): Promise<string[]> {
+async function pollLeaks(find: () => string[]): Promise<string[]> {
   const pauseMs = 5;
   for (let pausedMs = 0; ; pausedMs += pauseMs) {
     const found = find();
@@ -234,12 +234,10 @@ function processesIn(namespaces: readonly TestNetns[]): string[] {
   return found;
 }
 
-function mountsBelow(folder: string): string[] {
+function mountsBelow(dir: string): string[] {
   const lines = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
   const points = lines.map((line) => line.split(" ")[4] ?? "");
-  return points
-    .filter((point) => point === folder || point.startsWith(`${folder}/`))
-    .map((p) => `mount ${p}`);
+  return points.filter((point) => point === dir || point.startsWith(`${dir}/`)).map((p) => `mount ${p}`);
 }
 
 /** Lists the descriptors that a test could leak: sockets, namespaces and fixture files. */
@@ -251,7 +249,7 @@ function openFds(): Map<string, string> {
     const target = linkTarget(`/proc/self/fd/${fd}`);
     // Match by device, because a namespace fd's link target becomes "/" once its bind mount is gone.
     if (file?.dev === namespaceDevice) fds.set(fd, `namespace ${file.ino}`);
-    else if (target.startsWith("socket:") || target.includes(folderPrefix)) fds.set(fd, target);
+    else if (target.startsWith("socket:") || target.includes(dirPrefix)) fds.set(fd, target);
   }
   return fds;
 }

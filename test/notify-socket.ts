@@ -18,7 +18,7 @@ export class NotifySocket {
   }
 
   /** Returns the messages received since the last call. */
-  heard(): readonly string[] {
+  received(): readonly string[] {
     const messages: string[] = [];
     const buffer = Buffer.alloc(4096);
     for (;;) {

@@ -10,12 +10,12 @@ import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { isWeftError } from "../src/core/index.ts";
-import { StableNames, tablesOf } from "./cnm/records/tables-text.ts";
+import { dumpState, StableNames } from "./cnm/records/tables-text.ts";
 import { runCommand } from "./cnm/scenario-commands.ts";
 import { StaticRouteDriver } from "./cnm/static-route-driver.ts";
 import { WireDriver } from "./cnm/wire-driver.ts";
 import { type World, type WorldOptions, withLinux } from "./cnm/world.ts";
-import { repositoryFolder } from "./fixture-file.ts";
+import { repositoryDir } from "./fixture-file.ts";
 
 /** Whether to regenerate the golden files instead of comparing against them. */
 export const updating = process.env.WEFT_UPDATE_SCENARIOS === "1";
@@ -25,8 +25,8 @@ export const scenarioOptions: WorldOptions = {
   drivers: (_hand, facts) => [new StaticRouteDriver(facts), new WireDriver()],
 };
 
-function folder(): string {
-  return join(repositoryFolder(), "test/scenarios");
+function dir(): string {
+  return join(repositoryDir(), "test/scenarios");
 }
 
 /** Scenario groups by kernel requirement: none, macvlan, or the full Debian kernel. */
@@ -34,25 +34,25 @@ export const scenarioNeeds = ["", "macvlan", "full-kernel"] as const;
 
 /** Lists the scenarios in one group. Each name includes its subdirectory. */
 export function scenarioNames(needs: (typeof scenarioNeeds)[number]): readonly string[] {
-  const files = readdirSync(join(folder(), needs)).filter((name) => name.endsWith(".txt"));
+  const files = readdirSync(join(dir(), needs)).filter((name) => name.endsWith(".txt"));
   return files.map((name) => join(needs, name.slice(0, -".txt".length))).sort();
 }
 
 /** Reads a scenario's golden file. */
 export function readScenario(name: string): string {
-  return readFileSync(join(folder(), `${name}.txt`), "utf8");
+  return readFileSync(join(dir(), `${name}.txt`), "utf8");
 }
 
 /** Overwrites a scenario's golden file. */
 export function writeScenario(name: string, text: string): void {
-  writeFileSync(join(folder(), `${name}.txt`), text);
+  writeFileSync(join(dir(), `${name}.txt`), text);
 }
 
 /** Runs a scenario's commands and returns the transcript with their actual results. */
 export async function playScenario(world: World, text: string): Promise<string> {
   const names = new StableNames();
   const out: string[] = [];
-  let tables = await tablesOf(world, names);
+  let tables = await dumpState(world, names);
   for (const line of text.split("\n")) {
     if (line.startsWith("#") || line === "") out.push(line);
     if (!line.startsWith("$")) continue;
@@ -72,7 +72,7 @@ export async function playScenario(world: World, text: string): Promise<string> 
 }
 
 /** Defines a test that runs a scenario on the real kernel and compares it with its golden file. */
-export function comesOutOnLinux(name: string): void {
+export function testOnLinux(name: string): void {
   test(`scenario ${name} matches its golden file on Linux`, () =>
     withLinux(async (world) => {
       const text = readScenario(name);
@@ -83,7 +83,7 @@ export function comesOutOnLinux(name: string): void {
 async function settledTables(world: World, names: StableNames): Promise<readonly string[]> {
   names.learn(world);
   await world.settle();
-  return tablesOf(world, names);
+  return dumpState(world, names);
 }
 
 async function outcomeOf(world: World, names: StableNames, command: string): Promise<readonly string[]> {

@@ -1,6 +1,6 @@
 import { needsKernel } from "./needs-kernel.ts";
-import { comesOutOnLinux, scenarioNames } from "./scenario-runner.ts";
+import { scenarioNames, testOnLinux } from "./scenario-runner.ts";
 
 needsKernel("macvlan");
 
-for (const name of scenarioNames("macvlan")) comesOutOnLinux(name);
+for (const name of scenarioNames("macvlan")) testOnLinux(name);

@@ -1,24 +1,24 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withTwin } from "./cnm/world.ts";
+import { withFakeHost } from "./cnm/world.ts";
 import {
-  comesOutOnLinux,
   playScenario,
   readScenario,
   scenarioNames,
   scenarioNeeds,
   scenarioOptions,
+  testOnLinux,
   updating,
   writeScenario,
 } from "./scenario-runner.ts";
 
 for (const name of scenarioNeeds.flatMap(scenarioNames))
   test(`scenario ${name} matches its golden file in a dry run`, () =>
-    withTwin(async (world) => {
+    withFakeHost(async (world) => {
       const text = readScenario(name);
       const played = await playScenario(world, text);
       if (updating) writeScenario(name, played);
       else assert.equal(played, text);
     }, scenarioOptions));
 
-for (const name of scenarioNames("")) comesOutOnLinux(name);
+for (const name of scenarioNames("")) testOnLinux(name);

@@ -18,7 +18,7 @@ interface TimedCommand {
   readonly argv: readonly [string, ...string[]];
   readonly env?: Readonly<Record<string, string>>;
   readonly input?: string;
-  readonly aim?: number;
+  readonly target?: number;
   readonly after?: () => Promise<unknown>;
 }
 
@@ -34,7 +34,7 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
         const leadership = ["run", "-d", "--name", "leadership", dockerImage, "sleep", "1000000"];
         await runProgram(ownNetns, docker[0], [...docker.slice(1), ...leadership]);
         figures.push(
-          ...(await byTurns(rounds * 4, [
+          ...(await timeInterleaved(rounds * 4, [
             ...weftCommands(daemon),
             cniAdd(daemon, container.path),
             ...dockerCommands(docker),
@@ -45,7 +45,7 @@ export async function commandLine(rounds: number): Promise<readonly DaemonFigure
             unit: "ms",
             figure: (await timed(20, () => daemon.client.containers())).medianMs,
           },
-          await ownWork(daemon, "createAttachment"),
+          await daemonLatency(daemon, "createAttachment"),
         );
       }),
     );
@@ -58,9 +58,9 @@ function weftCommands(daemon: TestDaemon): readonly TimedCommand[] {
   const env = { WEFT_HOST: daemon.socketPath };
   const remove = () => daemon.client.removeContainer("timed", { force: true });
   return [
-    { what: "weft version", argv: [...weft, "version"], env, aim: 120 },
-    { what: "weft network ls", argv: [...weft, "network", "ls"], env, aim: 120 },
-    { what: "weft ps", argv: [...weft, "ps"], env, aim: 120 },
+    { what: "weft version", argv: [...weft, "version"], env, target: 120 },
+    { what: "weft network ls", argv: [...weft, "network", "ls"], env, target: 120 },
+    { what: "weft ps", argv: [...weft, "ps"], env, target: 120 },
     {
       what: "weft run -d",
       argv: [...weft, "run", "-d", "--name", "timed", "--rootfs", "/", ...idleCommand],
@@ -91,7 +91,7 @@ function cniAdd(daemon: TestDaemon, netns: string): TimedCommand {
 }
 
 /** Reads the mean duration of an operation from the daemon's metrics. */
-async function ownWork(daemon: TestDaemon, operation: string): Promise<DaemonFigure> {
+async function daemonLatency(daemon: TestDaemon, operation: string): Promise<DaemonFigure> {
   const metrics = await daemon.ok("metrics");
   const [sum = 0, count = 0] = ["sum", "count"].map((part) =>
     Number(new RegExp(`_seconds_${part}\\{operation="${operation}".*\\} (.*)`).exec(metrics)?.[1]),
@@ -120,7 +120,10 @@ function dockerCommands(docker: readonly [string, ...string[]]): readonly TimedC
 }
 
 /** Returns each command's median duration in ms, after one warm-up round. */
-async function byTurns(rounds: number, commands: readonly TimedCommand[]): Promise<readonly DaemonFigure[]> {
+async function timeInterleaved(
+  rounds: number,
+  commands: readonly TimedCommand[],
+): Promise<readonly DaemonFigure[]> {
   const all = commands.map((command) => ({ command, samples: [] as number[] }));
   for (let round = 0; round <= rounds; round++)
     for (const { command, samples } of all) {
@@ -128,11 +131,11 @@ async function byTurns(rounds: number, commands: readonly TimedCommand[]): Promi
       if (round > 0) samples.push(took);
       await command.after?.();
     }
-  return all.map(({ command: { what, aim }, samples }) => ({
+  return all.map(({ command: { what, target }, samples }) => ({
     what,
     unit: "ms",
     figure: quantile(samples, 0.5),
-    ...(aim !== undefined && { aim }),
+    ...(target !== undefined && { target }),
   }));
 }
 
@@ -154,9 +157,9 @@ async function upTime(rounds: number): Promise<DaemonFigure> {
   const samples: number[] = [];
   for (let round = 0; round < rounds; round++)
     await withDaemon(
-      async ({ netns, folders }) => {
+      async ({ netns, dirs }) => {
         const start = performance.now();
-        netns.exec(process.execPath, weftProgram, "up", ...folders);
+        netns.exec(process.execPath, weftProgram, "up", ...dirs);
         samples.push(performance.now() - start);
       },
       { started: false },

@@ -4,14 +4,14 @@ export interface DaemonFigure {
   readonly unit: "ms" | "MB" | "kB" | "s" | "";
   readonly figure: number;
   /** Target upper bound, if any. */
-  readonly aim?: number;
+  readonly target?: number;
 }
 
 const [textWidth, width] = [80, 10];
 
 export function daemonTable(figures: readonly DaemonFigure[]): readonly string[] {
-  return figures.map(({ what, unit, figure, aim }) => {
-    const end = aim === undefined ? "" : `  (target: below ${aim}${figure < aim ? "" : ", missed"})`;
+  return figures.map(({ what, unit, figure, target }) => {
+    const end = target === undefined ? "" : `  (target: below ${target}${figure < target ? "" : ", missed"})`;
     return `${what.padEnd(textWidth)}${figure.toFixed(1).padStart(width)} ${unit}${end}`.trimEnd();
   });
 }

@@ -1,15 +1,15 @@
 import {
-  type CrowdOptions,
-  crowdName,
+  containerName,
+  createLoad,
   idleCommand,
-  makeCrowd,
-  removeCrowd,
+  type LoadOptions,
+  removeLoad,
 } from "../../test/e2e/daemon/crowd.ts";
-import { accountOf, assertHostHolds } from "../../test/e2e/daemon/host-account.ts";
+import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-account.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 import { timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
-import { available, monitorsOf, residentOf } from "./process-memory.ts";
+import { availableMemory, monitorsOf, rssOf } from "./process-memory.ts";
 
 const seconds = async (work: () => Promise<unknown>) => {
   const start = performance.now();
@@ -19,7 +19,7 @@ const seconds = async (work: () => Promise<unknown>) => {
 
 /** Measures time and memory while 200 concurrent clients create and remove containers. */
 export async function manySandboxes(sandboxes: number, rounds: number): Promise<readonly DaemonFigure[]> {
-  const crowd: CrowdOptions = {
+  const load: LoadOptions = {
     clients: 200,
     sandboxes,
     networks: Math.ceil(sandboxes / 200),
@@ -27,27 +27,27 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
   };
   const figures: DaemonFigure[] = [];
   await withDaemon(async (daemon) => {
-    const before = { daemon: residentOf(daemon.pid), machine: available() };
-    const making = await seconds(() => makeCrowd(daemon, crowd));
-    const made = { daemon: residentOf(daemon.pid), machine: available() };
+    const before = { daemon: rssOf(daemon.pid), machine: availableMemory() };
+    const createTime = await seconds(() => createLoad(daemon, load));
+    const after = { daemon: rssOf(daemon.pid), machine: availableMemory() };
     const [monitor = 0] = monitorsOf(daemon);
-    const title = `${crowd.clients} concurrent clients, ${sandboxes} containers`;
+    const title = `${load.clients} concurrent clients, ${sandboxes} containers`;
     const each = (mb: number) => (mb * 1000) / sandboxes;
     figures.push(
-      { what: `${title}: create all`, unit: "s", figure: making },
+      { what: `${title}: create all`, unit: "s", figure: createTime },
       { what: "  daemon RSS with no containers", unit: "MB", figure: before.daemon },
-      { what: `  with ${sandboxes}`, unit: "MB", figure: made.daemon },
-      { what: "  per container", unit: "kB", figure: each(made.daemon - before.daemon) },
+      { what: `  with ${sandboxes}`, unit: "MB", figure: after.daemon },
+      { what: "  per container", unit: "kB", figure: each(after.daemon - before.daemon) },
       {
         what: "  RSS of one conmon process",
         unit: "kB",
-        figure: residentOf(monitor) * 1000,
+        figure: rssOf(monitor) * 1000,
       },
-      { what: "  RSS of one container process", unit: "kB", figure: await commandMemory(daemon) },
+      { what: "  RSS of one container process", unit: "kB", figure: await containerMemory(daemon) },
       {
         what: "  total host memory per container, including kernel memory",
         unit: "kB",
-        figure: each(before.machine - made.machine),
+        figure: each(before.machine - after.machine),
       },
       ...(await listing(daemon, sandboxes, rounds)),
     );
@@ -55,29 +55,29 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
     const restart = await seconds(() => daemon.start());
     figures.push(
       { what: `  ready again after kill -9 with ${sandboxes}`, unit: "ms", figure: restart * 1000 },
-      { what: "  daemon RSS after the restart", unit: "MB", figure: residentOf(daemon.pid) },
+      { what: "  daemon RSS after the restart", unit: "MB", figure: rssOf(daemon.pid) },
     );
-    await assertHostHolds(daemon, await accountOf(daemon));
+    await assertHostMatches(daemon, await inventoryOf(daemon));
     figures.push({
       what: "  remove all",
       unit: "s",
-      figure: await seconds(() => removeCrowd(daemon, crowd)),
+      figure: await seconds(() => removeLoad(daemon, load)),
     });
-    await assertHostHolds(daemon, await accountOf(daemon));
+    await assertHostMatches(daemon, await inventoryOf(daemon));
   });
   return figures;
 }
 
 /** Returns the RSS of the first container's process, in kB. */
-async function commandMemory({ client }: TestDaemon): Promise<number> {
-  return residentOf((await client.container(crowdName(0))).State.Pid) * 1000;
+async function containerMemory({ client }: TestDaemon): Promise<number> {
+  return rssOf((await client.container(containerName(0))).State.Pid) * 1000;
 }
 
 async function listing(daemon: TestDaemon, count: number, rounds: number): Promise<readonly DaemonFigure[]> {
   const api = await timed(rounds * 2, () => daemon.client.containers(), 3);
   const whole = await timed(rounds * 2, () => daemon.ok("ps"), 1);
   return [
-    { what: `  weft ps with ${count}: API latency`, unit: "ms", figure: api.medianMs, aim: 200 },
-    { what: `  weft ps with ${count}: end to end`, unit: "ms", figure: whole.medianMs, aim: 200 },
+    { what: `  weft ps with ${count}: API latency`, unit: "ms", figure: api.medianMs, target: 200 },
+    { what: `  weft ps with ${count}: end to end`, unit: "ms", figure: whole.medianMs, target: 200 },
   ];
 }

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import type { TestDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 
 /** Returns a process's RSS in MB (VmRSS in proc_pid_status(5)). Throws if it has exited. */
-export function residentOf(pid: number): number {
+export function rssOf(pid: number): number {
   return megabytes(readFileSync(`/proc/${pid}/status`, "utf8"), "VmRSS");
 }
 
@@ -15,7 +15,7 @@ export function monitorsOf(daemon: Pick<TestDaemon, "processes">): readonly numb
 }
 
 /** Returns the host's available memory, in MB. */
-export function available(): number {
+export function availableMemory(): number {
   return megabytes(readFileSync("/proc/meminfo", "utf8"), "MemAvailable");
 }
 

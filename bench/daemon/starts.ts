@@ -1,6 +1,6 @@
-import { Conversation, echoServer } from "../../test/e2e/daemon/conversation.ts";
-import { type CrowdOptions, makeCrowd } from "../../test/e2e/daemon/crowd.ts";
-import { accountOf, assertHostHolds } from "../../test/e2e/daemon/host-account.ts";
+import { EchoClient, echoServer } from "../../test/e2e/daemon/conversation.ts";
+import { createLoad, type LoadOptions } from "../../test/e2e/daemon/crowd.ts";
+import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-account.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 import { until } from "../../test/e2e/until.ts";
 import { hostAddresses, joinToHost } from "../../test/e2e/uplink.ts";
@@ -27,47 +27,47 @@ export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure
       },
       { started: false },
     );
-  return [{ what: "ready without a store", unit: "ms", figure: quantile(samples, 0.5), aim: 500 }];
+  return [{ what: "ready without a store", unit: "ms", figure: quantile(samples, 0.5), target: 500 }];
 }
 
 /** Measures restart time with many endpoints and published ports, and checks that connections survive. */
 export async function fullStarts(endpoints: number, rounds: number): Promise<readonly DaemonFigure[]> {
-  const crowd: CrowdOptions = {
+  const load: LoadOptions = {
     clients: 50,
     sandboxes: endpoints - connections,
     networks: Math.ceil(endpoints / 500),
     firstPort: 10_000,
   };
-  const [ends, kills]: [number[], number[]] = [[], []];
+  const [stops, kills]: [number[], number[]] = [[], []];
   await withDaemon(
     async (daemon) => {
-      await makeCrowd(daemon, crowd);
-      const open = await converse(daemon);
+      await createLoad(daemon, load);
+      const open = await openConnections(daemon);
       for (let round = 0; round < rounds; round++)
         for (const [samples, signal] of [
-          [ends, "SIGTERM"],
+          [stops, "SIGTERM"],
           [kills, "SIGKILL"],
         ] as const) {
           await daemon.kill(signal);
-          await goOn(open);
+          await assertAlive(open);
           samples.push(await startTime(daemon));
-          await goOn(open);
+          await assertAlive(open);
         }
       for (const one of open) one.end();
-      await assertHostHolds(daemon, await accountOf(daemon));
+      await assertHostMatches(daemon, await inventoryOf(daemon));
     },
     { prepare: joinToHost },
   );
   const what = `ready with ${endpoints} endpoints and published ports,`;
   return [
-    { what: `${what} after SIGTERM`, unit: "ms", figure: quantile(ends, 0.5), aim: 3000 },
-    { what: `${what} after kill -9`, unit: "ms", figure: quantile(kills, 0.5), aim: 3000 },
+    { what: `${what} after SIGTERM`, unit: "ms", figure: quantile(stops, 0.5), target: 3000 },
+    { what: `${what} after kill -9`, unit: "ms", figure: quantile(kills, 0.5), target: 3000 },
   ];
 }
 
 /** Opens connections from an external host, each through a different published port. */
-async function converse(daemon: TestDaemon): Promise<readonly Conversation[]> {
-  const open: Conversation[] = [];
+async function openConnections(daemon: TestDaemon): Promise<readonly EchoClient[]> {
+  const open: EchoClient[] = [];
   for (let i = 0; i < connections; i++) {
     const port = firstEchoPort + i;
     const command = ["busybox", "nc", "-w", "2", "127.0.0.1", String(port)];
@@ -86,12 +86,12 @@ async function converse(daemon: TestDaemon): Promise<readonly Conversation[]> {
       "the echo server is listening",
       async () => (await daemon.weft("exec", `echo${i}`, ...command)).status === 0,
     );
-    open.push(new Conversation(daemon.outside, hostAddresses.ipv4, port));
+    open.push(new EchoClient(daemon.outside, hostAddresses.ipv4, port));
   }
-  await goOn(open);
+  await assertAlive(open);
   return open;
 }
 
-async function goOn(open: readonly Conversation[]): Promise<void> {
-  await Promise.all(open.map((one) => one.goOn()));
+async function assertAlive(open: readonly EchoClient[]): Promise<void> {
+  await Promise.all(open.map((one) => one.roundTrip()));
 }

@@ -7,11 +7,11 @@ import { setTimeout as delay } from "node:timers/promises";
 import { encode, RECURSION_DESIRED } from "dns-packet";
 import { isKernelError } from "../../src/kernel/kernel-error.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
-import type { AskerFigures } from "./asker.ts";
+import type { QueryLatencies } from "./asker.ts";
 
 const pauseMs = 1;
 /** Slower responses count as lost, as they would for a stub resolver. */
-const limitMs = 1000;
+const timeoutMs = 1000;
 const [server = "", name = ""] = process.argv.slice(2);
 
 const address = Buffer.alloc(16); // struct sockaddr_in
@@ -20,7 +20,7 @@ address.writeUInt16BE(53, 2);
 address.set(server.split(".").map(Number), 4);
 const fd = sys.socket(sys.AF_INET, sys.SOCK_DGRAM, 0);
 sys.connect(fd, address, server);
-sys.setReceiveTimeout(fd, limitMs);
+sys.setReceiveTimeout(fd, timeoutMs);
 
 const latenciesMs: number[] = [];
 let lost = 0;
@@ -43,7 +43,7 @@ for (let id = 0; !stopped; id = (id + 1) & 0xffff) {
   if (id === 0) console.log("ready");
   await delay(pauseMs);
 }
-const figures: AskerFigures = { lost, latenciesMs };
+const figures: QueryLatencies = { lost, latenciesMs };
 console.log(JSON.stringify(figures));
 
 /** Waits for the response with this ID. Returns false on timeout. */

@@ -3,16 +3,16 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { inNetnsAt } from "../../src/kernel/index.ts";
 import { printed } from "../../test/peers/programs.ts";
-import { knownName, type NamePeer } from "./peer.ts";
+import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Per-query latencies in ms, in order, and the number of queries that timed out after a second. */
-export interface AskerFigures {
+export interface QueryLatencies {
   readonly lost: number;
   readonly latenciesMs: readonly number[];
 }
 
 /** Sends sequential queries to a server from a child process while `work` runs. */
-export async function askWhile(peer: NamePeer, work: () => Promise<unknown>): Promise<AskerFigures> {
+export async function queryWhile(peer: DnsTarget, work: () => Promise<unknown>): Promise<QueryLatencies> {
   const program = fileURLToPath(new URL("./asker-program.js", import.meta.url));
   const child = inNetnsAt(peer.netns, () =>
     spawn(process.execPath, [program, peer.server, knownName], { stdio: ["ignore", "pipe", "inherit"] }),
@@ -24,5 +24,5 @@ export async function askWhile(peer: NamePeer, work: () => Promise<unknown>): Pr
   } finally {
     child.kill("SIGTERM");
   }
-  return JSON.parse((await output).replace("ready\n", "")) as AskerFigures; // trusted output
+  return JSON.parse((await output).replace("ready\n", "")) as QueryLatencies; // trusted output
 }

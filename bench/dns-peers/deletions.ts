@@ -1,8 +1,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Controller, Network, Sandbox } from "../../src/index.ts";
-import { type AskerFigures, askWhile } from "./asker.ts";
+import { type QueryLatencies, queryWhile } from "./asker.ts";
 import { quantile } from "./quantile.ts";
-import type { WeftPeer } from "./weft.ts";
+import type { WeftDnsTarget } from "./weft.ts";
 
 /** Sequential query latency. Percentiles are medians across rounds; `maxMs` is the overall maximum. */
 export interface LatencyFigures {
@@ -23,18 +23,22 @@ export interface DeletionFigures {
 const networks = 100;
 
 /** Measures DNS latency while 100 networks and their sandboxes are deleted concurrently. */
-export async function deletions(peer: WeftPeer, rounds: number, seconds: number): Promise<DeletionFigures> {
-  const quiet: AskerFigures[] = [];
-  const deleting: AskerFigures[] = [];
+export async function deletions(
+  peer: WeftDnsTarget,
+  rounds: number,
+  seconds: number,
+): Promise<DeletionFigures> {
+  const quiet: QueryLatencies[] = [];
+  const deleting: QueryLatencies[] = [];
   for (let round = 0; round < rounds; round++) {
-    const made = await makeNetworks(peer.controller);
-    quiet.push(await askWhile(peer, () => delay(seconds * 1000)));
-    deleting.push(await askWhile(peer, () => deleteAll(peer.controller, made)));
+    const created = await createNetworks(peer.controller);
+    quiet.push(await queryWhile(peer, () => delay(seconds * 1000)));
+    deleting.push(await queryWhile(peer, () => deleteAll(peer.controller, created)));
   }
   return { networks, quiet: summary(quiet), deleting: summary(deleting) };
 }
 
-function summary(rounds: readonly AskerFigures[]): LatencyFigures {
+function summary(rounds: readonly QueryLatencies[]): LatencyFigures {
   const ofRounds = (share: number) => rounds.map(({ latenciesMs }) => quantile(latenciesMs, share));
   return {
     answers: rounds.reduce((sum, { latenciesMs }) => sum + latenciesMs.length, 0),
@@ -45,24 +49,27 @@ function summary(rounds: readonly AskerFigures[]): LatencyFigures {
   };
 }
 
-interface Made {
+interface Created {
   readonly network: Network;
   readonly sandbox: Sandbox;
 }
 
-async function makeNetworks(controller: Controller): Promise<readonly Made[]> {
-  const made: Made[] = [];
+async function createNetworks(controller: Controller): Promise<readonly Created[]> {
+  const created: Created[] = [];
   for (let i = 0; i < networks; i++) {
     const network = await controller.createNetwork("bridge", `gone${i}`);
-    made.push({ network, sandbox: await controller.createSandbox(`gone${i}`, { endpoints: [{ network }] }) });
+    created.push({
+      network,
+      sandbox: await controller.createSandbox(`gone${i}`, { endpoints: [{ network }] }),
+    });
   }
   await controller.idle();
-  return made;
+  return created;
 }
 
-async function deleteAll(controller: Controller, made: readonly Made[]): Promise<void> {
+async function deleteAll(controller: Controller, created: readonly Created[]): Promise<void> {
   await Promise.all(
-    made.map(async ({ network, sandbox }) => {
+    created.map(async ({ network, sandbox }) => {
       await sandbox.delete();
       await network.delete();
     }),

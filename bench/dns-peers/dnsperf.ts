@@ -4,10 +4,10 @@ import { readFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { spawnIn } from "../../test/peers/programs.ts";
-import { knownName, type NamePeer } from "./peer.ts";
+import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Load parameters, named after the dnsperf options. */
-export interface Load {
+export interface DnsLoad {
   /** Number of client sockets. */
   readonly clients: number;
   /** Maximum number of in-flight queries across all sockets. */
@@ -27,14 +27,14 @@ export interface LoadFigures {
  * parsing them doesn't affect the measurement.
  */
 export async function load(
-  peer: NamePeer,
-  { clients, outstanding }: Load,
+  peer: DnsTarget,
+  { clients, outstanding }: DnsLoad,
   seconds: number,
 ): Promise<LoadFigures> {
-  const folder = mkdtempSync(join(tmpdir(), "weft-dnsperf-"));
-  const questions = join(folder, "questions"); // dnsperf loops over this file
+  const dir = mkdtempSync(join(tmpdir(), "weft-dnsperf-"));
+  const questions = join(dir, "questions"); // dnsperf loops over this file
   writeFileSync(questions, `${knownName} A\n`);
-  const output = openSync(join(folder, "output"), "w");
+  const output = openSync(join(dir, "output"), "w");
   const options = ["-v", "-W", "-t", "1", "-l", String(seconds), "-d", questions, "-s", peer.server];
   try {
     const child = spawnIn(
@@ -44,10 +44,10 @@ export async function load(
       { stdio: ["ignore", output, output] },
     );
     await once(child, "close");
-    return figuresOf(await readFile(join(folder, "output"), "latin1"));
+    return figuresOf(await readFile(join(dir, "output"), "latin1"));
   } finally {
     closeSync(output);
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 

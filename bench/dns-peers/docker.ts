@@ -1,8 +1,8 @@
 import { withDockerd } from "../../test/peers/dockerd.ts";
-import { knownName, type NamePeer } from "./peer.ts";
+import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Runs `work` against Docker's embedded DNS server, with two containers on a user-defined network. */
-export async function withDocker(host: string, work: (peer: NamePeer) => Promise<void>): Promise<void> {
+export async function withDocker(host: string, work: (peer: DnsTarget) => Promise<void>): Promise<void> {
   await withDockerd(host, {}, async (dockerd) => {
     const { engine } = dockerd;
     await engine.createNetwork({ name: "bench" });

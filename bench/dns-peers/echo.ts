@@ -1,10 +1,10 @@
 import { fileURLToPath } from "node:url";
 import type { TestNetns } from "../../test/netns-fixture.ts";
 import { printed } from "../../test/peers/programs.ts";
-import type { NamePeer } from "./peer.ts";
+import type { DnsTarget } from "./peer.ts";
 
 /** Runs `work` against a canned-response server: the upper bound for Node.js sockets, without NAT. */
-export async function withEcho(host: TestNetns, work: (peer: NamePeer) => Promise<void>): Promise<void> {
+export async function withEcho(host: TestNetns, work: (peer: DnsTarget) => Promise<void>): Promise<void> {
   const program = fileURLToPath(new URL("./echo-server.js", import.meta.url));
   const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
   await printed(child, "ready", 10_000);

@@ -1,9 +1,9 @@
-import { type Load, type LoadFigures, load } from "./dnsperf.ts";
-import type { NamePeer } from "./peer.ts";
+import { type DnsLoad, type LoadFigures, load } from "./dnsperf.ts";
+import type { DnsTarget } from "./peer.ts";
 import { quantile } from "./quantile.ts";
 
 /** Equivalent to `dnsperf -c 8 -q 200`. */
-const full: Load = { clients: 8, outstanding: 200 };
+const full: DnsLoad = { clients: 8, outstanding: 200 };
 
 /** Results for one server under full load, as medians across rounds. */
 export interface PeerFigures {
@@ -20,11 +20,11 @@ export interface PeerFigures {
 
 /** Loads each server in turn every round, weft first, so background noise affects them equally. */
 export async function underFullLoad(
-  peers: readonly NamePeer[],
+  peers: readonly DnsTarget[],
   rounds: number,
   seconds: number,
 ): Promise<readonly PeerFigures[]> {
-  const found = new Map<NamePeer, RoundFigures[]>(peers.map((peer) => [peer, []]));
+  const found = new Map<DnsTarget, RoundFigures[]>(peers.map((peer) => [peer, []]));
   for (const peer of peers) await load(peer, full, 1); // warm-up
   for (let round = 0; round < rounds; round++)
     for (const [peer, figures] of found) figures.push(roundFigures(await load(peer, full, seconds)));

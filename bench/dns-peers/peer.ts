@@ -2,7 +2,7 @@
 export const knownName = "web";
 
 /** A running DNS server to benchmark. */
-export interface NamePeer {
+export interface DnsTarget {
   /** Label in the results table. */
   readonly name: string;
   /** Path of the network namespace to send queries from. */

@@ -2,19 +2,19 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
-import { knownName, type NamePeer } from "./peer.ts";
+import { type DnsTarget, knownName } from "./peer.ts";
 
 /** A weft controller with two sandboxes on a bridge network. */
-export interface WeftPeer extends NamePeer {
+export interface WeftDnsTarget extends DnsTarget {
   readonly controller: Controller;
 }
 
 /** Runs `work` against weft in the given host namespace, then tears everything down. */
-export async function withWeft(host: string, work: (peer: WeftPeer) => Promise<void>): Promise<void> {
-  const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-bench-dns-"));
+export async function withWeft(host: string, work: (peer: WeftDnsTarget) => Promise<void>): Promise<void> {
+  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-bench-dns-"));
   try {
     const controller = await Controller.open({
-      root: join(folder, "root"),
+      root: join(dir, "root"),
       hostNetns: host,
       defaultAddressPools: [{ base: "10.0.0.0/8", size: 24 }],
     });
@@ -27,6 +27,6 @@ export async function withWeft(host: string, work: (peer: WeftPeer) => Promise<v
       await controller.purge();
     }
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }

@@ -12,21 +12,21 @@ import type { Admission } from "../../src/cluster/node/member-record.ts";
 import type { RecordChanges } from "../../src/cluster/protocol.ts";
 import { ConcurrencyLimit, newId, systemClock, systemRandom } from "../../src/core/index.ts";
 import { hasEnded, taskTable, templateTable, virtualTable } from "../../src/services/index.ts";
-import { mostReports, type TaskReport } from "../../src/services/protocol.ts";
+import { maxReports, type TaskReport } from "../../src/services/protocol.ts";
 import { reportTasks } from "../../src/services/routes.ts";
 import type { StoreEntry } from "../../src/store/index.ts";
-import { addressOf, type CrowdOrder, heartbeatTimeout, managerAddressFor } from "./crowd.ts";
+import { addressOf, type FakeNodesCommand, heartbeatTimeout, managerAddressFor } from "./crowd.ts";
 
 const never = new AbortController().signal;
 /** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
 const common = new Map<string, StoreEntry>();
-const nodes: PretendNode[] = [];
+const nodes: FakeNode[] = [];
 /** Limits concurrent reports. The nodes share one thread and would otherwise starve and time out. */
 const reporters = new ConcurrencyLimit(64);
 let managerCount = 1;
 let receivedRecords = 0;
 
-class PretendNode {
+class FakeNode {
   readonly #number: number;
   readonly #admission: Admission;
   readonly #daemon = newId(systemRandom);
@@ -60,15 +60,15 @@ class PretendNode {
 
   async #follow(): Promise<never> {
     // Use the same exponential backoff as the daemon's jobs.
-    const pauseMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
-    for (let [isFirst, failures] = [true, 0]; ; await setTimeout(pauseMs(++failures))) {
+    const backoffMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
+    for (let [isFirst, failures] = [true, 0]; ; await setTimeout(backoffMs(++failures))) {
       const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
       try {
         for await (const message of this.#client.records(never, known.map(digestOf).join(""))) {
           for (const at of message.Gone ?? []) this.#own.delete(known[at]?.key ?? "");
           known.length = 0;
-          this.#take(message);
-          if (isFirst) void this.#beat();
+          this.#apply(message);
+          if (isFirst) void this.#heartbeat();
           [isFirst, failures, this.isFollowing] = [false, 0, true];
         }
       } catch {
@@ -79,15 +79,15 @@ class PretendNode {
     }
   }
 
-  #take({ Records }: RecordChanges): void {
+  #apply({ Records }: RecordChanges): void {
     for (const [key, value] of Object.entries(Records)) {
       receivedRecords++;
-      const isTask = key.startsWith(taskTable.folder);
-      const records = isTask || key.startsWith(templateTable.folder) ? this.#own : common;
+      const isTask = key.startsWith(taskTable.keyPrefix);
+      const records = isTask || key.startsWith(templateTable.keyPrefix) ? this.#own : common;
       if (value === null) records.delete(key);
       else records.set(key, { key, value });
       if (value === null) continue;
-      if (key.startsWith(virtualTable.folder)) this.lastService = virtualTable.read(key, value).name;
+      if (key.startsWith(virtualTable.keyPrefix)) this.lastService = virtualTable.read(key, value).name;
       if (!isTask) continue;
       const task = taskTable.read(key, value);
       const State = task.spec.desiredState === "running" ? "running" : "shutdown";
@@ -102,7 +102,7 @@ class PretendNode {
     while (this.#unsent.size > 0) {
       try {
         const Tasks = await reporters.run(async () => {
-          const Tasks = [...this.#unsent.values()].slice(0, mostReports);
+          const Tasks = [...this.#unsent.values()].slice(0, maxReports);
           await this.#client.call(reportTasks, { Tasks });
           return Tasks;
         });
@@ -115,20 +115,20 @@ class PretendNode {
     this.#isReporting = false;
   }
 
-  async #beat(): Promise<never> {
+  async #heartbeat(): Promise<never> {
     for (;;) {
       const { keyring, cas, times } = fabricTable.read(
         settingsKey,
-        common.get(fabricTable.folder + settingsKey)?.value,
+        common.get(fabricTable.keyPrefix + settingsKey)?.value,
       );
-      const words = {
+      const status = {
         KeysRevision: keyring.revision,
         CasRevision: cas.revision,
         Released: [],
-        Hindrance: "",
+        NotReadyReason: "",
       };
       const pause = setTimeout(times.heartbeatTimeout / heartbeatsPerTimeout);
-      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...words }).catch(() => {}); // #follow() handles failover
+      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...status }).catch(() => {}); // #follow() handles failover
       await pause;
     }
   }
@@ -137,7 +137,7 @@ class PretendNode {
 async function join(number: number, token: string): Promise<void> {
   const Address = addressOf(number);
   const Machine = { architecture: "amd64", memory: 2 ** 36, cpus: 16 };
-  const facts = {
+  const info = {
     Hostname: `n${number}`,
     Version: "1",
     Address,
@@ -149,8 +149,8 @@ async function join(number: number, token: string): Promise<void> {
   };
   for (let attempt = 1; ; attempt++) {
     try {
-      const admission = await joinCluster(managerAddressFor(number % managerCount, number), token, facts);
-      return void nodes.push(new PretendNode(number, admission));
+      const admission = await joinCluster(managerAddressFor(number % managerCount, number), token, info);
+      return void nodes.push(new FakeNode(number, admission));
     } catch (error) {
       if (attempt === 20) throw error;
       await setTimeout(500); // managers limit unauthenticated handshakes
@@ -158,20 +158,23 @@ async function join(number: number, token: string): Promise<void> {
   }
 }
 
-async function untilAll(holds: (node: PretendNode) => boolean): Promise<void> {
-  while (!nodes.every(holds)) await setTimeout(10);
+async function untilAll(predicate: (node: FakeNode) => boolean): Promise<void> {
+  while (!nodes.every(predicate)) await setTimeout(10);
 }
 
-async function fulfil(order: CrowdOrder): Promise<void> {
-  if (order.to === "hear") return untilAll(({ lastService }) => lastService === order.service);
-  if (order.to === "use") managerCount = order.managers;
-  if (order.to === "join") {
+async function execute(command: FakeNodesCommand): Promise<void> {
+  if (command.to === "hear") return untilAll(({ lastService }) => lastService === command.service);
+  if (command.to === "use") managerCount = command.managers;
+  if (command.to === "join") {
     const limit = new ConcurrencyLimit(16);
     await Promise.all(
-      Array.from({ length: order.count }, (_, at) => limit.run(() => join(at + 1, order.token))),
+      Array.from({ length: command.count }, (_, at) => limit.run(() => join(at + 1, command.token))),
     );
   }
   await untilAll(({ isFollowing }) => isFollowing);
 }
 
-process.on("message", (order: CrowdOrder) => void fulfil(order).then(() => process.send?.(receivedRecords)));
+process.on(
+  "message",
+  (command: FakeNodesCommand) => void execute(command).then(() => process.send?.(receivedRecords)),
+);

@@ -8,7 +8,7 @@ import type { TestNode } from "../../test/cluster/test-cluster.ts";
  * A command for the simulated nodes in `crowd-program.ts`. Every command except "hear" also waits until all
  * nodes are connected to a manager.
  */
-export type CrowdOrder =
+export type FakeNodesCommand =
   | { readonly to: "use"; readonly managers: number }
   | { readonly to: "join"; readonly count: number; readonly token: string }
   | { readonly to: "hear"; readonly service: string }
@@ -31,18 +31,18 @@ export function managerAddressFor(manager: number, number: number) {
 }
 
 /** Controls the simulated nodes, which all run on one lab host. */
-export class Crowd {
-  readonly #program: ChildProcess;
+export class FakeNodes {
+  readonly #child: ChildProcess;
 
   private constructor(program: ChildProcess) {
-    this.#program = program;
+    this.#child = program;
   }
 
   /**
    * Adds routes between `host` and the potential managers, then starts the simulator. It is stopped along
    * with the host's other processes.
    */
-  static async start(host: TestNode, managers: readonly TestNode[], count: number): Promise<Crowd> {
+  static async start(host: TestNode, managers: readonly TestNode[], count: number): Promise<FakeNodes> {
     const routes = ["route add local 100.64.0.0/16 dev lo"];
     for (const [at, manager] of managers.entries()) {
       await manager.exec("ip", "route", "add", "local", `100.${65 + at}.0.0/16`, "dev", "lo");
@@ -56,15 +56,15 @@ export class Crowd {
     ip.stdin?.end(`${routes.join("\n")}\n`);
     await once(ip, "exit");
     const program = fileURLToPath(new URL("crowd-program.js", import.meta.url));
-    return new Crowd(
+    return new FakeNodes(
       host.start(process.execPath, [program], { stdio: ["ignore", "inherit", "inherit", "ipc"] }),
     );
   }
 
   /** Runs a command and returns the total records received by all nodes so far. Times out in 30 min. */
-  async order(order: CrowdOrder): Promise<number> {
-    this.#program.send(order);
-    const [records] = await once(this.#program, "message", { signal: AbortSignal.timeout(1_800_000) });
+  async run(command: FakeNodesCommand): Promise<number> {
+    this.#child.send(command);
+    const [records] = await once(this.#child, "message", { signal: AbortSignal.timeout(1_800_000) });
     return Number(records);
   }
 }

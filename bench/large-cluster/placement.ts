@@ -21,15 +21,15 @@ export const placementPart = "placement";
 const nodeCount = 1000;
 
 /** Returns this process's CPU time across all threads, in ms. */
-function busyMs(): number {
+function cpuMs(): number {
   const { user, system } = process.cpuUsage();
   return (user + system) / 1000;
 }
 
 /** Opens a manager with {@link nodeCount} registered nodes. */
 async function openManager() {
-  const folder = mkdtempSync(join(tmpdir(), "weft-bench-"));
-  const disk = await LmdbStore.open({ path: folder, schema: { version: 1, migrations: [] } });
+  const dir = mkdtempSync(join(tmpdir(), "weft-bench-"));
+  const disk = await LmdbStore.open({ path: dir, schema: { version: 1, migrations: [] } });
   const history = clusterHistory(String, { add: () => {} }, { info: () => {} });
   const now = systemClock.now();
   const clock = { ...systemClock, now: () => now }; // frozen, or tasks on silent nodes would be rescheduled
@@ -53,7 +53,7 @@ async function openManager() {
   const job = services.orchestratorJob(new AbortController().signal);
   const close = async () => {
     await disk.close();
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   };
   return { services, decide: () => job.run({ runAgainIn: () => {} }), close };
 }
@@ -61,10 +61,10 @@ async function openManager() {
 /** Creates services on the `ingress` network, schedules their tasks, then sends task status reports. */
 async function measure(serviceCount: number, Replicas: number) {
   const { services, decide, close } = await openManager();
-  const turns = monitorEventLoopDelay({ resolution: 1 });
+  const loopDelay = monitorEventLoopDelay({ resolution: 1 });
   try {
-    turns.enable();
-    const began = busyMs();
+    loopDelay.enable();
+    const start = cpuMs();
     for (let at = 0; at < serviceCount; at++)
       await services.create(
         ServiceSpec.parse({
@@ -75,8 +75,8 @@ async function measure(serviceCount: number, Replicas: number) {
         }),
       );
     await decide();
-    const placeMs = busyMs() - began;
-    turns.disable();
+    const placeMs = cpuMs() - start;
+    loopDelay.disable();
 
     const tasks = services.tasks();
     if (tasks.filter(({ status }) => status.state === "assigned").length !== serviceCount * Replicas)
@@ -84,21 +84,21 @@ async function measure(serviceCount: number, Replicas: number) {
     const step = Math.floor(tasks.length / 100);
     const reporters = tasks.filter((_, at) => at % step === 0).slice(0, 100);
     await setImmediate();
-    const reportTurns = monitorEventLoopDelay({ resolution: 1 });
-    reportTurns.enable();
+    const reportDelay = monitorEventLoopDelay({ resolution: 1 });
+    reportDelay.enable();
     const reports: number[] = [];
     for (const State of ["preparing", "starting", "running"] satisfies TaskReport["State"][])
       for (const { id, node } of reporters) {
-        const before = busyMs();
+        const before = cpuMs();
         if (node !== undefined) await services.report(node, { Tasks: [{ Task: id, State, Message: "" }] });
         await decide();
-        reports.push(busyMs() - before);
+        reports.push(cpuMs() - before);
       }
-    reportTurns.disable();
+    reportDelay.disable();
     return {
       placeMs,
       reportMs: timingOf(reports).medianMs,
-      turnsMs: [reportTurns.max / 1e6, turns.max / 1e6],
+      turnsMs: [reportDelay.max / 1e6, loopDelay.max / 1e6],
     };
   } finally {
     await close();

@@ -26,59 +26,59 @@ const service = (endpointMode: string) =>
   );
 
 /** A cluster that accepts Docker CLI arguments. */
-interface Contestant {
+interface Orchestrator {
   readonly name: string;
   /** Defaults to `dnsrr`, because Docker's VIPs require IPVS. */
   readonly endpointMode?: "vip";
-  run(words: readonly string[]): Promise<string>;
+  run(args: readonly string[]): Promise<string>;
   /** Returns the total number of containers across all nodes. */
   containers(): Promise<number>;
 }
 
 /** Returns the seconds until `service ls` shows all replicas running, then removes the service. */
-async function race({ run, containers, endpointMode }: Contestant): Promise<number> {
-  const began = performance.now();
-  const until = async (holds: () => Promise<boolean>) => {
-    while (!(await holds())) {
-      if (performance.now() - began > 900_000)
+async function race({ run, containers, endpointMode }: Orchestrator): Promise<number> {
+  const start = performance.now();
+  const until = async (predicate: () => Promise<boolean>) => {
+    while (!(await predicate())) {
+      if (performance.now() - start > 900_000)
         throw new Error(`timed out waiting for tasks: ${await run(["service", "ls"])}`);
       await setTimeout(1000);
     }
   };
   await run(service(endpointMode ?? "dnsrr"));
   await until(async () => (await run(["service", "ls"])).includes(`${replicas}/${replicas}`));
-  const seconds = (performance.now() - began) / 1000;
+  const seconds = (performance.now() - start) / 1000;
   await run(["service", "rm", "race"]);
   await until(async () => (await containers()) === 0);
   return seconds;
 }
 
-async function weftIn(lab: TestLab, folder: string): Promise<Contestant> {
+async function weftIn(lab: TestLab, dir: string): Promise<Orchestrator> {
   await lab.ok("up", "--nodes", "3");
   const nodes = lab.nodes.map((node) => new TestNode(lab, node));
-  const [image, Path] = [await busyboxImage(folder), "/var/lib/busybox.tar"];
+  const [image, Path] = [await busyboxImage(dir), "/var/lib/busybox.tar"];
   for (const { pid, client } of nodes) {
     writeFileSync(`/proc/${pid}/root${Path}`, image);
     await client.importImage({ Path, Name: "busybox" });
   }
   return {
     name: "weft",
-    run: async (words) => (await nodes[0]?.ok(...words)) ?? "",
+    run: async (args) => (await nodes[0]?.ok(...args)) ?? "",
     containers: async () =>
       (await Promise.all(nodes.map(({ client }) => client.containers({ all: true })))).flat().length,
   };
 }
 
-async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Contestant> {
+async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Orchestrator> {
   if (manager === undefined) throw new Error("the swarm has no nodes");
   const all = [manager, ...workers];
-  const docker = ({ socketPath }: Dockerd, words: readonly string[]) =>
-    runProgram(ownNetns, newestDockerClient(), ["-H", `unix://${socketPath}`, ...words]);
+  const docker = ({ socketPath }: Dockerd, args: readonly string[]) =>
+    runProgram(ownNetns, newestDockerClient(), ["-H", `unix://${socketPath}`, ...args]);
   for (const one of all) await one.importBusybox();
   await formSwarm(manager, workers, 1);
   return {
     name: `Docker ${await manager.engine.version()}`,
-    run: (words) => docker(manager, words),
+    run: (args) => docker(manager, args),
     containers: async () =>
       (await Promise.all(all.map((one) => docker(one, ["ps", "-aq"])))).join("").match(/\w+/g)?.length ?? 0,
   };
@@ -87,7 +87,7 @@ async function swarmOf([manager, ...workers]: readonly Dockerd[]): Promise<Conte
 /** Measures the time to start 300 tasks on a three-node overlay network. */
 export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
   return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {
-    const [lab, folder] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];
+    const [lab, dir] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];
     const engines: Dockerd[] = [];
     try {
       wires.exec("ip", "link", "add", "sw0", "up", "type", "bridge");
@@ -95,9 +95,9 @@ export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
         plugHost(wires, host, engines.length + 1);
         engines.push(await Dockerd.start(host.path));
       }
-      const [weft, swarm] = [await weftIn(lab, folder), await swarmOf(engines)];
+      const [weft, swarm] = [await weftIn(lab, dir), await swarmOf(engines)];
       for (const { run } of [weft, swarm]) await run(network);
-      const withVip: Contestant = { ...weft, name: "weft, with a VIP", endpointMode: "vip" };
+      const withVip: Orchestrator = { ...weft, name: "weft, with a VIP", endpointMode: "vip" };
       const times = new Map([withVip, weft, swarm].map((one) => [one, [] as number[]]));
       for (let round = 0; round < rounds; round++)
         for (const [one, seconds] of times) seconds.push(await race(one));
@@ -108,7 +108,7 @@ export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
       return Object.fromEntries(rows);
     } finally {
       await Promise.all([lab.remove(), ...engines.map((one) => one.stop())]);
-      rmSync(folder, { recursive: true });
+      rmSync(dir, { recursive: true });
     }
   });
 }

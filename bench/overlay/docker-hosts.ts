@@ -24,16 +24,16 @@ export async function withDockerHosts(
 
 /** Forms a swarm from Docker Engines whose hosts are numbered consecutively from `first`. */
 export async function formSwarm(manager: Dockerd, workers: readonly Dockerd[], first: number): Promise<void> {
-  const placeOf = (number: number) => {
+  const addrsOf = (number: number) => {
     const { ipv4 } = underlayOf(number);
     return { ListenAddr: `${ipv4}:2377`, AdvertiseAddr: ipv4 };
   };
-  const place = placeOf(first);
-  await manager.engine.api.post("/swarm/init", place);
+  const addrs = addrsOf(first);
+  await manager.engine.api.post("/swarm/init", addrs);
   const { JoinTokens } = await manager.engine.api.get<SwarmInspect>("/swarm");
-  const join = { RemoteAddrs: [place.ListenAddr], JoinToken: JoinTokens.Worker };
+  const join = { RemoteAddrs: [addrs.ListenAddr], JoinToken: JoinTokens.Worker };
   for (const [at, worker] of workers.entries())
-    await worker.engine.api.post("/swarm/join", { ...placeOf(first + 1 + at), ...join });
+    await worker.engine.api.post("/swarm/join", { ...addrsOf(first + 1 + at), ...join });
 }
 
 interface SwarmInspect {
@@ -41,15 +41,15 @@ interface SwarmInspect {
 }
 
 async function runContainers(one: Dockerd, two: Dockerd): Promise<OverlayHosts> {
-  const serving = await one.engine.run({ name: server, network });
-  const asking = await two.engine.run({ name: client, network });
+  const serverBox = await one.engine.run({ name: server, network });
+  const clientBox = await two.engine.run({ name: client, network });
   const docker = [newestDockerClient(), "-H", `unix://${one.socketPath}`] as const;
   const run = [...docker, "run", "-d", "--network", network, "--name"] as const;
   return {
     version: await one.engine.version(),
-    serverNetns: await one.netnsOf(serving),
-    clientNetns: await two.netnsOf(asking),
-    address: await one.engine.address(serving, network),
+    serverNetns: await one.netnsOf(serverBox),
+    clientNetns: await two.netnsOf(clientBox),
+    address: await one.engine.address(serverBox, network),
     commands: {
       run: (name) => [...run, name, "busybox", "sleep", "1000000"],
       remove: (name) => [...docker, "rm", "-f", name],

@@ -25,12 +25,12 @@ export function underlayOf(number: number): PlainAddresses {
 }
 
 /** Creates the underlay switch, `sw0`. */
-export function addSwitch(wires: TestNetns): void {
-  wires.exec("ip", "link", "add", "sw0", "up", "type", "bridge");
+export function addSwitch(underlay: TestNetns): void {
+  underlay.exec("ip", "link", "add", "sw0", "up", "type", "bridge");
 }
 
 /** Connects a host to the underlay switch. */
-export function plugHost(wires: TestNetns, host: TestNetns, number: number): void {
+export function plugHost(underlay: TestNetns, host: TestNetns, number: number): void {
   host.exec("ip", "link", "set", "lo", "up");
-  plug(wires, host, "eth0", underlayOf(number));
+  plug(underlay, host, "eth0", underlayOf(number));
 }

@@ -1,12 +1,12 @@
 import type { Socket } from "node:dgram";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
 import { ownNetns, runProgram } from "../../test/peers/programs.ts";
-import { placeAt } from "../../test/place.ts";
+import { namedNetns } from "../../test/place.ts";
 import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
 import type { Command, OverlayHosts } from "./hosts.ts";
 
-const askEveryMs = 1;
-const limitMs = 60_000;
+const intervalMs = 1;
+const timeoutMs = 60_000;
 
 /**
  * Starts a container on the first host, waits until its name resolves on the second, then removes it. Returns
@@ -17,7 +17,7 @@ export async function startTimes(
   { run, remove }: NonNullable<OverlayHosts["commands"]>,
   name: string,
 ): Promise<{ readonly returned: number; readonly answered: number }> {
-  const socket = await bindUdp(placeAt("client", clientNetns), "127.0.0.1");
+  const socket = await bindUdp(namedNetns("client", clientNetns), "127.0.0.1");
   try {
     const start = performance.now();
     const returned = execute(run(name)).then(() => performance.now() - start);
@@ -38,14 +38,14 @@ async function execute([program, ...args]: Command): Promise<void> {
 function firstAnswer(socket: Socket, name: string): Promise<void> {
   const query = encode({ type: "query", flags: RECURSION_DESIRED, questions: [{ name, type: "A" }] });
   return new Promise((resolve, reject) => {
-    const asking = setInterval(() => socket.send(query, 53, "127.0.0.11"), askEveryMs);
-    const limit = setTimeout(() => reject(new Error(`no answer for ${name} in ${limitMs} ms`)), limitMs);
+    const poller = setInterval(() => socket.send(query, 53, "127.0.0.11"), intervalMs);
+    const timer = setTimeout(() => reject(new Error(`no answer for ${name} in ${timeoutMs} ms`)), timeoutMs);
     socket.on("message", (message) => {
       if (decode(message).answers?.some(({ type }) => type === "A")) resolve();
     });
     socket.once("close", () => {
-      clearInterval(asking);
-      clearTimeout(limit);
+      clearInterval(poller);
+      clearTimeout(timer);
     });
   });
 }

@@ -1,23 +1,23 @@
 import { withNetns } from "../../test/netns-fixture.ts";
 import { findProgram, type RunningProgram } from "../../test/peers/programs.ts";
-import type { BesideFigures } from "../peers/beside.ts";
-import type { Path } from "../peers/lan.ts";
-import { type BesideRow, type Contestant, Samples } from "../peers/row.ts";
+import type { Comparison } from "../peers/beside.ts";
+import type { TrafficPath } from "../peers/lan.ts";
+import { type ComparisonRow, type Contestant, Samples } from "../peers/row.ts";
 import { requestRate, startServers, streamRate } from "../peers/traffic.ts";
 import { withDockerHosts } from "./docker-hosts.ts";
 import { addSwitch, type OverlayHosts } from "./hosts.ts";
 import { startTimes } from "./names.ts";
-import { PacketWay } from "./packets.ts";
-import { layPlainHosts } from "./plain-hosts.ts";
+import { PacketBench } from "./packets.ts";
+import { setUpPlainHosts } from "./plain-hosts.ts";
 import { withWeftHosts } from "./weft-hosts.ts";
 
 export const overlayPart = "overlay";
 
 /** Compares a weft overlay, a Docker Swarm overlay and manually configured VXLAN. */
-export async function overlay(rounds: number): Promise<BesideFigures> {
+export async function overlay(rounds: number): Promise<Comparison> {
   for (const program of ["ip", "docker", "dockerd", "iperf3", "wrk"]) findProgram(program); // fail fast: the run takes minutes
   const versions: Record<string, string> = {};
-  const rows: BesideRow[] = [];
+  const rows: ComparisonRow[] = [];
   const names = ["wires", "docker1", "docker2", "plain1", "plain2", "box1", "box2"] as const;
   await withNetns(names, async ({ wires, docker1, docker2, plain1, plain2, box1, box2 }) => {
     addSwitch(wires);
@@ -25,7 +25,7 @@ export async function overlay(rounds: number): Promise<BesideFigures> {
       { host: plain1, container: box1 },
       { host: plain2, container: box2 },
     ];
-    const kernel = layPlainHosts(wires, [one, two], 1);
+    const kernel = setUpPlainHosts(wires, [one, two], 1);
     await withWeftHosts(wires, 3, (weft) =>
       withDockerHosts(wires, [docker1, docker2], 5, async (dockerd) => {
         Object.assign(versions, { weft: weft.version, dockerd: dockerd.version });
@@ -47,10 +47,10 @@ export const lanOverlayPart = "lan-overlay";
  * Compares unicast performance on overlay networks with and without `-o lan`. Each gets separate hosts,
  * because a `lan` network's rules are evaluated for frames on every bridge of the host.
  */
-export async function lanOverlay(rounds: number): Promise<BesideFigures> {
+export async function lanOverlay(rounds: number): Promise<Comparison> {
   for (const program of ["ip", "iperf3", "wrk"]) findProgram(program);
   const versions: Record<string, string> = {};
-  const rows: BesideRow[] = [];
+  const rows: ComparisonRow[] = [];
   await withNetns(["wires"], async ({ wires }) => {
     addSwitch(wires);
     await withWeftHosts(wires, 1, (plain) => {
@@ -72,10 +72,10 @@ export async function lanOverlay(rounds: number): Promise<BesideFigures> {
 async function startRows(
   all: ReadonlyMap<Contestant, OverlayHosts>,
   rounds: number,
-): Promise<readonly BesideRow[]> {
+): Promise<readonly ComparisonRow[]> {
   const returned = new Samples("`run -d`, until it returns", "ms");
   const answered = new Samples("`run -d`, until the name resolves on the other host", "ms");
-  for (const [round, who, hosts] of turns(all, rounds)) {
+  for (const [round, who, hosts] of interleave(all, rounds)) {
     if (hosts.commands === undefined) continue;
     const times = await startTimes(hosts, hosts.commands, `box${round}`);
     if (round === 0) continue;
@@ -89,51 +89,54 @@ async function startRows(
 async function trafficRows(
   all: ReadonlyMap<Contestant, OverlayHosts>,
   rounds: number,
-): Promise<readonly BesideRow[]> {
+): Promise<readonly ComparisonRow[]> {
   const servers: RunningProgram[] = [];
-  const ways = new Map<Contestant, Path & { readonly packets: PacketWay }>();
+  const paths = new Map<Contestant, TrafficPath & { readonly packets: PacketBench }>();
   try {
     for (const [who, hosts] of all) {
       servers.push(...(await startServers(hosts.serverNetns)));
       const path = { client: hosts.clientNetns, address: hosts.address };
-      ways.set(who, { ...path, packets: new PacketWay(hosts) });
+      paths.set(who, { ...path, packets: new PacketBench(hosts) });
     }
     return [
-      await trafficRow(ways, rounds * 2, new Samples("one TCP stream", "Gbit/s"), streamRate),
-      await trafficRow(ways, rounds * 10, new Samples("datagrams of 32 bytes", "per second"), ({ packets }) =>
-        packets.datagramRate(),
+      await trafficRow(paths, rounds * 2, new Samples("one TCP stream", "Gbit/s"), streamRate),
+      await trafficRow(
+        paths,
+        rounds * 10,
+        new Samples("datagrams of 32 bytes", "per second"),
+        ({ packets }) => packets.datagramRate(),
       ),
-      await trafficRow(ways, rounds * 10, new Samples("TCP round trip", "µs"), ({ packets }) =>
+      await trafficRow(paths, rounds * 10, new Samples("TCP round trip", "µs"), ({ packets }) =>
         packets.requestTime(),
       ),
-      await trafficRow(ways, rounds * 2, new Samples("requests, 32 connections", "per second"), (path) =>
+      await trafficRow(paths, rounds * 2, new Samples("requests, 32 connections", "per second"), (path) =>
         requestRate(path, true),
       ),
     ];
   } finally {
-    for (const { packets } of ways.values()) packets.close();
+    for (const { packets } of paths.values()) packets.close();
     await Promise.all(servers.map((one) => one.stop()));
   }
 }
 
-async function trafficRow<Way>(
-  ways: ReadonlyMap<Contestant, Way>,
+async function trafficRow<T>(
+  paths: ReadonlyMap<Contestant, T>,
   rounds: number,
   samples: Samples,
-  measure: (way: Way) => number | Promise<number>,
-): Promise<BesideRow> {
-  for (const [round, who, way] of turns(ways, rounds)) {
-    const figure = await measure(way);
+  measure: (target: T) => number | Promise<number>,
+): Promise<ComparisonRow> {
+  for (const [round, who, target] of interleave(paths, rounds)) {
+    const figure = await measure(target);
     if (round > 0) samples.add(who, figure);
   }
   return samples.row();
 }
 
 /** Yields each implementation once per round, reversing the order each time. Round 0 is a warm-up. */
-function* turns<Way>(all: ReadonlyMap<Contestant, Way>, rounds: number): Iterable<[number, Contestant, Way]> {
+function* interleave<T>(all: ReadonlyMap<Contestant, T>, rounds: number): Iterable<[number, Contestant, T]> {
   const order = [...all];
   for (let round = 0; round <= rounds; round++) {
-    for (const [who, way] of order) yield [round, who, way];
+    for (const [who, target] of order) yield [round, who, target];
     order.reverse();
   }
 }

@@ -15,16 +15,16 @@ const mtu = "1450";
  * Configures VXLAN manually between hosts `first` and `first + 1`. Each gets a bridge and a VXLAN device,
  * with kernel defaults and no firewall.
  */
-export function layPlainHosts(
+export function setUpPlainHosts(
   wires: TestNetns,
   hosts: readonly [PlainHost, PlainHost],
   first: number,
 ): OverlayHosts {
   for (const [i, { host, container }] of hosts.entries()) {
-    const [own, other] = [underlayOf(first + i).ipv4, underlayOf(first + 1 - i).ipv4];
+    const [local, remote] = [underlayOf(first + i).ipv4, underlayOf(first + 1 - i).ipv4];
     plugHost(wires, host, first + i);
     host.exec("ip", "link", "add", "br0", "type", "bridge");
-    const vxlan = ["id", "42", "local", own, "remote", other, "dstport", "4789"];
+    const vxlan = ["id", "42", "local", local, "remote", remote, "dstport", "4789"];
     host.exec("ip", "link", "add", "vx0", "mtu", mtu, "type", "vxlan", ...vxlan);
     addVeth(host, "veth0", container, "eth0", `10.250.0.${i + 1}/24`);
     container.exec("ip", "link", "set", "eth0", "mtu", mtu);
@@ -32,6 +32,6 @@ export function layPlainHosts(
       host.exec("ip", "link", "set", link, "mtu", mtu, "master", "br0", "up");
     host.exec("ip", "link", "set", "br0", "up");
   }
-  const [{ container: serving }, { container: asking }] = hosts;
-  return { version: "", serverNetns: serving.path, clientNetns: asking.path, address: "10.250.0.1" };
+  const [{ container: server }, { container: client }] = hosts;
+  return { version: "", serverNetns: server.path, clientNetns: client.path, address: "10.250.0.1" };
 }

@@ -43,13 +43,13 @@ async function runContainers(one: TestDaemon, two: TestDaemon): Promise<OverlayH
   ];
   await one.ok(...run(server));
   await two.ok(...run(client));
-  const [serving, asking] = [await one.client.container(server), await two.client.container(client)];
+  const [serverInfo, clientInfo] = [await one.client.container(server), await two.client.container(client)];
   const weft = [process.execPath, weftProgram, "-H", one.socketPath] as const;
   return {
     version: await one.ok("version", "--format", "{{.Client.Version}}"),
-    serverNetns: serving.SandboxKey,
-    clientNetns: asking.SandboxKey,
-    address: serving.Networks[network]?.IPAddress ?? "",
+    serverNetns: serverInfo.SandboxKey,
+    clientNetns: clientInfo.SandboxKey,
+    address: serverInfo.Networks[network]?.IPAddress ?? "",
     commands: {
       run: (name) => [...weft, ...run(name)],
       remove: (name) => [...weft, "rm", "-f", name],

@@ -2,35 +2,35 @@ import { withNetns } from "../../test/netns-fixture.ts";
 import { findProgram, ownNetns, runProgram } from "../../test/peers/programs.ts";
 import { networkRows, portRows } from "./control-rows.ts";
 import { dockerPeer } from "./docker-peer.ts";
-import { type LanNamespaces, lanAddresses, lanNames, layLan } from "./lan.ts";
-import type { Hosts } from "./peer.ts";
-import type { BesideRow } from "./row.ts";
+import { type LanNamespaces, lanAddresses, lanNames, setUpLan } from "./lan.ts";
+import type { BenchHosts } from "./peer.ts";
+import type { ComparisonRow } from "./row.ts";
 import { Traffic } from "./traffic-rows.ts";
 import { weftPeer } from "./weft-peer.ts";
 
 /** The benchmarks that compare weft with other implementations. */
-export const besideParts = ["networks", "ports", "streams", "requests"] as const;
+export const comparisonParts = ["networks", "ports", "streams", "requests"] as const;
 
-export type BesidePart = (typeof besideParts)[number];
+export type ComparisonPart = (typeof comparisonParts)[number];
 
 /** Results of one comparison run. */
-export interface BesideFigures {
+export interface Comparison {
   /** The version reported by each implementation. */
   readonly versions: Readonly<Record<string, string>>;
-  readonly rows: readonly BesideRow[];
+  readonly rows: readonly ComparisonRow[];
 }
 
 /** Benchmarks weft against dockerd, each in its own host namespace on a shared LAN. */
-export async function beside(parts: ReadonlySet<string>, rounds: number): Promise<BesideFigures> {
+export async function compare(parts: ReadonlySet<string>, rounds: number): Promise<Comparison> {
   for (const program of ["ip", "dockerd", "iperf3", "wrk"]) findProgram(program); // fail fast: the run takes minutes
   return withNetns(lanNames, async (namespaces) => {
-    layLan(namespaces);
+    setUpLan(namespaces);
     const docker = await dockerPeer(namespaces.docker.path);
     try {
       const weft = await weftPeer(namespaces.weft.path);
       try {
         const client = namespaces.client.path;
-        const hosts: Hosts = new Map([
+        const hosts: BenchHosts = new Map([
           ["weft", { peer: weft, path: { client, address: lanAddresses.weft } }],
           ["dockerd", { peer: docker, path: { client, address: lanAddresses.docker } }],
         ]);
@@ -44,7 +44,7 @@ export async function beside(parts: ReadonlySet<string>, rounds: number): Promis
   });
 }
 
-async function versionsOf(hosts: Hosts): Promise<Readonly<Record<string, string>>> {
+async function versionsOf(hosts: BenchHosts): Promise<Readonly<Record<string, string>>> {
   const peers = [...hosts.values()].map(({ peer }) => [peer.name, peer.version]);
   return { ...Object.fromEntries(peers), kernel: (await runProgram(ownNetns, "uname", ["-r"])).trim() };
 }
@@ -52,10 +52,10 @@ async function versionsOf(hosts: Hosts): Promise<Readonly<Record<string, string>
 async function rowsOf(
   parts: ReadonlySet<string>,
   rounds: number,
-  hosts: Hosts,
+  hosts: BenchHosts,
   namespaces: LanNamespaces,
-): Promise<readonly BesideRow[]> {
-  const rows: BesideRow[] = [];
+): Promise<readonly ComparisonRow[]> {
+  const rows: ComparisonRow[] = [];
   // These operations are fast, so run more rounds.
   if (parts.has("networks")) rows.push(...(await networkRows(hosts, rounds * 4)));
   if (parts.has("ports")) rows.push(...(await portRows(hosts, rounds)));

@@ -1,18 +1,18 @@
-import type { Path } from "./lan.ts";
-import type { Hosts, Peer, PeerSandbox } from "./peer.ts";
-import { type BesideRow, type Contestant, Samples } from "./row.ts";
-import { answeredThrough } from "./traffic.ts";
+import type { TrafficPath } from "./lan.ts";
+import type { BenchHosts, BenchPeer, PeerSandbox } from "./peer.ts";
+import { type ComparisonRow, type Contestant, Samples } from "./row.ts";
+import { assertReachable } from "./traffic.ts";
 
 /**
  * Times network operations on each implementation in turn. Switching implementations leaves caches cold, so
  * each measurement is preceded by an untimed run.
  */
-export async function networkRows(hosts: Hosts, rounds: number): Promise<readonly BesideRow[]> {
+export async function networkRows(hosts: BenchHosts, rounds: number): Promise<readonly ComparisonRow[]> {
   const samples = {
     create: new Samples("create a bridge network", "ms"),
     connect: new Samples("connect a running container to it", "ms"),
-    disconnect: answeredAndComplete("disconnect it"),
-    remove: answeredAndComplete("delete the network"),
+    disconnect: teardownSamples("disconnect it"),
+    remove: teardownSamples("delete the network"),
   };
   const sandboxes = new Map<Contestant, PeerSandbox>();
   for (const [who, { peer }] of hosts)
@@ -21,8 +21,8 @@ export async function networkRows(hosts: Hosts, rounds: number): Promise<readonl
     for (const [who, { peer }] of hosts) {
       const sandbox = sandboxes.get(who);
       if (sandbox === undefined) throw new Error(`${who} has no sandbox`);
-      await networkLife(peer, sandbox, "warm");
-      const times = await networkLife(peer, sandbox, "net");
+      await timeLifecycle(peer, sandbox, "warm");
+      const times = await timeLifecycle(peer, sandbox, "net");
       samples.create.add(who, times.create);
       samples.connect.add(who, times.connect);
       samples.disconnect.add(who, times.disconnect);
@@ -41,12 +41,12 @@ export async function networkRows(hosts: Hosts, rounds: number): Promise<readonl
 }
 
 /** Time in ms until the call returns, and until background teardown finishes. */
-interface AnsweredAndComplete {
+interface TeardownTime {
   readonly answered: number;
   readonly complete: number;
 }
 
-async function networkLife(peer: Peer, sandbox: PeerSandbox, name: string) {
+async function timeLifecycle(peer: BenchPeer, sandbox: PeerSandbox, name: string) {
   const [network, create] = await timedResult(() => peer.createNetwork(name));
   const [connection, connect] = await timedResult(() => sandbox.connect(network));
   const disconnect = await timedRemoval(peer, () => connection.disconnect());
@@ -54,7 +54,7 @@ async function networkLife(peer: Peer, sandbox: PeerSandbox, name: string) {
   return { create, connect, disconnect, remove };
 }
 
-async function timedRemoval(peer: Peer, work: () => Promise<void>): Promise<AnsweredAndComplete> {
+async function timedRemoval(peer: BenchPeer, work: () => Promise<void>): Promise<TeardownTime> {
   const start = performance.now();
   await work();
   const answered = performance.now() - start;
@@ -69,11 +69,11 @@ async function timedResult<T>(work: () => Promise<T>): Promise<readonly [T, numb
   return [result, performance.now() - start];
 }
 
-function answeredAndComplete(work: string) {
+function teardownSamples(work: string) {
   const answered = new Samples(`${work}, until the call returns`, "ms");
   const complete = new Samples(`${work}, until complete`, "ms");
   return {
-    add: (who: Contestant, time: AnsweredAndComplete) => {
+    add: (who: Contestant, time: TeardownTime) => {
       answered.add(who, time.answered);
       complete.add(who, time.complete);
     },
@@ -84,7 +84,7 @@ function answeredAndComplete(work: string) {
 const hundredPorts = ["8000-8099:8000-8099"];
 
 /** How long to sample each implementation per round. At least one sample is always taken. */
-const turnMs = 2000;
+const sampleMs = 2000;
 
 /** Warm-up time per implementation, to let JIT compilation finish and caches fill. */
 const warmUpMs = 3000;
@@ -93,21 +93,21 @@ const warmUpMs = 3000;
  * Measures the cost of publishing 100 ports as the difference in container start time with and without them.
  * The first, cold start with ports is reported separately.
  */
-export async function portRows(hosts: Hosts, rounds: number): Promise<readonly BesideRow[]> {
+export async function portRows(hosts: BenchHosts, rounds: number): Promise<readonly ComparisonRow[]> {
   const without = new Samples("start a container (weft: create a sandbox)", "ms");
   const withPorts = new Samples("the same with 100 published ports", "ms");
   const difference = new Samples("publish 100 ports (the difference)", "ms");
   const first = new Samples("the first one with 100 published ports", "ms");
   for (const [who, { peer, path }] of hosts) {
     await peer.createNetwork("ports");
-    first.add(who, await checked(peer, path));
+    first.add(who, await verifiedStart(peer, path));
     await warmUp(peer);
   }
   for (let round = 0; round < rounds; round++)
     for (const [who, { peer }] of hosts) {
       await startTime(peer, "warm", []);
       await startTime(peer, "warm", hundredPorts);
-      const end = performance.now() + turnMs;
+      const end = performance.now() + sampleMs;
       do {
         const plain = await startTime(peer, "plain", []);
         const published = await startTime(peer, "published", hundredPorts);
@@ -120,7 +120,7 @@ export async function portRows(hosts: Hosts, rounds: number): Promise<readonly B
 }
 
 /** Starts containers with and without ports for `warmUpMs`, at least once each. */
-async function warmUp(peer: Peer): Promise<void> {
+async function warmUp(peer: BenchPeer): Promise<void> {
   const end = performance.now() + warmUpMs;
   do {
     await startTime(peer, "warm", []);
@@ -128,7 +128,7 @@ async function warmUp(peer: Peer): Promise<void> {
   } while (performance.now() < end);
 }
 
-async function startTime(peer: Peer, name: string, ports: readonly string[]): Promise<number> {
+async function startTime(peer: BenchPeer, name: string, ports: readonly string[]): Promise<number> {
   const [sandbox, time] = await timedResult(() => peer.startContainer(name, { name: "ports" }, ports));
   await sandbox.delete();
   await peer.settled();
@@ -136,11 +136,11 @@ async function startTime(peer: Peer, name: string, ports: readonly string[]): Pr
 }
 
 /** Times a container start in ms, and verifies that its last published port actually works. */
-async function checked(peer: Peer, path: Path): Promise<number> {
+async function verifiedStart(peer: BenchPeer, path: TrafficPath): Promise<number> {
   const [sandbox, time] = await timedResult(() =>
     peer.startContainer("checked", { name: "ports" }, hundredPorts),
   );
-  await answeredThrough(path, await sandbox.netns(), 8099);
+  await assertReachable(path, await sandbox.netns(), 8099);
   await sandbox.delete();
   await peer.settled();
   return time;

@@ -1,9 +1,9 @@
 import type { DockerEngine } from "../../test/peers/docker-engine.ts";
 import { Dockerd } from "../../test/peers/dockerd.ts";
-import type { Peer, PeerNetwork, PeerSandbox } from "./peer.ts";
+import type { BenchPeer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
 /** Starts dockerd with its packaged defaults in `netns`, and drives it through the Engine API. */
-export async function dockerPeer(netns: string): Promise<Peer> {
+export async function dockerPeer(netns: string): Promise<BenchPeer> {
   const dockerd = await Dockerd.start(netns);
   try {
     await dockerd.importBusybox();
@@ -14,7 +14,7 @@ export async function dockerPeer(netns: string): Promise<Peer> {
   }
 }
 
-class DockerPeer implements Peer {
+class DockerPeer implements BenchPeer {
   readonly name = "dockerd";
   readonly version: string;
   readonly #dockerd: Dockerd;
@@ -41,7 +41,7 @@ class DockerPeer implements Peer {
     const container = await this.#engine.run({
       name,
       network: network.name,
-      ports: Object.fromEntries(ports.flatMap(singlePorts)),
+      ports: Object.fromEntries(ports.flatMap(expandPorts)),
     });
     return {
       netns: () => this.#dockerd.netnsOf(container),
@@ -63,8 +63,8 @@ class DockerPeer implements Peer {
 }
 
 /** Expands a range like `8000-8001:80-81` into single mappings, since the API doesn't take ranges. */
-function singlePorts(publication: string): readonly (readonly [string, string])[] {
-  const [host = "", target = ""] = publication.split(":");
+function expandPorts(mapping: string): readonly (readonly [string, string])[] {
+  const [host = "", target = ""] = mapping.split(":");
   const [[first, last], [to]] = [range(host), range(target)];
   return Array.from({ length: last - first + 1 }, (_, i) => [`${to + i}/tcp`, String(first + i)] as const);
 }

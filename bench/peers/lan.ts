@@ -17,7 +17,7 @@ export const lanNames = [
 export type LanNamespaces = Readonly<Record<(typeof lanNames)[number], TestNetns>>;
 
 /** A client network namespace, and the address it uses to reach the server. */
-export interface Path {
+export interface TrafficPath {
   readonly client: string;
   readonly address: string;
 }
@@ -35,7 +35,7 @@ export const lanAddresses = {
  * Connects the client and hosts through a bridge. The bridge gets its own namespace because bridged frames
  * traverse that namespace's iptables rules, and dockerd's rules drop unknown traffic.
  */
-export function layLan(namespaces: LanNamespaces): void {
+export function setUpLan(namespaces: LanNamespaces): void {
   for (const one of Object.values(namespaces)) one.exec("ip", "link", "set", "lo", "up");
   const { switch: middle } = namespaces;
   addBridge(middle, "lan0");
@@ -48,21 +48,21 @@ export function layLan(namespaces: LanNamespaces): void {
 }
 
 /** Baseline for container-to-container traffic: a bare veth pair between two namespaces. */
-export function layWire({ left, right }: LanNamespaces): Path {
+export function setUpVeth({ left, right }: LanNamespaces): TrafficPath {
   addVeth(left, "wire0", right, "wire0", "10.250.0.2/24");
   left.exec("ip", "address", "add", "10.250.0.1/24", "dev", "wire0");
   return { client: left.path, address: "10.250.0.2" };
 }
 
 /** Baseline for a published port: the same hops through a plain router with no firewall rules. */
-export function layRoute({ client, router, right }: LanNamespaces): Path {
+export function setUpRoute({ client, router, right }: LanNamespaces): TrafficPath {
   putBehind(router, right);
   client.exec("ip", "route", "add", "10.251.0.0/24", "via", lanAddresses.router);
   return { client: client.path, address: "10.251.0.2" };
 }
 
 /** A minimal published port: the same hops, plus conntrack and a single DNAT rule. */
-export function layNat({ client, nat, behind }: LanNamespaces): Path {
+export function setUpNat({ client, nat, behind }: LanNamespaces): TrafficPath {
   putBehind(nat, behind);
   nat.exec(
     "nft",

@@ -1,8 +1,8 @@
-import type { Path } from "./lan.ts";
+import type { TrafficPath } from "./lan.ts";
 import type { Contestant } from "./row.ts";
 
 /** A container networking implementation being benchmarked: weft or a third-party one. */
-export interface Peer {
+export interface BenchPeer {
   readonly name: string;
   /** The version that the implementation reports. */
   readonly version: string;
@@ -41,10 +41,10 @@ export interface PeerConnection {
 }
 
 /** An implementation's host on the LAN, and the path to it from the client. */
-export interface Host {
-  readonly peer: Peer;
-  readonly path: Path;
+export interface BenchHost {
+  readonly peer: BenchPeer;
+  readonly path: TrafficPath;
 }
 
 /** The hosts being benchmarked, keyed by table column. */
-export type Hosts = ReadonlyMap<Contestant, Host>;
+export type BenchHosts = ReadonlyMap<Contestant, BenchHost>;

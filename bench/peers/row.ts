@@ -9,7 +9,7 @@ export const contestants = ["weft", "no -o lan", "dockerd", "podman", "kernel", 
 export type Contestant = (typeof contestants)[number];
 
 /** Results for one workload across all implementations, from the same run. */
-export interface BesideRow {
+export interface ComparisonRow {
   readonly work: string;
   readonly unit: "ms" | "µs" | "MB" | "Gbit/s" | "per second";
   /** Lower is better for times and sizes, higher for rates. */
@@ -21,10 +21,10 @@ export interface BesideRow {
 /** Collects the samples for one table row. */
 export class Samples {
   readonly #work: string;
-  readonly #unit: BesideRow["unit"];
+  readonly #unit: ComparisonRow["unit"];
   readonly #samples = new Map<Contestant, number[]>();
 
-  constructor(work: string, unit: BesideRow["unit"]) {
+  constructor(work: string, unit: ComparisonRow["unit"]) {
     this.#work = work;
     this.#unit = unit;
   }
@@ -35,7 +35,7 @@ export class Samples {
     this.#samples.set(who, list);
   }
 
-  row(): BesideRow {
+  row(): ComparisonRow {
     const each = <T>(of: (list: readonly number[]) => T) =>
       Object.fromEntries([...this.#samples].map(([who, list]) => [who, of(list)]));
     return {
@@ -49,7 +49,7 @@ export class Samples {
 }
 
 /** Returns how many times better weft is than `over`, or undefined if either wasn't measured. */
-export function advantage({ better, median }: BesideRow, over: Contestant): number | undefined {
+export function advantage({ better, median }: ComparisonRow, over: Contestant): number | undefined {
   const [ours, theirs] = [median.weft, median[over]];
   if (ours === undefined || theirs === undefined) return undefined;
   return better === "less" ? theirs / ours : ours / theirs;

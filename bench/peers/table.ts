@@ -1,10 +1,10 @@
-import type { BesideFigures } from "./beside.ts";
-import { advantage, type BesideRow, type Contestant, contestants } from "./row.ts";
+import type { Comparison } from "./beside.ts";
+import { advantage, type ComparisonRow, type Contestant, contestants } from "./row.ts";
 
 const width = 11;
 
 /** Formats the medians as a table, showing weft's speedup next to each other implementation. */
-export function besideTable({ versions, rows }: BesideFigures): readonly string[] {
+export function comparisonTable({ versions, rows }: Comparison): readonly string[] {
   const names = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
   const columns = contestants.filter((who) => rows.some(({ median }) => who in median));
   const head = columns.map((who) => who.padStart(width) + (who === "weft" ? "" : "weft is".padStart(width)));
@@ -16,7 +16,7 @@ export function besideTable({ versions, rows }: BesideFigures): readonly string[
   ];
 }
 
-function line(row: BesideRow, columns: readonly Contestant[]): string {
+function line(row: ComparisonRow, columns: readonly Contestant[]): string {
   const figures = columns.map((who) => {
     const value = row.median[who];
     const text = value === undefined ? "" : value.toFixed(row.unit === "per second" ? 0 : 2);

@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
 import { type RunningProgram, runProgram, startServer } from "../../test/peers/programs.ts";
-import type { Path } from "./lan.ts";
+import type { TrafficPath } from "./lan.ts";
 
 /** Ports of the iperf3 and web servers. Each is published on the same host port. */
 export const [streamPort, webPort] = [5201, 8080];
@@ -29,7 +29,7 @@ export async function startServers(netns: string): Promise<readonly RunningProgr
 }
 
 /** Returns single-stream TCP throughput in Gbit/s, measured at the server. */
-export async function streamRate({ client, address }: Path): Promise<number> {
+export async function streamRate({ client, address }: TrafficPath): Promise<number> {
   const args = [
     "--client",
     address,
@@ -54,7 +54,7 @@ interface IperfReport {
 }
 
 /** Returns requests per second, reconnecting for each unless `keepAlive`. Throws if any request fails. */
-export async function requestRate({ client, address }: Path, keepAlive: boolean): Promise<number> {
+export async function requestRate({ client, address }: TrafficPath, keepAlive: boolean): Promise<number> {
   const header = keepAlive ? [] : ["--header", "Connection: close"];
   const load = ["--threads", "1", "--connections", String(connections), "--duration", `${seconds}s`];
   const url = `http://${address}:${webPort}/`;
@@ -66,7 +66,11 @@ export async function requestRate({ client, address }: Path, keepAlive: boolean)
 }
 
 /** Starts a web server on `port` in `netns`, and throws if the client can't reach it. */
-export async function answeredThrough({ client, address }: Path, netns: string, port: number): Promise<void> {
+export async function assertReachable(
+  { client, address }: TrafficPath,
+  netns: string,
+  port: number,
+): Promise<void> {
   const server = await startWebServer(netns, port);
   try {
     const answer = await runProgram(client, "busybox", ["wget", "-qO-", `http://${address}:${port}/`]);

@@ -2,37 +2,37 @@ import { mkdtempSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type NewSandbox, type Sandbox } from "../../src/index.ts";
-import { unmountPrivateFolder } from "../../src/kernel/index.ts";
-import { repositoryFolder } from "../../test/fixture-file.ts";
-import type { Peer, PeerNetwork, PeerSandbox } from "./peer.ts";
+import { unmountPrivateDir } from "../../src/kernel/index.ts";
+import { repositoryDir } from "../../test/fixture-file.ts";
+import type { BenchPeer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
 /** Runs weft as a library in `netns`, with an on-disk store. */
-export async function weftPeer(netns: string): Promise<Peer> {
-  const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
-  const root = join(folder, "root");
-  const tidy = () => {
-    unmountPrivateFolder(join(root, "run"));
-    rmSync(folder, { recursive: true, force: true });
+export async function weftPeer(netns: string): Promise<BenchPeer> {
+  const dir = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
+  const root = join(dir, "root");
+  const cleanup = () => {
+    unmountPrivateDir(join(root, "run"));
+    rmSync(dir, { recursive: true, force: true });
   };
   try {
     const pools = [{ base: "10.0.0.0/8", size: 24 }];
     const controller = await Controller.open({ root, hostNetns: netns, defaultAddressPools: pools });
-    return new WeftPeer(controller, tidy);
+    return new WeftPeer(controller, cleanup);
   } catch (error) {
-    tidy();
+    cleanup();
     throw error;
   }
 }
 
-class WeftPeer implements Peer {
+class WeftPeer implements BenchPeer {
   readonly name = "weft";
   readonly version = versionOfPackage();
   readonly #controller: Controller;
-  readonly #tidy: () => void;
+  readonly #cleanup: () => void;
 
-  constructor(controller: Controller, tidy: () => void) {
+  constructor(controller: Controller, cleanup: () => void) {
     this.#controller = controller;
-    this.#tidy = tidy;
+    this.#cleanup = cleanup;
   }
 
   async createNetwork(name: string): Promise<PeerNetwork> {
@@ -45,11 +45,11 @@ class WeftPeer implements Peer {
     network: Pick<PeerNetwork, "name">,
     ports: readonly string[] = [],
   ): Promise<PeerSandbox> {
-    const wanted: NewSandbox = {
+    const spec: NewSandbox = {
       endpoints: [{ network: this.#controller.network(network.name) }],
       ...(ports.length === 0 ? {} : { ports }),
     };
-    return sandboxOf(this.#controller, await this.#controller.createSandbox(name, wanted));
+    return sandboxOf(this.#controller, await this.#controller.createSandbox(name, spec));
   }
 
   settled(): Promise<void> {
@@ -60,7 +60,7 @@ class WeftPeer implements Peer {
     try {
       await this.#controller.purge();
     } finally {
-      this.#tidy();
+      this.#cleanup();
     }
   }
 }
@@ -81,6 +81,6 @@ function sandboxOf(controller: Controller, sandbox: Sandbox): PeerSandbox {
 }
 
 function versionOfPackage(): string {
-  const text = readFileSync(join(repositoryFolder(), "package.json"), "utf8");
+  const text = readFileSync(join(repositoryDir(), "package.json"), "utf8");
   return (JSON.parse(text) as { readonly version: string }).version; // npm's format
 }

@@ -2,11 +2,11 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
-import { unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { unmountPrivateDir } from "../../src/kernel/index.ts";
 
 /** A controller for `netns` with an on-disk store, so it can be closed and reopened. */
 export class BenchController {
-  readonly #folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
+  readonly #dir = realpathSync(mkdtempSync(join(tmpdir(), "weft-bench-")));
   readonly #netns: string;
   #controller: Controller | undefined;
 
@@ -17,7 +17,7 @@ export class BenchController {
   /** Opens the controller, or reopens it after {@link close}. */
   async open(): Promise<Controller> {
     this.#controller = await Controller.open({
-      root: join(this.#folder, "root"),
+      root: join(this.#dir, "root"),
       hostNetns: this.#netns,
       defaultAddressPools: [{ base: "10.0.0.0/8", size: 16 }],
     });
@@ -29,12 +29,12 @@ export class BenchController {
   }
 
   /** Purges the controller and deletes its state directory. */
-  async end(): Promise<void> {
+  async destroy(): Promise<void> {
     try {
       await this.#controller?.purge();
     } finally {
-      unmountPrivateFolder(join(this.#folder, "root", "run"));
-      rmSync(this.#folder, { recursive: true, force: true });
+      unmountPrivateDir(join(this.#dir, "root", "run"));
+      rmSync(this.#dir, { recursive: true, force: true });
     }
   }
 }

@@ -2,7 +2,7 @@ import { parseAddress } from "../../src/core/index.ts";
 import { socketAddress } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { runProgram } from "../../test/peers/programs.ts";
-import { type Place, placeAt } from "../../test/place.ts";
+import { type NamedNetns, namedNetns } from "../../test/place.ts";
 import { bindIn } from "../../test/ports/netns-sockets.ts";
 import { quantile } from "../measure.ts";
 
@@ -12,12 +12,12 @@ export const [firstSink, knownSink] = [5301, 5302];
 const knownPort = 40_000;
 
 /** Datagrams per timed batch. Kept small so that a batch is rarely preempted. */
-const [newAtOnce, knownAtOnce] = [30, 100];
+const [newBatch, knownBatch] = [30, 100];
 /** Number of new flows to start after each conntrack flush. */
-const newFlows = 10 * newAtOnce;
+const newFlows = 10 * newBatch;
 
 /** A path between two namespaces through a NAT host. */
-export interface DatagramWay {
+export interface DatagramPath {
   /** The namespace that performs NAT. */
   readonly host: string;
   /** Client namespace and source address. */
@@ -36,30 +36,35 @@ export interface DatagramWay {
  * duration of the send call covers the whole path.
  */
 export class DatagramSender {
-  readonly #way: DatagramWay;
+  readonly #path: DatagramPath;
   readonly #sinks: readonly number[];
   readonly #known: number;
   readonly #new: readonly number[];
 
-  private constructor(way: DatagramWay, sinks: readonly number[], known: number, others: readonly number[]) {
-    this.#way = way;
+  private constructor(
+    path: DatagramPath,
+    sinks: readonly number[],
+    known: number,
+    others: readonly number[],
+  ) {
+    this.#path = path;
     this.#sinks = sinks;
     this.#known = known;
     this.#new = others;
   }
 
   /** Opens the sockets and establishes one flow by sending a datagram in each direction. */
-  static open(way: DatagramWay): DatagramSender {
-    const [client, server] = [placeAt("client", way.client), placeAt("server", way.server)];
-    const sinks = [firstSink, knownSink].map((port) => bindIn(server, way.at, port, sys.SOCK_DGRAM));
-    const known = connected([client, way.from, knownPort], way.address, knownSink);
+  static open(path: DatagramPath): DatagramSender {
+    const [client, server] = [namedNetns("client", path.client), namedNetns("server", path.server)];
+    const sinks = [firstSink, knownSink].map((port) => bindIn(server, path.at, port, sys.SOCK_DGRAM));
+    const known = connected([client, path.from, knownPort], path.address, knownSink);
     const others = Array.from({ length: newFlows }, () =>
-      connected([client, way.from, 0], way.address, firstSink),
+      connected([client, path.from, 0], path.address, firstSink),
     );
-    const sender = new DatagramSender(way, sinks, known, others);
+    const sender = new DatagramSender(path, sinks, known, others);
     sys.send(known, datagram, "send", "a known flow");
     const [, sink = -1] = sinks;
-    sys.connect(sink, socketAddress(parseAddress(way.seen), knownPort), way.seen);
+    sys.connect(sink, socketAddress(parseAddress(path.seen), knownPort), path.seen);
     sys.send(sink, datagram, "send", "a known flow");
     return sender;
   }
@@ -67,19 +72,19 @@ export class DatagramSender {
   /** Returns the time per datagram on the established flow, in µs. */
   known(): number {
     const start = performance.now();
-    for (let i = 0; i < knownAtOnce; i++) sys.send(this.#known, datagram, "send", "a known flow");
-    return ((performance.now() - start) * 1000) / knownAtOnce;
+    for (let i = 0; i < knownBatch; i++) sys.send(this.#known, datagram, "send", "a known flow");
+    return ((performance.now() - start) * 1000) / knownBatch;
   }
 
   /** Flushes conntrack, then returns the median time for the first datagram of a flow, in µs. */
   async first(): Promise<number> {
-    await runProgram(this.#way.host, "conntrack", ["--flush"]);
+    await runProgram(this.#path.host, "conntrack", ["--flush"]);
     const times: number[] = [];
-    for (let begun = 0; begun < newFlows; begun += newAtOnce) {
-      const flows = this.#new.slice(begun, begun + newAtOnce);
+    for (let offset = 0; offset < newFlows; offset += newBatch) {
+      const flows = this.#new.slice(offset, offset + newBatch);
       const start = performance.now();
       for (const fd of flows) sys.send(fd, datagram, "send", "a new flow");
-      times.push(((performance.now() - start) * 1000) / newAtOnce);
+      times.push(((performance.now() - start) * 1000) / newBatch);
     }
     return quantile(times, 0.5);
   }
@@ -92,11 +97,11 @@ export class DatagramSender {
 const datagram = Buffer.alloc(32);
 
 function connected(
-  [from, own, port]: readonly [from: Place, own: string, port: number],
+  [from, source, port]: readonly [from: NamedNetns, own: string, port: number],
   address: string,
   to: number,
 ): number {
-  const fd = bindIn(from, own, port, sys.SOCK_DGRAM);
+  const fd = bindIn(from, source, port, sys.SOCK_DGRAM);
   sys.connect(fd, socketAddress(parseAddress(address), to), `${address}:${to}`);
   return fd;
 }

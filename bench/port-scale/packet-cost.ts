@@ -1,10 +1,10 @@
 import { fileURLToPath } from "node:url";
 import { findProgram, runProgram } from "../../test/peers/programs.ts";
 import { quantile } from "../measure.ts";
-import type { Path } from "../peers/lan.ts";
+import type { TrafficPath } from "../peers/lan.ts";
 import { requestRate } from "../peers/traffic.ts";
 import { DatagramSender } from "./datagram-cost.ts";
-import { type ElementCount, echoPort, elementCounts, type Host, withTwoHosts } from "./two-hosts.ts";
+import { type ElementCount, echoPort, elementCounts, type PortHost, withTwoHosts } from "./two-hosts.ts";
 
 /** One measurement, taken on hosts with few and with many nftables map elements. */
 export interface PacketCostRow {
@@ -16,14 +16,14 @@ export interface PacketCostRow {
   readonly cost: number;
 }
 
-type WayName = keyof Host["ways"];
+type PathName = keyof PortHost["ways"];
 
-const wayNames = {
+const pathNames = {
   published: "through a published port",
   outward: "from a sandbox to the outside",
-} as const satisfies Readonly<Record<WayName, string>>;
+} as const satisfies Readonly<Record<PathName, string>>;
 
-const rates: readonly (readonly [what: string, measure: (path: Path) => Promise<number>])[] = [
+const rates: readonly (readonly [what: string, measure: (path: TrafficPath) => Promise<number>])[] = [
   ["TCP requests, 32 connections", (path) => requestRate(path, true)],
   ["TCP connections, 32 at a time", (path) => requestRate(path, false)],
   ["UDP round trips, 32 at a time", roundTripRate],
@@ -39,14 +39,14 @@ export async function packetCost(rounds: number): Promise<readonly PacketCostRow
   for (const name of ["ip", "wrk", "conntrack"]) findProgram(name); // fail fast: the run takes minutes
   return withTwoHosts(async (hosts) => {
     const rows: PacketCostRow[] = [];
-    for (const way of ["published", "outward"] as const) {
-      rows.push(...(await datagramRows(hosts, way, rounds)));
+    for (const direction of ["published", "outward"] as const) {
+      rows.push(...(await datagramRows(hosts, direction, rounds)));
       for (const [what, measure] of rates) {
-        const found = await byTurns(hosts, rounds, async ({ netns, ways }) => {
+        const results = await interleave(hosts, rounds, async ({ netns, ways }) => {
           await runProgram(netns.path, "conntrack", ["--flush"]);
-          return measure(ways[way]);
+          return measure(ways[direction]);
         });
-        rows.push(rowOf(`${what}, ${wayNames[way]}`, "per second", found));
+        rows.push(rowOf(`${what}, ${pathNames[direction]}`, "per second", results));
       }
     }
     return rows;
@@ -54,22 +54,22 @@ export async function packetCost(rounds: number): Promise<readonly PacketCostRow
 }
 
 async function datagramRows(
-  hosts: readonly Host[],
-  way: WayName,
+  hosts: readonly PortHost[],
+  direction: PathName,
   rounds: number,
 ): Promise<readonly PacketCostRow[]> {
-  const senders = new Map(hosts.map(({ count, ways }) => [count, DatagramSender.open(ways[way])]));
-  const of = ({ count }: Host) => {
+  const senders = new Map(hosts.map(({ count, ways }) => [count, DatagramSender.open(ways[direction])]));
+  const of = ({ count }: PortHost) => {
     const sender = senders.get(count);
     if (sender === undefined) throw new Error(`no sender for ${count} elements`);
     return sender;
   };
   try {
-    const known = await byTurns(hosts, rounds * knownRounds, (host) => of(host).known());
-    const first = await byTurns(hosts, rounds * firstRounds, (host) => of(host).first());
+    const known = await interleave(hosts, rounds * knownRounds, (host) => of(host).known());
+    const first = await interleave(hosts, rounds * firstRounds, (host) => of(host).first());
     return [
-      rowOf(`a datagram of a known flow, ${wayNames[way]}`, "µs", known),
-      rowOf(`the first datagram of a flow, ${wayNames[way]}`, "µs", first),
+      rowOf(`a datagram of a known flow, ${pathNames[direction]}`, "µs", known),
+      rowOf(`the first datagram of a flow, ${pathNames[direction]}`, "µs", first),
     ];
   } finally {
     for (const sender of senders.values()) sender.close();
@@ -80,24 +80,24 @@ async function datagramRows(
 type Round = Readonly<Record<ElementCount, number>>;
 
 /** Measures each host `rounds` times after a warm-up round, reversing the order after each round. */
-async function byTurns(
-  hosts: readonly Host[],
+async function interleave(
+  hosts: readonly PortHost[],
   rounds: number,
-  measure: (host: Host) => number | Promise<number>,
+  measure: (host: PortHost) => number | Promise<number>,
 ): Promise<readonly Round[]> {
   const order = [...hosts];
-  const found: Round[] = [];
+  const results: Round[] = [];
   for (let round = 0; round <= rounds; round++) {
     const figures = { 10: 0, 10000: 0 };
     for (const host of order) figures[host.count] = await measure(host);
-    if (round > 0) found.push(figures);
+    if (round > 0) results.push(figures);
     order.reverse();
   }
-  return found;
+  return results;
 }
 
-function rowOf(what: string, unit: PacketCostRow["unit"], found: readonly Round[]): PacketCostRow {
-  const median = (of: (round: Round) => number) => quantile(found.map(of), 0.5);
+function rowOf(what: string, unit: PacketCostRow["unit"], results: readonly Round[]): PacketCostRow {
+  const median = (of: (round: Round) => number) => quantile(results.map(of), 0.5);
   const [few, many] = elementCounts;
   return {
     what,
@@ -107,7 +107,7 @@ function rowOf(what: string, unit: PacketCostRow["unit"], found: readonly Round[
   };
 }
 
-async function roundTripRate({ client, address }: Path): Promise<number> {
+async function roundTripRate({ client, address }: TrafficPath): Promise<number> {
   const program = fileURLToPath(new URL("./udp-round-trips.js", import.meta.url));
   const args = [program, address, String(echoPort), String(seconds)];
   const rate = Number(await runProgram(client, process.execPath, args));

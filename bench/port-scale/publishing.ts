@@ -30,7 +30,7 @@ export function publishing(rounds: number): Promise<readonly PortScaleFigure[]> 
       const thousand = await thousandPorts(controller, network, rounds);
       return [...thousand, ...(await manySandboxes(bench, controller, network))];
     } finally {
-      await bench.end();
+      await bench.destroy();
     }
   });
 }
@@ -77,16 +77,16 @@ async function manySandboxes(
         await controller.createSandbox(`box${index}`, { endpoints: [{ network }], ports });
       }),
     );
-  const made = residentMegabytes();
+  const created = residentMegabytes();
   await bench.close();
-  let again = controller;
+  let reopened = controller;
   const restart = await timeOf(async () => {
-    again = await bench.open();
+    reopened = await bench.open();
   });
   const restarted = residentMegabytes();
   const removal = await timeOf(async () => {
-    await Promise.all(again.sandboxes().map((sandbox) => sandbox.delete()));
-    await again.idle();
+    await Promise.all(reopened.sandboxes().map((sandbox) => sandbox.delete()));
+    await reopened.idle();
   });
   const total = times.reduce((sum, time) => sum + time, 0);
   const many = `${sandboxes} sandboxes with ${portsEach} ports each`;
@@ -97,7 +97,7 @@ async function manySandboxes(
     { what: `open a controller again, with ${many}`, unit: "ms", figure: restart },
     { what: "delete all of them, until complete", unit: "ms", figure: removal },
     { what: "resident memory before them", unit: "MB", figure: before },
-    { what: `  with ${many}`, unit: "MB", figure: made },
+    { what: `  with ${many}`, unit: "MB", figure: created },
     { what: "  after the restart, in the same process", unit: "MB", figure: restarted },
     { what: "  after they were deleted", unit: "MB", figure: residentMegabytes() },
   ];

@@ -5,32 +5,32 @@ import { type RunningProgram, runProgram, startServer } from "../../test/peers/p
 import { addVeth } from "../peers/lan.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
 import { weftPeer } from "../peers/weft-peer.ts";
-import { type DatagramWay, firstSink, knownSink } from "./datagram-cost.ts";
+import { type DatagramPath, firstSink, knownSink } from "./datagram-cost.ts";
 
 /** Number of nftables map elements (published ports) on each of the two hosts. */
 export const elementCounts = [10, 10_000] as const;
 
 export type ElementCount = (typeof elementCounts)[number];
 
-const everyAddress = "0.0.0.0";
+const anyAddress = "0.0.0.0";
 
 /** Port of the UDP echo server. */
 export const echoPort = 5300;
 
 /** A host with `count` published ports, and the paths to measure through it. */
-export interface Host {
+export interface PortHost {
   readonly count: ElementCount;
   readonly netns: TestNetns;
   readonly ways: {
     /** Ingress from an external host through a published port. */
-    readonly published: DatagramWay;
+    readonly published: DatagramPath;
     /** Egress from a sandbox to an external host. Matches no port map element. */
-    readonly outward: DatagramWay;
+    readonly outward: DatagramPath;
   };
 }
 
 /** Runs `work` with one client and two hosts that differ only in their number of published ports. */
-export function withTwoHosts<T>(work: (hosts: readonly Host[]) => Promise<T>): Promise<T> {
+export function withTwoHosts<T>(work: (hosts: readonly PortHost[]) => Promise<T>): Promise<T> {
   return withNetns(["client", "few", "many"], async ({ client, few, many }) => {
     for (const one of [client, few, many]) one.exec("ip", "link", "set", "lo", "up");
     setSysctl(client, "net/ipv4/ip_local_port_range", "1024 65535");
@@ -54,21 +54,21 @@ async function addHost(
   wire: number,
   count: ElementCount,
   undo: (() => Promise<void>)[],
-): Promise<Host> {
+): Promise<PortHost> {
   const [clientAddress, hostAddress] = [`192.0.2.${4 * wire + 2}`, `192.0.2.${4 * wire + 1}`];
   addVeth(client, `wire${wire}`, netns, "up0", `${hostAddress}/30`);
   client.exec("ip", "address", "add", `${clientAddress}/30`, "dev", `wire${wire}`);
   const peer = await weftPeer(netns.path);
   undo.push(() => peer.close());
   const network = await peer.createNetwork("traffic");
-  const own = [
+  const serverPorts = [
     `${webPort}:${webPort}`,
     ...[echoPort, firstSink, knownSink].map((port) => `${port}:${port}/udp`),
   ];
   // IPv4 only, so that each port uses one socket.
-  const others = `20000-${20_000 + count - own.length - 1}`;
+  const others = `20000-${20_000 + count - serverPorts.length - 1}`;
   await peer.startContainer("others", network, [`0.0.0.0:${others}:${others}`]);
-  const ports = own.map((port) => `0.0.0.0:${port}`);
+  const ports = serverPorts.map((port) => `0.0.0.0:${port}`);
   const server = await (await peer.startContainer("server", network, ports)).netns();
   await startServers(server, undo);
   const inside = await (await peer.startContainer("inside", network)).netns();
@@ -85,13 +85,13 @@ async function addHost(
         from: clientAddress,
         address: hostAddress,
         server,
-        at: everyAddress,
+        at: anyAddress,
         seen: clientAddress,
       },
       outward: {
         host,
         client: inside,
-        from: everyAddress,
+        from: anyAddress,
         address: clientAddress,
         server: outside,
         at: clientAddress,

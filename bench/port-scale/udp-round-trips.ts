@@ -4,7 +4,7 @@ import { createSocket } from "node:dgram";
 const [address = "", port = "", seconds = ""] = process.argv.slice(2);
 const inFlight = 32;
 /** If no reply arrives within this interval, the in-flight datagrams are presumed lost and resent. */
-const patienceMs = 100;
+const timeoutMs = 100;
 
 const socket = createSocket("udp4");
 const datagram = Buffer.alloc(32);
@@ -22,12 +22,12 @@ socket.on("message", () => {
 socket.connect(Number(port), address, () => {
   const start = performance.now();
   fill();
-  const again = setInterval(() => {
+  const retry = setInterval(() => {
     if (returned === before) fill();
     before = returned;
-  }, patienceMs);
+  }, timeoutMs);
   setTimeout(() => {
-    clearInterval(again);
+    clearInterval(retry);
     socket.close();
     console.log(returned / ((performance.now() - start) / 1000));
   }, Number(seconds) * 1000);

@@ -19,19 +19,19 @@ export function figureOf(
 ): ServiceFigure {
   const figure = { work, unit, median: quantile(samples, 0.5) };
   if (peer === undefined) return figure;
-  const ratios = samples.map((sample, turn) => sample / (peer[turn] ?? Number.NaN));
+  const ratios = samples.map((sample, round) => sample / (peer[round] ?? Number.NaN));
   return { ...figure, beside: quantile(peer, 0.5), ratio: quantile(ratios, 0.5) };
 }
 
 /** Measures two subjects in each round, alternating which goes first. Returns each one's samples. */
-export async function inTurns<Peer, Sample>(
-  turns: number,
+export async function interleave<Peer, Sample>(
+  rounds: number,
   peers: readonly [Peer, Peer],
   measure: (peer: Peer) => Sample | Promise<Sample>,
 ): Promise<readonly [readonly Sample[], readonly Sample[]]> {
   const samples: [Sample[], Sample[]] = [[], []];
-  for (let turn = 0; turn < turns; turn++)
-    for (const who of turn % 2 === 0 ? ([0, 1] as const) : ([1, 0] as const))
+  for (let round = 0; round < rounds; round++)
+    for (const who of round % 2 === 0 ? ([0, 1] as const) : ([1, 0] as const))
       samples[who].push(await measure(peers[who]));
   return samples;
 }

@@ -1,4 +1,4 @@
-import { placeAt } from "../../test/place.ts";
+import { namedNetns } from "../../test/place.ts";
 import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 import { addMember, type Member, measured, setServices, withServiceHost } from "./service-host.ts";
@@ -6,24 +6,24 @@ import { addMember, type Member, measured, setServices, withServiceHost } from "
 /** Measures how long a backend change in a three-task service takes to reach 200 sandboxes. */
 export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigure[]> {
   return withServiceHost(async (host) => {
-    const weigh = ({ endpoint }: Member, weight: number) =>
+    const setWeight = ({ endpoint }: Member, weight: number) =>
       endpoint.setBackend({ service: measured.service, weight });
     await setServices(host, 1);
-    for (const name of ["first", "second"]) await weigh(await addMember(host, name), 1);
+    for (const name of ["first", "second"]) await setWeight(await addMember(host, name), 1);
     const clients: Member[] = [];
     while (clients.length < 200) clients.push(await addMember(host, `client${clients.length}`));
-    const [added, drained, forgotten]: [number[], number[], number[]] = [[], [], []];
+    const [added, drained, flushed]: [number[], number[], number[]] = [[], [], []];
     for (let round = 0; round < 2 * rounds; round++) {
       const task = await addMember(host, "third");
-      added.push(await msOf(() => weigh(task, 1)));
-      for (const client of clients) await beginFlow(client);
-      drained.push(await msOf(() => weigh(task, 0)));
-      forgotten.push(await msOf(() => task.sandbox.delete().then(() => host.controller.idle())));
+      added.push(await msOf(() => setWeight(task, 1)));
+      for (const client of clients) await startFlow(client);
+      drained.push(await msOf(() => setWeight(task, 0)));
+      flushed.push(await msOf(() => task.sandbox.delete().then(() => host.controller.idle())));
     }
     return [
       figureOf("a new task reaches 200 sandboxes", "ms", added),
       figureOf("a draining task leaves 200 sandboxes", "ms", drained),
-      figureOf("200 sandboxes flush their flows to a dead task", "ms", forgotten),
+      figureOf("200 sandboxes flush their flows to a dead task", "ms", flushed),
     ];
   });
 }
@@ -35,8 +35,8 @@ async function msOf(work: () => Promise<void>): Promise<number> {
 }
 
 /** weft skips the conntrack scan for sandboxes with no flows, so idle clients would skew the result. */
-async function beginFlow({ netns, address }: Member): Promise<void> {
-  const socket = await bindUdp(placeAt("client", netns), address);
+async function startFlow({ netns, address }: Member): Promise<void> {
+  const socket = await bindUdp(namedNetns("client", netns), address);
   await new Promise((resolve) => socket.send("hello", 9, measured.vip, resolve));
   await closed(socket);
 }

@@ -1,5 +1,5 @@
 import { DatagramSender } from "../port-scale/datagram-cost.ts";
-import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
+import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, type ServiceHost, setServices, withServiceHost } from "./service-host.ts";
 
 /** Compares per-packet cost and sandbox creation time with 1,000 services versus one. */
@@ -8,9 +8,9 @@ export function manyServicesFigures(rounds: number): Promise<readonly ServiceFig
     withServiceHost(async (one) => {
       const senders = [await openSender(many, 1000), await openSender(one, 1)] as const;
       try {
-        const known = await inTurns(40 * rounds, senders, (sender) => sender.known());
-        const first = await inTurns(8 * rounds, senders, (sender) => sender.first());
-        const created = await inTurns(2 * rounds, [many, one], timeNewSandbox);
+        const known = await interleave(40 * rounds, senders, (sender) => sender.known());
+        const first = await interleave(8 * rounds, senders, (sender) => sender.first());
+        const created = await interleave(2 * rounds, [many, one], timeNewSandbox);
         return [
           figureOf("a packet of a known flow with 1,000 services, vs. 1", "µs", ...known),
           figureOf("the first packet of a flow with 1,000 services, vs. 1", "µs", ...first),

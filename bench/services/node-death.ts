@@ -4,12 +4,12 @@ import { TestNode } from "../../test/cluster/test-cluster.ts";
 import { ask } from "../../test/e2e/services/conversation.ts";
 import { until } from "../../test/e2e/until.ts";
 import { TestLab } from "../../test/lab/test-lab.ts";
-import { placeAt } from "../../test/place.ts";
+import { namedNetns } from "../../test/place.ts";
 import { makeBusyboxRoot } from "../../test/runtime/busybox-root.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 
 /** Request interval and request timeout. */
-const [pauseMs, patienceMs] = [25, 900];
+const [intervalMs, timeoutMs] = [25, 900];
 /** The service counts as recovered once no request has failed for this long. */
 const quietMs = 3000;
 const limitMs = 60_000;
@@ -25,12 +25,12 @@ interface Recovery {
  * uses a fresh lab.
  */
 export async function nodeDeathFigures(rounds: number): Promise<readonly ServiceFigure[]> {
-  const deaths: Recovery[] = [];
-  while (deaths.length < Math.ceil(rounds / 2)) {
+  const runs: Recovery[] = [];
+  while (runs.length < Math.ceil(rounds / 2)) {
     const lab = new TestLab();
     try {
       await lab.ok("up");
-      deaths.push(await cutNode(lab));
+      runs.push(await partitionNode(lab));
     } finally {
       await lab.remove();
     }
@@ -39,25 +39,25 @@ export async function nodeDeathFigures(rounds: number): Promise<readonly Service
     figureOf(
       "a node dies: the last request fails after",
       "s",
-      deaths.map(({ lastFailure }) => lastFailure),
+      runs.map(({ lastFailure }) => lastFailure),
     ),
     figureOf(
       "a node dies: its task runs elsewhere after",
       "s",
-      deaths.map(({ replaced }) => replaced),
+      runs.map(({ replaced }) => replaced),
     ),
   ];
 }
 
-async function cutNode(lab: TestLab): Promise<Recovery> {
+async function partitionNode(lab: TestLab): Promise<Recovery> {
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
   if (one === undefined || two === undefined) throw new Error("the lab has too few nodes");
-  for (const { name } of lab.nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+  for (const { name } of lab.nodes) makeBusyboxRoot(join(lab.dir, "nodes", name));
   const command = [..."--rootfs /var/lib/rootfs nc -ll -p 80 -e sh -c".split(" "), "read x; hostname"];
   await one.ok("service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", ...command);
-  const outside = placeAt("outside", join(lab.folder, "run/netns/switch"));
+  const outside = namedNetns("outside", join(lab.dir, "run/netns/switch"));
   const request = ({ ipv4 }: TestNode) =>
-    ask(outside, { address: ipv4, port: 8080, patienceMs }).catch(() => undefined);
+    ask(outside, { address: ipv4, port: 8080, timeoutMs }).catch(() => undefined);
   const tasks = new Set<string>();
   for (const node of [one, two]) {
     tasks.clear();
@@ -83,7 +83,7 @@ async function cutNode(lab: TestLab): Promise<Recovery> {
         else if (!tasks.has(task)) replaced ??= now();
       }),
     );
-    await delay(pauseMs);
+    await delay(intervalMs);
   }
   await Promise.all(requests);
   return { lastFailure: lastFailure / 1000, replaced: replaced / 1000 };

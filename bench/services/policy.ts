@@ -1,8 +1,8 @@
 import { performance } from "node:perf_hooks";
 import type { Policy } from "../../src/policy/index.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
-import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
-import { load, type Way } from "./requests.ts";
+import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
+import { load, type RequestPath } from "./requests.ts";
 import { addMember, type ServiceHost, withServiceHost } from "./service-host.ts";
 
 /** Builds ingress and egress policies with `count` rules in total. The matching rule comes last. */
@@ -38,7 +38,7 @@ async function trafficFigures(
   rounds: number,
 ): Promise<readonly ServiceFigure[]> {
   const servers: { stop(): Promise<void> }[] = [];
-  const wayOn = async ({ controller }: ServiceHost, name: string): Promise<Way> => {
+  const pathOn = async ({ controller }: ServiceHost, name: string): Promise<RequestPath> => {
     const site = { controller, network: await controller.createNetwork("bridge", name) };
     const [client, server] = [
       await addMember(site, `${name}-client`),
@@ -48,11 +48,11 @@ async function trafficFigures(
     return { client: client.netns, address: server.address };
   };
   try {
-    const ways = {
-      "policies only on other networks": await wayOn(host, "none"),
-      "only br_netfilter and conntrack": await wayOn(host, "audited"),
-      "10 rules": await wayOn(host, "few"),
-      "10,000 rules": await wayOn(host, "many"),
+    const paths = {
+      "policies only on other networks": await pathOn(host, "none"),
+      "only br_netfilter and conntrack": await pathOn(host, "audited"),
+      "10 rules": await pathOn(host, "few"),
+      "10,000 rules": await pathOn(host, "many"),
     };
     await host.controller.policies.set({
       scope: "local",
@@ -67,12 +67,12 @@ async function trafficFigures(
       ["keep-alive", "requests"],
       ["close", "new connections"],
     ] as const)
-      for (const [name, way] of Object.entries(ways)) {
+      for (const [name, path] of Object.entries(paths)) {
         // Use a fresh client each time: closing thousands of connections depletes its ephemeral ports.
-        const before = await wayOn(plain, `none${figures.length}`);
-        const [own, peer] = await inTurns(
+        const before = await pathOn(plain, `none${figures.length}`);
+        const [own, peer] = await interleave(
           connection === "close" ? 4 : 4 * rounds,
-          [way, before],
+          [path, before],
           async (one) => (await load(one, connection)).rate,
         );
         figures.push(figureOf(`${work} with ${name}`, "per second", own, peer));
@@ -92,29 +92,31 @@ async function changeFigures(host: ServiceHost, rounds: number): Promise<readonl
     });
   for (let at = 0; at < 1000; at++) await add(`box${at}`, at);
   const timed = async (work: () => Promise<unknown>) => {
-    const began = performance.now();
+    const startedAt = performance.now();
     await work();
-    return performance.now() - began;
+    return performance.now() - startedAt;
   };
-  const repeated = async (work: (turn: number) => Promise<number>) => {
+  const repeated = async (work: (round: number) => Promise<number>) => {
     const samples: number[] = [];
-    for (let turn = 0; turn < 2 * rounds; turn++) samples.push(await work(turn));
+    for (let round = 0; round < 2 * rounds; round++) samples.push(await work(round));
     return samples;
   };
   const all = { name: "all", network: "app", select: {} };
   const set = (...policies: Policy[]) => timed(() => controller.policies.set({ scope: "local", policies }));
-  const start = async (turn: number) => {
-    const ms = await timed(() => add("one-more", turn));
+  const start = async (round: number) => {
+    const ms = await timed(() => add("one-more", round));
     await controller.sandbox("one-more").delete();
     await controller.idle();
     return ms;
   };
   const without = await repeated(start);
-  const first = await repeated((turn) => set().then(() => set({ ...all, ingress: [{ ports: [turn + 1] }] })));
-  const rule = await repeated((turn) =>
-    set({ ...all, ingress: [{ from: [{ labels: { role: `r${turn}` } }], ports: [80 + turn] }] }),
+  const first = await repeated((round) =>
+    set().then(() => set({ ...all, ingress: [{ ports: [round + 1] }] })),
   );
-  const closing = await repeated((turn) => set({ ...all, [turn % 2 === 0 ? "egress" : "ingress"]: [] }));
+  const rule = await repeated((round) =>
+    set({ ...all, ingress: [{ from: [{ labels: { role: `r${round}` } }], ports: [80 + round] }] }),
+  );
+  const closing = await repeated((round) => set({ ...all, [round % 2 === 0 ? "egress" : "ingress"]: [] }));
   return [
     figureOf("1,000 endpoints: a new rule for all", "ms", rule),
     figureOf("1,000 endpoints: switch the isolated direction", "ms", closing),

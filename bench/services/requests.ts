@@ -1,6 +1,6 @@
 import { runProgram } from "../../test/peers/programs.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
-import { figureOf, inTurns, type ServiceFigure } from "./figure.ts";
+import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, setServices, withServiceHost } from "./service-host.ts";
 
 /** Compares HTTP requests through a VIP with direct requests to the service's only task. */
@@ -10,15 +10,19 @@ export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]
     const task = await addMember(host, "task");
     await task.endpoint.setBackend({ service: measured.service, weight: 1 });
     // Use a separate client per path, so neither is affected by the other's closed connections.
-    const ways = [
+    const paths = [
       { client: (await addMember(host, "by-vip")).netns, address: measured.vip },
       { client: (await addMember(host, "direct")).netns, address: task.address },
     ] as const;
     const server = await startWebServer(task.netns, webPort);
     try {
-      const kept = await inTurns<Way, Load>(2 * rounds, ways, (way) => load(way, "keep-alive"));
-      const closed = await inTurns<Way, Load>(2 * rounds, ways, (way) => load(way, "close"));
-      const column = ([vip, direct]: typeof kept, key: keyof Load) =>
+      const kept = await interleave<RequestPath, LoadResult>(2 * rounds, paths, (path) =>
+        load(path, "keep-alive"),
+      );
+      const closed = await interleave<RequestPath, LoadResult>(2 * rounds, paths, (path) =>
+        load(path, "close"),
+      );
+      const column = ([vip, direct]: typeof kept, key: keyof LoadResult) =>
         [vip.map((one) => one[key]), direct.map((one) => one[key])] as const;
       return [
         figureOf("requests through a VIP, vs. direct", "per second", ...column(kept, "rate")),
@@ -31,18 +35,21 @@ export function requestFigures(rounds: number): Promise<readonly ServiceFigure[]
   });
 }
 
-export interface Way {
+export interface RequestPath {
   readonly client: string;
   readonly address: string;
 }
 
-export interface Load {
+export interface LoadResult {
   readonly rate: number;
   readonly p99Ms: number;
 }
 
 /** Runs wrk for one second. */
-export async function load({ client, address }: Way, connection: "keep-alive" | "close"): Promise<Load> {
+export async function load(
+  { client, address }: RequestPath,
+  connection: "keep-alive" | "close",
+): Promise<LoadResult> {
   const options = ["--threads", "1", "--connections", "32", "--duration", "1s", "--latency"];
   const request = ["--header", `Connection: ${connection}`, `http://${address}:${webPort}/`];
   const report = await runProgram(client, "wrk", [...options, ...request]);

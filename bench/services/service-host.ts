@@ -27,7 +27,7 @@ export function withServiceHost<T>(work: (host: ServiceHost) => Promise<T>): Pro
       const ipam = { subnets: [{ subnet: "10.5.0.0/16" }] };
       return await work({ controller, network: await controller.createNetwork("bridge", "app", { ipam }) });
     } finally {
-      await bench.end();
+      await bench.destroy();
     }
   });
 }
@@ -64,9 +64,9 @@ export async function setServices({ controller, network }: ServiceHost, count: n
     }),
   );
   const tasks = services.slice(1).flatMap(({ id }) => Array.from({ length: replicas }, () => id));
-  await controller.hear(
+  await controller.updateRemotes(
     tasks.map((service, number) => ({
-      news: "endpoint",
+      kind: "endpoint",
       endpoint: {
         id: idOf(count + number),
         network: network.id,

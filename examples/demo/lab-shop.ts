@@ -3,7 +3,7 @@
 import type { Shell } from "./shell.ts";
 
 /** Returns arguments that run an inline script. Lab nodes can't see a repository under /tmp. */
-function running(script: string): readonly string[] {
+function scriptArgs(script: string): readonly string[] {
   return ["--rootfs", "/", process.execPath, "-e", script];
 }
 
@@ -13,13 +13,13 @@ const get = `(url) => http.get(url, { agent: false, signal: AbortSignal.timeout(
 /** A server that calls its backends on each request and responds with `bytes` bytes. */
 function server(port: number, bytes: number, ...backends: readonly string[]): readonly string[] {
   const ask = backends.length === 0 ? "" : `${JSON.stringify(backends)}.map(${get}); `;
-  return running(
+  return scriptArgs(
     `http.createServer((_, answer) => { ${ask}answer.end("x".repeat(${bytes})) }).listen(${port})`,
   );
 }
 
-function client(everyMs: number, url: string): readonly string[] {
-  return running(`setInterval(${get}, ${everyMs}, "${url}")`);
+function client(intervalMs: number, url: string): readonly string[] {
+  return scriptArgs(`setInterval(${get}, ${intervalMs}, "${url}")`);
 }
 
 const policy =
@@ -29,7 +29,7 @@ const policy =
  * Creates a lab running the shop, a visitor, and a reporting job that a network policy blocks from the
  * database. Removes the lab on failure.
  */
-export async function openLabShop(host: Shell): Promise<void> {
+export async function startLabShop(host: Shell): Promise<void> {
   const on = (node: string, line: string, last: readonly string[] = []) =>
     host.weft(["lab", "exec", node, "weft", ...line.split(" "), ...last]);
   const service = (line: string, command: readonly string[]) =>

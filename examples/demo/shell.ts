@@ -9,9 +9,9 @@ import { inNetnsAt } from "../../src/kernel/netlink/index.ts";
 /** Path to the `weft` CLI in this checkout. */
 export const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));
 /** Directory containing the demo scripts. */
-const folder = fileURLToPath(new URL(".", import.meta.url));
+const dir = fileURLToPath(new URL(".", import.meta.url));
 
-interface Outcome {
+interface RunResult {
   readonly status: number;
   /** stdout followed by stderr. */
   readonly output: string;
@@ -31,18 +31,18 @@ export class Shell {
   }
 
   /** Runs `weft`. Throws unless the exit code equals `status` (default 0). */
-  weft(words: readonly string[], { status = 0 } = {}): Promise<string> {
-    return this.#type(["weft", ...words], [process.execPath, weftProgram, ...words], status);
+  weft(argv: readonly string[], { status = 0 } = {}): Promise<string> {
+    return this.#runAndPrint(["weft", ...argv], [process.execPath, weftProgram, ...argv], status);
   }
 
   /** Like {@link weft}, but runs an arbitrary command. */
-  run(words: readonly string[], { status = 0 } = {}): Promise<string> {
-    return this.#type(words, words, status);
+  run(argv: readonly string[], { status = 0 } = {}): Promise<string> {
+    return this.#runAndPrint(argv, argv, status);
   }
 
   /** Starts a background process and discards its output. */
-  start(words: readonly string[]): { readonly end: () => Promise<void> } {
-    const child = this.#spawn(words, "ignore");
+  start(argv: readonly string[]): { readonly end: () => Promise<void> } {
+    const child = this.#spawn(argv, "ignore");
     const closed = once(child, "close");
     closed.catch(() => {}); // a spawn failure surfaces in end()
     return {
@@ -53,30 +53,31 @@ export class Shell {
     };
   }
 
-  async #type(shown: readonly string[], words: readonly string[], wanted: number): Promise<string> {
+  async #runAndPrint(shown: readonly string[], argv: readonly string[], expected: number): Promise<string> {
     const start = performance.now();
-    const { status, output } = await this.#outcomeOf(words);
+    const { status, output } = await this.#capture(argv);
     const ms = (performance.now() - start).toFixed(0).padStart(6);
     console.log(`${ms} ms  ${this.#prompt}$ ${shown.map(quoted).join(" ")}`);
     for (const line of output.trimEnd().split("\n"))
       if (output !== "") console.log(`${" ".repeat(11)}${line}`);
-    if (status !== wanted) throw new Error(`the demo failed: that ended with ${status} and not ${wanted}`);
+    if (status !== expected)
+      throw new Error(`the demo failed: that ended with ${status} and not ${expected}`);
     return output;
   }
 
   #spawn([program = "", ...args]: readonly string[], output: "pipe" | "ignore"): ChildProcess {
-    const options: SpawnOptions = { cwd: folder, env: this.#env, stdio: ["ignore", output, output] };
+    const options: SpawnOptions = { cwd: dir, env: this.#env, stdio: ["ignore", output, output] };
     return inNetnsAt(this.#netns, () => spawn(program, args, options));
   }
 
-  async #outcomeOf(words: readonly string[]): Promise<Outcome> {
-    const child = this.#spawn(words, "pipe");
+  async #capture(argv: readonly string[]): Promise<RunResult> {
+    const child = this.#spawn(argv, "pipe");
     const status = new Promise<number>((resolve, reject) => {
       child.once("error", reject);
       child.once("close", (code) => resolve(code ?? 1));
     });
-    const [ended, out, err] = await Promise.all([status, textOf(child.stdout), textOf(child.stderr)]);
-    return { status: ended, output: out + err };
+    const [exitCode, out, err] = await Promise.all([status, textOf(child.stdout), textOf(child.stderr)]);
+    return { status: exitCode, output: out + err };
   }
 }
 
@@ -85,6 +86,6 @@ async function textOf(stream: Readable | null): Promise<string> {
 }
 
 /** Quotes an argument for display as part of a shell command. */
-function quoted(word: string): string {
-  return /^[\w@%+=:,./[\]-]+$/.test(word) ? word : `'${word}'`;
+function quoted(arg: string): string {
+  return /^[\w@%+=:,./[\]-]+$/.test(arg) ? arg : `'${arg}'`;
 }

@@ -3,7 +3,7 @@ import { closeSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type InterfaceAddress, parseInterfaceAddress } from "../../src/core/index.ts";
-import { mountPrivateFolder, unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { mountPrivateDir, unmountPrivateDir } from "../../src/kernel/index.ts";
 import {
   createNetns,
   inNetnsAt,
@@ -21,31 +21,31 @@ const { addAddress, changeLink, createLink, IFA_F_NODAD } = rtnetlink;
 const hostAddresses = ["192.0.2.1/24", "2001:db8::1/64"].map(parseInterfaceAddress);
 const outsideAddresses = ["192.0.2.2/24", "2001:db8::2/64"].map(parseInterfaceAddress);
 
-export interface Stage {
+export interface DemoEnv {
   /** Temporary directory, deleted on teardown. */
-  readonly folder: string;
-  /** State directory under `folder`. Not created yet. */
+  readonly dir: string;
+  /** State directory under `dir`. Not created yet. */
   readonly root: string;
   /** Paths of the two namespaces. */
   readonly host: string;
   readonly outside: string;
   /** Tears everything down. Idempotent. */
-  strike(): void;
+  tearDown(): void;
 }
 
 /** Creates the namespaces and the link between them. */
-export function buildStage(): Stage {
-  const folder = realpathSync(mkdtempSync(join(tmpdir(), "weft-demo-")));
-  const run = join(folder, "netns");
+export function createDemoEnv(): DemoEnv {
+  const dir = realpathSync(mkdtempSync(join(tmpdir(), "weft-demo-")));
+  const run = join(dir, "netns");
   const [host, outside] = [join(run, "host"), join(run, "outside")];
-  const strike = () => {
+  const tearDown = () => {
     removeNetns(host);
     removeNetns(outside);
-    unmountPrivateFolder(run);
-    rmSync(folder, { recursive: true, force: true });
+    unmountPrivateDir(run);
+    rmSync(dir, { recursive: true, force: true });
   };
   try {
-    mountPrivateFolder(run);
+    mountPrivateDir(run);
     createNetns(host);
     createNetns(outside);
     const hostFd = openNetns(host);
@@ -62,9 +62,9 @@ export function buildStage(): Stage {
       changeLink(20, { up: true }),
       changeLink("lo", { up: true }),
     ]);
-    return { folder, root: join(folder, "root"), host, outside, strike };
+    return { dir, root: join(dir, "root"), host, outside, tearDown };
   } catch (error) {
-    strike();
+    tearDown();
     throw error;
   }
 }

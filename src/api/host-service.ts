@@ -139,7 +139,7 @@ export interface HostService {
 }
 
 /** The operations that support dry runs (POST /v1/plan). The rest involve other hosts or processes. */
-export type PlannedService = Pick<HostService, "networks" | "containers" | "host">;
+export type DryRunService = Pick<HostService, "networks" | "containers" | "host">;
 
 export interface NetworkOperations {
   createNetwork(request: NetworkCreate): Promise<Created>;
@@ -284,7 +284,7 @@ export interface ServiceOperations {
 }
 
 /** Handler that takes over a connection after an HTTP upgrade. */
-export interface Upgrade {
+export interface UpgradeHandler {
   /** Describes the remote container, such as `task web.1.0123456789ab on node2`. */
   readonly peer: string;
   /** Called exactly once, even if the client has disconnected. Server shutdown destroys the connection. */
@@ -294,12 +294,12 @@ export interface Upgrade {
 /** Opens channels for exec, attach and port forwarding; see schema/channel.ts. */
 export interface ChannelOperations {
   /** Throws CONTAINER_NOT_FOUND or CONTAINER_NOT_RUNNING. */
-  containerStream(reference: string): Upgrade;
+  containerStream(reference: string): UpgradeHandler;
   /**
    * `reference` names a task, a slot or a service. Throws NOT_IN_CLUSTER, NOT_A_MANAGER, SERVICE_NOT_FOUND,
    * TASK_NOT_RUNNING, NODE_UNREACHABLE and QUOTA_EXCEEDED.
    */
-  taskStream(reference: string, signal: AbortSignal): Promise<Upgrade>;
+  taskStream(reference: string, signal: AbortSignal): Promise<UpgradeHandler>;
 }
 
 /** Integration with external container engines that use weft networks. */

@@ -5,7 +5,7 @@
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { channelOptions, channelPaths, widenWindow } from "./channel-protocol.ts";
 export { connectTls } from "./client/connect-tls.ts";
-export { type ApiRequest, Connection } from "./client/connection.ts";
+export { ApiConnection, type ApiRequest } from "./client/connection.ts";
 export { linesOf, logLinesOf } from "./client/lines.ts";
 export { containerLabel } from "./container-label.ts";
 export type {
@@ -25,7 +25,7 @@ export type {
   PolicyOperations,
   SecretOperations,
   ServiceOperations,
-  Upgrade,
+  UpgradeHandler,
   VolumeOperations,
 } from "./host-service.ts";
 export { errorBody, statusOf } from "./http/answers.ts";
@@ -39,14 +39,14 @@ export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp, serveTls, type TlsServer } from "./http/serve-http.ts";
 export { claimSocketPath, listening, listenOnPath } from "./http/socket-file.ts";
 export {
+  enumFilter,
   type FilterKeys,
   filterBy,
   hasLabel,
   identityKeys,
+  parseEnum,
   parseFlag,
   parsePorts,
-  parseWord,
-  wordKey,
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";
 export * from "./schema/index.ts";

@@ -7,33 +7,33 @@ export type FilterKeys<T> = Readonly<Record<string, FilterKey<T>>>;
 
 /** A predicate, or a parser that builds one from the filter value and may throw INVALID_OPTION. */
 export type FilterKey<T> =
-  | ((thing: T, value: string) => boolean)
-  | { readonly read: (value: string) => (thing: T) => boolean };
+  | ((item: T, value: string) => boolean)
+  | { readonly read: (value: string) => (item: T) => boolean };
 
 /**
  * Compiles filters into a predicate. Keys are ANDed and a key's values are ORed, except that `label` values
  * are ANDed. A trailing `!` negates a key. Throws INVALID_OPTION for an unknown key.
  */
-export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (thing: T) => boolean {
-  const tests = Object.entries(filters).map(([given, values]) => {
-    const isNegated = given.endsWith("!");
-    const key = isNegated ? given.slice(0, -1) : given;
-    const holds = Object.hasOwn(keys, key) ? keys[key] : undefined;
-    if (holds === undefined) {
+export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (item: T) => boolean {
+  const tests = Object.entries(filters).map(([rawKey, values]) => {
+    const isNegated = rawKey.endsWith("!");
+    const key = isNegated ? rawKey.slice(0, -1) : rawKey;
+    const matcher = Object.hasOwn(keys, key) ? keys[key] : undefined;
+    if (matcher === undefined) {
       throw new WeftError(
         "INVALID_OPTION",
-        `invalid filter ${JSON.stringify(given)}: it should be one of ${Object.keys(keys).join(", ")}`,
+        `invalid filter ${JSON.stringify(rawKey)}: it should be one of ${Object.keys(keys).join(", ")}`,
       );
     }
-    const ofValues = values.map((value) =>
-      typeof holds === "function" ? (thing: T) => holds(thing, value) : holds.read(value),
+    const predicates = values.map((value) =>
+      typeof matcher === "function" ? (item: T) => matcher(item, value) : matcher.read(value),
     );
-    if (isNegated) return (thing: T) => !ofValues.some((ofValue) => ofValue(thing));
+    if (isNegated) return (item: T) => !predicates.some((matches) => matches(item));
     if (key === "label" || key === "node.label")
-      return (thing: T) => ofValues.every((ofValue) => ofValue(thing));
-    return (thing: T) => ofValues.some((ofValue) => ofValue(thing));
+      return (item: T) => predicates.every((matches) => matches(item));
+    return (item: T) => predicates.some((matches) => matches(item));
   });
-  return (thing) => tests.every((test) => test(thing));
+  return (item) => tests.every((test) => test(item));
 }
 
 /**
@@ -92,7 +92,7 @@ export function parseFlag(key: string, value: string): boolean {
 }
 
 /** Returns `value` if it is one of `known`. Throws INVALID_OPTION. */
-export function parseWord(key: string, value: string, known: readonly string[]): string {
+export function parseEnum(key: string, value: string, known: readonly string[]): string {
   if (known.includes(value)) return value;
   throw new WeftError(
     "INVALID_OPTION",
@@ -100,16 +100,16 @@ export function parseWord(key: string, value: string, known: readonly string[]):
   );
 }
 
-/** Builds a case-insensitive enum filter. `wordOf` returns the item's value to compare. */
-export function wordKey<T>(
+/** Builds a case-insensitive enum filter. `fieldOf` returns the item's value to compare. */
+export function enumFilter<T>(
   key: string,
   known: readonly string[],
-  wordOf: (thing: T) => string,
+  fieldOf: (item: T) => string,
 ): FilterKey<T> {
   return {
     read: (value) => {
-      const word = parseWord(key, value.toLowerCase(), known);
-      return (thing) => wordOf(thing) === word;
+      const expected = parseEnum(key, value.toLowerCase(), known);
+      return (item) => fieldOf(item) === expected;
     },
   };
 }

@@ -2,7 +2,7 @@
 // Start with plan.ts.
 // May import: ports, kernel, store, core.
 
-export { planMeshAnswers } from "./mesh-answers.ts";
+export { planMeshReplies } from "./mesh-answers.ts";
 export { addressForProxy, hasMeshPorts, meshPortsOf } from "./mesh-ports.ts";
 export { planMeshPort, planVip } from "./plan.ts";
-export { Backend, MeshPort, OpenMeshPort, type Target, VirtualService } from "./virtual-service.ts";
+export { Backend, type BalancerTarget, MeshPort, OpenMeshPort, VirtualService } from "./virtual-service.ts";

@@ -13,7 +13,7 @@ const source = { prefix: 6, number: 10 } as const;
  * Upper half of a reply's fwmark, "we" in ASCII. The lower half is the node number. The tag is needed because
  * workloads such as VPNs set their own marks, and the `egress` hook can't use conntrack to identify replies.
  */
-const answerTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
+const replyTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
 /** Just before NF_IP_PRI_CONNTRACK_CONFIRM, so the task's routes and rules see its original mark. */
 const afterAllRules = 2 ** 31 - 2;
 
@@ -29,7 +29,7 @@ const isHost = ({ prefix }: { readonly prefix: number }) =>
  * there into the destination MAC. `link` is the task's default route interface. The `egress` hook requires
  * Linux 5.16.
  */
-export function planMeshAnswers(netns: NetnsRef, link: string): readonly KernelObject[] {
+export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelObject[] {
   const remember = [
     match(meta("iifname"), "==", link),
     isHost(source),
@@ -41,10 +41,10 @@ export function planMeshAnswers(netns: NetnsRef, link: string): readonly KernelO
     match(ct("direction"), "==", "reply"),
     match(zone, "!=", 0),
     match(meta("oifname"), "==", link),
-    setMeta("mark", withBits(zone, answerTag.bits, answerTag.mask)),
+    setMeta("mark", withBits(zone, replyTag.bits, replyTag.mask)),
   ];
   const redirect = [
-    match(masked(meta("mark"), answerTag.mask), "==", answerTag.bits),
+    match(masked(meta("mark"), replyTag.mask), "==", replyTag.bits),
     isHost(destination),
     expressionClause({ kind: "meta", key: "mark", into: 0 }),
     expressionClause({ kind: "payload-set", base: "link", offset: destination.number, length: 2, from: 0 }),

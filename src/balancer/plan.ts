@@ -1,7 +1,7 @@
 import { type Family, familyOf, type IpAddress } from "../core/index.ts";
 import { hostNetns, type KernelObject, type NetnsRef } from "../kernel/index.ts";
 import { nftables } from "../kernel/netlink/index.ts";
-import { slotsByKey, slotsInTurn } from "./slots.ts";
+import { roundRobinSlots, slotsByKey } from "./slots.ts";
 import {
   type BalancerTable,
   boundTables,
@@ -11,7 +11,7 @@ import {
   meshTables,
   vipTables,
 } from "./tables.ts";
-import type { OpenMeshPort, Target, VirtualService } from "./virtual-service.ts";
+import type { BalancerTarget, OpenMeshPort, VirtualService } from "./virtual-service.ts";
 
 /**
  * Plans the rules in `netns` (a sandbox or the host) that balance a VIP across targets of the same address
@@ -21,13 +21,13 @@ export function planVip(
   netns: NetnsRef,
   vip: IpAddress,
   balance: VirtualService["balance"],
-  targets: readonly Target[],
+  targets: readonly BalancerTarget[],
   client: string = netns,
 ): readonly KernelObject[] {
   const family = familyOf(vip);
-  const own = targets.filter(({ address }) => familyOf(address) === family);
+  const sameFamily = targets.filter(({ address }) => familyOf(address) === family);
   // A sandbox counts as one client even if it forwards traffic, so a single slot provides session affinity.
-  const slots = balance === "client" ? slotsByKey([client], own) : slotsInTurn(own);
+  const slots = balance === "client" ? slotsByKey([client], sameFamily) : roundRobinSlots(sameFamily);
   return serviceObjects(
     netns,
     netns === hostNetns ? exposedTables[family] : vipTables[family],
@@ -47,11 +47,11 @@ export function planMeshPort(
   family: Family,
   { protocol, hostAddress, hostPort, port }: OpenMeshPort,
   balance: VirtualService["balance"],
-  targets: readonly Target[],
+  targets: readonly BalancerTarget[],
 ): readonly KernelObject[] {
-  const own = targets.filter(({ address }) => familyOf(address) === family);
-  const isByClient = balance === "client" && own.length > 1;
-  const slots = isByClient ? slotsByKey(clientKeys, own) : slotsInTurn(own);
+  const sameFamily = targets.filter(({ address }) => familyOf(address) === family);
+  const isByClient = balance === "client" && sameFamily.length > 1;
+  const slots = isByClient ? slotsByKey(clientKeys, sameFamily) : roundRobinSlots(sameFamily);
   const chain = isByClient ? byClient.chain : chainFor(slots.length);
   return serviceObjects(
     hostNetns,

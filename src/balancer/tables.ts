@@ -84,13 +84,13 @@ export const boundTables: Readonly<Record<Family, BalancerTable>> = {
   6: meshTable("ip6", { isBound: true }),
 };
 
-function vipTable(family: TableFamily, { isHosts }: { readonly isHosts: boolean }): BalancerTable {
+function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts: boolean }): BalancerTable {
   const [address, field] = [addressType[family], `${family} daddr` as const];
   const vip = payload(field);
   const entry = rules(family, [[verdictMap(vip, "services")]]);
   return {
     family,
-    table: isHosts ? exposedTableName : serviceTableName,
+    table: forHost ? exposedTableName : serviceTableName,
     sets: {
       services: { key: [address], data: "verdict" },
       slots: {
@@ -100,7 +100,7 @@ function vipTable(family: TableFamily, { isHosts }: { readonly isHosts: boolean 
       },
     },
     chains: {
-      ...(!isHosts && { prerouting: { hook: natHook("prerouting"), rules: entry } }),
+      ...(!forHost && { prerouting: { hook: natHook("prerouting"), rules: entry } }),
       output: { hook: natHook("output"), rules: entry },
       ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
     },

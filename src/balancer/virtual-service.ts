@@ -57,7 +57,7 @@ export const Backend = z
 export type Backend = z.infer<typeof Backend>;
 
 /** A backend address that is eligible for new connections. */
-export interface Target {
+export interface BalancerTarget {
   readonly address: IpAddress;
   /** A positive integer. */
   readonly weight: number;

@@ -6,7 +6,7 @@ import { openTcpTo } from "../kernel/index.ts";
 const loopback = { ipv4: parseAddress("127.0.0.1"), ipv6: parseAddress("::1") };
 
 /** How long to wait for a server whose listen backlog is full. */
-const connectMs = 10_000;
+const connectTimeoutMs = 10_000;
 
 /**
  * Connects to a TCP port from inside a network namespace, so it also reaches servers bound to loopback or to
@@ -28,8 +28,8 @@ export async function connectPort(netns: string, port: number, name: string): Pr
   try {
     // Pass in an fd, because Node can only create sockets in its own network namespace.
     socket = new Socket({ fd: openTcpTo(netns, { address, port }), allowHalfOpen: true }).setNoDelay();
-    if ((await within(systemClock, connectMs, connected(socket))) === undefined)
-      throw new Error(`it has not accepted the connection within ${connectMs / 1000} s`);
+    if ((await within(systemClock, connectTimeoutMs, connected(socket))) === undefined)
+      throw new Error(`it has not accepted the connection within ${connectTimeoutMs / 1000} s`);
     return socket;
   } catch (cause) {
     socket?.destroy();

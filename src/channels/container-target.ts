@@ -2,7 +2,7 @@ import type { ChannelAttach, HostOperations } from "../api/index.ts";
 import type { ContainerManager, ContainerRecord, ContainerRegistry } from "../containers/index.ts";
 import { execCall } from "../containers/index.ts";
 import { type AttachedProcess, type Clock, type Id, type TerminalSize, WeftError } from "../core/index.ts";
-import { CommandStreams, execAttached, type Launcher, resizeTerminal } from "../runtime/index.ts";
+import { ContainerStreams, execAttached, type Launcher, resizeTerminal } from "../runtime/index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
@@ -15,13 +15,13 @@ export interface ContainerParts {
 }
 
 /** Wraps a container as a channel target. Throws CONTAINER_NOT_RUNNING if it has no network namespace. */
-export function containerTarget(parts: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
-  netnsOf(parts, id);
+export function containerTarget(deps: ContainerParts, { id, name }: ContainerRecord): ChannelTarget {
+  netnsOf(deps, id);
   return {
     exec: async (request, terminal) =>
-      execAttached(execCall(parts.launcher, parts.registry.require(id), request), terminal, parts.clock),
-    attach: (request) => attachCommand(parts, id, request),
-    connect: async (port) => connectPort(netnsOf(parts, id), port, `sandbox ${name}`),
+      execAttached(execCall(deps.launcher, deps.registry.require(id), request), terminal, deps.clock),
+    attach: (request) => attachProcess(deps, id, request),
+    connect: async (port) => connectPort(netnsOf(deps, id), port, `sandbox ${name}`),
   };
 }
 
@@ -34,7 +34,7 @@ function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: I
 }
 
 /** Attaches on behalf of a remote client, the way `weft attach` and `weft run` do locally. */
-async function attachCommand(
+async function attachProcess(
   { host, manager, clock }: ContainerParts,
   id: Id,
   { Start, Size }: ChannelAttach,
@@ -42,17 +42,17 @@ async function attachCommand(
   const { Socket, Control, Tty } = await host.attachContainer(id);
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   if (Tty) resize(Size);
-  const streams = new CommandStreams(Socket, clock);
-  const left = new AbortController();
-  const ended = host.waitContainer(id, { start: Start, signal: left.signal });
+  const streams = new ContainerStreams(Socket, clock);
+  const detached = new AbortController();
+  const exited = host.waitContainer(id, { start: Start, signal: detached.signal });
   return {
     input: streams.input,
     output: () => streams.output(),
-    exitStatus: async () => (await ended).StatusCode,
+    exitStatus: async () => (await exited).StatusCode,
     resize,
     kill: (signal) => manager.killContainer(id, { signal }),
-    leave() {
-      left.abort();
+    detach() {
+      detached.abort();
       streams.leave();
     },
   };

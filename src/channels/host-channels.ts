@@ -1,17 +1,17 @@
 import type { Duplex } from "node:stream";
 import { z } from "zod";
-import type { ChannelOperations, Upgrade } from "../api/index.ts";
+import type { ChannelOperations, UpgradeHandler } from "../api/index.ts";
 import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../cluster/index.ts";
-import { namingPart, splice } from "../core/index.ts";
+import { splice, withErrorContext } from "../core/index.ts";
 import { runningTask } from "../services/index.ts";
 import { type ContainerParts, containerTarget } from "./container-target.ts";
 import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
-import { type TaskParts, taskTarget } from "./task-target.ts";
+import { type TaskTargetDeps, taskTarget } from "./task-target.ts";
 
-export type HostChannelsInit = ContainerParts & TaskParts & { readonly node: ClusterNode };
+export type HostChannelsInit = ContainerParts & TaskTargetDeps & { readonly node: ClusterNode };
 
 /** RPC that opens a channel to a task on another node. The session is not recorded in the store. */
-const channelQuestion = streamQuestion("channel", z.object({ task: z.string() }));
+const channelRpc = streamQuestion("channel", z.object({ task: z.string() }));
 
 /** Opens channels for local clients, and serves those requested by managers. */
 export class HostChannels implements ChannelOperations {
@@ -21,27 +21,25 @@ export class HostChannels implements ChannelOperations {
 
   constructor(init: HostChannelsInit) {
     this.#init = init;
-    acceptStreams(init.node, channelQuestion, async ({ task }) =>
-      this.#serverOf(await taskTarget(init, task)),
-    );
+    acceptStreams(init.node, channelRpc, async ({ task }) => this.#serverOf(await taskTarget(init, task)));
   }
 
-  containerStream(reference: string): Upgrade {
+  containerStream(reference: string): UpgradeHandler {
     const record = this.#init.registry.find(reference);
     return { peer: `sandbox ${record.name}`, take: this.#serverOf(containerTarget(this.#init, record)) };
   }
 
-  async taskStream(reference: string, signal: AbortSignal): Promise<Upgrade> {
+  async taskStream(reference: string, signal: AbortSignal): Promise<UpgradeHandler> {
     const { manager, questions } = this.#init.node;
     const { id, name, node } = runningTask(manager, reference);
     const peer = `task ${name} on ${questions.hostnameOf(node)}`;
     if (node === questions.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
-    const toNode = await openStream({ manager, questions }, channelQuestion, {
+    const toNode = await openStream({ manager, questions }, channelRpc, {
       node,
       body: { task: id },
       signal,
     }).catch((error: unknown) =>
-      namingPart("task", name, () => {
+      withErrorContext("task", name, () => {
         throw error;
       }),
     );

@@ -40,9 +40,9 @@ export interface ChannelTarget {
 type ProcessStreams = Map<string, ServerHttp2Stream>;
 
 /** Keepalive interval. Without traffic, TCP never notices that the peer is gone. */
-const pingEveryMs = 15_000;
+const pingIntervalMs = 15_000;
 /** Total size limit for a process's control messages. Linux limits arguments to 2 MiB by default. */
-const mostControlBytes = 4 * 1024 * 1024;
+const maxControlBytes = 4 * 1024 * 1024;
 
 /** Serves a channel's requests until its connection closes; see docs/internals/channels.md. */
 export function serveChannel(connection: Duplex, target: ChannelTarget, clock: Clock): void {
@@ -55,7 +55,7 @@ export function serveChannel(connection: Duplex, target: ChannelTarget, clock: C
   connection.once("end", () => connection.destroy()).once("close", () => closed.abort());
   session.on("stream", (stream, { ":path": path = "" }) => {
     stream.on("error", () => {}); // `close` follows
-    answer(stream, path, target, streams).catch((error: unknown) =>
+    handleStream(stream, path, target, streams).catch((error: unknown) =>
       finish(stream, statusOf(error), errorBody(error)),
     );
   });
@@ -63,7 +63,7 @@ export function serveChannel(connection: Duplex, target: ChannelTarget, clock: C
   keepAlive(session, clock, closed.signal).catch(() => {}); // the channel has closed
 }
 
-async function answer(
+async function handleStream(
   stream: ServerHttp2Stream,
   path: string,
   target: ChannelTarget,
@@ -102,16 +102,18 @@ async function runProcess<Request>(
   streams.clear();
   if (stdout === undefined || stderr === undefined)
     throw invalid(`${channelPaths.stdio} and ${channelPaths.stderr} have to come first`);
-  const gone = new Promise<void>((resolve) => control.once("close", resolve));
+  const disconnected = new Promise<void>((resolve) => control.once("close", resolve));
   const messages = linesOf(limited(control));
   try {
     const process = await start(parse(schema, (await messages.next()).value ?? ""));
     const done = Promise.all([process.exitStatus(), sendOutput(process, { stdout, stderr })]);
     process.input.on("error", () => stdout.resume()); // stdin is closed, so discard input instead of blocking the client
     copyStream(stdout, process.input);
-    obey(process, messages).catch((error: unknown) => finish(control, statusOf(error), errorBody(error)));
-    void Promise.race([gone, done])
-      .finally(() => process.leave())
+    forwardControl(process, messages).catch((error: unknown) =>
+      finish(control, statusOf(error), errorBody(error)),
+    );
+    void Promise.race([disconnected, done])
+      .finally(() => process.detach())
       .catch(() => {}); // `done` is awaited below; other errors occur after the client has left
     const [StatusCode] = await done;
     finish(control, 200, { StatusCode });
@@ -133,7 +135,7 @@ async function sendOutput(
 }
 
 /** Forwards the client's signals and terminal resizes to the process. Throws INVALID_REQUEST. */
-async function obey(process: AttachedProcess, messages: AsyncIterable<string>): Promise<void> {
+async function forwardControl(process: AttachedProcess, messages: AsyncIterable<string>): Promise<void> {
   for await (const line of messages) {
     const message = parse(ChannelControl, line);
     try {
@@ -149,7 +151,7 @@ async function* limited(stream: ServerHttp2Stream): AsyncIterable<Buffer> {
   let bytes = 0;
   for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
     bytes += chunk.length;
-    if (bytes > mostControlBytes) throw invalid(`it has more than ${mostControlBytes} bytes`);
+    if (bytes > maxControlBytes) throw invalid(`it has more than ${maxControlBytes} bytes`);
     yield chunk;
   }
 }
@@ -176,7 +178,7 @@ function finish(stream: ServerHttp2Stream, status: number, body: unknown): void 
 /** Doesn't wait for ping ACKs, because a client piping into a pager may stall for hours. */
 async function keepAlive(session: ServerHttp2Session, clock: Clock, signal: AbortSignal): Promise<never> {
   for (;;) {
-    await clock.sleep(pingEveryMs, signal);
+    await clock.sleep(pingIntervalMs, signal);
     session.ping(() => {});
   }
 }

@@ -1,18 +1,18 @@
 import type { ClusterNode } from "../cluster/index.ts";
 import { WeftError } from "../core/index.ts";
 import { identityOf, processState } from "../runtime/index.ts";
-import { type Executors, executorFor, ownTask } from "../services/index.ts";
+import { type Executors, executorFor, localTask } from "../services/index.ts";
 import { connectPort } from "./connect-port.ts";
 import type { ChannelTarget } from "./serve-channel.ts";
 
-export interface TaskParts {
+export interface TaskTargetDeps {
   readonly node: Pick<ClusterNode, "records">;
   readonly executors: Executors;
 }
 
 /** Wraps a local task as a channel target. Any call may throw TASK_NOT_RUNNING or an executor error. */
-export async function taskTarget({ node, executors }: TaskParts, id: string): Promise<ChannelTarget> {
-  const task = ownTask(node.records, id);
+export async function taskTarget({ node, executors }: TaskTargetDeps, id: string): Promise<ChannelTarget> {
+  const task = localTask(node.records, id);
   const container = task && (await executorFor(executors, task).find(id));
   const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
   if (task === undefined || container?.pid === undefined) throw notRunning();
@@ -24,8 +24,8 @@ export async function taskTarget({ node, executors }: TaskParts, id: string): Pr
     throw notRunning(); // the process just exited
   }
   const requireRunning = () => {
-    const isWanted = ownTask(node.records, id)?.spec.desiredState === "running";
-    if (!isWanted || processState(identity).state !== "running") throw notRunning();
+    const shouldRun = localTask(node.records, id)?.spec.desiredState === "running";
+    if (!shouldRun || processState(identity).state !== "running") throw notRunning();
   };
   return {
     async exec(request, terminal) {

@@ -3,8 +3,8 @@ import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
 import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
 import { SelectedDaemon } from "./contexts/selected-daemon.ts";
-import { ExitError, lineOf, UsageError } from "./failures.ts";
-import { type Line, linesText } from "./text/colour.ts";
+import { ExitError, errorLine, UsageError } from "./failures.ts";
+import { linesText, type OutputLine } from "./text/colour.ts";
 import { printable } from "./text/printable.ts";
 
 /** Which standard streams are TTYs, and the terminal size in characters. */
@@ -121,14 +121,14 @@ export class CliContext {
   }
 
   /** Prints lines, using color on a terminal unless NO_COLOR is set (https://no-color.org). */
-  printLines(lines: readonly Line[]): Promise<void> {
+  printLines(lines: readonly OutputLine[]): Promise<void> {
     const { env, terminals, stdout } = this.environment;
     return write(stdout, linesText(lines, terminals().stdout && !env.NO_COLOR && env.TERM !== "dumb"));
   }
 
   /** Prints a one-line error to stderr. Write failures are ignored, since they can't be reported. */
   printError(error: unknown): Promise<void> {
-    return write(this.environment.stderr, `weft: ${printable(lineOf(error))}\n`).catch(() => {});
+    return write(this.environment.stderr, `weft: ${printable(errorLine(error))}\n`).catch(() => {});
   }
 
   /** Prints a new object's ID and any warnings from the daemon. */

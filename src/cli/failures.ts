@@ -18,7 +18,7 @@ export class ExitError extends Error {
 }
 
 /** Returns an error's message on one line. */
-export function lineOf(error: unknown): string {
+export function errorLine(error: unknown): string {
   const line = messageOf(error)
     .trim()
     .replace(/\s*\n\s*/g, "; ");
@@ -31,6 +31,6 @@ export function lineOf(error: unknown): string {
 }
 
 /** Returns the shell-style exit code for a process killed by `signal`. */
-export function signalStatus(signal: NodeJS.Signals): number {
+export function signalExitCode(signal: NodeJS.Signals): number {
   return 128 + os.constants.signals[signal];
 }

@@ -2,17 +2,17 @@
 // misleading.
 
 /** Maps space-separated command or flag names to a hint. */
-type Advice = Readonly<Record<string, string>>;
+type Hints = Readonly<Record<string, string>>;
 
-const lacksCommand = "weft lacks this command of Docker";
-const lacksOption = "weft lacks this option of Docker";
+const unsupportedCommand = "weft lacks this command of Docker";
+const unsupportedOption = "weft lacks this option of Docker";
 const noBuilds = "weft only runs images: build and push them with Docker, Podman or Buildah";
 const noTemplates = "weft keeps the data itself, as it is";
 const noLock = "weft does not lock a manager's records: encrypt its disk";
 const ownCa = "weft's cluster always makes its own certificate authority";
 const oneLogFormat = "weft has one format for logs: --log-opt limits their size";
 
-const topLevel: Advice = {
+const topLevel: Hints = {
   "build builder commit export history manifest push save search trust": noBuilds,
   plugin: "weft installs no plugins, but uses the network plugins that run on this host",
   system: "use weft info, weft events or weft network prune",
@@ -23,11 +23,11 @@ const topLevel: Advice = {
   "--debug -D --log-level -l": "set log-level in the daemon's configuration",
   "--tls --tlscacert --tlscert --tlskey --tlsverify":
     "weft's daemon has only a Unix socket: reach other hosts by -H ssh://USER@HOST",
-  "checkpoint diff prune": lacksCommand,
+  "checkpoint diff prune": unsupportedCommand,
   "--config": "the command line has no configuration; the daemon's is named by weft up --config",
 };
 
-const run: Advice = {
+const run: Hints = {
   "--platform": "weft pulls the image for this host's architecture",
   "--disable-content-trust": "weft follows the host's /etc/containers/policy.json",
   "--log-driver": oneLogFormat,
@@ -41,10 +41,10 @@ const run: Advice = {
   "--blkio-weight --blkio-weight-device --device-read-bps --device-read-iops --device-write-bps --device-write-iops --io-maxbandwidth --io-maxiops --storage-opt":
     "weft does not limit the use of disks",
   "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --group-add --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
-    lacksOption,
+    unsupportedOption,
 };
 
-const service: Advice = {
+const service: Hints = {
   "--generic-resource --generic-resource-add --generic-resource-rm":
     "weft reserves only memory and CPUs: choose nodes with --constraint",
   "--placement-pref --placement-pref-add --placement-pref-rm":
@@ -57,10 +57,10 @@ const service: Advice = {
   "--group --group-add --group-rm": "a task has one group: use --user USER:GROUP",
   "--log-driver": oneLogFormat,
   "--credential-spec --isolation": "only Docker on Windows has this option",
-  "--oom-score-adj": lacksOption,
+  "--oom-score-adj": unsupportedOption,
 };
 
-const clusterSettings: Advice = {
+const clusterSettings: Hints = {
   "--autolock": noLock,
   "--external-ca": ownCa,
   "--dispatcher-heartbeat":
@@ -69,28 +69,28 @@ const clusterSettings: Advice = {
   "--task-history-limit": "weft always keeps the last 4 ended tasks of each replica",
 };
 
-const taskList: Advice = { "--no-resolve": "weft always prints names" };
-const inspect: Advice = { "--pretty": "weft prints JSON: choose fields with --format" };
-const stop: Advice = { "--signal -s": "use weft kill --signal, or weft run --stop-signal" };
+const taskList: Hints = { "--no-resolve": "weft always prints names" };
+const inspect: Hints = { "--pretty": "weft prints JSON: choose fields with --format" };
+const stop: Hints = { "--signal -s": "use weft kill --signal, or weft run --stop-signal" };
 
 /** Hints keyed by parent command. */
-const lacking: Readonly<Record<string, Advice>> = {
+const hintsByCommand: Readonly<Record<string, Hints>> = {
   weft: topLevel,
   "weft run": run,
   "weft create": run,
   "weft exec": { "--detach -d --detach-keys": "weft exec always runs in the foreground" },
-  "weft ps": { "--last -n --latest -l": "weft ps -a lists the newest first", "--size -s": lacksOption },
-  "weft logs": { "--details": lacksOption },
-  "weft inspect": { "--size -s": lacksOption },
-  "weft attach": { "--sig-proxy": lacksOption },
+  "weft ps": { "--last -n --latest -l": "weft ps -a lists the newest first", "--size -s": unsupportedOption },
+  "weft logs": { "--details": unsupportedOption },
+  "weft inspect": { "--size -s": unsupportedOption },
+  "weft attach": { "--sig-proxy": unsupportedOption },
   "weft start": {
     "--attach -a --interactive -i --detach-keys": "use weft attach after weft start",
-    "--checkpoint --checkpoint-dir": lacksOption,
+    "--checkpoint --checkpoint-dir": unsupportedOption,
   },
   "weft stop": stop,
   "weft restart": stop,
   "weft rm": {
-    "--link -l": lacksOption,
+    "--link -l": unsupportedOption,
   },
   "weft network create": {
     "--ingress": "create an overlay network with the name ingress",
@@ -125,11 +125,11 @@ const lacking: Readonly<Record<string, Advice>> = {
     "--no-resolve --no-task-ids --no-trunc --details":
       "each line begins with the names of its task and its node, or with nothing for --raw",
   },
-  "weft stack config": { "--skip-interpolation": lacksOption },
+  "weft stack config": { "--skip-interpolation": unsupportedOption },
   "weft image": { "build history push save": noBuilds },
   "weft image pull": {
     "--platform": "weft pulls the image for this host's architecture",
-    "--all-tags -a": lacksOption,
+    "--all-tags -a": unsupportedOption,
   },
   "weft image import": {
     "--change -c --message -m --platform": "give the command and its settings to weft run",
@@ -142,7 +142,9 @@ const lacking: Readonly<Record<string, Advice>> = {
 };
 
 /** Returns the hint, if any, for a Docker flag or subcommand that `command` doesn't support. */
-export function adviceFor(command: string, word: string): string | undefined {
+export function dockerHintFor(command: string, name: string): string | undefined {
   const shortForm = command.replace("weft container ls", "weft ps").replace("weft container", "weft");
-  return Object.entries(lacking[shortForm] ?? {}).find(([words]) => words.split(" ").includes(word))?.[1];
+  return Object.entries(hintsByCommand[shortForm] ?? {}).find(([names]) =>
+    names.split(" ").includes(name),
+  )?.[1];
 }

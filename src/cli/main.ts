@@ -7,15 +7,15 @@
 // NODE_OPTIONS in a container's env file could run code on the host.
 
 import { dirname, join } from "node:path";
-import { refuseDebugger } from "../core/index.ts";
+import { disableDebugger } from "../core/index.ts";
 import { loadBundle } from "./code-cache.ts";
-import { signalStatus } from "./failures.ts";
+import { signalExitCode } from "./failures.ts";
 
-refuseDebugger();
+disableDebugger();
 
 process.stdout.on("error", (error) => {
   // The pipe was closed, as in `weft ps | head -1`. Exit silently like other Unix tools.
-  if ("code" in error && error.code === "EPIPE") process.exit(signalStatus("SIGPIPE"));
+  if ("code" in error && error.code === "EPIPE") process.exit(signalExitCode("SIGPIPE"));
   process.stderr.write(`weft: cannot write to standard output: ${error.message}\n`);
   process.exit(1);
 });

@@ -1,5 +1,5 @@
 import { type Command, CommanderError, Option } from "commander";
-import { defaultFolders, socketPath, startFailureNumber, weftVersion } from "../core/index.ts";
+import { defaultDirs, socketPath, startFailureCode, weftVersion } from "../core/index.ts";
 import { attachCommand } from "./commands/attach.ts";
 import { captureCommand } from "./commands/capture.ts";
 import { clusterCommand } from "./commands/cluster.ts";
@@ -185,7 +185,7 @@ const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
   __connect: (command, { environment }) =>
     command
       .argument("[socket]")
-      .action((socket = socketPath(defaultFolders.run)) =>
+      .action((socket = socketPath(defaultDirs.run)) =>
         serveConnections(socket, environment.stdin, environment.stdout),
       ),
   __purge: purgeCommand,
@@ -193,21 +193,21 @@ const hiddenCommands: Readonly<Record<string, CommandEntry["configure"]>> = {
 
 /** Runs a command line, prints any error, and returns the exit code. */
 export async function runCli(
-  words: readonly string[],
+  args: readonly string[],
   environment: CliEnvironment = processEnvironment,
 ): Promise<number> {
   const context = new CliContext(environment);
   try {
-    await perform(words, context);
+    await perform(args, context);
     return 0;
   } catch (error) {
     if (!(error instanceof Error) || error.message !== "") await context.printError(error);
     if (error instanceof ExitError) return error.status;
     // As in Docker, `run` and `exec` fail with 125 to 127, leaving other exit codes to the container's
     // process.
-    const [name = "", subcommand = ""] = commandsIn(withUsualCommand(words));
+    const [name = "", subcommand = ""] = skipGlobalOptions(expandAliases(args));
     if (["run", "exec"].includes(["container", "lab", "service"].includes(name) ? subcommand : name))
-      return startFailureNumber(error);
+      return startFailureCode(error);
     return error instanceof UsageError ? 2 : 1;
   } finally {
     context.daemon.close();
@@ -216,12 +216,12 @@ export async function runCli(
 
 /** Parses and runs a command line, calling `check` before the action. Propagates errors. */
 async function perform(
-  words: readonly string[],
+  args: readonly string[],
   context: CliContext,
   check: (command: Command) => void = () => {},
 ): Promise<void> {
-  const argv = withUsualCommand(words);
-  const [name] = commandsIn(argv);
+  const argv = expandAliases(args);
+  const [name] = skipGlobalOptions(argv);
   const program = weftProgram(context, name === "help" ? undefined : name, argv[0] === name).hook(
     "preAction",
     (_program, command) => check(command),
@@ -239,7 +239,7 @@ async function perform(
 }
 
 /** Builds the root command. If `only` is given, other subcommands are left unconfigured for speed. */
-export function weftProgram(context: CliContext, only?: string, isAlone = false): Command {
+export function weftProgram(context: CliContext, only?: string, omitOthers = false): Command {
   const print = (text: string) => {
     context.environment.stdout.write(text);
   };
@@ -272,7 +272,7 @@ export function weftProgram(context: CliContext, only?: string, isAlone = false)
   // The other commands are only needed for help output and "did you mean" suggestions.
   const isKnown = only !== undefined && Object.values(commands).flat().some(isWanted);
   for (const [heading, entries] of Object.entries(commands))
-    for (const entry of isKnown && isAlone ? entries.filter(isWanted) : entries) {
+    for (const entry of isKnown && omitOthers ? entries.filter(isWanted) : entries) {
       const { name, alias, summary, configure } = entry;
       const command = program.command(name).description(summary).helpGroup(heading);
       if (alias !== undefined) command.alias(alias);
@@ -304,22 +304,22 @@ const imageShortcuts: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Turns Docker's other form of a command into weft's: `system info` into `info`, and `images` into `image ls`. */
-function withUsualCommand(argv: readonly string[]): readonly string[] {
-  const commandWords = commandsIn(argv);
-  const [first = "", second = "", ...rest] = commandWords;
-  const ofImage = imageShortcuts.get(first);
-  if (ofImage !== undefined)
-    return [...argv.slice(0, -commandWords.length), "image", ofImage, ...commandWords.slice(1)];
+function expandAliases(argv: readonly string[]): readonly string[] {
+  const commandArgs = skipGlobalOptions(argv);
+  const [first = "", second = "", ...rest] = commandArgs;
+  const imageSubcommand = imageShortcuts.get(first);
+  if (imageSubcommand !== undefined)
+    return [...argv.slice(0, -commandArgs.length), "image", imageSubcommand, ...commandArgs.slice(1)];
   if (first !== "system" || !["info", "events"].includes(second)) return argv;
-  return [...argv.slice(0, -commandWords.length), second, ...rest];
+  return [...argv.slice(0, -commandArgs.length), second, ...rest];
 }
 
 /** Returns `argv` without the leading global options. */
-function commandsIn(argv: readonly string[]): readonly string[] {
+function skipGlobalOptions(argv: readonly string[]): readonly string[] {
   for (let at = 0; at < argv.length; at++) {
-    const word = argv[at] ?? "";
-    if (["-H", "--host", "-c", "--context"].includes(word)) at++;
-    else if (!word.startsWith("-")) return argv.slice(at);
+    const arg = argv[at] ?? "";
+    if (["-H", "--host", "-c", "--context"].includes(arg)) at++;
+    else if (!arg.startsWith("-")) return argv.slice(at);
   }
   return [];
 }

@@ -3,7 +3,7 @@ import type { Filters } from "../api/index.ts";
 import { parseByteSize, parseDuration } from "../core/index.ts";
 import type { CliEnvironment } from "./context.ts";
 import { UsageError } from "./failures.ts";
-import { adviceFor } from "./lacking-words.ts";
+import { dockerHintFor } from "./lacking-words.ts";
 
 /** A Commander command that accepts Docker-style booleans (`--rm=false`) and throws UsageError. */
 export class WeftCommand extends Command {
@@ -20,9 +20,9 @@ export class WeftCommand extends Command {
       .replace(/^error: /, "")
       .replaceAll(/\s*\n\s*/g, " ")
       .replace(/\.$/, "");
-    const [, kind, word = ""] = /^unknown (command|option) '([^'=]+)/.exec(line) ?? [];
-    const advice = adviceFor(commandPath(this), word);
-    if (advice !== undefined) throw new UsageError(`unknown ${kind} '${word}': ${advice}`);
+    const [, kind, arg = ""] = /^unknown (command|option) '([^'=]+)/.exec(line) ?? [];
+    const hint = dockerHintFor(commandPath(this), arg);
+    if (hint !== undefined) throw new UsageError(`unknown ${kind} '${arg}': ${hint}`);
     throw new UsageError(`${line}; see \`${commandPath(this)} --help\``);
   }
 
@@ -38,31 +38,31 @@ export class WeftCommand extends Command {
   }
 
   override parseOptions(argv: string[]): ReturnType<Command["parseOptions"]> {
-    const parsed = super.parseOptions(this.#withoutSwitchValues(argv));
+    const parsed = super.parseOptions(this.#normalizeBooleans(argv));
     const [name, ...rest] = parsed.operands;
     if (!this.#hasOptionsAfterName || name === undefined) return parsed;
-    const { operands, unknown } = super.parseOptions(this.#withoutSwitchValues(rest));
+    const { operands, unknown } = super.parseOptions(this.#normalizeBooleans(rest));
     return { operands: [name, ...operands], unknown };
   }
 
   /** Rewrites `--flag=true` to `--flag`. `--flag=false` becomes `--no-flag` if defined, or is dropped. */
-  #withoutSwitchValues(argv: readonly string[]): string[] {
+  #normalizeBooleans(argv: readonly string[]): string[] {
     const endsAtOperand = this.#endsAtOperand || this.commands.length > 0;
     const result: string[] = [];
     for (let at = 0; at < argv.length; at++) {
-      const word = argv[at] ?? "";
-      if (word === "--" || (endsAtOperand && !word.startsWith("-"))) return [...result, ...argv.slice(at)];
-      const { option, takesNext } = optionOf(this, word);
-      const equals = word.indexOf("=");
+      const arg = argv[at] ?? "";
+      if (arg === "--" || (endsAtOperand && !arg.startsWith("-"))) return [...result, ...argv.slice(at)];
+      const { option, takesNext } = optionOf(this, arg);
+      const equals = arg.indexOf("=");
       if (option !== undefined && !option.required && !option.optional && equals > 0)
-        result.push(...this.#switchWords(option, word.slice(0, equals), word.slice(equals + 1)));
-      else result.push(word);
+        result.push(...this.#booleanArgs(option, arg.slice(0, equals), arg.slice(equals + 1)));
+      else result.push(arg);
       if (takesNext) result.push(...argv.slice(++at, at + 1));
     }
     return result;
   }
 
-  #switchWords(option: Option, name: string, value: string): string[] {
+  #booleanArgs(option: Option, name: string, value: string): string[] {
     if (["true", "1", "t"].includes(value.toLowerCase())) return [name];
     // Leave invalid values for Commander to reject as an unknown option.
     if (!["false", "0", "f"].includes(value.toLowerCase())) return [`${name}=${value}`];
@@ -77,19 +77,19 @@ export class WeftCommand extends Command {
  */
 export function optionOf(
   { options }: Command,
-  word: string,
+  arg: string,
 ): { readonly option: Option | undefined; readonly takesNext: boolean } {
-  if (!word.startsWith("-")) return { option: undefined, takesNext: false };
-  if (word.startsWith("--")) {
-    const name = word.split("=", 1)[0];
+  if (!arg.startsWith("-")) return { option: undefined, takesNext: false };
+  if (arg.startsWith("--")) {
+    const name = arg.split("=", 1)[0];
     const option = options.find(({ long }) => long === name);
-    return { option, takesNext: option?.required === true && word === name };
+    return { option, takesNext: option?.required === true && arg === name };
   }
   let option: Option | undefined;
-  for (let at = 1; at < word.length && word[at] !== "="; at++) {
-    option = options.find(({ short }) => short === `-${word[at]}`);
+  for (let at = 1; at < arg.length && arg[at] !== "="; at++) {
+    option = options.find(({ short }) => short === `-${arg[at]}`);
     if (option === undefined || option.required)
-      return { option, takesNext: option?.required === true && at === word.length - 1 };
+      return { option, takesNext: option?.required === true && at === arg.length - 1 };
   }
   return { option, takesNext: false };
 }
@@ -119,10 +119,10 @@ export interface FieldOption<Value> {
   readonly help: string;
   readonly isHidden?: boolean;
   /**
-   * Parses the option's argument. `former` is the value accumulated from earlier occurrences. Boolean flags
+   * Parses the option's argument. `previous` is the value accumulated from earlier occurrences. Boolean flags
    * have no argument and may omit this: they set true, or false for `--no-NAME`.
    */
-  parse?(text: string, former: Value | undefined, environment: CliEnvironment): Value;
+  parse?(text: string, previous: Value | undefined, environment: CliEnvironment): Value;
 }
 
 /** Maps every field of `Fields` to one or more options. A missing field is a compile error. */
@@ -168,13 +168,13 @@ export function listOf<Item>(
   return {
     flags,
     help,
-    parse: (value, former = [], environment) => [...former, read(value, environment)],
+    parse: (value, previous = [], environment) => [...previous, read(value, environment)],
   };
 }
 
 /** A repeatable `KEY=VALUE` option. */
-export function words(flags: string, help: string): FieldOption<Record<string, string>> {
-  return { flags, help, parse: collectWords };
+export function keyValues(flags: string, help: string): FieldOption<Record<string, string>> {
+  return { flags, help, parse: collectKeyValues };
 }
 
 /** Hides an option from the help output. */
@@ -198,7 +198,7 @@ export function addFieldOptions(
     for (const { flags, help, isHidden = false, parse } of [fieldOptions].flat()) {
       const option = new Option(flags, help).hideHelp(isHidden).helpGroup(heading);
       if (parse !== undefined) {
-        option.argParser((value, former) => parse(value, former, environment));
+        option.argParser((value, previous) => parse(value, previous, environment));
         option.negate = false; // or Commander would default a `--no-NAME` field to true
       }
       // Commander stores the value under this name. Options for the same field share one value.
@@ -226,30 +226,30 @@ export function longName({ flags }: FieldOption<unknown>): string {
 // Option parsers. Commander passes each the argument and the value accumulated so far.
 
 /** Collects the values of a repeatable option. */
-export function collect(text: string, former: readonly string[] = []): string[] {
-  return [...former, text];
+export function collect(text: string, previous: readonly string[] = []): string[] {
+  return [...previous, text];
 }
 
 /** Collects `KEY=VALUE` pairs. A bare `KEY` gets an empty value. */
-export function collectWords(text: string, former?: Readonly<Record<string, string>>) {
+export function collectKeyValues(text: string, previous?: Readonly<Record<string, string>>) {
   const [key, value = ""] = splitAtEquals(text);
   if (key === "") throw new InvalidArgumentError("It should be KEY=VALUE.");
-  return { ...former, [key]: value };
+  return { ...previous, [key]: value };
 }
 
 /** Collects `KEY=VALUE`, where the value is required. */
-export function collectPairs(text: string, former?: Readonly<Record<string, string>>) {
+export function collectPairs(text: string, previous?: Readonly<Record<string, string>>) {
   if (!text.includes("=")) throw new InvalidArgumentError("It should be KEY=VALUE.");
-  return collectWords(text, former);
+  return collectKeyValues(text, previous);
 }
 
 /** Collects `--filter KEY=VALUE` options. A key may be repeated. */
-export function collectFilters(text: string, former: Filters = {}): Filters {
+export function collectFilters(text: string, previous: Filters = {}): Filters {
   const [key, value] = splitAtEquals(text);
   if (key === "" || value === undefined) {
     throw new InvalidArgumentError("It should be KEY=VALUE, such as name=web or label=tier=front.");
   }
-  return { ...former, [key]: [...(former[key] ?? []), value] };
+  return { ...previous, [key]: [...(previous[key] ?? []), value] };
 }
 
 /** Splits `text` at its first `=`. The second part is undefined if there is none. */

@@ -15,9 +15,9 @@ export interface ClusterTableInit<R, Index extends string> {
   readonly schema: z.ZodType<R>;
   readonly audience: Audience;
   /** Delete a node's records when the node is removed. Keys must start with the node ID. */
-  readonly endsWithNode?: true;
+  readonly deleteWithNode?: true;
   /** Nodes keep these records only in memory. For data that doesn't affect the host or outlive a restart. */
-  readonly isFleeting?: true;
+  readonly isEphemeral?: true;
   /** For `one node` tables, returns the topic that a record subscribes its node to. */
   readonly topicOf?: (record: R) => Id;
   /** Secondary indexes, available only on managers. */
@@ -27,8 +27,8 @@ export interface ClusterTableInit<R, Index extends string> {
 /** A replicated table. Only managers write to it, and nodes hold read-only copies in NodeRecords. */
 export class ClusterTable<R, Index extends string = never> extends Table<R, Index> {
   readonly audience: Audience;
-  readonly endsWithNode: boolean;
-  readonly isFleeting: boolean;
+  readonly deleteWithNode: boolean;
+  readonly isEphemeral: boolean;
   readonly #topicOf: ((record: R) => Id) | undefined;
   /** Cache of parsed records. Reads far outnumber updates, and an update leaves most copies unchanged. */
   readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
@@ -37,15 +37,15 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     name,
     schema,
     audience,
-    endsWithNode,
-    isFleeting,
+    deleteWithNode,
+    isEphemeral,
     topicOf,
     indexes,
   }: ClusterTableInit<R, Index>) {
     super(name, schema, indexes);
     this.audience = audience;
-    this.endsWithNode = endsWithNode ?? false;
-    this.isFleeting = isFleeting ?? false;
+    this.deleteWithNode = deleteWithNode ?? false;
+    this.isEphemeral = isEphemeral ?? false;
     this.#topicOf = topicOf;
   }
 
@@ -59,7 +59,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     if (this.audience === "one node" && !key.includes("/"))
       throw new WeftError(
         "INTERNAL",
-        `invalid key ${this.folder}${key}: it should begin with a node's id and a slash`,
+        `invalid key ${this.keyPrefix}${key}: it should begin with a node's id and a slash`,
       );
     super.put(transaction, key, record);
   }
@@ -77,10 +77,10 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
 /** A cluster table with its record type erased. */
 export type AnyTable = Pick<
   ClusterTable<unknown>,
-  | "folder"
+  | "keyPrefix"
   | "audience"
-  | "endsWithNode"
-  | "isFleeting"
+  | "deleteWithNode"
+  | "isEphemeral"
   | "read"
   | "readCopies"
   | "topicOf"

@@ -2,17 +2,17 @@
 // CONTRIBUTING.md for an example.
 
 import type { Controller, RemoteRecord } from "../cnm/index.ts";
-import type { Clock, Id, Job, KeyedLock, Pace, Random, Unsubscribe } from "../core/index.ts";
+import type { Clock, Id, Job, JobSchedule, KeyedLock, Random, Unsubscribe } from "../core/index.ts";
 import type { Store, StoreReader } from "../store/index.ts";
 import type { AnyTable } from "./cluster-table.ts";
 import type { AddressReports } from "./manager/address-reports.ts";
 import type { ClusterNetwork, NodeRecord } from "./manager/records.ts";
 import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
 import type { NodeRecords } from "./node/node-records.ts";
-import type { Goodbye } from "./protocol.ts";
+import type { ShutdownNotice } from "./protocol.ts";
 
 /** Dependencies available to a feature on a manager. */
-export interface ManagerParts {
+export interface ManagerDeps {
   /** The cluster store. Plain reads may be stale, while transactions see all commits. */
   readonly store: Store;
   readonly clock: Clock;
@@ -20,12 +20,12 @@ export interface ManagerParts {
   /** Used by `withFreeAddresses` to allocate addresses. */
   readonly addressReports: AddressReports;
   /** Limits each node to one pending request per IPAM plugin, so that it can't starve other nodes. */
-  readonly pluginOrders: KeyedLock;
+  readonly pluginLocks: KeyedLock;
 }
 
 /** Context for a request from a node whose certificate has been verified. */
 export interface NodeRequest {
-  readonly manager: ManagerParts;
+  readonly manager: ManagerDeps;
   /** The calling node. */
   readonly node: Id;
   /**
@@ -36,20 +36,20 @@ export interface NodeRequest {
 }
 
 /** A manager route that any node may call. Each node's requests are handled one at a time. */
-export type NodeRoute<Body = unknown, Answer = unknown> = Omit<
-  ManagerRoute<NodeRequest, Body, Answer>,
-  "admit"
+export type NodeRoute<Body = unknown, Result = unknown> = Omit<
+  ManagerRoute<NodeRequest, Body, Result>,
+  "authorize"
 >;
 
 /** Identity function that type-checks `run` against the route's schemas. */
-export function nodeRoute<Body = undefined, Answer = void>(
-  route: NodeRoute<Body, Answer>,
-): NodeRoute<Body, Answer> {
+export function nodeRoute<Body = undefined, Result = void>(
+  route: NodeRoute<Body, Result>,
+): NodeRoute<Body, Result> {
   return route;
 }
 
 /** A job that runs on the leader. Leaders can briefly overlap, so decisions must be transactional. */
-export interface LeaderJob extends Pace {
+export interface LeaderJob extends JobSchedule {
   /** Identifies a failing job in logs and `weft doctor`. */
   readonly name: string;
   /** A change to any of these tables wakes the job early. */
@@ -58,12 +58,12 @@ export interface LeaderJob extends Pace {
 }
 
 /** Dependencies available to a feature on every node. */
-export interface NodeParts {
+export interface NodeDeps {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly controller: Controller;
   /** Returns the error that kept a cluster network from being set up on this host, if any. */
-  readonly failureOfNetwork: (network: Id) => unknown;
+  readonly networkError: (network: Id) => unknown;
 }
 
 /** A per-node job. Runs every few seconds, and after each record change once networks are set up. */
@@ -74,15 +74,15 @@ export interface NodeJob {
 }
 
 /** The endpoints that one node announces on one network. */
-export interface Claims {
-  readonly records: Pick<NodeRecords, "get" | "goodbyes">;
+export interface EndpointClaims {
+  readonly records: Pick<NodeRecords, "get" | "shutdownNotices">;
   readonly node: NodeRecord;
   readonly network: Id;
   readonly endpoints: readonly RemoteRecord[];
   /** The node's previously accepted endpoints. */
   readonly previous: readonly RemoteRecord[];
   /** Reports an endpoint that contradicts the managers' records. */
-  readonly refuse: (endpoint: RemoteRecord, why: string) => void;
+  readonly reject: (endpoint: RemoteRecord, reason: string) => void;
 }
 
 /** Hooks through which a feature extends the cluster. Most features need only the first five. */
@@ -90,22 +90,22 @@ export interface ClusterFeature {
   readonly tables: readonly AnyTable[];
   readonly routes?: readonly NodeRoute[];
   /** Called on becoming the leader. When leadership is lost, the jobs stop and `signal` fires. */
-  leaderJobs?(manager: ManagerParts, signal: AbortSignal): readonly LeaderJob[];
+  leaderJobs?(manager: ManagerDeps, signal: AbortSignal): readonly LeaderJob[];
   /** Called when a manager opens the store. Returns a cleanup function to run when it closes. */
-  watchRecords?(manager: ManagerParts): Unsubscribe | undefined;
+  watchRecords?(manager: ManagerDeps): Unsubscribe | undefined;
   /** Called when the host starts running as a cluster node. */
-  nodeJobs?(node: NodeParts): readonly NodeJob[];
+  nodeJobs?(node: NodeDeps): readonly NodeJob[];
 
   /** Throws NETWORK_HAS_ENDPOINTS if the feature is still using the network. */
-  refuseNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
+  checkNetworkRemoval?(reader: StoreReader, network: ClusterNetwork): void;
   /** Returns how many addresses a worker needs on a network for this feature, beyond its base quota. */
   addressesNeeded?(reader: StoreReader, node: Id, network: ClusterNetwork): number;
-  /** Whether a node may use the static addresses reserved for `owner`; see `fixAddresses`. */
+  /** Whether a node may use the static addresses reserved for `owner`; see `pinAddresses`. */
   mayUseFixed?(reader: StoreReader, node: Id, owner: Id): boolean;
   /** Validates a remote node's endpoints against the feature's records and returns those accepted. */
-  checkClaims?(claims: Claims): readonly RemoteRecord[];
+  checkClaims?(claims: EndpointClaims): readonly RemoteRecord[];
   /** Called on the leader after its own shutdown notice, since no other manager may be left to act. */
-  handOver?(manager: ManagerParts, reason: Goodbye["Reason"]): Promise<void>;
+  handOver?(manager: ManagerDeps, reason: ShutdownNotice["Reason"]): Promise<void>;
   /** Cleans up when the host leaves the cluster. Runs before its networks are removed. */
   leave?(controller: Controller): Promise<void>;
 }

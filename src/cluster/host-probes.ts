@@ -1,13 +1,13 @@
 import { connect } from "node:net";
 import { type Clock, systemClock, systemRandom } from "../core/index.ts";
 import type { SocketAddress } from "../gossip/index.ts";
-import { answersEcho } from "../kernel/index.ts";
+import { canPing } from "../kernel/index.ts";
 
 /** Result of a TCP probe. `refused` means that the host is up but its daemon isn't listening. */
 export type ProbeResult = "accepted" | "refused" | "silent";
 
 /** When a probe was last sent to, answered by and accepted by a host, in monotonic ms. */
-export interface HostSigns {
+export interface ProbeHistory {
   readonly sent: number;
   readonly answered: number;
   readonly accepted: number;
@@ -16,12 +16,12 @@ export interface HostSigns {
 }
 
 /** Per-host probe interval and timeout. */
-export const probeEveryMs = 500;
+export const probeIntervalMs = 500;
 const probeTimeoutMs = 2000;
 
 const never = Number.NEGATIVE_INFINITY;
 const notYet = Number.POSITIVE_INFINITY;
-const noSigns: HostSigns = { sent: never, answered: never, accepted: never, refusedSince: notYet };
+const emptyHistory: ProbeHistory = { sent: never, answered: never, accepted: never, refusedSince: notYet };
 
 /**
  * Checks whether the hosts of unresponsive nodes are still up. A probe is a TCP connection to the gossip
@@ -30,7 +30,7 @@ const noSigns: HostSigns = { sent: never, answered: never, accepted: never, refu
 export class HostProbes {
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #send: (to: SocketAddress) => Promise<ProbeResult>;
-  readonly #hosts = new Map<string, { -readonly [Sign in keyof HostSigns]: number }>();
+  readonly #hosts = new Map<string, { -readonly [Key in keyof ProbeHistory]: number }>();
 
   constructor(clock: Pick<Clock, "monotonic">, send: (to: SocketAddress) => Promise<ProbeResult>) {
     this.#clock = clock;
@@ -38,22 +38,22 @@ export class HostProbes {
   }
 
   /** Returns a host's probe results so far. */
-  signsOf(name: string): HostSigns {
-    return this.#hosts.get(name) ?? noSigns;
+  historyOf(name: string): ProbeHistory {
+    return this.#hosts.get(name) ?? emptyHistory;
   }
 
   /** Clears a host's refused state once its daemon is known to be running. */
-  forgetRefusals(name: string): void {
+  clearRefused(name: string): void {
     const host = this.#hosts.get(name);
     if (host !== undefined) host.refusedSince = notYet;
   }
 
   /** Starts a background probe unless one was sent recently, and returns the results so far. */
-  probe(name: string, to: SocketAddress): HostSigns {
-    const host = this.#hosts.get(name) ?? { ...noSigns };
+  probe(name: string, to: SocketAddress): ProbeHistory {
+    const host = this.#hosts.get(name) ?? { ...emptyHistory };
     this.#hosts.set(name, host);
     const now = this.#clock.monotonic();
-    if (now - host.sent >= probeEveryMs * 0.8) {
+    if (now - host.sent >= probeIntervalMs * 0.8) {
       host.sent = now;
       void this.#send(to).then((result) => {
         if (result !== "silent") host.answered = this.#clock.monotonic();
@@ -73,9 +73,9 @@ export class HostProbes {
 export async function probeHost(to: SocketAddress): Promise<ProbeResult> {
   const result = await probePort(to);
   if (result !== "silent") return result;
-  const echo = answersEcho(to.address, { clock: systemClock, random: systemRandom });
-  const isThere = await echo.catch(() => false); // treat an unroutable host as silent
-  return isThere ? "accepted" : "silent";
+  const echo = canPing(to.address, { clock: systemClock, random: systemRandom });
+  const isUp = await echo.catch(() => false); // treat an unroutable host as silent
+  return isUp ? "accepted" : "silent";
 }
 
 function probePort({ address, port }: SocketAddress): Promise<ProbeResult> {

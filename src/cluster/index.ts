@@ -5,23 +5,23 @@
 export { ClusterTable } from "./cluster-table.ts";
 export { etcdPort } from "./etcd/members.ts";
 export {
-  type Claims,
   type ClusterFeature,
+  type EndpointClaims,
   type LeaderJob,
-  type ManagerParts,
+  type ManagerDeps,
+  type NodeDeps,
   type NodeJob,
-  type NodeParts,
   nodeRoute,
 } from "./feature.ts";
-export { assignAddresses, freeAll, takeAway } from "./manager/addresses.ts";
-export { backupOf } from "./manager/backup.ts";
+export { assignAddresses, freeAll, revokeAddress } from "./manager/addresses.ts";
+export { createBackup } from "./manager/backup.ts";
 export { parseWireguardSubnet } from "./manager/checked-facts.ts";
 export { fabricTable, leaderOf, leaderTable, settingsKey } from "./manager/cluster-records.ts";
 export { findNode } from "./manager/find-node.ts";
-export { fixAddresses, unfixAddresses } from "./manager/fixed-addresses.ts";
+export { pinAddresses, unpinAddresses } from "./manager/fixed-addresses.ts";
 export { withFreeAddresses } from "./manager/give-addresses.ts";
 export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
-export { answers, type NodeStatus, nodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
+export { isResponsive, type NodeStatus, nodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
 export {
   advertisedAddressOf,
   type ClusterNetwork,
@@ -39,16 +39,16 @@ export { tablesWith } from "./manager/tables.ts";
 export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./node/cluster-networks.ts";
 export { ClusterNode } from "./node/cluster-node.ts";
 export { managerPort } from "./node/first-manager.ts";
-export { isManagerAway } from "./node/managers.ts";
+export { isManagerUnavailable } from "./node/managers.ts";
 export type { ManagerAddress } from "./node/member-record.ts";
-export { narrowOverlays } from "./node/network-keeper.ts";
+export { overlayMtuWarnings } from "./node/network-keeper.ts";
 export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
 export { NodeRecords } from "./node/node-records.ts";
 export type { NodePath } from "./node/paths.ts";
 export type { Quorum } from "./node/quorum.ts";
-export { listOf, longestMessage, Message } from "./protocol.ts";
+export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
 export type { Answerer } from "./questions/outbox.ts";
 export { type Question, question } from "./questions/question.ts";
 export type { NodeAnswer, Questions } from "./questions/questions.ts";
 export { acceptStreams, openStream, streamQuestion } from "./questions/streams.ts";
-export { type PeerStatus, wayText } from "./wireguard/wireguard-peers.ts";
+export { formatPeerPath, type PeerStatus } from "./wireguard/wireguard-peers.ts";

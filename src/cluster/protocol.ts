@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { leastMtu, unprintable } from "../core/index.ts";
+import { minMtu, unprintable } from "../core/index.ts";
 import { IdText } from "../store/index.ts";
 
 // Nodes are upgraded one at a time, so adjacent weft versions must interoperate. Unknown fields are ignored,
@@ -8,16 +8,16 @@ import { IdText } from "../store/index.ts";
 // All lengths are bounded so that a malicious node cannot exhaust other nodes' memory.
 
 /** Idle timeout for connections. On a quiet stream, managers send three keep-alives per timeout. */
-export const silenceMs = 15_000;
+export const idleTimeoutMs = 15_000;
 
 /**
- * Schema for a list of up to `most` items. Checks the length first and stops at the first invalid item,
+ * Schema for a list of up to `max` items. Checks the length first and stops at the first invalid item,
  * whereas z.array().max() would create an issue for every invalid item in a huge list.
  */
-export function listOf<Item extends z.ZodType>(item: Item, most: number) {
+export function listOf<Item extends z.ZodType>(item: Item, max: number) {
   return z
     .array(z.unknown())
-    .max(most)
+    .max(max)
     .transform((items, context) => {
       const checked: z.output<Item>[] = [];
       for (const input of items) {
@@ -37,24 +37,24 @@ export function listOf<Item extends z.ZodType>(item: Item, most: number) {
 const AddressInput = z.string().max(64);
 
 /** Maximum length of a node, task or port status message. */
-export const longestMessage = 500;
+export const maxMessageLength = 500;
 
 const unprintables = new RegExp(unprintable, "gu");
 
 /** Node-supplied text shown to users, sanitized against terminal escapes and line injection. */
-export const Message = z
+export const StatusMessage = z
   .string()
-  .max(longestMessage)
+  .max(maxMessageLength)
   .transform((text) => text.replace(unprintables, " "));
 
 /** A PEM certificate, typically about 900 characters. */
 const Certificate = z.string().max(4000);
 
 /** Maximum in-use prefixes of each kind that a node can report. They are replicated to all nodes. */
-export const mostUsedPrefixes = 256;
+export const maxUsedPrefixes = 256;
 
 /** The information a node reports about itself to the managers. */
-export const NodeFacts = z.object({
+export const NodeInfo = z.object({
   /** Only used when the node joins. */
   Hostname: z.string().max(64),
   /** The version of weft. */
@@ -77,10 +77,10 @@ export const NodeFacts = z.object({
   Subnets: listOf(AddressInput, 1024),
   /** Prefixes that automatic subnet allocation must avoid; see UsedPrefixes. Default: `Subnets`. */
   Used: z
-    .object({ taken: listOf(AddressInput, mostUsedPrefixes), routed: listOf(AddressInput, mostUsedPrefixes) })
+    .object({ taken: listOf(AddressInput, maxUsedPrefixes), routed: listOf(AddressInput, maxUsedPrefixes) })
     .optional(),
   /** The smallest path MTU between this node and any other, in bytes. */
-  Mtu: z.int().min(leastMtu.ipv6).max(65_535),
+  Mtu: z.int().min(minMtu.ipv6).max(65_535),
   /** Whether etcd is available on the node, as required for a multi-manager cluster. */
   HasEtcd: z.boolean().default(false),
   /** Resources available to tasks. `memory` is in bytes; `architecture` uses OCI image naming. */
@@ -88,10 +88,10 @@ export const NodeFacts = z.object({
     .object({ architecture: z.string().regex(/^\w{1,16}$/), memory: z.int().min(0), cpus: z.int().min(0) })
     .optional(),
 });
-export type NodeFacts = z.infer<typeof NodeFacts>;
+export type NodeInfo = z.infer<typeof NodeInfo>;
 
 /** Maximum number of released networks per {@link Heartbeat}. */
-export const mostReleased = 16;
+export const maxReleased = 16;
 
 /** A node's periodic liveness report, with its applied revisions and readiness. */
 export const Heartbeat = z.object({
@@ -102,41 +102,41 @@ export const Heartbeat = z.object({
   /** The latest CA revision for which the node has a certificate. */
   CasRevision: z.int().min(0),
   /** Removed networks that the node has finished tearing down. */
-  Released: listOf(IdText, mostReleased),
+  Released: listOf(IdText, maxReleased),
   /** Why the node cannot accept tasks, or empty if it is ready. */
-  Hindrance: Message,
+  NotReadyReason: StatusMessage,
   /** A problem that needs the user's attention but does not block scheduling. */
-  Warning: Message.optional(),
+  Warning: StatusMessage.optional(),
   /** Set in reply to DAEMON_REPLACED, to prove this daemon is running alongside the newer one. */
   StillRuns: z.literal(true).optional(),
 });
 export type Heartbeat = z.infer<typeof Heartbeat>;
 
 /** Maximum size of an endpoint's gossip entry. */
-export const longestEntry = 8192;
+export const maxEntryBytes = 8192;
 /** Endpoints per node and network, limited by BR_MAX_PORTS in net/bridge/br_private.h. */
-export const mostEndpoints = 1024;
+export const maxEndpoints = 1024;
 
 /** A serialized endpoint entry. Nodes validate it the same way as one received via gossip. */
-export const EntryText = z.object({ Network: IdText, Key: IdText, Value: z.string().max(longestEntry) });
+export const EntryText = z.object({ Network: IdText, Key: IdText, Value: z.string().max(maxEntryBytes) });
 export type EntryText = z.infer<typeof EntryText>;
 
 /** Size limit for the endpoints in a shutdown notice. Any that don't fit are omitted. */
-export const goodbyeBytes = 256 * 1024;
+export const shutdownNoticeBytes = 256 * 1024;
 
 /** Sent by a daemon when it stops gracefully. */
-export const Goodbye = z.object({
+export const ShutdownNotice = z.object({
   Run: IdText,
   /** `restart`: the host and its containers keep running. `shutdown`: they stop too. */
   Reason: z.enum(["restart", "shutdown"]),
   /** The node's endpoints, which managers forward to nodes that may not have seen them yet. */
-  Endpoints: listOf(EntryText, mostEndpoints),
+  Endpoints: listOf(EntryText, maxEndpoints),
 });
-export type Goodbye = z.infer<typeof Goodbye>;
+export type ShutdownNotice = z.infer<typeof ShutdownNotice>;
 
 /** The time since each node's last heartbeat as known to one manager, in ms. */
-export const HeardNodes = listOf(z.object({ Node: IdText, Ago: z.number().min(0) }), 65_535);
-export type HeardNodes = z.infer<typeof HeardNodes>;
+export const LastSeenNodes = listOf(z.object({ Node: IdText, Ago: z.number().min(0) }), 65_535);
+export type LastSeenNodes = z.infer<typeof LastSeenNodes>;
 
 export const ManagerStatus = z.object({
   HasQuorum: z.boolean(),
@@ -152,27 +152,27 @@ export const CopyProgress = z.object({ Revision: z.int().min(0) });
 const SigningRequest = z.string().max(600);
 
 /** A request to join. The token is sent in a header so it can be checked before reading the body. */
-export const JoinRequest = z.object({ SigningRequest, Node: NodeFacts });
+export const JoinRequest = z.object({ SigningRequest, Node: NodeInfo });
 export type JoinRequest = z.infer<typeof JoinRequest>;
 
 /** The response to a {@link JoinRequest}. */
-export const Joined = z.object({ Cluster: IdText, Node: IdText, Certificate });
-export type Joined = z.infer<typeof Joined>;
+export const JoinResponse = z.object({ Cluster: IdText, Node: IdText, Certificate });
+export type JoinResponse = z.infer<typeof JoinResponse>;
 
 /** A certificate renewal request. */
 export const RenewRequest = z.object({ SigningRequest });
 export type RenewRequest = z.infer<typeof RenewRequest>;
 
 /** The response to a {@link RenewRequest}. */
-export const Renewed = z.object({ Certificate });
-export type Renewed = z.infer<typeof Renewed>;
+export const RenewResponse = z.object({ Certificate });
+export type RenewResponse = z.infer<typeof RenewResponse>;
 
 /** Length of a record digest, and the maximum digests per {@link RecordsRequest}. */
 export const digestLength = 16;
-export const mostKnown = 65_536;
+export const maxKnown = 65_536;
 
 /** Opens a record stream. `Known` concatenates the digests of cached records; see digestOf(). */
-export const RecordsRequest = z.object({ Known: z.string().max(mostKnown * digestLength) });
+export const RecordsRequest = z.object({ Known: z.string().max(maxKnown * digestLength) });
 
 /**
  * A record stream message. The first is `Complete`: it has every record the node is missing, and `Gone` lists
@@ -181,17 +181,17 @@ export const RecordsRequest = z.object({ Known: z.string().max(mostKnown * diges
 export const RecordChanges = z.object({
   Complete: z.boolean(),
   Records: z.record(z.string().max(500), z.unknown()),
-  Gone: listOf(z.int(), mostKnown).optional(),
+  Gone: listOf(z.int(), maxKnown).optional(),
 });
 export type RecordChanges = z.infer<typeof RecordChanges>;
 
 /** Maximum addresses per node and subnet, including spares. */
-export const mostAddresses = 2 * mostEndpoints;
+export const maxAddresses = 2 * maxEndpoints;
 
 /** The addresses a node holds in a subnet, and those it is requesting; see assignAddresses(). */
 export const AddressesRequest = z.object({
   Subnet: AddressInput,
-  Kept: listOf(AddressInput, mostAddresses),
+  Kept: listOf(AddressInput, maxAddresses),
   Chosen: listOf(AddressInput, 64),
   Count: z.int().min(0).max(64),
   /** Whether the node is blocked on this request, which allows recalling other nodes' spares. */
@@ -204,8 +204,11 @@ export const AddressesRequest = z.object({
 export type AddressesRequest = z.infer<typeof AddressesRequest>;
 
 /** The node's full address assignment in the subnet after the request. */
-export const Addresses = z.object({ Addresses: listOf(AddressInput, mostAddresses), Revision: z.int() });
-export type Addresses = z.infer<typeof Addresses>;
+export const AddressesResponse = z.object({
+  Addresses: listOf(AddressInput, maxAddresses),
+  Revision: z.int(),
+});
+export type AddressesResponse = z.infer<typeof AddressesResponse>;
 
 /** A request to leave the cluster. `Force` allows it even if the node is a required relay. */
 export const LeaveRequest = z.object({ Force: z.boolean() });

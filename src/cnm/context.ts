@@ -17,7 +17,7 @@ import type { HeldAddress } from "../kernel/index.ts";
 import type { HostPorts, TakenPort } from "../ports/index.ts";
 import type { Changes, OwnerId, Reconciler } from "../reconciler/index.ts";
 import type { StaleFlows } from "./balancing/stale-flows.ts";
-import type { EngineFolders } from "./networks/engine-files.ts";
+import type { EngineDirs } from "./networks/engine-files.ts";
 import type { Background, Operations } from "./operations.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 import type { PolicyState } from "./policies/policy-state.ts";
@@ -35,7 +35,7 @@ export interface CnmContext {
   readonly ipamDrivers: Map<string, IpamDriver>;
   readonly plugins: PluginDrivers | undefined;
   /** Undefined if this host has no cluster support. */
-  readonly cluster: Pick<OverlayFacts, "hearOf" | "leaveNetwork" | "whyAbsent" | "wireguard"> | undefined;
+  readonly cluster: Pick<OverlayFacts, "subscribe" | "leaveNetwork" | "whyAbsent" | "wireguard"> | undefined;
   /** Returns a pool's address usage, or undefined if the IPAM driver does not report it. */
   readonly poolUsage: (ipamDriver: string, poolId: PoolId) => PoolStatus | undefined;
   readonly facts: HostFacts;
@@ -49,11 +49,11 @@ export interface CnmContext {
   readonly background: Background;
   readonly otherFirewalls: OtherFirewalls;
   readonly keepBridgeNetfilter: boolean;
-  engineFolders: EngineFolders;
+  engineDirs: EngineDirs;
   readonly defaultNetworkOptions: Readonly<Record<string, DriverOptions>>;
   readonly hostGatewayAddresses: readonly IpAddress[];
   /** Addresses that must stay reachable but aren't in the host facts: DNS servers and peer nodes. */
-  readonly otherMachines: () => readonly IpAddress[];
+  readonly remoteHosts: () => readonly IpAddress[];
   readonly hostPorts: HostPorts;
   readonly lostPorts: LostPorts;
   readonly staleFlows: StaleFlows;
@@ -75,7 +75,7 @@ export interface OtherFirewalls {
   /** Owners that currently need a rule or sysctl because of another firewall. */
   readonly owners: Set<OwnerId>;
   /** Owners whose last change failed, tracked so that each failure is reported only once. */
-  readonly refused: Set<OwnerId>;
+  readonly failed: Set<OwnerId>;
 }
 
 /**
@@ -295,7 +295,7 @@ export async function takeDown(
   changes: Changes,
 ): Promise<{ readonly removed: Promise<void> }> {
   try {
-    return await context.reconciler.takeDown(changes);
+    return await context.reconciler.tearDown(changes);
   } catch (error) {
     const removed = Promise.reject(error);
     removed.catch(() => {}); // avoid an unhandled rejection if never awaited

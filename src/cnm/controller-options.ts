@@ -9,7 +9,7 @@ import type { HeldHandler } from "../reconciler/index.ts";
 import type { Store } from "../store/index.ts";
 import type { ControllerEvent } from "./context.ts";
 import type { ThreadStats } from "./metrics/stats.ts";
-import type { EngineFolders } from "./networks/engine-files.ts";
+import type { EngineDirs } from "./networks/engine-files.ts";
 import type { PluginDrivers } from "./plugin-drivers.ts";
 
 /** The built-in network drivers. */
@@ -52,7 +52,7 @@ export interface ControllerOptions {
    */
   readonly keepBridgeNetfilter?: boolean;
   /** Where to write network config files for container engines. By default, none are written. */
-  readonly engineFolders?: EngineFolders;
+  readonly engineDirs?: EngineDirs;
   /** Path of the host's resolv.conf. Default: `/etc/resolv.conf`. */
   readonly resolvConf?: string;
   /** Receives controller events, including those emitted during startup. */
@@ -60,7 +60,7 @@ export interface ControllerOptions {
 }
 
 /** A controller's dependencies, built from {@link ControllerOptions}. Tests use in-memory fakes. */
-export interface ControllerParts {
+export interface ControllerDeps {
   readonly root: string;
   readonly hostNetnsPath: string;
   readonly store: Store;
@@ -88,7 +88,7 @@ export interface ControllerParts {
   /** Whether to repair weft's objects automatically. */
   readonly selfRepair: boolean;
   readonly keepBridgeNetfilter: boolean;
-  readonly engineFolders?: EngineFolders | undefined;
+  readonly engineDirs?: EngineDirs | undefined;
   readonly clock: Clock;
   readonly random: Random;
   /** Cleanup hooks, run in order after everything else has closed. A failure doesn't skip the rest. */
@@ -98,7 +98,7 @@ export interface ControllerParts {
   /** Worker thread statistics. */
   readonly threads?: ThreadStats;
   /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
-  readonly hearLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
+  readonly watchLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
   /** Called once to register a listener for the dependencies' events. */
   readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
 }

@@ -9,11 +9,11 @@ import {
   hostNetns,
   isMountPoint,
   LinuxKernel,
-  mountPrivateFolder,
+  mountPrivateDir,
   type NetnsRef,
   openUdpAndTcp,
   requireRoot,
-  unmountPrivateFolder,
+  unmountPrivateDir,
 } from "../kernel/index.ts";
 import {
   ephemeralSettings,
@@ -25,7 +25,7 @@ import {
 } from "../ports/index.ts";
 import { LmdbStore } from "../store/index.ts";
 import { sandboxOwner } from "./context.ts";
-import { type ControllerOptions, type ControllerParts, nativeDriverNames } from "./controller-options.ts";
+import { type ControllerDeps, type ControllerOptions, nativeDriverNames } from "./controller-options.ts";
 import { resolverTableHandler } from "./names/held-resolver-table.ts";
 import { nameHandlers } from "./names/resolver.ts";
 import { engineFileHandler } from "./networks/engine-files.ts";
@@ -39,7 +39,7 @@ const ownNetns = "/proc/self/ns/net";
  * Opens a controller's real dependencies: root directory, store, kernel, host facts, resolver and ports. On
  * failure, closes whatever was opened. Throws ROOT_REQUIRED, INVALID_OPTION, CONTROLLER_RUNNING or SCHEMA_NEWER.
  */
-export async function openParts(options: ControllerOptions): Promise<ControllerParts> {
+export async function openDeps(options: ControllerOptions): Promise<ControllerDeps> {
   requireRoot();
   if (!isAbsolute(options.root)) {
     throw new WeftError(
@@ -63,8 +63,8 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
     const dns = opened(new RestartingResolver()); // its thread is slowest to start, so launch it first without waiting
     const store = opened(await LmdbStore.open({ path: paths.store, schema }));
     closeOnExecBelow(realpathSync(paths.store));
-    if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateFolder(paths.run));
-    prepareRunFolder(paths);
+    if (!isMountPoint(paths.run)) onFailure.push(() => unmountPrivateDir(paths.run));
+    prepareRunDir(paths);
     const kernel = opened(new LinuxKernel(hostNetnsPath));
     const facts = opened(new LinuxFacts(hostNetnsPath, options.resolvConf));
     const restartingProxies = new RestartingProxies(() => ProxyService.start(hostNetnsPath));
@@ -103,13 +103,13 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
       hostId: hostId(),
       selfRepair: options.selfRepair ?? true,
       keepBridgeNetfilter: options.keepBridgeNetfilter ?? false,
-      engineFolders: options.engineFolders,
+      engineDirs: options.engineDirs,
       clock: systemClock,
       random: systemRandom,
       onClose: undo,
-      onPurge: [() => unmountPrivateFolder(paths.run), () => removeRoot(paths)],
+      onPurge: [() => unmountPrivateDir(paths.run), () => removeRoot(paths)],
       threads: { dns: () => dns.stats(), proxies: () => proxies.stats() },
-      hearLookups: (listener) => {
+      watchLookups: (listener) => {
         dns.onLookup = listener;
       },
       subscribe: (listener) => {
@@ -127,16 +127,16 @@ export async function openParts(options: ControllerOptions): Promise<ControllerP
   }
 }
 
-function prepareRunFolder(paths: RootPaths): void {
-  mountPrivateFolder(paths.run);
-  mkdirSync(paths.netnsFolder, { recursive: true, mode: 0o700 });
+function prepareRunDir(paths: RootPaths): void {
+  mountPrivateDir(paths.run);
+  mkdirSync(paths.netnsDir, { recursive: true, mode: 0o700 });
   // A container can turn its /etc/hostname into a setuid binary, so other users must not have access to these
   // files (CVE-2021-41091).
-  mkdirSync(paths.fileFolder, { recursive: true });
-  chmodSync(paths.fileFolder, 0o700);
+  mkdirSync(paths.fileDir, { recursive: true });
+  chmodSync(paths.fileDir, 0o700);
 }
 
-function chosenDrivers({ drivers, extraDrivers = [] }: ControllerOptions): ControllerParts["drivers"] {
+function chosenDrivers({ drivers, extraDrivers = [] }: ControllerOptions): ControllerDeps["drivers"] {
   const names = nativeDriverNames.filter((name) => drivers === undefined || drivers[name] !== undefined);
   return [...names, ...extraDrivers];
 }
@@ -150,7 +150,7 @@ function hostId(): string {
 
 /** Deletes the store, generated files and lock file, then the root directory if it is empty. */
 function removeRoot(paths: RootPaths): void {
-  for (const folder of [paths.store, paths.fileFolder]) rmSync(folder, { recursive: true, force: true });
+  for (const dir of [paths.store, paths.fileDir]) rmSync(dir, { recursive: true, force: true });
   rmSync(paths.lock, { force: true });
   try {
     rmdirSync(paths.root);

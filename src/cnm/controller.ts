@@ -15,24 +15,24 @@ import { StoreJournal } from "../reconciler/index.ts";
 import { type MeshProblem, setServices } from "./balancing/set-services.ts";
 import { ConnectionLimit } from "./conntrack/connection-limit.ts";
 import type { CnmContext, ControllerEvent } from "./context.ts";
-import type { ControllerOptions, ControllerParts } from "./controller-options.ts";
-import { openParts } from "./controller-parts.ts";
+import type { ControllerDeps, ControllerOptions } from "./controller-options.ts";
+import { openDeps } from "./controller-parts.ts";
 import { createContext } from "./create-context.ts";
-import { hearOfRemotes, type RemoteNews } from "./endpoints/remote-endpoints.ts";
+import { type RemoteUpdate, updateRemotes } from "./endpoints/remote-endpoints.ts";
 import { HostDrivers } from "./host-drivers.ts";
 import { CountedKernel } from "./metrics/counted-kernel.ts";
 import { type ControllerStats, statsOf } from "./metrics/stats.ts";
 import { applyHostResolvConf } from "./names/host-resolv-conf.ts";
 import { createNetwork, freeSubnet, type SubnetSearch } from "./networks/create-network.ts";
-import type { EngineFolders } from "./networks/engine-files.ts";
+import type { EngineDirs } from "./networks/engine-files.ts";
 import { deleteNetwork, moveEngineFiles, Network } from "./networks/network.ts";
 import type { NetworkOptions } from "./networks/network-options.ts";
 import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
 import type { Verb } from "./operations.ts";
 import { driverPlans, removeDriverPlans } from "./plans.ts";
-import { hearLookup } from "./policies/lookups.ts";
+import { recordLookup } from "./policies/lookups.ts";
 import { Policies } from "./policies/policies.ts";
-import { OwnRecords } from "./records/own-records.ts";
+import { AppRecords } from "./records/own-records.ts";
 import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
 import { stageChangedFacts } from "./recovery/changed-facts.ts";
 import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
@@ -48,7 +48,7 @@ import {
   type SandboxOptions,
 } from "./sandboxes/create-sandbox.ts";
 import { Sandbox } from "./sandboxes/sandbox.ts";
-import { type TwinStep, twinParts } from "./twin/twin.ts";
+import { type DryRunStep, dryRunDeps } from "./twin/twin.ts";
 
 /** Options for a new sandbox, including its initial endpoints. */
 export interface NewSandbox extends SandboxOptions {
@@ -57,11 +57,11 @@ export interface NewSandbox extends SandboxOptions {
   })[];
 }
 
-/** A dry-run controller that never modifies the host. See {@link Controller.twin}. */
-export interface Twin {
+/** A dry-run controller that never modifies the host. See {@link Controller.dryRun}. */
+export interface DryRun {
   readonly controller: Controller;
   /** Returns the kernel changes simulated so far. */
-  steps(): readonly TwinStep[];
+  steps(): readonly DryRunStep[];
   close(): Promise<void>;
 }
 
@@ -78,7 +78,7 @@ export class Controller {
   readonly drivers: HostDrivers;
   readonly connectionLimit: ConnectionLimit;
   readonly #context: CnmContext;
-  readonly #parts: ControllerParts;
+  readonly #deps: ControllerDeps;
   readonly #allocator: BuiltinAllocator;
   readonly #kernel: CountedKernel;
   readonly #journal: StoreJournal;
@@ -86,18 +86,18 @@ export class Controller {
   readonly #unsubscribers: (() => unknown)[] = [];
   #closed = false;
 
-  private constructor(parts: ControllerParts) {
-    this.#parts = parts;
-    this.#allocator = new BuiltinAllocator({ hostId: parts.hostId, localPools: parts.defaultAddressPools });
-    this.#kernel = new CountedKernel(parts.kernel, parts.clock);
-    this.#journal = new StoreJournal(parts.store);
-    const inner = { ...parts, kernel: this.#kernel };
+  private constructor(deps: ControllerDeps) {
+    this.#deps = deps;
+    this.#allocator = new BuiltinAllocator({ hostId: deps.hostId, localPools: deps.defaultAddressPools });
+    this.#kernel = new CountedKernel(deps.kernel, deps.clock);
+    this.#journal = new StoreJournal(deps.store);
+    const inner = { ...deps, kernel: this.#kernel };
     this.#context = createContext(inner, this.#journal, this.#allocator, this.events);
     this.#repair = new SelfRepair(this.#context);
     this.policies = new Policies(this.#context);
     this.drivers = new HostDrivers(this.#context);
     this.connectionLimit = new ConnectionLimit(this.#context);
-    parts.hearLookups?.((lookup) => this.#run(() => hearLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
+    deps.watchLookups?.((lookup) => this.#run(() => recordLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
   }
 
   /**
@@ -106,20 +106,20 @@ export class Controller {
    * is missing. These errors leave the host unchanged.
    */
   static async open(options: ControllerOptions): Promise<Controller> {
-    return Controller.assemble(await openParts(options), options.onEvent);
+    return Controller.assemble(await openDeps(options), options.onEvent);
   }
 
   /** Opens a controller with injected dependencies, such as a fake kernel. `close()` closes them. */
   static async assemble(
-    parts: ControllerParts,
+    deps: ControllerDeps,
     onEvent?: (event: ControllerEvent) => void,
   ): Promise<Controller> {
-    const controller = new Controller(parts);
+    const controller = new Controller(deps);
     if (onEvent !== undefined) controller.events.subscribe(onEvent);
-    parts.subscribe?.((event) => controller.#context.events.emit(event));
+    deps.subscribe?.((event) => controller.#context.events.emit(event));
     try {
       controller.#watchHost(); // before restore() reads the host, so that no later change is missed
-      await controller.#journal.startOn(parts.facts.netnsIdentity(parts.hostNetnsPath));
+      await controller.#journal.startOn(deps.facts.netnsIdentity(deps.hostNetnsPath));
       const context = controller.#context;
       await context.locks.run(hostLock, () => restore(context, controller.#allocator));
       controller.#repair.start();
@@ -182,7 +182,7 @@ export class Controller {
       () => createSandbox(this.#context, containerId, options, endpoints),
       "sandbox create",
     );
-    return new Sandbox(this.#context, record, this.#parts.hostNetnsPath);
+    return new Sandbox(this.#context, record, this.#deps.hostNetnsPath);
   }
 
   /**
@@ -200,14 +200,14 @@ export class Controller {
     return new Sandbox(
       this.#context,
       this.#context.tables.findSandbox(idOrContainer),
-      this.#parts.hostNetnsPath,
+      this.#deps.hostNetnsPath,
     );
   }
 
   /** Returns all sandboxes. */
   sandboxes(): readonly Sandbox[] {
     const records = [...this.#context.tables.sandboxes.all()].filter(({ state }) => state !== "deleting");
-    return records.map((record) => new Sandbox(this.#context, record, this.#parts.hostNetnsPath));
+    return records.map((record) => new Sandbox(this.#context, record, this.#deps.hostNetnsPath));
   }
 
   /** Returns a network's known remote endpoints. Tracked only while it has a local endpoint. */
@@ -219,8 +219,8 @@ export class Controller {
    * Applies endpoint updates from other hosts. {@link remotes} reflects them immediately, and the promise
    * resolves once the endpoints are reachable. Failures are reported as events.
    */
-  hear(news: readonly RemoteNews[]): Promise<void> {
-    return this.#run(() => hearOfRemotes(this.#context, news));
+  updateRemotes(updates: readonly RemoteUpdate[]): Promise<void> {
+    return this.#run(() => updateRemotes(this.#context, updates));
   }
 
   /** Returns the services last passed to {@link setServices}, with the ports open on this host. */
@@ -255,8 +255,8 @@ export class Controller {
   }
 
   /** Moves the container engines' network config files. On FILE_EXISTS, nothing is moved. */
-  setEngineFolders(folders: EngineFolders): Promise<void> {
-    return this.#run(() => moveEngineFiles(this.#context, folders));
+  setEngineDirs(dirs: EngineDirs): Promise<void> {
+    return this.#run(() => moveEngineFiles(this.#context, dirs));
   }
 
   /** Returns the differences between the host and the records, caused by external changes. */
@@ -280,7 +280,7 @@ export class Controller {
 
   /** Returns statistics for metrics. Never rejects: unresponsive threads are omitted. */
   stats(): Promise<ControllerStats> {
-    return statsOf(this.#context, this.#parts.threads ?? {}, this.#kernel, this.repairs);
+    return statsOf(this.#context, this.#deps.threads ?? {}, this.#kernel, this.repairs);
   }
 
   /** Returns the kernel features that weft can use, with the module to load for each missing one. */
@@ -288,9 +288,9 @@ export class Controller {
     return this.#context.facts.features();
   }
 
-  /** Returns a store namespace for application data (see {@link OwnRecords}). Throws INVALID_NAME. */
-  own(name: string): OwnRecords {
-    return new OwnRecords(this.#context.store, this.#context.operations, name);
+  /** Returns a store namespace for application data (see {@link AppRecords}). Throws INVALID_NAME. */
+  own(name: string): AppRecords {
+    return new AppRecords(this.#context.store, this.#context.operations, name);
   }
 
   /**
@@ -312,10 +312,10 @@ export class Controller {
    * kernel changes; await the copy's `idle()` first to include background work. Random names and MAC
    * addresses will differ in a real run.
    */
-  twin(): Promise<Twin> {
+  dryRun(): Promise<DryRun> {
     return this.#run(async () => {
-      const { parts, begin, steps } = await twinParts(this.#parts, this.#context);
-      const controller = await Controller.assemble(parts);
+      const { deps, begin, steps } = await dryRunDeps(this.#deps, this.#context);
+      const controller = await Controller.assemble(deps);
       await controller.idle();
       begin();
       return { controller, steps, close: () => controller.close() };
@@ -338,7 +338,7 @@ export class Controller {
       () => this.idle(),
       () => this.#context.reconciler.close(),
       () => this.#context.store.flush(),
-      ...this.#parts.onClose,
+      ...this.#deps.onClose,
     ]);
   }
 
@@ -361,14 +361,14 @@ export class Controller {
       () => this.idle(),
       () => this.connectionLimit.reconcile(), // removes its table, as no sources remain
       () => this.#run(() => removeDriverPlans(this.#context)),
-      () => this.#refuseIfAnythingIsLeft(),
+      () => this.#assertPurged(),
     ];
     try {
       await runAll("purge", deletions);
     } finally {
       await this.close();
     }
-    await runAll("purge", this.#parts.onPurge);
+    await runAll("purge", this.#deps.onPurge);
   }
 
   #networksLast(isLast: (record: NetworkRecord) => boolean): readonly Network[] {
@@ -378,7 +378,7 @@ export class Controller {
   }
 
   /** Throws TEARDOWN if any records remain. The next startup needs them to retry the removal. */
-  #refuseIfAnythingIsLeft(): void {
+  #assertPurged(): void {
     const { networks, endpoints, sandboxes } = this.#context.tables;
     const remaining = [...networks.ids(), ...endpoints.ids(), ...sandboxes.ids()].length;
     if (remaining > 0)
@@ -391,13 +391,13 @@ export class Controller {
   /** Subscribes to resolv.conf changes and, with self-repair on, to other host changes. */
   #watchHost(): void {
     const { operations, facts } = this.#context;
-    const stop = facts.followResolvConf(() => {
+    const stop = facts.watchResolvConf(() => {
       // Fails only during shutdown, and the next controller rereads the file.
       operations.run(() => applyHostResolvConf(this.#context)).catch(() => {});
     });
     this.#unsubscribers.push(stop);
-    if (!this.#parts.selfRepair) return;
-    const unsubscribe = facts.followHost((change) => this.#repair.onHostChange(change));
+    if (!this.#deps.selfRepair) return;
+    const unsubscribe = facts.watchHost((change) => this.#repair.onHostChange(change));
     this.events.subscribe((event) => this.#repair.onEvent(event));
     this.#unsubscribers.push(() => this.#repair.stop(), unsubscribe);
   }

@@ -3,7 +3,7 @@ import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/inde
 import { type Changes, type Journal, Reconciler } from "../reconciler/index.ts";
 import { StaleFlows } from "./balancing/stale-flows.ts";
 import { type CnmContext, type ControllerEvent, nameOfOwner } from "./context.ts";
-import type { ControllerParts } from "./controller-options.ts";
+import type { ControllerDeps } from "./controller-options.ts";
 import { driversOf } from "./drivers.ts";
 import { Background, Operations } from "./operations.ts";
 import { policyChanges } from "./policies/policy-plans.ts";
@@ -14,19 +14,19 @@ import { Tables } from "./records/tables.ts";
 
 /** Builds a controller's context. Events go to `listeners` with owner IDs replaced by names. */
 export function createContext(
-  parts: ControllerParts,
+  deps: ControllerDeps,
   journal: Journal,
   allocator: BuiltinAllocator,
   listeners: Events<ControllerEvent>,
 ): CnmContext {
-  const paths = new RootPaths(parts.root);
-  const { netnsFolder, fileFolder } = paths;
+  const paths = new RootPaths(deps.root);
+  const { netnsDir, fileDir } = paths;
   const reconciler = new Reconciler({
-    kernel: parts.kernel,
+    kernel: deps.kernel,
     journal,
-    held: parts.held,
-    netnsFolder,
-    fileFolder,
+    held: deps.held,
+    netnsDir,
+    fileDir,
     consequences: (changes): Changes => policyChanges(context, changes),
   });
   const tables = new Tables();
@@ -45,37 +45,37 @@ export function createContext(
     else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
   });
   const context: CnmContext = {
-    store: new LazyStore(parts.store, parts.clock, (error) =>
+    store: new LazyStore(deps.store, deps.clock, (error) =>
       events.emit({ event: "write-failed", what: "store", error }),
     ),
     tables,
     reconciler,
-    drivers: driversOf(parts, tables, journal),
-    ipamDrivers: new Map([...builtin, ...parts.ipamDrivers].map((driver) => [driver.name, driver])),
-    plugins: parts.plugins,
-    cluster: parts.overlay,
+    drivers: driversOf(deps, tables, journal),
+    ipamDrivers: new Map([...builtin, ...deps.ipamDrivers].map((driver) => [driver.name, driver])),
+    plugins: deps.plugins,
+    cluster: deps.overlay,
     poolUsage: (driver, poolId) => (driver === "default" ? allocator.poolStatus(poolId) : undefined),
-    facts: parts.facts,
+    facts: deps.facts,
     paths,
-    clock: parts.clock,
-    random: parts.random,
+    clock: deps.clock,
+    random: deps.random,
     events,
     locks: new KeyedLock(),
-    operations: new Operations(parts.clock),
+    operations: new Operations(deps.clock),
     background: new Background((what, error) => events.emit({ event: "removal-failed", what, error })),
     otherFirewalls: {
       chains: [],
       uplinkBridges: [],
       idleBridgeNetfilter: [],
       owners: new Set(),
-      refused: new Set(),
+      failed: new Set(),
     },
-    keepBridgeNetfilter: parts.keepBridgeNetfilter,
-    engineFolders: parts.engineFolders ?? {},
-    defaultNetworkOptions: parts.defaultNetworkOptions ?? {},
-    hostGatewayAddresses: parts.hostGatewayAddresses ?? [],
-    otherMachines: () => [...(parts.nameservers ?? []), ...(parts.overlay?.tunnelEnds()?.all ?? [])],
-    hostPorts: parts.hostPorts,
+    keepBridgeNetfilter: deps.keepBridgeNetfilter,
+    engineDirs: deps.engineDirs ?? {},
+    defaultNetworkOptions: deps.defaultNetworkOptions ?? {},
+    hostGatewayAddresses: deps.hostGatewayAddresses ?? [],
+    remoteHosts: () => [...(deps.nameservers ?? []), ...(deps.overlay?.tunnelEnds()?.all ?? [])],
+    hostPorts: deps.hostPorts,
     lostPorts: new Map(),
     staleFlows: new StaleFlows(),
     backendChanges: new KeyedBatches(),

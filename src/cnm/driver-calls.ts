@@ -15,9 +15,9 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
-  EndpointAnswer,
-  JoinAnswer,
-  NetworkAnswer,
+  DriverState,
+  EndpointResult,
+  JoinResult,
   StaticRoute,
 } from "../drivers/index.ts";
 import { hostNetns, type NetnsRef } from "../kernel/index.ts";
@@ -31,8 +31,8 @@ const views = new WeakMap<NetworkRecord, DriverNetwork>();
 export function driverNetwork(record: NetworkRecord): DriverNetwork {
   const known = views.get(record);
   if (known !== undefined) return known;
-  const { id, name, options, internal, ipv4, ipv6, pools, answer = {} } = record;
-  const view = { id, name, options, internal, ipv4, ipv6, pools, answer };
+  const { id, name, options, internal, ipv4, ipv6, pools, answer: result = {} } = record;
+  const view = { id, name, options, internal, ipv4, ipv6, pools, answer: result };
   views.set(record, view);
   return view;
 }
@@ -83,57 +83,58 @@ export async function callDriver<T>(
 }
 
 /** Validates that a driver's createNetwork returned a JSON object. Throws INVALID_DRIVER_RESPONSE. */
-export function checkedNetworkAnswer(driver: Pick<Driver, "name">, answer: unknown): NetworkAnswer {
-  const refuse = refusal(driver, "createNetwork");
-  if (!isRecord(answer)) throw refuse("an object", answer);
-  return readJson(answer, refuse) as NetworkAnswer; // checked by isRecord() above
+export function parseNetworkResult(driver: Pick<Driver, "name">, result: unknown): DriverState {
+  const invalid = errorFactory(driver, "createNetwork");
+  if (!isRecord(result)) throw invalid("an object", result);
+  return readJson(result, invalid) as DriverState; // checked by isRecord() above
 }
 
 /** Validates the result of a driver's createEndpoint. Throws INVALID_DRIVER_RESPONSE. */
-export function checkedEndpointAnswer(driver: Pick<Driver, "name">, answer: unknown): EndpointAnswer {
-  const refuse = refusal(driver, "createEndpoint");
-  if (!isRecord(answer)) throw refuse("an object", answer);
-  const { addresses, macAddress } = answer;
+export function parseEndpointResult(driver: Pick<Driver, "name">, result: unknown): EndpointResult {
+  const invalid = errorFactory(driver, "createEndpoint");
+  if (!isRecord(result)) throw invalid("an object", result);
+  const { addresses, macAddress } = result;
   return {
-    ...(addresses === undefined ? {} : { addresses: interfaceAddresses(addresses, "addresses", refuse) }),
-    ...(macAddress === undefined ? {} : { macAddress: read(macAddress, parseMac, refuse) }),
+    ...(addresses === undefined ? {} : { addresses: interfaceAddresses(addresses, "addresses", invalid) }),
+    ...(macAddress === undefined ? {} : { macAddress: read(macAddress, parseMac, invalid) }),
   };
 }
 
 /** Validates the result of a driver's join. Throws INVALID_DRIVER_RESPONSE. */
-export function checkedJoinAnswer(driver: Pick<Driver, "name">, answer: unknown): JoinAnswer {
-  const refuse = refusal(driver, "join");
-  if (!isRecord(answer)) throw refuse("an object", answer);
-  const { link, interfacePrefix, gateways = [], staticRoutes = [], disableGatewayService = false } = answer;
-  const { defaultOnLink, advertised, hostAddresses, announced } = answer;
-  const families = (given: unknown) => list(given, "families", refuse).map((one) => readFamily(one, refuse));
-  if (typeof disableGatewayService !== "boolean") throw refuse("a boolean", disableGatewayService);
+export function parseJoinResult(driver: Pick<Driver, "name">, result: unknown): JoinResult {
+  const invalid = errorFactory(driver, "join");
+  if (!isRecord(result)) throw invalid("an object", result);
+  const { link, interfacePrefix, gateways = [], staticRoutes = [], disableGatewayService = false } = result;
+  const { defaultOnLink, advertised, hostAddresses, announced } = result;
+  const families = (given: unknown) =>
+    list(given, "families", invalid).map((one) => readFamily(one, invalid));
+  if (typeof disableGatewayService !== "boolean") throw invalid("a boolean", disableGatewayService);
   return {
-    link: link === undefined ? undefined : interfaceName(link, 15, refuse),
-    interfacePrefix: interfacePrefix === undefined ? undefined : interfaceName(interfacePrefix, 13, refuse),
-    gateways: list(gateways, "gateways", refuse).map((one) => read(one, parseAddress, refuse)),
+    link: link === undefined ? undefined : interfaceName(link, 15, invalid),
+    interfacePrefix: interfacePrefix === undefined ? undefined : interfaceName(interfacePrefix, 13, invalid),
+    gateways: list(gateways, "gateways", invalid).map((one) => read(one, parseAddress, invalid)),
     ...(defaultOnLink === undefined ? {} : { defaultOnLink: families(defaultOnLink) }),
     ...(advertised === undefined ? {} : { advertised: families(advertised) }),
-    staticRoutes: list(staticRoutes, "static routes", refuse).map((one) => staticRoute(one, refuse)),
+    staticRoutes: list(staticRoutes, "static routes", invalid).map((one) => staticRoute(one, invalid)),
     ...(hostAddresses === undefined
       ? {}
-      : { hostAddresses: interfaceAddresses(hostAddresses, "host addresses", refuse) }),
-    ...(announced === undefined ? {} : { announced: stringMap(announced, refuse) }),
+      : { hostAddresses: interfaceAddresses(hostAddresses, "host addresses", invalid) }),
+    ...(announced === undefined ? {} : { announced: stringMap(announced, invalid) }),
     disableGatewayService,
   };
 }
 
-type Refuse = (should: string, answered: unknown) => WeftError;
+type ErrorFactory = (expected: string, actual: unknown) => WeftError;
 
-function refusal({ name }: Pick<Driver, "name">, verb: string): Refuse {
-  return (should, answered) =>
+function errorFactory({ name }: Pick<Driver, "name">, verb: string): ErrorFactory {
+  return (expected, actual) =>
     new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `driver ${name} answered ${shown(answered)} to ${verb} where it should be ${should}`,
+      `driver ${name} answered ${preview(actual)} to ${verb} where it should be ${expected}`,
     );
 }
 
-function shown(value: unknown): string {
+function preview(value: unknown): string {
   const text = isRecord(value) || Array.isArray(value) ? asJson(value) : String(value);
   return text.length > 100 ? `${text.slice(0, 100)}...` : text;
 }
@@ -150,29 +151,29 @@ function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-function readJson(value: unknown, refuse: Refuse): unknown {
+function readJson(value: unknown, invalid: ErrorFactory): unknown {
   try {
     const copy: unknown = JSON.parse(JSON.stringify(value));
     return copy;
   } catch {
-    throw refuse("plain JSON", value);
+    throw invalid("plain JSON", value);
   }
 }
 
-function list(value: unknown, what: string, refuse: Refuse): readonly unknown[] {
-  if (!Array.isArray(value)) throw refuse(`a list of ${what}`, value);
+function list(value: unknown, what: string, invalid: ErrorFactory): readonly unknown[] {
+  if (!Array.isArray(value)) throw invalid(`a list of ${what}`, value);
   return value;
 }
 
-function read<T>(value: unknown, parse: (text: string) => T, refuse: Refuse): T {
-  if (typeof value !== "string") throw refuse("text", value);
+function read<T>(value: unknown, parse: (text: string) => T, invalid: ErrorFactory): T {
+  if (typeof value !== "string") throw invalid("text", value);
   try {
     return parse(value);
   } catch (error) {
     if (!isWeftError(error)) throw error;
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `${refuse("something else", value).message}: ${error.message}`,
+      `${invalid("something else", value).message}: ${error.message}`,
       {
         cause: error,
       },
@@ -180,33 +181,37 @@ function read<T>(value: unknown, parse: (text: string) => T, refuse: Refuse): T 
   }
 }
 
-function interfaceAddresses(value: unknown, what: string, refuse: Refuse): readonly InterfaceAddress[] {
-  return list(value, what, refuse).map((one) => read(one, parseInterfaceAddress, refuse));
+function interfaceAddresses(
+  value: unknown,
+  what: string,
+  invalid: ErrorFactory,
+): readonly InterfaceAddress[] {
+  return list(value, what, invalid).map((one) => read(one, parseInterfaceAddress, invalid));
 }
 
-function stringMap(value: unknown, refuse: Refuse): Readonly<Record<string, string>> {
+function stringMap(value: unknown, invalid: ErrorFactory): Readonly<Record<string, string>> {
   if (!isRecord(value) || Object.values(value).some((one) => typeof one !== "string"))
-    throw refuse("an object of texts", value);
+    throw invalid("an object of texts", value);
   return value as Readonly<Record<string, string>>; // checked above
 }
 
-function readFamily(value: unknown, refuse: Refuse): Family {
+function readFamily(value: unknown, invalid: ErrorFactory): Family {
   if (value === 4 || value === 6) return value;
-  throw refuse("a family, 4 or 6", value);
+  throw invalid("a family, 4 or 6", value);
 }
 
-function interfaceName(value: unknown, most: number, refuse: Refuse): string {
+function interfaceName(value: unknown, maxBytes: number, invalid: ErrorFactory): string {
   const fits = typeof value === "string" && /^[^\s/:]+$/u.test(value) && value !== "." && value !== "..";
-  if (!fits || Buffer.byteLength(value) > most)
-    throw refuse(`an interface name of 1 to ${most} bytes`, value);
+  if (!fits || Buffer.byteLength(value) > maxBytes)
+    throw invalid(`an interface name of 1 to ${maxBytes} bytes`, value);
   return value;
 }
 
-function staticRoute(value: unknown, refuse: Refuse): StaticRoute {
-  if (!isRecord(value)) throw refuse("a static route", value);
-  const destination = read(value.destination, parsePrefix, refuse);
-  const gateway = value.gateway === undefined ? undefined : read(value.gateway, parseAddress, refuse);
+function staticRoute(value: unknown, invalid: ErrorFactory): StaticRoute {
+  if (!isRecord(value)) throw invalid("a static route", value);
+  const destination = read(value.destination, parsePrefix, invalid);
+  const gateway = value.gateway === undefined ? undefined : read(value.gateway, parseAddress, invalid);
   if (gateway !== undefined && familyOf(gateway) !== familyOf(destination))
-    throw refuse("a static route by a gateway of its own family", value);
+    throw invalid("a static route by a gateway of its own family", value);
   return { destination, gateway };
 }

@@ -14,21 +14,21 @@ import {
 import { type HostFacts, isForwarding } from "../facts/index.ts";
 import { hostNetns, identityOf, type SysctlObject } from "../kernel/index.ts";
 import type { Journal } from "../reconciler/index.ts";
-import type { ControllerParts, NativeDriverName } from "./controller-options.ts";
+import type { ControllerDeps, NativeDriverName } from "./controller-options.ts";
 import { driverNetwork } from "./driver-calls.ts";
 import type { Tables } from "./records/tables.ts";
 
-type Parts = Pick<ControllerParts, "drivers" | "overlay" | "facts">;
+type Deps = Pick<ControllerDeps, "drivers" | "overlay" | "facts">;
 
 /** Builds the driver registry from the built-in drivers and any custom ones. */
-export function driversOf(parts: Parts, tables: Tables, journal: Journal): Map<string, Driver> {
+export function driversOf(deps: Deps, tables: Tables, journal: Journal): Map<string, Driver> {
   const drivers = new Map<string, Driver>();
-  const host = bridgeFacts(parts.facts, journal, parentFacts(parts.facts, tables, drivers));
-  for (const one of parts.drivers) {
+  const host = bridgeFacts(deps.facts, journal, parentFacts(deps.facts, tables, drivers));
+  for (const one of deps.drivers) {
     const driver = typeof one === "string" ? nativeDriver(one, host) : one;
     drivers.set(driver.name, driver);
   }
-  if (parts.overlay !== undefined) drivers.set("overlay", new OverlayDriver(host, parts.overlay));
+  if (deps.overlay !== undefined) drivers.set("overlay", new OverlayDriver(host, deps.overlay));
   return drivers;
 }
 
@@ -83,7 +83,7 @@ function parentFacts(
     addressesOn: (name) => facts.addressesOn(name),
     missingModule: (feature) => facts.missingFeature(feature)?.module,
     ipv6Available: () => ipv6,
-    ranksAdvertisedRoutes: () => facts.sysctl("net/ipv6/conf/default/ra_defrtr_metric") !== undefined,
+    hasRaMetric: () => facts.sysctl("net/ipv6/conf/default/ra_defrtr_metric") !== undefined,
     users: () => parentUsers(tables, drivers),
   };
 }
@@ -105,8 +105,8 @@ const perLink = /^net\/ipv([46])\/conf\/(?!all\/)([^/]+)\/forwarding$/;
 
 /** Whether host-wide forwarding was on before weft changed it. The journal has the original value. */
 function forwardedBefore(facts: HostFacts, journal: Journal, family: Family): boolean {
-  const former = formerHostForwarding(journal, family);
-  return former === undefined ? isForwarding(facts, family) : former !== "0";
+  const previous = previousHostForwarding(journal, family);
+  return previous === undefined ? isForwarding(facts, family) : previous !== "0";
 }
 
 /**
@@ -116,23 +116,23 @@ function forwardedBefore(facts: HostFacts, journal: Journal, family: Family): bo
  */
 function forwardingLinksBefore(facts: HostFacts, journal: Journal, family: Family): readonly string[] {
   if (forwardedBefore(facts, journal, family)) return [];
-  if (formerHostForwarding(journal, family) === undefined) {
+  if (previousHostForwarding(journal, family) === undefined) {
     const byDefault = (facts.sysctl(`net/ipv${family}/conf/default/forwarding`) ?? "0") !== "0";
     return [...facts.linksWith(family, "forwarding"), ...(byDefault ? ["default"] : [])];
   }
   const names: string[] = [];
-  for (const { object, former } of journal.entries()) {
+  for (const { object, previous } of journal.entries()) {
     const [, version, name] = (object.kind === "sysctl" && perLink.exec(object.key)) || [];
     if (name === undefined || Number(version) !== family) continue;
-    if (former?.kind !== "sysctl" || former.value === "0") continue;
+    if (previous?.kind !== "sysctl" || previous.value === "0") continue;
     if (name === "default" || facts.linkKind(name) !== undefined) names.push(name);
   }
   return names;
 }
 
-function formerHostForwarding(journal: Journal, family: Family): string | undefined {
+function previousHostForwarding(journal: Journal, family: Family): string | undefined {
   const key = family === 4 ? "net/ipv4/ip_forward" : "net/ipv6/conf/all/forwarding";
   const sysctl: SysctlObject = { kind: "sysctl", netns: hostNetns, key, value: "1" };
-  const former = journal.get(identityOf(sysctl))?.former;
-  return former?.kind === "sysctl" ? former.value : undefined;
+  const previous = journal.get(identityOf(sysctl))?.previous;
+  return previous?.kind === "sysctl" ? previous.value : undefined;
 }

@@ -6,29 +6,29 @@ import { replayLeases } from "./recovery/replay-leases.ts";
 
 /** Finds a driver, activating its plugin if needed. Throws DRIVER_NOT_FOUND or PLUGIN_UNREACHABLE. */
 export function findDriver({ drivers, plugins }: CnmContext, name: string): Promise<Driver> {
-  return found("driver", name, drivers, (one) => plugins?.driver(one));
+  return resolveDriver("driver", name, drivers, (one) => plugins?.driver(one));
 }
 
 /** Tracks lease replay per IPAM driver, so that existing leases are replayed once after startup. */
-const reminded = new WeakMap<IpamDriver, Promise<void>>();
+const replays = new WeakMap<IpamDriver, Promise<void>>();
 
 /** Like {@link findDriver}, but for IPAM drivers. */
 export async function findIpamDriver(context: CnmContext, name: string): Promise<IpamDriver> {
   const { ipamDrivers, plugins } = context;
-  const driver = await found("IPAM driver", name, ipamDrivers, (one) => plugins?.ipamDriver(one));
+  const driver = await resolveDriver("IPAM driver", name, ipamDrivers, (one) => plugins?.ipamDriver(one));
   if (driver.activate === undefined || !driver.capabilities.requiresRequestReplay) return driver;
-  const replay = reminded.get(driver) ?? replayLeases(context, driver);
-  reminded.set(driver, replay);
+  const replay = replays.get(driver) ?? replayLeases(context, driver);
+  replays.set(driver, replay);
   try {
     await replay;
   } catch (error) {
-    reminded.delete(driver);
+    replays.delete(driver);
     throw error;
   }
   return driver;
 }
 
-async function found<T extends Pick<Driver, "activate">>(
+async function resolveDriver<T extends Pick<Driver, "activate">>(
   what: string,
   name: string,
   known: Map<string, T>,

@@ -4,33 +4,33 @@
 
 export { offenseMinutes } from "./conntrack/connection-limit.ts";
 export type { ControllerEvent } from "./context.ts";
-export { Controller, type NewSandbox, type Twin } from "./controller.ts";
-export type { ControllerOptions, ControllerParts, NativeDriverSettings } from "./controller-options.ts";
-export { openParts } from "./controller-parts.ts";
+export { Controller, type DryRun, type NewSandbox } from "./controller.ts";
+export type { ControllerDeps, ControllerOptions, NativeDriverSettings } from "./controller-options.ts";
+export { openDeps } from "./controller-parts.ts";
 export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
 export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
 export { compareGateways } from "./endpoints/gateway.ts";
 export { handedOverLink } from "./endpoints/handover-plan.ts";
-export type { RemoteNews } from "./endpoints/remote-endpoints.ts";
+export type { RemoteUpdate } from "./endpoints/remote-endpoints.ts";
 export type { Reservation } from "./endpoints/reserve-address.ts";
 export type { HostDrivers } from "./host-drivers.ts";
-export type { KernelFigures } from "./metrics/counted-kernel.ts";
+export type { KernelStats } from "./metrics/counted-kernel.ts";
 export type { ControllerStats } from "./metrics/stats.ts";
 export { checkHostname, checkName, isName, sameName } from "./names.ts";
 export type { DefaultBridge } from "./networks/default-bridge.ts";
-export type { EngineFolders } from "./networks/engine-files.ts";
+export type { EngineDirs } from "./networks/engine-files.ts";
 export { Network, type NetworkStatus } from "./networks/network.ts";
 export type { NetworkOptions } from "./networks/network-options.ts";
 export type { PredefinedNetworks } from "./networks/predefined-networks.ts";
 export { type Durations, durationBounds, type Verb, verbs } from "./operations.ts";
 export { dockerPlugins } from "./plugin-drivers.ts";
-export type { Connection, Refusal, Refusals } from "./policies/connections.ts";
-export type { Gap } from "./policies/gaps.ts";
-export { optionObstacleOf } from "./policies/gaps.ts";
-export type { Judge, JudgedEnd, Judgement } from "./policies/judge.ts";
-export { type Member, serviceOf } from "./policies/member.ts";
+export type { PolicyDenial, PolicyDenials, TrackedConnection } from "./policies/connections.ts";
+export type { PolicyGap } from "./policies/gaps.ts";
+export { optionBlockerOf } from "./policies/gaps.ts";
+export type { Evaluation, PolicyEvaluator, ResolvedEnd } from "./policies/judge.ts";
+export { type NetworkMember, serviceOf } from "./policies/member.ts";
 export type { Policies, ScopedPolicies } from "./policies/policies.ts";
-export type { OwnRecords } from "./records/own-records.ts";
+export type { AppRecords } from "./records/own-records.ts";
 export type {
   BridgeSettings,
   ContainerLabels,
@@ -48,7 +48,7 @@ export { checkRecords, hasRecords, restoreRecords } from "./records/root-folder.
 export type { HostDrift } from "./recovery/drift.ts";
 export type { RepairCounters } from "./recovery/self-repair.ts";
 export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
-export { namedMachines } from "./sandboxes/named-machines.ts";
+export { configuredHosts } from "./sandboxes/named-machines.ts";
 export { Sandbox } from "./sandboxes/sandbox.ts";
 export { endpointOption } from "./sandboxes/sysctl-options.ts";
-export type { TwinStep } from "./twin/twin.ts";
+export type { DryRunStep } from "./twin/twin.ts";

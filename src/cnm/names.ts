@@ -2,11 +2,11 @@ import { WeftError } from "../core/index.ts";
 
 /** The maximum length of a name, in bytes. */
 const maxNameLength = 128;
-const nameText = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
+const namePattern = /^[A-Za-z0-9][A-Za-z0-9_.-]*$/;
 
 /** Whether {@link checkName} accepts the name. */
 export function isName(name: string): boolean {
-  return name.length <= maxNameLength && nameText.test(name);
+  return name.length <= maxNameLength && namePattern.test(name);
 }
 
 /** Validates a network, endpoint or container name (`what` labels the error). Throws INVALID_NAME. */
@@ -18,7 +18,7 @@ export function checkName(what: string, name: string): void {
       `invalid ${what} name of ${name.length} characters: it should have at most ${maxNameLength}`,
     );
   }
-  if (!nameText.test(name)) {
+  if (!namePattern.test(name)) {
     throw new WeftError(
       "INVALID_NAME",
       `invalid ${what} name ${JSON.stringify(name)}: it should be letters, digits, and _ . - after the first`,
@@ -33,14 +33,14 @@ export function sameName(names: Iterable<string>, name: string): string | undefi
   return undefined;
 }
 
-const hostnameText = /^(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*$/;
+const hostnamePattern = /^(?!-)[A-Za-z0-9_-]{1,63}(?<!-)(\.(?!-)[A-Za-z0-9_-]{1,63}(?<!-))*$/;
 
 /**
  * Validates a hostname or domain name (RFC 1123, section 2.1, plus underscores). The kernel limits both to 64
  * bytes (__NEW_UTS_LEN in include/uapi/linux/utsname.h). Throws INVALID_NAME.
  */
 export function checkHostname(what: string, name: string): void {
-  if (name === "" || (name.length <= 64 && hostnameText.test(name))) return;
+  if (name === "" || (name.length <= 64 && hostnamePattern.test(name))) return;
   throw new WeftError(
     "INVALID_NAME",
     `invalid ${what} ${JSON.stringify(name)}: it should be at most 64 letters, digits, hyphens and dots`,
@@ -60,11 +60,11 @@ export function checkInterfaceName(name: string): void {
 }
 
 /** Validates a resolv.conf token, which must not contain whitespace. Throws INVALID_OPTION. */
-export function checkResolverWord(what: string, word: string): void {
-  if (/^[\x21-\x7e]{1,255}$/.test(word)) return;
+export function checkResolverToken(what: string, token: string): void {
+  if (/^[\x21-\x7e]{1,255}$/.test(token)) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${JSON.stringify(word)}: it should be 1 to 255 printable characters without blanks`,
+    `invalid ${what} ${JSON.stringify(token)}: it should be 1 to 255 printable characters without blanks`,
   );
 }
 

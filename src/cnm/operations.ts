@@ -33,8 +33,8 @@ export class Operations {
   }
 
   /** Counts and durations per operation. Operations that never ran are omitted. */
-  get figures(): Readonly<Partial<Record<Verb, Durations>>> {
-    return Object.fromEntries([...this.#counters].map(([verb, counter]) => [verb, counter.figures]));
+  get stats(): Readonly<Partial<Record<Verb, Durations>>> {
+    return Object.fromEntries([...this.#counters].map(([verb, counter]) => [verb, counter.stats]));
   }
 
   /** The number of in-flight operations. */
@@ -61,7 +61,7 @@ export class Operations {
   }
 
   async #counted<T>(work: () => Promise<T>, verb: Verb): Promise<T> {
-    const began = this.#clock.monotonic();
+    const start = this.#clock.monotonic();
     let failed = true;
     try {
       const result = await work();
@@ -73,7 +73,7 @@ export class Operations {
         counter = new DurationCounter();
         this.#counters.set(verb, counter);
       }
-      counter.add(this.#clock.monotonic() - began, failed);
+      counter.add(this.#clock.monotonic() - start, failed);
     }
   }
 }
@@ -154,7 +154,7 @@ export interface Durations {
   /** The sum of all durations, in ms. */
   readonly totalMs: number;
   /** Per-bucket counts (not cumulative). The bounds in {@link durationBounds} are inclusive. */
-  readonly classes: readonly number[];
+  readonly buckets: readonly number[];
 }
 
 /** Accumulates a {@link Durations} histogram. */
@@ -162,22 +162,22 @@ export class DurationCounter {
   #count = 0;
   #failures = 0;
   #totalMs = 0;
-  readonly #classes = new Array<number>(durationBounds.length + 1).fill(0);
+  readonly #buckets = new Array<number>(durationBounds.length + 1).fill(0);
 
   add(ms: number, failed: boolean): void {
     this.#count++;
     if (failed) this.#failures++;
     this.#totalMs += ms;
-    let place = 0;
+    let index = 0;
     for (const bound of durationBounds) {
       if (ms <= bound) break;
-      place++;
+      index++;
     }
-    this.#classes[place] = (this.#classes[place] ?? 0) + 1;
+    this.#buckets[index] = (this.#buckets[index] ?? 0) + 1;
   }
 
-  get figures(): Durations {
-    const classes = [...this.#classes];
-    return { count: this.#count, failures: this.#failures, totalMs: this.#totalMs, classes };
+  get stats(): Durations {
+    const buckets = [...this.#buckets];
+    return { count: this.#count, failures: this.#failures, totalMs: this.#totalMs, buckets };
   }
 }

@@ -8,11 +8,11 @@ import {
   WeftError,
 } from "../core/index.ts";
 import {
+  type EndpointPorts,
   type HostPart,
   hostParts,
-  type JoinAnswer,
+  type JoinResult,
   type OpenPort,
-  type Publication,
   type Publishing,
 } from "../drivers/index.ts";
 import { identityOf, type KernelObject, type NetnsRef } from "../kernel/index.ts";
@@ -58,7 +58,7 @@ export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] 
 /** Removes every driver's host-wide objects. Throws kernel errors. */
 export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
   const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
-  const { removed } = await reconciler.takeDown(new Map(owners.map((owner) => [owner, []])));
+  const { removed } = await reconciler.tearDown(new Map(owners.map((owner) => [owner, []])));
   await removed;
 }
 
@@ -70,7 +70,7 @@ export function networkPlan(context: CnmContext, network: NetworkRecord): readon
   const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
   // Skip engine config files: engines already have their own networks with the predefined names.
   if (network.predefined === true) return planned;
-  return [...planned, ...engineFiles(context.engineFolders, network).map((object) => ({ object }))];
+  return [...planned, ...engineFiles(context.engineDirs, network).map((object) => ({ object }))];
 }
 
 /**
@@ -131,7 +131,7 @@ function withEndpointOptions(
   return [...kept, ...[...own.values(), ...local].map((object) => ({ object }))];
 }
 
-function staticRoutes(netns: string, link: string, answer: JoinAnswer): readonly Wanted[] {
+function staticRoutes(netns: string, link: string, answer: JoinResult): readonly Wanted[] {
   return answer.staticRoutes.map(({ destination, gateway }) => ({
     object: { kind: "route", netns, link, destination, gateway, metric: 0 } satisfies KernelObject,
   }));
@@ -203,12 +203,12 @@ function defaultRoutes(
 ): KernelObject[] {
   const routes: KernelObject[] = [];
   for (const family of [4, 6] as const) {
-    const way = gatewayFor(ordered, family);
-    if (way === undefined) continue;
-    const { gateway, attachment } = way;
+    const route = gatewayFor(ordered, family);
+    if (route === undefined) continue;
+    const { gateway, attachment } = route;
     const { ifname: link = "", handover } = attachment.endpoint.join ?? {};
-    const isWefts = handover === undefined || (family === 6 && handover.ipv6Route);
-    if (isWefts && link !== "")
+    const isManaged = handover === undefined || (family === 6 && handover.ipv6Route);
+    if (isManaged && link !== "")
       routes.push({ kind: "route", netns, link, destination: defaultPrefix(family), gateway, metric });
   }
   return routes;
@@ -302,7 +302,7 @@ export function portsPlan(
 /** The ports that are published through one endpoint. */
 interface EndpointPublication {
   readonly attachment: EndpointAttachment;
-  readonly publication: Publication;
+  readonly publication: EndpointPorts;
 }
 
 /** Groups a sandbox's published ports by endpoint. */

@@ -5,27 +5,33 @@ import {
   type Jobs,
   type KeyedLock,
   messageOf,
-  startFailureNumber,
+  startFailureCode,
   WeftError,
 } from "../core/index.ts";
 import type { Images } from "../images/index.ts";
-import type { Container, EndOptions, Launcher, ProcessIdentity } from "../runtime/index.ts";
+import type { Container, Launcher, ProcessIdentity, StopOptions } from "../runtime/index.ts";
 import type { Volumes } from "../volumes/index.ts";
-import { type ContainerRecord, type Ending, isOpen, stopSignalOf, volumesOf } from "./container-record.ts";
+import {
+  type ContainerExit,
+  type ContainerRecord,
+  isOpen,
+  stopSignalOf,
+  volumesOf,
+} from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { containerInit } from "./container-request.ts";
 import { ContainerTimers } from "./container-timers.ts";
 import type { OpenSandboxes } from "./open-sandboxes.ts";
-import { longerDelay, restartDelay } from "./restart-delay.ts";
+import { nextDelay, restartDelay } from "./restart-delay.ts";
 import { RetryQueue } from "./retry-queue.ts";
 
 /** The subset of {@link Launcher} that creates and finds containers. Faked in dry runs and tests. */
-export type CommandRunner = Pick<Launcher, "create" | "find" | "clear" | "remove" | "removeOthers">;
+export type ContainerRunner = Pick<Launcher, "create" | "find" | "clear" | "remove" | "removeOthers">;
 
-export interface CommandLifecycleInit {
+export interface ContainerLifecycleInit {
   readonly registry: ContainerRegistry;
   readonly openSandboxes: OpenSandboxes;
-  readonly runner: CommandRunner;
+  readonly runner: ContainerRunner;
   readonly images: Pick<Images, "layersOf">;
   readonly volumes: Pick<Volumes, "open" | "release">;
   /** Called for each running container, including those started by a previous daemon. */
@@ -34,13 +40,17 @@ export interface CommandLifecycleInit {
   readonly jobs: Jobs;
   /** Per-container lock, keyed by ID and held for every operation. */
   readonly lock: KeyedLock;
-  readonly emit: (action: string, record: ContainerRecord, facts?: Readonly<Record<string, string>>) => void;
+  readonly emit: (
+    action: string,
+    record: ContainerRecord,
+    attributes?: Readonly<Record<string, string>>,
+  ) => void;
   /** Receives background errors. */
   readonly onError: (what: string, error: unknown) => void;
 }
 
 /** How long an attached client has to start the container. */
-const startWithinMs = 60_000;
+const startTimeoutMs = 60_000;
 
 /**
  * Starts, monitors, stops and restarts container processes. Callers must hold the container's lock to start
@@ -50,8 +60,8 @@ const startWithinMs = 60_000;
  * find every running container after a crash. A start fails if it cannot be persisted. An exit cannot fail:
  * it is visible immediately and written as soon as the disk allows.
  */
-export class CommandLifecycle {
-  readonly #init: CommandLifecycleInit;
+export class ContainerLifecycle {
+  readonly #init: ContainerLifecycleInit;
   readonly #retries: RetryQueue;
   readonly #runs = new Map<Id, Container>();
   /** Containers created for an attached client and waiting for it to start them. */
@@ -59,16 +69,16 @@ export class CommandLifecycle {
   /** Timers for pending restarts and for the attached clients' start timeouts. */
   readonly #timers: ContainerTimers;
   /** Emits a container's record when it exits, using the container ID as the event name. */
-  readonly #ended = new EventEmitter<Record<Id, [ContainerRecord]>>().setMaxListeners(0);
+  readonly #exits = new EventEmitter<Record<Id, [ContainerRecord]>>().setMaxListeners(0);
   /** Containers that are being stopped. */
-  readonly #ends = new Set<Id>();
+  readonly #stopping = new Set<Id>();
   /** Aborted when the daemon stops waiting for containers to exit. */
-  readonly #givenUp = new AbortController();
+  readonly #shutdown = new AbortController();
   #closed = false;
 
-  constructor(init: CommandLifecycleInit) {
+  constructor(init: ContainerLifecycleInit) {
     this.#init = init;
-    setMaxListeners(0, this.#givenUp.signal); // one listener per stopping container
+    setMaxListeners(0, this.#shutdown.signal); // one listener per stopping container
     const { clock, jobs, lock, onError } = init;
     this.#timers = new ContainerTimers(clock, (error) => onError("restart a command", error));
     this.#retries = new RetryQueue({ jobs, lock, work: (id) => this.#saveNow(id) });
@@ -79,14 +89,14 @@ export class CommandLifecycle {
     return this.#runs.get(id);
   }
 
-  /** Whether an {@link end} call is stopping the container, in which case it also handles the exit. */
-  isEnding(id: Id): boolean {
-    return this.#ends.has(id);
+  /** Whether an {@link stop} call is stopping the container, in which case it also handles the exit. */
+  isStopping(id: Id): boolean {
+    return this.#stopping.has(id);
   }
 
   /** Resolves with the container's record at its next exit. Rejects with `signal.reason` on abort. */
-  async next(id: Id, signal: AbortSignal): Promise<ContainerRecord> {
-    const [record] = await once(this.#ended, id, { signal }).catch(() => {
+  async nextExit(id: Id, signal: AbortSignal): Promise<ContainerRecord> {
+    const [record] = await once(this.#exits, id, { signal }).catch(() => {
       throw signal.reason;
     });
     return record;
@@ -96,7 +106,7 @@ export class CommandLifecycle {
   async keepStopped(id: Id, run: Container | undefined): Promise<void> {
     const record = this.#init.registry.get(id);
     if (record === undefined) return; // the container was removed
-    if (record.restarting === true) await this.end(record, 0);
+    if (record.restarting === true) await this.stop(record, 0);
     else if (record.process !== undefined && this.#runs.get(id) === run)
       await this.#record({ ...record, stopped: true });
   }
@@ -126,7 +136,7 @@ export class CommandLifecycle {
         throw error;
       }
     }
-    this.#timers.set(id, startWithinMs, () => this.#init.lock.run(id, () => this.#removeReady(id)));
+    this.#timers.set(id, startTimeoutMs, () => this.#init.lock.run(id, () => this.#removeReady(id)));
   }
 
   async #removeReady(id: Id): Promise<void> {
@@ -146,7 +156,7 @@ export class CommandLifecycle {
       throw error;
     }
     await container.start();
-    this.follow(record, container);
+    this.monitor(record, container);
   }
 
   async #createContainer(
@@ -156,12 +166,12 @@ export class CommandLifecycle {
     const { Command } = record.config;
     if (Command === undefined) throw new TypeError("a sandbox without a command cannot be started");
     const { openSandboxes, images, volumes, runner } = this.#init;
-    const volumeFolders = new Map<string, string>();
+    const volumeDirs = new Map<string, string>();
     for (const { Type, Source: Name, Volume = { Labels: {}, Options: {} } } of Command.Mounts)
-      if (Type === "volume" && Name !== "") volumeFolders.set(Name, await volumes.open({ Name, ...Volume }));
+      if (Type === "volume" && Name !== "") volumeDirs.set(Name, await volumes.open({ Name, ...Volume }));
     const sandbox = await openSandboxes.open(record);
     return await runner.create({
-      ...containerInit(record, Command, sandbox, { ...options, volumeFolders }),
+      ...containerInit(record, Command, sandbox, { ...options, volumeDirs }),
       ...(record.image !== undefined && { rootfs: images.layersOf(record.image) }),
       id: record.id,
     });
@@ -173,11 +183,11 @@ export class CommandLifecycle {
     const ending = this.#startFailure(error);
     const failed: ContainerRecord = { ...record, process: undefined, restarting: undefined, ending };
     await this.#record(failed);
-    this.#ended.emit(failed.id, failed);
+    this.#exits.emit(failed.id, failed);
   }
 
-  #startFailure(error: unknown): Ending {
-    return { code: startFailureNumber(error), at: this.#init.clock.now(), error: messageOf(error) };
+  #startFailure(error: unknown): ContainerExit {
+    return { code: startFailureCode(error), at: this.#init.clock.now(), error: messageOf(error) };
   }
 
   async #recordStart(record: ContainerRecord, identity: ProcessIdentity): Promise<void> {
@@ -194,7 +204,7 @@ export class CommandLifecycle {
   }
 
   /** Monitors a running container for exit. */
-  follow(record: ContainerRecord, run: Container): void {
+  monitor(record: ContainerRecord, run: Container): void {
     const { id } = record;
     this.#runs.set(id, run);
     this.#init.onRun(record, run);
@@ -203,17 +213,17 @@ export class CommandLifecycle {
       .catch((error: unknown) => this.#init.onError("follow a command", error));
   }
 
-  /** Handles a container exit, unless {@link end} already did. */
+  /** Handles a container exit, unless {@link stop} already did. */
   async #onExit(id: Id, run: Container, code: number | null): Promise<void> {
     await this.#init.lock.run(id, async () => {
       const record = this.#init.registry.get(id);
       if (this.#closed || record?.process === undefined || this.#runs.get(id) !== run) return;
-      await this.ended(record, code);
+      await this.recordExit(record, code);
     });
   }
 
   /** Records a container's exit, then schedules a restart or closes the sandbox. */
-  async ended(record: ContainerRecord, code: number | null): Promise<void> {
+  async recordExit(record: ContainerRecord, code: number | null): Promise<void> {
     const at = this.#init.clock.now();
     this.#runs.delete(record.id);
     this.#init.emit("die", record, { exitCode: code === null ? "unknown" : String(code) });
@@ -226,7 +236,7 @@ export class CommandLifecycle {
             restarts: record.restarts,
             lastDelayMs: record.lastDelayMs ?? 0,
           });
-    const ending: Ending = { code, at, error: "" };
+    const ending: ContainerExit = { code, at, error: "" };
     if (delayMs === undefined) return this.#close({ ...record, process: undefined, ending });
     await this.#waitToStart({ ...record, process: undefined, ending }, delayMs);
   }
@@ -234,7 +244,7 @@ export class CommandLifecycle {
   async #waitToStart(record: ContainerRecord, delayMs: number): Promise<void> {
     const waiting: ContainerRecord = { ...record, restarting: true, lastDelayMs: delayMs };
     await this.#record(waiting);
-    this.#ended.emit(waiting.id, waiting);
+    this.#exits.emit(waiting.id, waiting);
     this.restartAfter(record.id, delayMs);
   }
 
@@ -253,7 +263,7 @@ export class CommandLifecycle {
           await this.#launch(next);
         } catch (error) {
           if (this.#closed) return; // the next daemon restarts it
-          await this.#waitToStart({ ...record, ending: this.#startFailure(error) }, longerDelay(delayMs));
+          await this.#waitToStart({ ...record, ending: this.#startFailure(error) }, nextDelay(delayMs));
           throw error;
         }
         this.#init.emit("start", record);
@@ -262,7 +272,7 @@ export class CommandLifecycle {
   }
 
   /** Stops a running or restarting container at the user's request. */
-  async end(
+  async stop(
     record: ContainerRecord,
     timeout: number | undefined,
     { signal, keepOpen = false }: { readonly signal?: string; readonly keepOpen?: boolean } = {},
@@ -270,17 +280,17 @@ export class CommandLifecycle {
     const { config, id } = record;
     this.#timers.cancel(id);
     const run = this.#runs.get(id);
-    const how = {
+    const options = {
       graceMs: (timeout ?? config.StopTimeout) * 1000,
       signal: signal ?? stopSignalOf(record),
-      abort: this.#givenUp.signal,
+      abort: this.#shutdown.signal,
     };
-    if (record.process !== undefined) how.abort.throwIfAborted();
-    const code = await this.#endRun(id, run, how).catch(async (error: unknown) => {
+    if (record.process !== undefined) options.abort.throwIfAborted();
+    const code = await this.#stopRun(id, run, options).catch(async (error: unknown) => {
       if (!keepOpen) await this.#record({ ...record, stopped: true });
       throw error;
     });
-    const ending: Ending | undefined =
+    const ending: ContainerExit | undefined =
       code === undefined ? record.ending : { code, at: this.#init.clock.now(), error: "" };
     if (run !== undefined) this.#init.emit("die", record, { exitCode: String(ending?.code ?? "unknown") });
     this.#runs.delete(id);
@@ -292,23 +302,27 @@ export class CommandLifecycle {
       stopped: true,
     };
     if (!keepOpen) return this.#close(stopped);
-    this.#init.registry.note(stopped);
+    this.#init.registry.stage(stopped);
     await this.#init.registry.write(id).catch(() => {}); // the next start writes it, or fails too
   }
 
-  async #endRun(id: Id, run: Container | undefined, how: EndOptions): Promise<number | null | undefined> {
-    this.#ends.add(id);
+  async #stopRun(
+    id: Id,
+    run: Container | undefined,
+    options: StopOptions,
+  ): Promise<number | null | undefined> {
+    this.#stopping.add(id);
     try {
-      return await run?.end(how);
+      return await run?.stop(options);
     } finally {
-      this.#ends.delete(id);
+      this.#stopping.delete(id);
     }
   }
 
   /** Records a container's final exit and closes its sandbox. With AutoRemove, also removes it. */
   async #close(record: ContainerRecord): Promise<void> {
     if (record.config.AutoRemove) {
-      this.#init.registry.noteGone(record);
+      this.#init.registry.stageDelete(record);
       return this.#cleanUp(record);
     }
     const ended: ContainerRecord = {
@@ -318,7 +332,7 @@ export class CommandLifecycle {
       lastDelayMs: undefined,
     };
     await this.#record(ended);
-    this.#ended.emit(ended.id, ended);
+    this.#exits.emit(ended.id, ended);
   }
 
   /** Deletes a stopped container's record and closes its sandbox. */
@@ -335,7 +349,7 @@ export class CommandLifecycle {
     await this.removeFiles(record).catch((error: unknown) => {
       this.#init.onError(`remove the files of sandbox ${record.name}`, error);
     });
-    this.#ended.emit(record.id, record);
+    this.#exits.emit(record.id, record);
     this.#init.emit("destroy", record);
   }
 
@@ -347,7 +361,7 @@ export class CommandLifecycle {
 
   /** Records a change that already happened. Visible immediately and persisted as soon as possible. */
   async #record(record: ContainerRecord): Promise<void> {
-    this.#init.registry.note(record);
+    this.#init.registry.stage(record);
     await this.#retries.run(record.id);
   }
 
@@ -372,18 +386,18 @@ export class CommandLifecycle {
    * Stops waiting for containers to exit. Pending stop, remove and restart calls fail with ABORTED. Their
    * containers have already been signaled, and those being stopped will not be restarted.
    */
-  giveUp(): void {
-    this.#givenUp.abort(new WeftError("ABORTED", "the daemon is shutting down"));
+  abortWaits(): void {
+    this.#shutdown.abort(new WeftError("ABORTED", "the daemon is shutting down"));
   }
 
   /** Stops monitoring containers and leaves them running. */
   async close(): Promise<void> {
     this.#closed = true;
     this.#timers.close();
-    const ends = [...this.#ends];
-    this.giveUp();
+    const stopping = [...this.#stopping];
+    this.abortWaits();
     // Wait for pending calls to record that the user stopped their containers.
-    await Promise.all(ends.map((id) => this.#init.lock.run(id, async () => {})));
+    await Promise.all(stopping.map((id) => this.#init.lock.run(id, async () => {})));
     this.#timers.cancelAll();
     for (const id of this.#ready.keys()) await this.#init.runner.clear(id);
     await this.#retries.close();

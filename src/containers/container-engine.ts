@@ -2,7 +2,7 @@ import { basename } from "node:path";
 import { type ContainerCreate, type ContainerSummary, containerLabel } from "../api/index.ts";
 
 /** Whether Podman owns a network namespace. Other CNI runtimes use different naming schemes. */
-export function isPodmans(netns: string): boolean {
+export function isPodmanNetns(netns: string): boolean {
   return basename(netns).startsWith("netns-");
 }
 
@@ -13,5 +13,5 @@ export function engineOf(
 ): ContainerSummary["Engine"] {
   if (Netns === "" || Labels[containerLabel] === undefined) return undefined;
   if (hasHandover) return "docker";
-  return isPodmans(Netns) ? "podman" : "cni";
+  return isPodmanNetns(Netns) ? "podman" : "cni";
 }

@@ -9,7 +9,7 @@ import {
 } from "../runtime/index.ts";
 import { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
 import { environmentOf } from "./container-request.ts";
-import type { Checked } from "./health.ts";
+import type { CheckTarget } from "./health.ts";
 
 /** Builds an OCI runtime exec call. Throws NO_COMMAND, CONTAINER_NOT_RUNNING or INVALID_COMMAND. */
 export function execCall(
@@ -33,7 +33,7 @@ export function checkRunner(
   launcher: Pick<Launcher, "exec">,
   id: Id,
   process: ProcessIdentity,
-): Checked["exec"] {
+): CheckTarget["exec"] {
   return (command, signal, onOutput) => {
     const start = (marker: string) =>
       execAttached(launcher.exec(id, process, { command, environment: environmentOf([marker]) }), undefined);

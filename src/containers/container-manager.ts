@@ -13,16 +13,20 @@ import {
   KeyedLock,
   newId,
   type Random,
-  refuseShortId,
+  rejectShortId,
   shortId,
   throwAll,
   WeftError,
 } from "../core/index.ts";
 import type { Images } from "../images/index.ts";
 import { parseSignal } from "../runtime/index.ts";
-import { CommandLifecycle, type CommandLifecycleInit, type CommandRunner } from "./command-lifecycle.ts";
-import { ContainerNetworks, type Description } from "./container-networks.ts";
-import { type ContainerRecord, refuseEnded, requireCommand, stopSignalOf } from "./container-record.ts";
+import {
+  ContainerLifecycle,
+  type ContainerLifecycleInit,
+  type ContainerRunner,
+} from "./command-lifecycle.ts";
+import { ContainerNetworks, type EngineMetadata } from "./container-networks.ts";
+import { assertAttachable, type ContainerRecord, requireCommand, stopSignalOf } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import type { ContainerDefaults } from "./container-request.ts";
 import {
@@ -39,10 +43,10 @@ import { restoreContainers } from "./restore-containers.ts";
 export interface ContainerManagerInit {
   readonly controller: Controller;
   readonly registry: ContainerRegistry;
-  readonly runner: CommandRunner;
+  readonly runner: ContainerRunner;
   readonly images: Pick<Images, "find" | "layersOf">;
-  readonly volumes: CommandLifecycleInit["volumes"];
-  readonly onRun?: CommandLifecycleInit["onRun"];
+  readonly volumes: ContainerLifecycleInit["volumes"];
+  readonly onRun?: ContainerLifecycleInit["onRun"];
   readonly clock: Clock;
   readonly jobs: Jobs;
   readonly random: Random;
@@ -65,7 +69,7 @@ export class ContainerManager implements ContainerOperations {
   readonly #openSandboxes: OpenSandboxes;
   readonly #networks: ContainerNetworks;
   readonly #lock = new KeyedLock();
-  readonly #commands: CommandLifecycle;
+  readonly #lifecycle: ContainerLifecycle;
   /** Containers being created, which may not be in the registry yet. */
   readonly #drafts = new Map<Id, ContainerRecord>();
 
@@ -74,7 +78,7 @@ export class ContainerManager implements ContainerOperations {
     this.#init = init;
     this.#openSandboxes = new OpenSandboxes(controller, registry);
     this.#networks = new ContainerNetworks(controller, registry, this.#openSandboxes);
-    this.#commands = new CommandLifecycle({
+    this.#lifecycle = new ContainerLifecycle({
       registry,
       openSandboxes: this.#openSandboxes,
       runner,
@@ -84,7 +88,7 @@ export class ContainerManager implements ContainerOperations {
       clock,
       jobs,
       lock: this.#lock,
-      emit: (action, record, facts) => this.#emit(action, record, facts),
+      emit: (action, record, attributes) => this.#emit(action, record, attributes),
       onError,
     });
   }
@@ -94,9 +98,9 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Returns the names of matching containers, including stopped ones and those being created. */
-  namesOf(passes: (record: ContainerRecord) => boolean): readonly string[] {
+  namesOf(matches: (record: ContainerRecord) => boolean): readonly string[] {
     const all = [...this.#init.registry.all(), ...this.#drafts.values()];
-    return [...new Set(all.filter(passes).map(({ name }) => name))].sort();
+    return [...new Set(all.filter(matches).map(({ name }) => name))].sort();
   }
 
   /** Creates a container and, with `start`, waits until it is running. Rolls back on failure. */
@@ -106,12 +110,12 @@ export class ContainerManager implements ContainerOperations {
   ): Promise<Created> {
     const { registry, random, clock, controller, images } = this.#init;
     if (request.Name !== "") checkName("container", request.Name);
-    const name = request.Name === "" ? registry.freeName(random) : request.Name;
+    const name = request.Name === "" ? registry.generateName(random) : request.Name;
     const id = newId(random);
     const image = request.Command?.Image === undefined ? undefined : images.find(request.Command.Image);
-    const whole = image === undefined ? request : withImage(request, image);
-    checkRequest({ id, config: whole }); // the defaults below must not conflict with the request
-    const config = withDefaults(whole, this.#init.config);
+    const merged = image === undefined ? request : withImage(request, image);
+    checkRequest({ id, config: merged }); // the defaults below must not conflict with the request
+    const config = withDefaults(merged, this.#init.config);
     const draft: ContainerRecord = {
       id,
       name,
@@ -119,7 +123,7 @@ export class ContainerManager implements ContainerOperations {
       config: { ...config, NetworkMode: this.#openSandboxes.recordedMode(config.NetworkMode) },
       ...(image && {
         image: image.id,
-        imageLabels: Object.keys(whole.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
+        imageLabels: Object.keys(merged.Labels).filter((key) => !Object.hasOwn(request.Labels, key)),
       }),
       ...(awaitsLabels && { awaitsLabels }),
       // Refer to networks by name, since one may be recreated while the container is stopped.
@@ -156,7 +160,7 @@ export class ContainerManager implements ContainerOperations {
     return this.#locked(reference, async (record) => {
       if (record.process !== undefined) return;
       requireCommand(record);
-      await this.#commands.start({ ...record, restarts: 0 });
+      await this.#lifecycle.start({ ...record, restarts: 0 });
       this.#emit("start", record);
     });
   }
@@ -165,7 +169,7 @@ export class ContainerManager implements ContainerOperations {
   stopContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       if (!isActive(record)) return;
-      await this.#commands.end(record, timeout);
+      await this.#lifecycle.stop(record, timeout);
       this.#emit("stop", record);
     });
   }
@@ -174,8 +178,8 @@ export class ContainerManager implements ContainerOperations {
   restartContainer(reference: string, { timeout }: { readonly timeout: number | undefined }): Promise<void> {
     return this.#locked(reference, async (record) => {
       requireCommand(record);
-      if (isActive(record)) await this.#commands.end(record, timeout, { keepOpen: true });
-      await this.#commands.start({ ...this.#init.registry.require(record.id), restarts: 0 });
+      if (isActive(record)) await this.#lifecycle.stop(record, timeout, { keepOpen: true });
+      await this.#lifecycle.start({ ...this.#init.registry.require(record.id), restarts: 0 });
       this.#emit("restart", record);
     });
   }
@@ -187,12 +191,13 @@ export class ContainerManager implements ContainerOperations {
   async killContainer(reference: string, { signal }: { readonly signal: string }): Promise<void> {
     const record = this.#init.registry.find(reference);
     const stops = preventsRestart(record, signal);
-    const run = this.#commands.run(record.id);
+    const run = this.#lifecycle.run(record.id);
     if (run === undefined) return this.#killNext(record.id, signal, stops);
     await run.kill(signal);
     this.#emit("kill", record, { signal });
-    const isEnding = this.#commands.isEnding(record.id); // if so, the stop call handles the exit
-    if (stops && !isEnding) await this.#lock.run(record.id, () => this.#commands.keepStopped(record.id, run));
+    const isStopping = this.#lifecycle.isStopping(record.id); // if so, the stop call handles the exit
+    if (stops && !isStopping)
+      await this.#lock.run(record.id, () => this.#lifecycle.keepStopped(record.id, run));
   }
 
   /**
@@ -202,8 +207,8 @@ export class ContainerManager implements ContainerOperations {
   async removeContainer(reference: string, { force }: { readonly force: boolean }): Promise<void> {
     const { registry } = this.#init;
     const { id, name } = registry.find(reference);
-    refuseShortId("container", reference, name);
-    if (force) await this.#commands.run(id)?.kill("SIGKILL"); // even during a pending `stopSandbox`
+    rejectShortId("container", reference, name);
+    if (force) await this.#lifecycle.run(id)?.kill("SIGKILL"); // even during a pending `stopSandbox`
     await this.#lock.run(id, async () => {
       const record = registry.require(id);
       if (isActive(record) && !force) {
@@ -225,14 +230,14 @@ export class ContainerManager implements ContainerOperations {
           `cannot remove sandbox ${record.name}: sandbox ${user} uses its network: stop that sandbox first, or use force`,
         );
       }
-      if (isActive(record)) await this.#commands.end(record, 0, { signal: "SIGKILL" });
-      if (registry.get(id) !== undefined) await this.#commands.drop(record); // AutoRemove may have removed it
+      if (isActive(record)) await this.#lifecycle.stop(record, 0, { signal: "SIGKILL" });
+      if (registry.get(id) !== undefined) await this.#lifecycle.drop(record); // AutoRemove may have removed it
     });
   }
 
   /** Stops and removes all containers, even if some fail, then throws any errors. */
   async removeAll(): Promise<void> {
-    const outcomes = await Promise.allSettled(
+    const results = await Promise.allSettled(
       Array.from(this.#init.registry.all(), async ({ id }) => {
         await this.stopContainer(id, { timeout: undefined });
         if (this.#init.registry.get(id) !== undefined) await this.removeContainer(id, { force: true });
@@ -240,7 +245,7 @@ export class ContainerManager implements ContainerOperations {
     );
     throwAll(
       "remove sandboxes",
-      outcomes.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
+      results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
     );
   }
 
@@ -250,7 +255,7 @@ export class ContainerManager implements ContainerOperations {
    */
   async wait(reference: string, signal: AbortSignal): Promise<number | null> {
     let record = this.#init.registry.find(reference);
-    while (isActive(record)) record = await this.#commands.next(record.id, signal);
+    while (isActive(record)) record = await this.#lifecycle.nextExit(record.id, signal);
     return record.ending?.code ?? null;
   }
 
@@ -260,9 +265,9 @@ export class ContainerManager implements ContainerOperations {
       requireCommand(record);
       if (record.process !== undefined)
         throw new WeftError("CONTAINER_RUNNING", `sandbox ${record.name} is already running`);
-      await this.#commands.start({ ...record, restarts: 0 });
+      await this.#lifecycle.start({ ...record, restarts: 0 });
       this.#emit("start", record);
-      return { ended: this.#commands.next(record.id, signal) }; // subscribe before the exit can be recorded
+      return { ended: this.#lifecycle.nextExit(record.id, signal) }; // subscribe before the exit can be recorded
     });
     return (await ended).ending?.code ?? null;
   }
@@ -274,8 +279,8 @@ export class ContainerManager implements ContainerOperations {
   attach(reference: string): Promise<ContainerRecord> {
     return this.#locked(reference, async (record) => {
       requireCommand(record);
-      refuseEnded(record);
-      if (record.process === undefined) await this.#commands.prepare(record);
+      assertAttachable(record);
+      if (record.process === undefined) await this.#lifecycle.prepare(record);
       return record;
     });
   }
@@ -288,7 +293,7 @@ export class ContainerManager implements ContainerOperations {
   }
 
   /** Applies the name, labels and aliases reported by an engine. Throws CONTAINER_EXISTS, INVALID_NAME. */
-  describe(reference: string, description: Description): Promise<void> {
+  describe(reference: string, description: EngineMetadata): Promise<void> {
     return this.#locked(reference, async (record) => {
       const { name = record.name } = description;
       await this.#networks.describe(record, description);
@@ -317,7 +322,7 @@ export class ContainerManager implements ContainerOperations {
       onError,
       openSandboxes: this.#openSandboxes,
       networks: this.#networks,
-      commands: this.#commands,
+      lifecycle: this.#lifecycle,
       lock: this.#lock,
     });
   }
@@ -326,24 +331,24 @@ export class ContainerManager implements ContainerOperations {
    * Stops waiting for containers to exit. Pending stop, remove and restart calls fail with ABORTED. Their
    * containers have already been signaled, and those being stopped will not be restarted.
    */
-  giveUp(): void {
-    this.#commands.giveUp();
+  abortWaits(): void {
+    this.#lifecycle.abortWaits();
   }
 
   /** Stops monitoring containers and leaves them running. */
   close(): Promise<void> {
-    return this.#commands.close();
+    return this.#lifecycle.close();
   }
 
   /** Signals a container that had no process when checked. It may be starting or awaiting a restart. */
   #killNext(id: Id, signal: string, stops: boolean): Promise<void> {
     return this.#locked(id, async (record) => {
-      const run = this.#commands.run(id);
+      const run = this.#lifecycle.run(id);
       if (run === undefined && !(stops && record.restarting === true))
         throw new WeftError("CONTAINER_NOT_RUNNING", `cannot kill sandbox ${record.name}: it is not running`);
       await run?.kill(signal);
       this.#emit("kill", record, { signal });
-      if (stops) await this.#commands.keepStopped(id, run);
+      if (stops) await this.#lifecycle.keepStopped(id, run);
     });
   }
 
@@ -360,12 +365,12 @@ export class ContainerManager implements ContainerOperations {
     await this.#openSandboxes.open(draft, handover);
     try {
       if (draft.config.Command === undefined) await registry.put(draft);
-      else await this.#commands.start(draft);
+      else await this.#lifecycle.start(draft);
     } catch (error) {
-      if (registry.get(draft.id) !== undefined) registry.noteGone(draft);
-      await this.#commands.save(draft.id);
+      if (registry.get(draft.id) !== undefined) registry.stageDelete(draft);
+      await this.#lifecycle.save(draft.id);
       this.#drafts.delete(draft.id);
-      await this.#commands.removeFiles(draft);
+      await this.#lifecycle.removeFiles(draft);
       throw error;
     }
   }
@@ -376,11 +381,15 @@ export class ContainerManager implements ContainerOperations {
     return this.#lock.run(id, () => work(this.#init.registry.require(id)));
   }
 
-  #emit(Action: string, { id, name }: ContainerRecord, facts: Readonly<Record<string, string>> = {}): void {
+  #emit(
+    Action: string,
+    { id, name }: ContainerRecord,
+    attributes: Readonly<Record<string, string>> = {},
+  ): void {
     this.#init.emit({
       Type: "container",
       Action,
-      Actor: { Id: id, Name: name, Attributes: { container: name, ...facts } },
+      Actor: { Id: id, Name: name, Attributes: { container: name, ...attributes } },
     });
   }
 }

@@ -8,7 +8,7 @@ import { parseNetworkMode } from "./container-request.ts";
 import { endpointOptions, type HandoverOptions, type OpenSandboxes } from "./open-sandboxes.ts";
 
 /** Container metadata that an engine reports after connecting. Omitted fields are left unchanged. */
-export interface Description {
+export interface EngineMetadata {
   readonly name?: string;
   /** The image name. */
   readonly image?: string | undefined;
@@ -76,7 +76,7 @@ export class ContainerNetworks {
       const checked = networks.filter(({ Network }) => existing.has(Network));
       this.#openSandboxes.check({ ...record, networks: checked });
     }
-    const avoidedAddresses = this.#registry.addressesOfClosed();
+    const avoidedAddresses = this.#registry.stoppedStaticIps();
     const joined = await sandbox?.connect(network, {
       ...endpointOptions(endpoint),
       avoidedAddresses,
@@ -105,13 +105,13 @@ export class ContainerNetworks {
       machines,
       ports,
       aliases = {},
-    }: Description,
+    }: EngineMetadata,
   ): Promise<void> {
     const { id } = record;
     const sandbox = this.#openSandboxes.get(id);
-    const { awaitsLabels: _, ...told } = record;
-    const described: ContainerRecord = {
-      ...(labels === undefined ? record : { ...told, imageLabels }),
+    const { awaitsLabels: _, ...rest } = record;
+    const updated: ContainerRecord = {
+      ...(labels === undefined ? record : { ...rest, imageLabels }),
       name,
       ...(image !== undefined && { engineImage: image }),
       config: {
@@ -134,14 +134,14 @@ export class ContainerNetworks {
         if (own !== undefined) await endpoint.setAliases(own);
       }
       if (dns !== undefined) await sandbox?.setDns(dns);
-      if (machines !== undefined) await sandbox?.setMachines(machines);
+      if (machines !== undefined) await sandbox?.setConfiguredHosts(machines);
       if (ports !== undefined) await sandbox?.setPorts(ports);
       await sandbox?.rename(name);
       // Setting the labels unblocks the container's traffic, so discover all its interfaces first.
       if (labels !== undefined && sandbox?.info().handover === true) await sandbox.followEngine();
       if (labels !== undefined)
         await sandbox?.setLabels(labelsByOrigin(labels, imageLabels), { engineBindings, engineNetworks });
-      if (!deepEqual(described, record)) await this.#registry.put(described);
+      if (!deepEqual(updated, record)) await this.#registry.put(updated);
     } catch (error) {
       if (isRenamed) this.#registry.unclaim(name, id);
       throw error;

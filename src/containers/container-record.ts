@@ -6,7 +6,7 @@ import type { ProcessIdentity } from "../runtime/index.ts";
 import { arrayOf, IdText, recordOf, withoutLimits } from "../store/index.ts";
 
 /** How and when a container exited. */
-const Ending = recordOf({
+const ContainerExit = recordOf({
   /** The exit code: 128 + n for signal n, or null if unknown. */
   code: z.number().nullable(),
   /** Unix time in ms. */
@@ -14,7 +14,7 @@ const Ending = recordOf({
   /** The error message if the container failed to start, otherwise empty. */
   error: z.string(),
 });
-export type Ending = z.infer<typeof Ending>;
+export type ContainerExit = z.infer<typeof ContainerExit>;
 
 /** Defined here because the CLI imports src/runtime and starts faster without zod. */
 const StoredProcess: z.ZodType<ProcessIdentity> = recordOf({
@@ -53,7 +53,7 @@ export const ContainerRecord = recordOf({
   /** The networks to attach while the container runs. Updated by connect and disconnect. */
   networks: arrayOf(withoutLimits(EndpointConfig)),
   process: RunningProcess.optional(),
-  ending: Ending.optional(),
+  ending: ContainerExit.optional(),
   /** The last start time (Unix time in ms). */
   startedAt: z.number().optional(),
   /** The number of automatic restarts since the last manual start. */
@@ -77,9 +77,9 @@ export function labelsByOrigin(
   labels: Readonly<Record<string, string>>,
   imageLabels: readonly string[] = [],
 ): ContainerLabels {
-  const those = (isOfImage: boolean) =>
-    Object.fromEntries(Object.entries(labels).filter(([key]) => imageLabels.includes(key) === isOfImage));
-  return { given: those(false), ofImage: those(true) };
+  const select = (fromImage: boolean) =>
+    Object.fromEntries(Object.entries(labels).filter(([key]) => imageLabels.includes(key) === fromImage));
+  return { given: select(false), ofImage: select(true) };
 }
 
 /** Returns a container's stop signal, SIGTERM by default. */
@@ -107,8 +107,8 @@ export function requireProcess({ name, process }: ContainerRecord): ProcessIdent
 }
 
 /** Throws CONTAINER_NOT_RUNNING, with Docker's message, if the container has exited or is restarting. */
-export function refuseEnded({ name, process, restarting, ending }: ContainerRecord): void {
+export function assertAttachable({ name, process, restarting, ending }: ContainerRecord): void {
   if (process !== undefined || (ending === undefined && restarting !== true)) return;
-  const words = restarting === true ? "is restarting, wait until it is running" : "is not running";
-  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} ${words}`);
+  const state = restarting === true ? "is restarting, wait until it is running" : "is not running";
+  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} ${state}`);
 }

@@ -1,4 +1,4 @@
-import { type OwnRecords, sameName } from "../cnm/index.ts";
+import { type AppRecords, sameName } from "../cnm/index.ts";
 import {
   type FailingJob,
   findByPrefix,
@@ -14,25 +14,25 @@ import { ContainerRecord, isOpen } from "./container-record.ts";
 
 /**
  * Container records, cached in memory, persisted in the store and indexed by name. Reads return committed
- * records plus any changes made with {@link note}. Callers must serialize changes to each container.
+ * records plus any changes made with {@link stage}. Callers must serialize changes to each container.
  */
 export class ContainerRegistry {
-  readonly #own: OwnRecords;
+  readonly #store: AppRecords;
   readonly #records = new Map<Id, ContainerRecord>();
   /** Containers with in-memory changes that aren't persisted yet. */
-  readonly #unwritten = new Set<Id>();
+  readonly #dirty = new Set<Id>();
   /** Names are reserved as soon as creation starts. */
   readonly #names = new Map<string, Id>();
   readonly #adviceFor: (reference: string) => string | undefined;
 
   /**
-   * Loads the records from the store. `adviceFor` supplies a hint for not-found errors. Throws STORE if a
+   * Loads the records from the store. `dockerHintFor` supplies a hint for not-found errors. Throws STORE if a
    * record fails schema validation.
    */
-  constructor(own: OwnRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
-    this.#own = own;
+  constructor(store: AppRecords, adviceFor: (reference: string) => string | undefined = () => undefined) {
+    this.#store = store;
     this.#adviceFor = adviceFor;
-    for (const { key, value } of own.range()) {
+    for (const { key, value } of store.range()) {
       const record = readRecord(ContainerRecord, `of container ${key}`, value);
       this.#records.set(record.id, record);
       this.#names.set(record.name, record.id);
@@ -54,7 +54,7 @@ export class ContainerRegistry {
   }
 
   /** Returns the static IPs of stopped containers, which will need them again when they start. */
-  addressesOfClosed(): readonly IpAddress[] {
+  stoppedStaticIps(): readonly IpAddress[] {
     const closed = [...this.#records.values()].filter((record) => !isOpen(record));
     return closed
       .flatMap(({ networks }) =>
@@ -90,7 +90,7 @@ export class ContainerRegistry {
   }
 
   /** Generates an unused random name such as `brisk_tweed`, appending a number if necessary. */
-  freeName(random: Random): string {
+  generateName(random: Random): string {
     const [a = 0, b = 0, c = 0, d = 0] = random.bytes(4);
     const pick = (words: readonly string[], value: number) => words[value % words.length] ?? "weft";
     const name = `${pick(adjectives, a * 256 + b)}_${pick(fabrics, c * 256 + d)}`;
@@ -119,41 +119,41 @@ export class ContainerRegistry {
 
   /** Writes a record. It becomes visible once committed. */
   async put(record: ContainerRecord): Promise<void> {
-    await this.#own.transact((transaction) => transaction.put(record.id, record));
+    await this.#store.transact((transaction) => transaction.put(record.id, record));
     this.#records.set(record.id, record);
-    this.#unwritten.delete(record.id);
+    this.#dirty.delete(record.id);
   }
 
   /** Deletes a record and releases its name. Takes effect once committed. */
   async delete({ id, name }: ContainerRecord): Promise<void> {
-    await this.#own.transact((transaction) => transaction.delete(id));
+    await this.#store.transact((transaction) => transaction.delete(id));
     this.#records.delete(id);
-    this.#unwritten.delete(id);
+    this.#dirty.delete(id);
     this.unclaim(name, id);
   }
 
   /** Updates a record in memory only, for a change that already happened. Follow with {@link write}. */
-  note(record: ContainerRecord): void {
+  stage(record: ContainerRecord): void {
     this.#records.set(record.id, record);
-    this.#unwritten.add(record.id);
+    this.#dirty.add(record.id);
   }
 
   /** Deletes a record in memory only and releases its name. Follow with {@link write}. */
-  noteGone({ id, name }: ContainerRecord): void {
+  stageDelete({ id, name }: ContainerRecord): void {
     this.#records.delete(id);
-    this.#unwritten.add(id);
+    this.#dirty.add(id);
     this.unclaim(name, id);
   }
 
-  /** Persists any pending change from {@link note} or {@link noteGone}. */
+  /** Persists any pending change from {@link stage} or {@link stageDelete}. */
   async write(id: Id): Promise<void> {
-    if (!this.#unwritten.has(id)) return;
+    if (!this.#dirty.has(id)) return;
     const record = this.#records.get(id);
-    await this.#own.transact((transaction) => {
+    await this.#store.transact((transaction) => {
       if (record === undefined) transaction.delete(id);
       else transaction.put(id, record);
     });
-    this.#unwritten.delete(id);
+    this.#dirty.delete(id);
   }
 }
 

@@ -7,7 +7,7 @@ import {
   type ContainerInit,
   checkContainer,
   entersUserNamespace,
-  idleCapabilities,
+  ineffectiveCapabilities,
   type MountInit,
   needsUserNamespace,
   type Privileges,
@@ -114,24 +114,24 @@ export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): vo
 /** Bind mount propagation modes (mount_namespaces(7)). */
 const propagations = ["private", "rprivate", "slave", "rslave", "shared", "rshared"];
 /** SELinux relabeling options. The built-in runtime doesn't label containers, so it ignores them. */
-const relabelling = ["z", "Z"];
+const relabeling = ["z", "Z"];
 
 /** Validates mounts and devices. Throws INVALID_OPTION or INVALID_NAME. */
 function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
-  const refuse = (why: string) => {
+  const fail = (why: string) => {
     throw new WeftError("INVALID_OPTION", why);
   };
   const targets = Mounts.map(({ Target }) => resolve("/", Target));
-  const twice = targets.find((target, at) => targets.indexOf(target) !== at);
-  if (twice !== undefined) refuse(`duplicate mount point: ${twice}`); // as in Docker
+  const duplicate = targets.find((target, at) => targets.indexOf(target) !== at);
+  if (duplicate !== undefined) fail(`duplicate mount point: ${duplicate}`); // as in Docker
   for (const { Type, Source, Target, Options, Volume } of Mounts) {
     if (Type === "volume" && Source !== "") checkVolume({ Name: Source, Options: Volume?.Options ?? {} });
     else if (Volume !== undefined)
-      refuse(`the mount at ${Target} has options of a volume, but names no volume`);
-    const known = [...relabelling, ...(Type === "bind" ? propagations : ["nocopy"])];
+      fail(`the mount at ${Target} has options of a volume, but names no volume`);
+    const known = [...relabeling, ...(Type === "bind" ? propagations : ["nocopy"])];
     const unknown = Type === "tmpfs" ? undefined : Options.find((option) => !known.includes(option));
     if (unknown !== undefined)
-      refuse(
+      fail(
         `invalid option ${JSON.stringify(unknown)} of the mount at ${Target}: use ro, ${known.join(", ")}`,
       );
   }
@@ -139,13 +139,13 @@ function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
     (path) => !isAbsolute(path),
   );
   if (relative !== undefined)
-    refuse(`invalid device ${JSON.stringify(relative)}: it should be an absolute path`);
+    fail(`invalid device ${JSON.stringify(relative)}: it should be an absolute path`);
 }
 
 /** Throws INVALID_OPTION for conflicting options. */
 function checkCombination(config: ContainerCreate): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
-  const words = [
+  const message = [
     Command?.Image !== undefined &&
       Command.Rootfs !== "" &&
       "a sandbox cannot have both an image and a rootfs",
@@ -164,7 +164,7 @@ function checkCombination(config: ContainerCreate): void {
       RestartPolicy.Name !== "on-failure" &&
       `maximum retry count cannot be used with restart policy '${RestartPolicy.Name}'`,
   ].find((one) => one !== false && one !== undefined);
-  if (typeof words === "string") throw new WeftError("INVALID_OPTION", words);
+  if (typeof message === "string") throw new WeftError("INVALID_OPTION", message);
 }
 
 /** Returns Docker's error message if any network settings conflict with `container:` network mode. */
@@ -210,10 +210,12 @@ export function namespacesOf({ NetworkMode, Netns, Command }: ContainerCreate): 
 export function checkCapabilities({ Command }: ContainerCreate, owner: ContainerCreate): string[] {
   if (Command === undefined) return [];
   const privileges = privilegesOf(Command);
-  const idle = entersUserNamespace(privileges, namespacesOf(owner)) ? idleCapabilities(privileges) : [];
-  if (idle.length === 0) return [];
+  const ineffective = entersUserNamespace(privileges, namespacesOf(owner))
+    ? ineffectiveCapabilities(privileges)
+    : [];
+  if (ineffective.length === 0) return [];
   return [
-    `${idle.join(", ")} will have no effect, because a sandbox with NET_ADMIN has a user namespace of its own: if the command needs more, use --privileged`,
+    `${ineffective.join(", ")} will have no effect, because a sandbox with NET_ADMIN has a user namespace of its own: if the command needs more, use --privileged`,
   ];
 }
 
@@ -242,8 +244,8 @@ function discardedPorts(
   { Ports, PublishAllPorts, NetworkMode }: ContainerCreate,
   networks: readonly Network[],
 ): string[] {
-  const isAsked = Ports.length > 0 || PublishAllPorts;
-  if (!isAsked || networks.some(({ publishesPorts }) => publishesPorts)) return [];
+  const wantsPorts = Ports.length > 0 || PublishAllPorts;
+  if (!wantsPorts || networks.some(({ publishesPorts }) => publishesPorts)) return [];
   const names = networks.map((network) =>
     network.info().internal
       ? `the internal network ${network.name}`
@@ -261,10 +263,7 @@ export function containerInit(
   { id, config }: Pick<ContainerRecord, "id" | "config">,
   command: CommandConfig,
   sandbox: ContainerInit["sandbox"],
-  {
-    attached,
-    volumeFolders,
-  }: { readonly attached: boolean; readonly volumeFolders?: ReadonlyMap<string, string> },
+  { attached, volumeDirs }: { readonly attached: boolean; readonly volumeDirs?: ReadonlyMap<string, string> },
 ): ContainerInit {
   const {
     Image: _, // the record has the image ID
@@ -303,7 +302,7 @@ export function containerInit(
     user: User,
     ...(!isCopyOfHost(Rootfs) && { rootfs: Rootfs }),
     readOnly: ReadonlyRootfs,
-    mounts: Mounts.map((mount) => mountInit(mount, volumeFolders?.get(mount.Source))),
+    mounts: Mounts.map((mount) => mountInit(mount, volumeDirs?.get(mount.Source))),
     devices: Devices.map(({ Source, Target, Permissions }) => ({
       source: Source,
       target: Target,
@@ -332,7 +331,7 @@ function isCopyOfHost(rootfs: string): boolean {
   return rootfs === "" || (existsSync(rootfs) && realpathSync(rootfs) === "/");
 }
 
-function mountInit(mount: Mount, volumeFolder: string | undefined): MountInit {
+function mountInit(mount: Mount, volumeDir: string | undefined): MountInit {
   const { Type, Source, Target: target, ReadOnly: readOnly, CreateSource, Options } = mount;
   switch (Type) {
     case "bind": {
@@ -347,7 +346,7 @@ function mountInit(mount: Mount, volumeFolder: string | undefined): MountInit {
       };
     }
     case "volume":
-      return { type: Type, source: volumeFolder, target, readOnly, noCopy: Options.includes("nocopy") };
+      return { type: Type, source: volumeDir, target, readOnly, noCopy: Options.includes("nocopy") };
     case "tmpfs":
       return { type: Type, target, options: [...Options, ...(readOnly ? ["ro"] : [])] };
   }

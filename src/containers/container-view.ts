@@ -192,7 +192,7 @@ const ticksPerSecond = 100;
 /** Returns a process's row for `weft top`, or undefined if it has exited. */
 export function processView(pid: number): ContainerProcess | undefined {
   try {
-    const [stat, status, words] = ["stat", "status", "cmdline"].map((name) =>
+    const [stat, status, cmdline] = ["stat", "status", "cmdline"].map((name) =>
       readFileSync(`/proc/${pid}/${name}`, "utf8"),
     ) as [string, string, string]; // one string per file
     // Start at field 3. Field 2 is the parenthesized process name, which may contain any character.
@@ -205,7 +205,7 @@ export function processView(pid: number): ContainerProcess | undefined {
       Uid: numberOf("Uid"),
       CpuSeconds: (Number(fields[14 - 3]) + Number(fields[15 - 3])) / ticksPerSecond,
       MemoryBytes: numberOf("VmRSS") * 1024,
-      Command: words === "" ? `[${name}]` : words.replaceAll("\0", " ").trimEnd(),
+      Command: cmdline === "" ? `[${name}]` : cmdline.replaceAll("\0", " ").trimEnd(),
     };
   } catch {
     return undefined; // the process exited

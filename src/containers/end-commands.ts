@@ -1,29 +1,29 @@
 import { throwAll } from "../core/index.ts";
-import type { CommandRunner } from "./command-lifecycle.ts";
+import type { ContainerRunner } from "./command-lifecycle.ts";
 import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 
 /** Maximum grace period before SIGKILL. systemd/weft.service allows 90 s for the whole shutdown. */
-const longestGrace = 60;
+const maxGraceSeconds = 60;
 
 /**
  * Stops all containers concurrently at host shutdown. Left to the init system this would be slow, because a
  * container's PID 1 ignores SIGTERM unless it has a handler. Records are not updated, so restart policies
  * bring the containers back after the reboot. Errors are collected and thrown at the end.
  */
-export async function endCommands(
+export async function stopContainers(
   records: Iterable<ContainerRecord>,
-  runner: Pick<CommandRunner, "find">,
+  runner: Pick<ContainerRunner, "find">,
 ): Promise<void> {
-  const outcomes = await Promise.allSettled(
+  const results = await Promise.allSettled(
     Array.from(records, async ({ id, process, config }) => {
       const found = process && (await runner.find(id, process.identity));
       if (found?.state !== "running") return;
-      const graceMs = Math.min(config.StopTimeout, longestGrace) * 1000;
-      await found.container.end({ signal: stopSignalOf({ config }), graceMs });
+      const graceMs = Math.min(config.StopTimeout, maxGraceSeconds) * 1000;
+      await found.container.stop({ signal: stopSignalOf({ config }), graceMs });
     }),
   );
   throwAll(
     "end commands",
-    outcomes.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
+    results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
   );
 }

@@ -3,7 +3,7 @@ import type { Clock, Id } from "../core/index.ts";
 import type { Container, Launcher } from "../runtime/index.ts";
 import { checkRunner } from "./container-exec.ts";
 import type { ContainerRecord } from "./container-record.ts";
-import { Health, wholeCheck } from "./health.ts";
+import { HealthChecker, resolveCheck } from "./health.ts";
 
 type Status = NonNullable<ContainerState["Health"]>;
 
@@ -25,7 +25,7 @@ export class HealthWatch {
 
   /** Runs a container's health check until it exits. */
   watch({ id, config }: ContainerRecord, run: Container): void {
-    const check = wholeCheck(config.Health);
+    const check = resolveCheck(config.Health);
     if (check === undefined) return;
     const watch = { status: { Status: "starting", Message: "" } as Status, end: new AbortController() }; // mutated later
     this.#watches.set(id, watch);
@@ -35,7 +35,7 @@ export class HealthWatch {
     };
     run.exited.then(end, end);
     const exec = checkRunner(this.#launcher, id, run.process);
-    const health = new Health({ exec }, check, this.#clock);
+    const health = new HealthChecker({ exec }, check, this.#clock);
     const follow = async ({ signal } = watch.end) => {
       for (let Message = await health.untilHealthy(signal); ; Message = await health.untilUnhealthy(signal)) {
         if (Message !== undefined) {

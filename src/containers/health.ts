@@ -3,17 +3,17 @@ import type { HealthCheck } from "../api/index.ts";
 import { type Clock, compact, messageOf, unprintable } from "../core/index.ts";
 
 /** A health check with defaults applied. A `StartInterval` of 0 selects the default backoff. */
-export type WholeCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
+export type ResolvedCheck = { readonly [Field in keyof HealthCheck]-?: NonNullable<HealthCheck[Field]> };
 
 /** Merges the user's health check over the image's and the defaults. Undefined if there is none. */
-export function wholeCheck(own: HealthCheck = {}, ofImage: HealthCheck = {}): WholeCheck | undefined {
+export function resolveCheck(user: HealthCheck = {}, image: HealthCheck = {}): ResolvedCheck | undefined {
   const defaults = { Args: [], Interval: 30, Timeout: 30, Retries: 3, StartPeriod: 0, StartInterval: 0 };
-  const check = { ...defaults, ...compact(ofImage), ...compact(own) };
+  const check = { ...defaults, ...compact(image), ...compact(user) };
   return check.Args.length === 0 ? undefined : check;
 }
 
 /** A running container that health checks can execute in. */
-export interface Checked {
+export interface CheckTarget {
   /** Runs one check and passes its stdout and stderr to `onOutput`. Settles as runCheck() does. */
   exec(
     args: readonly string[],
@@ -28,12 +28,12 @@ const startBackoff = { firstMs: 500, factor: 1.5, maxMs: 5000 };
 const maxOutputBytes = 300;
 
 /** Runs one container's health check. All methods reject when `signal` is aborted. */
-export class Health {
-  readonly #container: Checked;
-  readonly #check: WholeCheck;
+export class HealthChecker {
+  readonly #container: CheckTarget;
+  readonly #check: ResolvedCheck;
   readonly #clock: Clock;
 
-  constructor(container: Checked, check: WholeCheck, clock: Clock) {
+  constructor(container: CheckTarget, check: ResolvedCheck, clock: Clock) {
     this.#container = container;
     this.#check = check;
     this.#clock = clock;
@@ -73,20 +73,20 @@ export class Health {
   async #failure(signal: AbortSignal): Promise<string | undefined> {
     const { Args, Timeout } = this.#check;
     signal.throwIfAborted();
-    const over = new AbortController();
-    const end = () => over.abort();
+    const done = new AbortController();
+    const end = () => done.abort();
     signal.addEventListener("abort", end);
     let output = Buffer.alloc(0);
     const keepTail = (chunk: Uint8Array) => {
       output = Buffer.concat([output, chunk]).subarray(-maxOutputBytes);
     };
-    this.#clock.sleep(Timeout * 1000, over.signal).then(end, end);
+    this.#clock.sleep(Timeout * 1000, done.signal).then(end, end);
     try {
       // Wait for cleanup even after a timeout, so that checks never overlap.
-      const failure = await this.#container.exec(Args, over.signal, keepTail).then(
+      const failure = await this.#container.exec(Args, done.signal, keepTail).then(
         (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
         (error: unknown) =>
-          over.signal.aborted ? `took more than ${Timeout} s` : `could not run: ${messageOf(error)}`,
+          done.signal.aborted ? `took more than ${Timeout} s` : `could not run: ${messageOf(error)}`,
       );
       signal.throwIfAborted();
       if (failure === undefined) return undefined;
@@ -104,7 +104,7 @@ export class Health {
  * period.
  */
 function startDelayMs(
-  { Interval, StartInterval }: WholeCheck,
+  { Interval, StartInterval }: ResolvedCheck,
   attempt: number,
   periodLeftMs: number,
 ): number {

@@ -2,11 +2,11 @@
 // Start with container-manager.ts.
 // May import: images, volumes, api, runtime, cnm, ports, kernel, store, core.
 
-export type { CommandRunner } from "./command-lifecycle.ts";
-export { isPodmans } from "./container-engine.ts";
+export type { ContainerRunner } from "./command-lifecycle.ts";
+export { isPodmanNetns } from "./container-engine.ts";
 export { checkRunner, execCall } from "./container-exec.ts";
 export { ContainerManager } from "./container-manager.ts";
-export type { Description } from "./container-networks.ts";
+export type { EngineMetadata } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";
 export { type ContainerRecord, requireProcess, volumesOf } from "./container-record.ts";
 export { ContainerRegistry } from "./container-registry.ts";
@@ -20,9 +20,9 @@ export {
   statusOf,
   summaryView,
 } from "./container-view.ts";
-export { endCommands } from "./end-commands.ts";
-export { type Checked, Health, wholeCheck } from "./health.ts";
+export { stopContainers } from "./end-commands.ts";
+export { type CheckTarget, HealthChecker, resolveCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
-export { deafness, listenerFor, listenersIn, whyNotListening } from "./listening.ts";
-export { machinesIn } from "./machines-in.ts";
+export { listenerFor, listenersIn, listenProblem, whyNotListening } from "./listening.ts";
+export { configuredIps } from "./machines-in.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";

@@ -1,23 +1,23 @@
 import { existsSync } from "node:fs";
 import type { Endpoint } from "../cnm/index.ts";
 import { addressPart, familyOf, type IpAddress, resolverAddress } from "../core/index.ts";
-import { isKernelError, type Listener, listListeners } from "../kernel/index.ts";
+import { isKernelError, type ListeningSocket, listListeners } from "../kernel/index.ts";
 import { formatSocketAddress, isUnspecified } from "../ports/index.ts";
 
 /** Maximum number of ports or addresses to list in a message. */
-const mostNamed = 5;
+const maxListed = 5;
 
 /** Returns the listening socket that would receive traffic sent to an address and port. */
 export function listenerFor(
-  listeners: readonly Listener[],
+  listeners: readonly ListeningSocket[],
   address: IpAddress,
   port: number,
-): Listener | undefined {
+): ListeningSocket | undefined {
   const onPort = listeners.filter((listener) => listener.port === port);
-  const takesAll = (listener: Listener) =>
+  const isWildcard = (listener: ListeningSocket) =>
     isUnspecified(listener.address) &&
     (familyOf(listener.address) === familyOf(address) || (listener.address === "::" && !listener.isIpv6Only));
-  return onPort.find((listener) => listener.address === address) ?? onPort.find(takesAll);
+  return onPort.find((listener) => listener.address === address) ?? onPort.find(isWildcard);
 }
 
 /**
@@ -25,30 +25,30 @@ export function listenerFor(
  * `listens on 127.0.0.1:80 only`. Returns undefined if there is a listener.
  */
 export function whyNotListening(
-  listeners: readonly Listener[],
+  listeners: readonly ListeningSocket[],
   address: IpAddress,
   port: number,
 ): string | undefined {
   if (listenerFor(listeners, address, port) !== undefined) return undefined;
-  const programs = listeners.filter((listener) => listener.address !== resolverAddress);
-  const onPort = programs.filter((listener) => listener.port === port);
+  const appListeners = listeners.filter((listener) => listener.address !== resolverAddress);
+  const onPort = appListeners.filter((listener) => listener.port === port);
   if (onPort.length > 0) {
-    const places = new Set(onPort.map((listener) => formatSocketAddress(listener.address, port)).sort());
+    const bound = new Set(onPort.map((listener) => formatSocketAddress(listener.address, port)).sort());
     const family = onPort.some((listener) => isUnspecified(listener.address))
       ? `, not for IPv${familyOf(address)}`
       : "";
-    return `listens on ${[...places].slice(0, mostNamed).join(" and ")} only${family}`;
+    return `listens on ${[...bound].slice(0, maxListed).join(" and ")} only${family}`;
   }
-  const ports = [...new Set(programs.map((listener) => listener.port))].sort((a, b) => a - b);
+  const ports = [...new Set(appListeners.map((listener) => listener.port))].sort((a, b) => a - b);
   if (ports.length === 0) return `listens on no port, so not on ${port}`;
-  return `listens on ${ports.slice(0, mostNamed).join(", ")}${ports.length > mostNamed ? " and more" : ""}, not on ${port}`;
+  return `listens on ${ports.slice(0, maxListed).join(", ")}${ports.length > maxListed ? " and more" : ""}, not on ${port}`;
 }
 
 /** Returns a container's listeners, including all on `ports`, or undefined if they can't be read. */
 export type ListenersOf = (
   protocol: "tcp" | "udp",
   ports: readonly number[],
-) => readonly Listener[] | undefined;
+) => readonly ListeningSocket[] | undefined;
 
 /** Reads a network namespace's listening sockets. A deleted namespace has none. */
 export function listenersIn(netns: string): ListenersOf {
@@ -63,23 +63,23 @@ export function listenersIn(netns: string): ListenersOf {
 }
 
 /** The result of checking that a container is listening on its published ports. */
-export interface Deafness {
+export interface ListenerCheck {
   /** The {@link whyNotListening} explanation for the first closed port, or empty if all are open. */
   readonly why: string;
   /** The ports with no listener, such as `80/tcp`. */
   readonly closed: readonly string[];
   /** True if the container has no listeners at all, for example because it is still starting. */
-  readonly isSilent: boolean;
+  readonly noListeners: boolean;
   /** True if all TCP ports are open, and at least one port is. Closed UDP ports (HTTP/3) are common. */
   readonly isReady: boolean;
 }
 
 /** Checks that a container listens on each of `ports` on at least one of its addresses. */
-export function deafness(
+export function listenProblem(
   ports: readonly { readonly protocol: string; readonly port: number }[],
   endpoints: readonly Pick<Endpoint, "record">[],
   listenersOf: ListenersOf,
-): Deafness {
+): ListenerCheck {
   const addresses = (ports.length === 0 ? [] : endpoints)
     .flatMap((endpoint) => endpoint.record().addresses)
     .map(({ address }) => addressPart(address))
@@ -95,18 +95,18 @@ export function deafness(
           );
     if (listeners === undefined) return [];
     return wanted.map(({ port }) => {
-      const whys = addresses.map((address) => whyNotListening(listeners, address, port));
-      const isSilent = listeners.every(({ address }) => address === resolverAddress);
-      return { protocol, port, isSilent, why: whys.includes(undefined) ? undefined : whys[0] };
+      const reasons = addresses.map((address) => whyNotListening(listeners, address, port));
+      const noListeners = listeners.every(({ address }) => address === resolverAddress);
+      return { protocol, port, noListeners, why: reasons.includes(undefined) ? undefined : reasons[0] };
     });
   });
   const failed = checks.filter(({ why }) => why !== undefined);
   const [first] = failed;
-  if (first === undefined) return { why: "", closed: [], isSilent: false, isReady: true };
+  if (first === undefined) return { why: "", closed: [], noListeners: false, isReady: true };
   return {
     why: `${first.why}${first.protocol === "udp" ? " (UDP)" : ""}`,
     closed: [...new Set(failed.map(({ port, protocol }) => `${port}/${protocol}`))],
-    isSilent: checks.every(({ isSilent }) => isSilent),
+    noListeners: checks.every(({ noListeners }) => noListeners),
     isReady: first.protocol === "udp" && failed.length < checks.length,
   };
 }

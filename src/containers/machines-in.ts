@@ -12,7 +12,7 @@ interface NameOptions {
  * Returns the IPs in a container's `--dns` and `--add-host` options. Skips `host-gateway` and zone-scoped
  * addresses, which no subnet can shadow.
  */
-export function machinesIn({ Dns, ExtraHosts }: NameOptions): readonly IpAddress[] {
+export function configuredIps({ Dns, ExtraHosts }: NameOptions): readonly IpAddress[] {
   const hosts = (ExtraHosts ?? []).map((entry) => entry.replace(/^[^:=]*[:=]\[?|\]$/g, ""));
   return [...(Dns ?? []), ...hosts]
     .filter((text) => isIP(text) !== 0 && !text.includes("%"))

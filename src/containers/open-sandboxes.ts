@@ -14,7 +14,7 @@ import { namespacesOf, parseNetworkMode } from "./container-request.ts";
 
 /** Options for an endpoint handed over to an engine. Not persisted, since it is never recreated. */
 export type HandoverOptions = Required<
-  Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyNamedAddresses">
+  Pick<EndpointOptions & JoinOptions, "id" | "handover" | "onlyStaticAddresses">
 >;
 
 /** Tracks the controller sandboxes (namespace, files and endpoints) of running containers. */
@@ -47,14 +47,14 @@ export class OpenSandboxes {
 
   /** Adopts the sandboxes opened by a previous daemon and returns the orphaned ones. */
   restore(): readonly ModelSandbox[] {
-    const left = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.id, sandbox]));
+    const orphans = new Map(this.#controller.sandboxes().map((sandbox) => [sandbox.id, sandbox]));
     for (const record of this.#registry.all()) {
-      const sandbox = left.get(record.id);
-      left.delete(record.id);
+      const sandbox = orphans.get(record.id);
+      orphans.delete(record.id);
       if (sandbox !== undefined) this.#open.set(record.id, sandbox);
       if (isOpen(record)) this.#restoreGuest(record);
     }
-    return [...left.values()];
+    return [...orphans.values()];
   }
 
   /**
@@ -66,7 +66,7 @@ export class OpenSandboxes {
     if (owner !== record) return this.#share(record, owner);
     let sandbox = this.#open.get(record.id);
     if (sandbox === undefined) {
-      const options = sandboxOptions(this.#controller, record, this.#registry.addressesOfClosed());
+      const options = sandboxOptions(this.#controller, record, this.#registry.stoppedStaticIps());
       sandbox = await this.#controller.createSandbox(
         record.name,
         handover === undefined

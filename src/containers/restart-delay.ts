@@ -2,12 +2,12 @@ import type { RestartPolicy } from "../api/index.ts";
 
 /** The delay before the first restart. It doubles with each restart, as in Docker. */
 const firstDelayMs = 100;
-const longestDelayMs = 60_000;
+const maxDelayMs = 60_000;
 /** The backoff resets once a container has run for this long. */
-const steadyMs = 10_000;
+const resetAfterMs = 10_000;
 
 /** A container's most recent run. */
-export interface EndedRun {
+export interface LastRun {
   /** The exit code, or undefined if unknown. */
   readonly code: number | undefined;
   readonly ranMs: number;
@@ -18,17 +18,17 @@ export interface EndedRun {
 }
 
 /** Returns the delay in ms before the next restart, or undefined if the policy says not to restart. */
-export function restartDelay(policy: RestartPolicy, run: EndedRun): number | undefined {
+export function restartDelay(policy: RestartPolicy, run: LastRun): number | undefined {
   if (!wantsRestart(policy, run)) return undefined;
-  return longerDelay(run.ranMs >= steadyMs ? 0 : run.lastDelayMs);
+  return nextDelay(run.ranMs >= resetAfterMs ? 0 : run.lastDelayMs);
 }
 
 /** Returns the next exponential backoff delay, in ms. */
-export function longerDelay(lastDelayMs: number): number {
-  return Math.min(Math.max(lastDelayMs * 2, firstDelayMs), longestDelayMs);
+export function nextDelay(lastDelayMs: number): number {
+  return Math.min(Math.max(lastDelayMs * 2, firstDelayMs), maxDelayMs);
 }
 
-function wantsRestart({ Name, MaximumRetryCount }: RestartPolicy, { code, restarts }: EndedRun): boolean {
+function wantsRestart({ Name, MaximumRetryCount }: RestartPolicy, { code, restarts }: LastRun): boolean {
   if (Name === "always" || Name === "unless-stopped") return true;
   // An unknown exit code does not count as a failure.
   if (Name !== "on-failure" || code === undefined || code === 0) return false;

@@ -1,16 +1,16 @@
 import type { KeyedLock } from "../core/index.ts";
-import type { CommandLifecycle, CommandRunner } from "./command-lifecycle.ts";
+import type { ContainerLifecycle, ContainerRunner } from "./command-lifecycle.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import type { OpenSandboxes } from "./open-sandboxes.ts";
 
-interface ManagerParts {
+interface RestoreDeps {
   readonly registry: ContainerRegistry;
-  readonly runner: CommandRunner;
+  readonly runner: ContainerRunner;
   readonly openSandboxes: OpenSandboxes;
   readonly networks: ContainerNetworks;
-  readonly commands: CommandLifecycle;
+  readonly lifecycle: ContainerLifecycle;
   readonly lock: KeyedLock;
   readonly onError: (what: string, error: unknown) => void;
 }
@@ -19,8 +19,8 @@ interface ManagerParts {
  * Restores containers at daemon startup and cleans up anything left behind by a crash. Errors go to `onError`
  * and don't stop the remaining steps.
  */
-export async function restoreContainers(parts: ManagerParts): Promise<void> {
-  const { registry, runner, openSandboxes, networks, lock, onError } = parts;
+export async function restoreContainers(deps: RestoreDeps): Promise<void> {
+  const { registry, runner, openSandboxes, networks, lock, onError } = deps;
   const attempt = async (what: string, work: () => Promise<void>) => {
     try {
       await work();
@@ -28,16 +28,16 @@ export async function restoreContainers(parts: ManagerParts): Promise<void> {
       onError(what, error);
     }
   };
-  const left = openSandboxes.restore();
+  const orphans = openSandboxes.restore();
   for (const record of [...registry.all()]) {
     const restore = async () => {
       await attempt(`disconnect sandbox ${record.name}`, () => networks.removeUnrecorded(record));
-      await restoreCommand(record, parts);
+      await restoreContainer(record, deps);
     };
     await attempt(`restore sandbox ${record.name}`, () => lock.run(record.id, restore));
   }
   // Orphaned sandboxes are left over from a crash during creation or removal.
-  for (const sandbox of left)
+  for (const sandbox of orphans)
     await attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
   for (const { endpoint, network } of networks.unjoined())
     await attempt(`remove endpoint ${endpoint.record().name} of network ${network}`, () => endpoint.delete());
@@ -47,18 +47,18 @@ export async function restoreContainers(parts: ManagerParts): Promise<void> {
 }
 
 /** Resumes monitoring a running container. Otherwise restarts it, or opens or closes its sandbox. */
-async function restoreCommand(record: ContainerRecord, parts: ManagerParts): Promise<void> {
-  const { runner, openSandboxes, commands } = parts;
+async function restoreContainer(record: ContainerRecord, deps: RestoreDeps): Promise<void> {
+  const { runner, openSandboxes, lifecycle } = deps;
   if (record.process !== undefined) {
     const found = await runner.find(record.id, record.process.identity);
-    if (found.state === "running") return commands.follow(record, found.container);
-    if (found.state === "ended") return commands.ended(record, found.status);
-    return commands.start(record);
+    if (found.state === "running") return lifecycle.monitor(record, found.container);
+    if (found.state === "ended") return lifecycle.recordExit(record, found.status);
+    return lifecycle.start(record);
   }
   await runner.clear(record.id); // the previous daemon may have died while creating it
-  if (record.restarting === true) return commands.restartAfter(record.id, 0);
-  if (record.config.Command !== undefined) return commands.save(record.id);
+  if (record.restarting === true) return lifecycle.restartAfter(record.id, 0);
+  if (record.config.Command !== undefined) return lifecycle.save(record.id);
   // The controller has already deleted sandboxes whose external namespace is gone.
-  if (record.config.Netns !== "" && openSandboxes.get(record.id) === undefined) return commands.drop(record);
+  if (record.config.Netns !== "" && openSandboxes.get(record.id) === undefined) return lifecycle.drop(record);
   await openSandboxes.open(record);
 }

@@ -35,9 +35,9 @@ export class RetryQueue {
   /** Makes one last attempt for every pending container and stops retrying. */
   async close(): Promise<void> {
     this.#closed = true;
-    const left = [...this.#retries.keys()];
-    for (const id of left) this.#forget(id);
-    await Promise.allSettled(left.map((id) => this.#init.lock.run(id, () => this.#init.work(id))));
+    const pending = [...this.#retries.keys()];
+    for (const id of pending) this.#forget(id);
+    await Promise.allSettled(pending.map((id) => this.#init.lock.run(id, () => this.#init.work(id))));
   }
 
   #retry(id: Id, error: unknown): Promise<void> {
@@ -46,7 +46,7 @@ export class RetryQueue {
     this.#retries.set(id, stop);
     const job = jobs.group(stop.signal, "containers").add(`record the state of sandbox ${shortId(id)}`);
     job.fail(error);
-    return job.retry({ pauseMs: 50, longestPauseMs: 10_000 }, () =>
+    return job.retry({ delayMs: 50, maxDelayMs: 10_000 }, () =>
       lock.run(id, async () => {
         if (stop.signal.aborted) return; // another attempt already succeeded
         await work(id);

@@ -37,7 +37,7 @@ function asSubnet(text: string): Prefix {
 }
 
 /** Whether two selectors could match the same address. An interface may have any non-loopback IP. */
-export function selectorsMayMeet(one: string | undefined, other: string | undefined): boolean {
+export function selectorsMayOverlap(one: string | undefined, other: string | undefined): boolean {
   if (one === undefined || other === undefined || one === other) return true;
   const [first, second] = [subnetOfSelector(one), subnetOfSelector(other)];
   if (first !== undefined && second !== undefined) return overlaps(first, second);

@@ -34,7 +34,7 @@ export function bitsOf(family: Family): 32 | 128 {
  * Minimum MTU per address family, in bytes (RFC 791, RFC 8200). Below it, Linux disables the family on the
  * link, removing its addresses and its sysctls under /proc/sys/net.
  */
-export const leastMtu = { ipv4: 68, ipv6: 1280 } as const;
+export const minMtu = { ipv4: 68, ipv6: 1280 } as const;
 
 /**
  * Parses and canonicalizes an IP address. IPv4 must be dotted decimal without leading zeros, as for
@@ -197,13 +197,13 @@ function formatIpv6(bytes: Uint8Array): Ipv6 {
   for (let i = 0; i < 16; i += 2) groups.push(((bytes[i] ?? 0) << 8) | (bytes[i + 1] ?? 0));
   const mapped = groups.slice(0, 5).every((g) => g === 0) && groups[5] === 0xffff;
   if (mapped) return `::ffff:${bytes.subarray(12).join(".")}` as Ipv6; // RFC 5952 §5
-  const { start, length } = longestZeroRun(groups);
+  const { start, length } = maxZeroRun(groups);
   const hex = groups.map((g) => g.toString(16));
   if (length < 2) return hex.join(":") as Ipv6;
   return `${hex.slice(0, start).join(":")}::${hex.slice(start + length).join(":")}` as Ipv6;
 }
 
-function longestZeroRun(groups: readonly number[]): { start: number; length: number } {
+function maxZeroRun(groups: readonly number[]): { start: number; length: number } {
   let best = { start: 0, length: 0 };
   for (let i = 0; i < groups.length; i++) {
     let end = i;

@@ -29,16 +29,16 @@ async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 export async function waitUntil(
   clock: Clock,
   {
-    withinMs,
-    everyMs,
+    timeoutMs,
+    intervalMs,
     signal,
-  }: { readonly withinMs: number; readonly everyMs: number; readonly signal?: AbortSignal },
+  }: { readonly timeoutMs: number; readonly intervalMs: number; readonly signal?: AbortSignal },
   condition: () => boolean | Promise<boolean>,
 ): Promise<boolean> {
-  const end = clock.monotonic() + withinMs;
+  const deadline = clock.monotonic() + timeoutMs;
   while (!(await condition())) {
-    if (clock.monotonic() >= end) return false;
-    await clock.sleep(everyMs, signal);
+    if (clock.monotonic() >= deadline) return false;
+    await clock.sleep(intervalMs, signal);
   }
   return true;
 }

@@ -6,7 +6,7 @@ const checkAfterMs = 100;
  * Operators commonly send daemons this signal to reopen log files. Every weft entry point calls this first.
  * `--inspect` still works.
  */
-export function refuseDebugger(): void {
+export function disableDebugger(): void {
   process.on("SIGUSR1", () => {}); // a listener replaces Node's own handler
   if ([...process.execArgv, process.env.NODE_OPTIONS].join(" ").includes("--inspect")) return;
   // The signal may have arrived during Node's startup, and is handled again on the first event-loop tick.

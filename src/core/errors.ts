@@ -39,7 +39,7 @@ export function isWeftError(error: unknown, code?: ErrorCode): error is WeftErro
  * Returns the `docker run` exit code for a start failure: 127 if the command was not found, 126 if it is not
  * executable, and 125 otherwise.
  */
-export function startFailureNumber(error: unknown): 125 | 126 | 127 {
+export function startFailureCode(error: unknown): 125 | 126 | 127 {
   if (isWeftError(error, "COMMAND_NOT_FOUND")) return 127;
   return isWeftError(error, "COMMAND_NOT_EXECUTABLE") ? 126 : 125;
 }
@@ -84,7 +84,7 @@ export function throwAll(what: string, errors: readonly unknown[]): void {
 }
 
 /** Runs `work` and prefixes any WeftError with the object's kind and name, like `network front: `. */
-export function namingPart<T>(kind: string, name: string, work: () => T): T {
+export function withErrorContext<T>(kind: string, name: string, work: () => T): T {
   try {
     return work();
   } catch (cause) {

@@ -18,9 +18,9 @@ export class Events<T> {
   /** Calls `listener` for every subsequent event. */
   subscribe(listener: (event: T) => void): Unsubscribe {
     // The wrapper makes two subscriptions of the same function distinct.
-    const own = (event: T) => listener(event);
-    this.#listeners.add(own);
-    return () => this.#listeners.delete(own);
+    const wrapper = (event: T) => listener(event);
+    this.#listeners.add(wrapper);
+    return () => this.#listeners.delete(wrapper);
   }
 
   /** Resolves with the next event, or rejects if `signal` is aborted first. */

@@ -1,16 +1,16 @@
 import { join } from "node:path";
 
 /** A daemon's state and runtime directories, as absolute paths. */
-export interface Folders {
+export interface Dirs {
   /** Persistent state: the store, and container files and logs. */
   readonly root: string;
   /** Runtime files, cleared on reboot: the socket and the `weft up` log. */
   readonly run: string;
 }
 
-export const defaultFolders: Folders = { root: "/var/lib/weft", run: "/run/weft" };
+export const defaultDirs: Dirs = { root: "/var/lib/weft", run: "/run/weft" };
 
-export const defaultLabFolder = "/var/lib/weft-lab";
+export const defaultLabDir = "/var/lib/weft-lab";
 
 /** Returns the path of the daemon's API socket. */
 export function socketPath(run: string): string {

@@ -8,7 +8,7 @@ export class Heap<T> {
     this.#compare = compare;
   }
 
-  get least(): T | undefined {
+  get min(): T | undefined {
     return this.#items[0];
   }
 
@@ -19,12 +19,12 @@ export class Heap<T> {
 
   /** Removes and returns the smallest item. */
   pop(): T | undefined {
-    const [least, last] = [this.#items[0], this.#items.pop()];
-    if (last === undefined || this.#items.length === 0) return least;
+    const [min, last] = [this.#items[0], this.#items.pop()];
+    if (last === undefined || this.#items.length === 0) return min;
     this.#items[0] = last;
     for (let at = 0; ; ) {
       const child = this.#isLess(2 * at + 2, 2 * at + 1) ? 2 * at + 2 : 2 * at + 1;
-      if (!this.#swapIfLess(child, at)) return least;
+      if (!this.#swapIfLess(child, at)) return min;
       at = child;
     }
   }

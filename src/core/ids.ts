@@ -42,7 +42,7 @@ export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined 
 }
 
 /** The minimum ID prefix length accepted for deletions. */
-const digitsToDelete = 4;
+const minDeletePrefix = 4;
 
 const notFound = {
   network: "NETWORK_NOT_FOUND",
@@ -53,10 +53,10 @@ const notFound = {
 } as const;
 
 /** Throws a not-found error when deleting by an ID prefix under 4 characters, likely a name typo. */
-export function refuseShortId(what: keyof typeof notFound, reference: string, name: string): void {
-  if (reference === name || reference.length >= digitsToDelete) return;
+export function rejectShortId(what: keyof typeof notFound, reference: string, name: string): void {
+  if (reference === name || reference.length >= minDeletePrefix) return;
   throw new WeftError(
     notFound[what],
-    `${what} ${reference} not found: to remove ${what} ${name} by its id, give at least ${digitsToDelete} digits`,
+    `${what} ${reference} not found: to remove ${what} ${name} by its id, give at least ${minDeletePrefix} digits`,
   );
 }

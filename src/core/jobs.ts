@@ -3,7 +3,7 @@ import type { Clock, Random } from "./clock.ts";
 import { messageOf } from "./errors.ts";
 
 /** Dependencies shared by all of a daemon's jobs. */
-export interface JobParts {
+export interface JobDeps {
   readonly clock: Pick<Clock, "sleep">;
   readonly random: Random;
   /** The subset of a pino logger that jobs use. */
@@ -19,22 +19,22 @@ export interface FailingJob {
 }
 
 /** A job's run interval and backoff. */
-export interface Pace {
+export interface JobSchedule {
   /** The delay between runs. Doubles with each consecutive failure after the first. */
-  readonly pauseMs: number;
-  /** The backoff cap. Default: 4000, or `pauseMs` if that is greater. */
-  readonly longestPauseMs?: number;
+  readonly delayMs: number;
+  /** The backoff cap. Default: 4000, or `delayMs` if that is greater. */
+  readonly maxDelayMs?: number;
 }
 
 /** Default backoff cap. Short enough for a job to recover before the node's heartbeat times out. */
-const longestPauseMs = 4000;
+const maxDelayMs = 4000;
 
 /**
  * Runs background jobs that can fail transiently. A failure is logged once, reported by `weft doctor` and in
  * metrics, and retried with backoff. Jobs are stopped as a group.
  */
 export class Jobs {
-  readonly parts: JobParts;
+  readonly deps: JobDeps;
   readonly component: string;
   /** Once aborted, the group starts no more runs and ignores failures. */
   readonly signal: AbortSignal;
@@ -43,12 +43,12 @@ export class Jobs {
 
   /** Each daemon creates one root instance. The optional parameters are used by {@link group}. */
   constructor(
-    parts: JobParts,
+    deps: JobDeps,
     component = "daemon",
     signal: AbortSignal = new AbortController().signal,
     failing = new Set<Job>(),
   ) {
-    this.parts = parts;
+    this.deps = deps;
     this.component = component;
     this.signal = signal;
     this.#failing = failing;
@@ -61,7 +61,7 @@ export class Jobs {
       for (const job of this.#failing) if (job.group.signal === signal) this.#failing.delete(job);
     };
     signal.addEventListener("abort", forget, { once: true });
-    return new Jobs(this.parts, component, signal, this.#failing);
+    return new Jobs(this.deps, component, signal, this.#failing);
   }
 
   /**
@@ -121,15 +121,15 @@ export class Job {
   }
 
   /** Retries `work` until it succeeds or the group is stopped. */
-  async retry(pace: Pace, work: () => unknown): Promise<void> {
-    while (!this.group.signal.aborted && !(await this.#run(work))) await this.#pause(pace);
+  async retry(schedule: JobSchedule, work: () => unknown): Promise<void> {
+    while (!this.group.signal.aborted && !(await this.#run(work))) await this.#sleep(schedule);
   }
 
   /** Runs `work` periodically until the group is stopped. */
-  async repeat(pace: Pace, work: () => unknown): Promise<void> {
+  async repeat(schedule: JobSchedule, work: () => unknown): Promise<void> {
     while (!this.group.signal.aborted) {
       await this.#run(work);
-      await this.#pause(pace);
+      await this.#sleep(schedule);
     }
   }
 
@@ -145,7 +145,7 @@ export class Job {
 
   /** Clears the failure state. Long-running work, such as a stream, calls this on first progress. */
   succeed(): void {
-    if (this.#loggedReason !== undefined) this.group.parts.log.info(this.#logFields, "works again");
+    if (this.#loggedReason !== undefined) this.group.deps.log.info(this.#logFields, "works again");
     this.#failure = undefined;
     this.#failures = 0;
     this.#loggedReason = undefined;
@@ -160,7 +160,7 @@ export class Job {
     this.#failing.add(this);
     if (messageOf(error) === this.#loggedReason || this.cause?.failure !== undefined) return;
     this.#loggedReason = messageOf(error);
-    this.group.parts.log.warn({ ...this.#logFields, err: error }, "failed: trying again");
+    this.group.deps.log.warn({ ...this.#logFields, err: error }, "failed: trying again");
   }
 
   get #logFields() {
@@ -173,19 +173,21 @@ export class Job {
     return this.attempt(work);
   }
 
-  async #pause(pace: Pace): Promise<void> {
-    const { parts, signal } = this.group;
+  async #sleep(schedule: JobSchedule): Promise<void> {
+    const { deps, signal } = this.group;
     if (signal.aborted || this.#wake.signal.aborted) return;
     const wake = () => this.wake();
     signal.addEventListener("abort", wake);
-    await parts.clock.sleep(Math.min(this.#pauseMs(pace), this.#dueInMs), this.#wake.signal).catch(() => {}); // woken
+    await deps.clock
+      .sleep(Math.min(this.#delayMs(schedule), this.#dueInMs), this.#wake.signal)
+      .catch(() => {}); // woken
     signal.removeEventListener("abort", wake);
   }
 
   /** Jitter shortens the backoff by up to half, so nodes that lose a manager don't retry in lockstep. */
-  #pauseMs({ pauseMs, longestPauseMs: longest = Math.max(pauseMs, longestPauseMs) }: Pace): number {
-    if (this.#failures === 0) return pauseMs;
-    const [chance = 0] = this.group.parts.random.bytes(1);
-    return Math.min(longest, pauseMs * 2 ** (this.#failures - 1)) * (1 - chance / 512);
+  #delayMs({ delayMs, maxDelayMs: max = Math.max(delayMs, maxDelayMs) }: JobSchedule): number {
+    if (this.#failures === 0) return delayMs;
+    const [jitter = 0] = this.group.deps.random.bytes(1);
+    return Math.min(max, delayMs * 2 ** (this.#failures - 1)) * (1 - jitter / 512);
   }
 }

@@ -1,11 +1,14 @@
 /** Maximum nesting depth of arrays and objects. weft's own messages use fewer than ten levels. */
-const mostDepth = 32;
+const maxDepth = 32;
 
 /**
  * JSON.parse() for untrusted input. Also throws SyntaxError if the nesting is too deep, because validating or
  * printing nested arrays is quadratic in depth: an 8 kB input takes 15 ms to validate.
  */
-export function parseForeignJson(text: string, reviver?: (key: string, value: unknown) => unknown): unknown {
+export function parseUntrustedJson(
+  text: string,
+  reviver?: (key: string, value: unknown) => unknown,
+): unknown {
   let depth = 0;
   let isInString = false;
   for (let at = 0; at < text.length; at++) {
@@ -14,8 +17,8 @@ export function parseForeignJson(text: string, reviver?: (key: string, value: un
     else if (character === "\\") at++;
     else if (isInString) continue;
     else if (character === "]" || character === "}") depth--;
-    else if ((character === "[" || character === "{") && ++depth > mostDepth)
-      throw new SyntaxError(`with at most ${mostDepth} levels of lists and objects`);
+    else if ((character === "[" || character === "{") && ++depth > maxDepth)
+      throw new SyntaxError(`with at most ${maxDepth} levels of lists and objects`);
   }
   return JSON.parse(text, reviver);
 }

@@ -18,22 +18,22 @@ export class KeyedLock {
 /** Runs one batch at a time per key. Items added while a batch is running go into the next one. */
 export class KeyedBatches<Item> {
   readonly #lock = new KeyedLock();
-  readonly #next = new Map<string, { readonly items: Item[]; readonly ended: Promise<void> }>();
+  readonly #next = new Map<string, { readonly items: Item[]; readonly done: Promise<void> }>();
 
   /** Settles with the batch that contains `item`. All calls for a key must pass equivalent `work`. */
   add(key: string, item: Item, work: (items: readonly Item[]) => Promise<void>): Promise<void> {
     const next = this.#next.get(key);
     next?.items.push(item);
-    if (next !== undefined) return next.ended;
+    if (next !== undefined) return next.done;
     const items = [item];
-    let hasBegun = false;
-    const ended = this.#lock.run(key, () => {
-      hasBegun = true;
+    let started = false;
+    const done = this.#lock.run(key, () => {
+      started = true;
       this.#next.delete(key);
       return work(items);
     });
-    if (!hasBegun) this.#next.set(key, { items, ended });
-    return ended;
+    if (!started) this.#next.set(key, { items, done });
+    return done;
   }
 }
 

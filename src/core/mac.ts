@@ -8,13 +8,13 @@ declare const macBrand: unique symbol;
 /** A MAC address (EUI-48) in canonical form, lowercase with colons: `02:42:0a:00:00:02`. */
 export type MacAddress = string & { readonly [macBrand]: true };
 
-const macText = /^[0-9a-f]{2}([:-])([0-9a-f]{2}\1){4}[0-9a-f]{2}$/i;
+const macPattern = /^[0-9a-f]{2}([:-])([0-9a-f]{2}\1){4}[0-9a-f]{2}$/i;
 
 /** Parses a colon- or hyphen-separated MAC. Throws INVALID_MAC if malformed, multicast or all zero. */
 export function parseMac(text: string): MacAddress {
   const invalid = (why: string) =>
     new WeftError("INVALID_MAC", `invalid MAC address ${JSON.stringify(text)}: ${why}`);
-  if (!macText.test(text)) throw invalid("it should be six hexadecimal bytes, xx:xx:xx:xx:xx:xx");
+  if (!macPattern.test(text)) throw invalid("it should be six hexadecimal bytes, xx:xx:xx:xx:xx:xx");
   const bytes = Buffer.from(text.replace(/[:-]/g, ""), "hex");
   if (((bytes[0] ?? 0) & 1) === 1) throw invalid("it is a multicast address");
   if (bytes.every((byte) => byte === 0)) throw invalid("it is all zero");

@@ -19,14 +19,14 @@ export type Prefix = string & { readonly [prefixBrand]: true };
 /** An interface address with its prefix length, in canonical form, such as `10.0.0.2/24`. */
 export type InterfaceAddress = string & { readonly [interfaceBrand]: true };
 
-const lengthText = /^(0|[1-9][0-9]{0,2})$/;
+const lengthPattern = /^(0|[1-9][0-9]{0,2})$/;
 
 function split(text: string): { address: IpAddress; length: number } {
   const slash = text.indexOf("/");
   const lengthPart = slash < 0 ? "" : text.slice(slash + 1);
   const invalid = (why: string, cause?: unknown) =>
     new WeftError("INVALID_PREFIX", `invalid CIDR ${JSON.stringify(text)}: ${why}`, { cause });
-  if (!lengthText.test(lengthPart)) throw invalid("it should be ADDRESS/LENGTH");
+  if (!lengthPattern.test(lengthPart)) throw invalid("it should be ADDRESS/LENGTH");
   let address: IpAddress;
   try {
     address = parseAddress(text.slice(0, slash));

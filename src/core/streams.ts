@@ -2,7 +2,7 @@ import type { Socket } from "node:net";
 import { type Duplex, PassThrough, type Readable, type Writable } from "node:stream";
 
 /** A chunk of process output. */
-export interface OutputPiece {
+export interface OutputChunk {
   readonly stream: "stdout" | "stderr";
   readonly text: Uint8Array;
 }
@@ -18,28 +18,28 @@ export interface AttachedProcess {
   /** The process's stdin. */
   readonly input: Writable;
   /** Yields output until the process exits. Must be consumed exactly once. */
-  output(): AsyncIterable<OutputPiece>;
+  output(): AsyncIterable<OutputChunk>;
   /** Resolves with the exit code, or null if unknown. Rejects if the process cannot start. */
   exitStatus(): Promise<number | null>;
   /** Only applies to a process with a TTY. */
   resize(size: TerminalSize): Promise<void> | void;
   kill(signal: NodeJS.Signals): Promise<void> | void;
   /** Detaches. The main process keeps running, but an exec process is stopped. Always safe to call. */
-  leave(): Promise<void> | void;
+  detach(): Promise<void> | void;
 }
 
 /** Merges stdout and stderr. If the reader stops early, the rest is discarded so writers can exit. */
-export function mergedOutput(stdout: Readable, stderr: Readable): AsyncIterable<OutputPiece> {
-  const pieces = new PassThrough({ objectMode: true, highWaterMark: 1 });
-  const copy = async (stream: OutputPiece["stream"], source: Readable) => {
+export function mergedOutput(stdout: Readable, stderr: Readable): AsyncIterable<OutputChunk> {
+  const chunks = new PassThrough({ objectMode: true, highWaterMark: 1 });
+  const copy = async (stream: OutputChunk["stream"], source: Readable) => {
     for await (const text of source)
-      if (!pieces.destroyed && !pieces.write({ stream, text })) await drained(pieces);
+      if (!chunks.destroyed && !chunks.write({ stream, text })) await drained(chunks);
   };
   Promise.all([copy("stdout", stdout), copy("stderr", stderr)]).then(
-    () => pieces.end(),
-    (error) => pieces.destroy(error),
+    () => chunks.end(),
+    (error) => chunks.destroy(error),
   );
-  return pieces;
+  return chunks;
 }
 
 /** Resolves when the stream drains or closes. */

@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
-import { defaultFolders, socketPath } from "./folders.ts";
+import { defaultDirs, socketPath } from "./folders.ts";
 
 /** Directories where administrators and packages install unit files (systemd.unit(5)). */
-const unitFolders = ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"];
+const unitDirs = ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"];
 
 /** The command that starts the daemon and enables it at boot. */
 export const enableUnitCommand = "systemctl enable --now weft";
@@ -10,9 +10,9 @@ export const enableUnitCommand = "systemctl enable --now weft";
 /** Whether the host runs systemd and has a unit for the daemon at `socket`. Tests stub `exists`. */
 export function hasSystemdUnit(socket: string, exists: (path: string) => boolean = existsSync): boolean {
   return (
-    socket === socketPath(defaultFolders.run) &&
+    socket === socketPath(defaultDirs.run) &&
     exists("/run/systemd/system") && // as in sd_booted(3)
-    unitFolders.some((folder) => exists(`${folder}/weft.service`))
+    unitDirs.some((dir) => exists(`${dir}/weft.service`))
   );
 }
 

@@ -7,11 +7,11 @@ export class UnnamedFile {
   readonly #fd: number;
 
   constructor(content: string) {
-    const folder = mkdtempSync(join(tmpdir(), "weft-"));
+    const dir = mkdtempSync(join(tmpdir(), "weft-"));
     try {
-      this.#fd = openSync(join(folder, "file"), "wx+", 0o600);
+      this.#fd = openSync(join(dir, "file"), "wx+", 0o600);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(dir, { recursive: true });
     }
     writeSync(this.#fd, content);
   }

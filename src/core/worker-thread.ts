@@ -6,9 +6,9 @@ import { isWeftError, messageOf, WeftError } from "./errors.ts";
 export type WorkerCall<Request> = Request & { readonly call: number };
 
 /** A message from a worker. Errors are sent as code and message, since cloning loses their class. */
-export type WorkerReply<Result, News = never> =
+export type WorkerReply<Result, Event = never> =
   | { readonly kind: "ready" }
-  | { readonly kind: "news"; readonly news: News }
+  | { readonly kind: "event"; readonly event: Event }
   | { readonly kind: "done"; readonly call: number; readonly result: Result }
   | { readonly kind: "failed"; readonly call: number; readonly code: ErrorCode; readonly message: string };
 
@@ -18,14 +18,14 @@ export function failedCall(call: number, error: unknown): WorkerReply<never> {
   return { kind: "failed", call, code, message: messageOf(error) };
 }
 
-export interface WorkerThreadInit<News> {
+export interface WorkerThreadInit<Event> {
   /** The thread name shown in error messages and debuggers. */
   readonly name: string;
   readonly workerData?: unknown;
   /** Called after posting messages, to wake a thread that blocks outside Node's event loop. */
   readonly wake?: () => void;
   /** Called for each unsolicited message from the thread. */
-  readonly onNews?: (news: News) => void;
+  readonly onEvent?: (event: Event) => void;
   /** Called when the thread exits. `crash` is undefined if it was closed or never became ready. */
   readonly onExit: (crash: WeftError | undefined) => void;
 }
@@ -43,20 +43,20 @@ interface PendingCall<Result> {
  * The thread keeps the process alive only during startup and while calls are pending. After it exits or
  * {@link close} is called, further calls fail with the reason.
  */
-export class WorkerThread<Request extends object, Result, Notice extends object = never, News = never> {
+export class WorkerThread<Request extends object, Result, Notice extends object = never, Event = never> {
   /** Resolves when the thread is ready. Rejects with INTERNAL if the thread cannot start. */
   readonly ready: Promise<void>;
   readonly #worker: Worker;
-  readonly #init: WorkerThreadInit<News>;
+  readonly #init: WorkerThreadInit<Event>;
   readonly #exited: Promise<void>;
   readonly #calls = new Map<number, PendingCall<Result>>();
   #outbox: (WorkerCall<Request> | Notice)[] = [];
   #lastCall = 0;
   #isReady = false;
-  #over: WeftError | undefined;
+  #closedError: WeftError | undefined;
 
   /** Starts the thread. Throws if the system cannot create it. */
-  constructor(program: URL, init: WorkerThreadInit<News>) {
+  constructor(program: URL, init: WorkerThreadInit<Event>) {
     this.#init = init;
     this.#worker = new Worker(program, {
       workerData: init.workerData,
@@ -72,13 +72,13 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   }
 
   /** Whether the thread has exited or {@link close} was called. */
-  get isOver(): boolean {
-    return this.#over !== undefined;
+  get isClosed(): boolean {
+    return this.#closedError !== undefined;
   }
 
   /** Sends a request and returns the thread's response. */
   call(request: Request): Promise<Result> {
-    if (this.#over !== undefined) return Promise.reject(this.#over);
+    if (this.#closedError !== undefined) return Promise.reject(this.#closedError);
     return new Promise((resolve, reject) => {
       const call = ++this.#lastCall;
       this.#calls.set(call, { resolve, reject });
@@ -89,16 +89,16 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
 
   /** Sends a one-way message. */
   notify(notice: Notice): void {
-    if (this.#over !== undefined) throw this.#over;
+    if (this.#closedError !== undefined) throw this.#closedError;
     this.#send(notice);
   }
 
   /** Sends `last` as a final cleanup request, then terminates the thread and waits for it to exit. */
   async close(last: Request): Promise<void> {
-    if (this.#over === undefined) {
-      const answered = this.call(last);
-      this.#over = new WeftError("CONTROLLER_CLOSED", `the thread ${this.#init.name} was closed`);
-      await answered.catch(() => {}); // the caller releases the remaining resources after the exit
+    if (this.#closedError === undefined) {
+      const response = this.call(last);
+      this.#closedError = new WeftError("CONTROLLER_CLOSED", `the thread ${this.#init.name} was closed`);
+      await response.catch(() => {}); // the caller releases the remaining resources after the exit
       await this.#worker.terminate();
     }
     await this.#exited;
@@ -118,11 +118,11 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   #listen(): Promise<void> {
     return new Promise((resolve, reject) => {
       let cause: unknown;
-      this.#worker.on("message", (reply: WorkerReply<Result, News>) => {
+      this.#worker.on("message", (reply: WorkerReply<Result, Event>) => {
         if (reply.kind === "ready") {
           this.#isReady = true;
           resolve();
-        } else if (reply.kind === "news") this.#init.onNews?.(reply.news);
+        } else if (reply.kind === "event") this.#init.onEvent?.(reply.event);
         else this.#settle(reply);
         if (this.#calls.size === 0) this.#worker.unref();
       });
@@ -139,7 +139,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
     });
   }
 
-  #settle(reply: Exclude<WorkerReply<Result>, { readonly kind: "ready" | "news" }>): void {
+  #settle(reply: Exclude<WorkerReply<Result>, { readonly kind: "ready" | "event" }>): void {
     const pending = this.#calls.get(reply.call);
     this.#calls.delete(reply.call);
     if (reply.kind === "done") pending?.resolve(reply.result);
@@ -147,8 +147,8 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   }
 
   #end(error: WeftError): void {
-    const crashed = this.#isReady && this.#over === undefined;
-    this.#over ??= error;
+    const crashed = this.#isReady && this.#closedError === undefined;
+    this.#closedError ??= error;
     this.#init.onExit(crashed ? error : undefined);
     for (const { reject } of this.#calls.values()) reject(error);
     this.#calls.clear();

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import { z } from "zod";
-import type { ControllerOptions, EngineFolders, PredefinedNetworks } from "../cnm/index.ts";
+import type { ControllerOptions, EngineDirs, PredefinedNetworks } from "../cnm/index.ts";
 import { messageOf, parseAddress, parseInterfaceAddress, parsePrefix, WeftError } from "../core/index.ts";
 
 const address = z.string().refine(isAcceptedBy(parseAddress), "it should be an IPv4 or IPv6 address");
@@ -213,7 +213,7 @@ export function controllerOptions(config: DaemonConfig): Omit<ControllerOptions,
     nameservers: config.dns,
     selfRepair: config["weft-self-repair"],
     keepBridgeNetfilter: config["weft-keep-bridge-netfilter"],
-    engineFolders: engineFoldersOf(config),
+    engineDirs: engineDirsOf(config),
   };
 }
 
@@ -236,6 +236,6 @@ export function predefinedNetworks(config: DaemonConfig): PredefinedNetworks {
 }
 
 /** Returns the configured directories for CNI and netavark network files. */
-export function engineFoldersOf(config: DaemonConfig): EngineFolders {
+export function engineDirsOf(config: DaemonConfig): EngineDirs {
   return { cni: config["weft-cni-dir"], netavark: config["weft-netavark-dir"] };
 }

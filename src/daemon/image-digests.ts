@@ -1,30 +1,30 @@
 import { WeftError } from "../core/index.ts";
-import { digestByDocker, type HostEngines } from "../engines/index.ts";
+import { digestViaDocker, type HostEngines } from "../engines/index.ts";
 import { type Images, parseImageName } from "../images/index.ts";
 import type { DigestOf } from "../services/index.ts";
 
 /** How long a deployment waits for a registry to respond. */
-const registryWithinMs = 10_000;
+const registryTimeoutMs = 10_000;
 
 /** Returns a function that resolves an image's digest via Docker or weft, whichever would pull it. */
 export function imageDigests(
-  images: Pick<Images, "isHomemade" | "digestOf">,
+  images: Pick<Images, "isLocalOnly" | "digestOf">,
   engines: Pick<HostEngines, "docker">,
 ): DigestOf {
-  return async (image, login) => {
-    if (await images.isHomemade(image))
+  return async (image, credentials) => {
+    if (await images.isLocalOnly(image))
       throw new WeftError("IMAGE_UNAVAILABLE", "this node has the image, but not from a registry");
-    const signal = AbortSignal.timeout(registryWithinMs);
+    const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
     try {
       return await (docker === undefined
-        ? images.digestOf(parseImageName(image), login, signal)
-        : digestByDocker(docker.api, image, login, signal));
+        ? images.digestOf(parseImageName(image), credentials, signal)
+        : digestViaDocker(docker.api, image, credentials, signal));
     } catch (cause) {
       if (!signal.aborted) throw cause;
       throw new WeftError(
         "IMAGE_UNAVAILABLE",
-        `its registry has not answered within ${registryWithinMs / 1000} s`,
+        `its registry has not answered within ${registryTimeoutMs / 1000} s`,
         { cause },
       );
     }

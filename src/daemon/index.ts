@@ -4,10 +4,10 @@
 
 export { networkLossWarnings } from "../engines/index.ts";
 export {
+  assertNoForeignFiles,
   checkConfig,
   checkStore,
   examineHost,
-  refuseOtherFiles,
   restoreStore,
 } from "./operations/offline-operations.ts";
 export { purgeHost } from "./purge.ts";

@@ -8,7 +8,7 @@ import { type Driver, type DriverKit, driverKit } from "../drivers/index.ts";
 const isFunction = (value: unknown) => typeof value === "function";
 const DriverModule = z.object({ default: z.custom<(kit: DriverKit) => unknown>(isFunction) });
 /** A minimal shape check for driver objects. */
-const Outline = z.object({
+const DriverShape = z.object({
   name: z.string().min(1),
   capabilities: z.object({}),
   planEndpoint: z.custom(isFunction),
@@ -17,16 +17,16 @@ const Outline = z.object({
 /** Loads driver modules from `paths`. Throws INVALID_CONFIG. */
 export function loadDrivers(paths: readonly string[]): readonly Driver[] {
   return paths.map((path) => {
-    const refusal = (why: string, cause?: unknown) =>
+    const invalid = (why: string, cause?: unknown) =>
       new WeftError("INVALID_CONFIG", `weft-drivers: ${path}: ${why}`, { cause });
     let driver: unknown;
     try {
       driver = DriverModule.safeParse(createRequire(path)(path)).data?.default(driverKit);
     } catch (error) {
-      throw refusal(messageOf(error).split("\n")[0] ?? "", error);
+      throw invalid(messageOf(error).split("\n")[0] ?? "", error);
     }
-    if (!Outline.safeParse(driver).success)
-      throw refusal("its default export should be a function that returns a driver");
+    if (!DriverShape.safeParse(driver).success)
+      throw invalid("its default export should be a function that returns a driver");
     return driver as Driver; // zod's output would drop the other methods
   });
 }

@@ -16,11 +16,11 @@ const secrets = [
 ];
 
 /** Maximum bytes to buffer while the log is unwritable. Lines beyond that are dropped. */
-const longestBacklog = 256 * 1024;
+const maxBacklogBytes = 256 * 1024;
 
 /** Opens the daemon's log on stderr. Write errors, as on a full disk or closed TTY, are ignored. */
 export function openLog(level: string): DaemonLog {
-  const destination = pino.destination({ dest: 2, sync: true, maxLength: longestBacklog });
+  const destination = pino.destination({ dest: 2, sync: true, maxLength: maxBacklogBytes });
   destination.on("error", () => {}); // there is nowhere to report the error
   return pino(
     {

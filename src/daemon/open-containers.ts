@@ -9,7 +9,7 @@ import { Launcher } from "../runtime/index.ts";
 import { Volumes } from "../volumes/index.ts";
 import type { DaemonConfig } from "./config.ts";
 
-interface ContainerSurroundings {
+interface ContainerDeps {
   /** The daemon's root directory, with symlinks resolved. */
   readonly root: string;
   readonly controller: Controller;
@@ -28,9 +28,8 @@ interface ContainerSurroundings {
  * Initializes the built-in container runtime and reattaches to containers started by a previous daemon.
  * Appends cleanup functions to `undo`.
  */
-export async function openContainers(surroundings: ContainerSurroundings, undo: (() => unknown)[]) {
-  const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } =
-    surroundings;
+export async function openContainers(deps: ContainerDeps, undo: (() => unknown)[]) {
+  const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } = deps;
   const onError = (what: string, error: unknown) =>
     log.error({ component: "containers", what, err: error }, "failed");
   const launcher = new Launcher({ root, onLogError: (error) => onError("rotate a log", error) });
@@ -60,9 +59,9 @@ export async function openContainers(surroundings: ContainerSurroundings, undo: 
     runner: launcher,
     images,
     volumes,
-    onRun: (record, command) => {
-      health.watch(record, command);
-      discovery.renewIn(record.name, command.process.pid, record.config.Command?.Mounts ?? []);
+    onRun: (record, container) => {
+      health.watch(record, container);
+      discovery.remountIn(record.name, container.process.pid, record.config.Command?.Mounts ?? []);
     },
     clock,
     jobs,

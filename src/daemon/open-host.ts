@@ -3,11 +3,11 @@ import { isAbsolute, join } from "node:path";
 import type { HostService } from "../api/index.ts";
 import { HostChannels } from "../channels/index.ts";
 import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
-import { Controller, checkRecords, dockerPlugins, hasRecords, openParts } from "../cnm/index.ts";
-import { type ContainerManager, ContainerRegistry, endCommands } from "../containers/index.ts";
+import { Controller, checkRecords, dockerPlugins, hasRecords, openDeps } from "../cnm/index.ts";
+import { type ContainerManager, ContainerRegistry, stopContainers } from "../containers/index.ts";
 import {
   type DaemonLog,
-  type Folders,
+  type Dirs,
   isWeftError,
   Jobs,
   runAll,
@@ -34,7 +34,7 @@ import {
   reportControllerEvent,
 } from "../explain/index.ts";
 import { LinuxFacts } from "../facts/index.ts";
-import { HostNames, HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
+import { HostDns, HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
 import { Launcher } from "../runtime/index.ts";
 import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
 import {
@@ -51,7 +51,7 @@ import {
   controllerOptions,
   type DaemonConfig,
   defaultConfig,
-  engineFoldersOf,
+  engineDirsOf,
   predefinedNetworks,
   readConfig,
 } from "./config.ts";
@@ -64,11 +64,11 @@ import { HostCluster } from "./operations/host-cluster.ts";
 import { makeStatePrivate } from "./operations/offline-operations.ts";
 import { planRequest } from "./operations/planner.ts";
 
-interface HostOptions extends Folders {
+interface HostOptions extends Dirs {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
   /** Set when opening for a purge. Predefined networks are not updated, as their config is unknown. */
-  readonly purges?: true;
+  readonly purge?: true;
   /** Called when a plugin fails to remove something. */
   readonly onLeftover?: (message: string) => void;
   /** Whether the daemon has been notified that the host is shutting down. */
@@ -95,7 +95,7 @@ export interface OpenHost {
 type Undo = (() => unknown)[];
 
 /** How often to poll for missing container labels, since Podman's API may be enabled at any time. */
-const askForLabelsEveryMs = 3000;
+const labelPollMs = 3000;
 
 /** Cluster features beyond node membership and overlay networks. */
 const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, policyFeature, probeFeature];
@@ -105,12 +105,12 @@ const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, poli
  * whatever was opened. Throws INVALID_CONFIG, CONTROLLER_RUNNING, or another startup error.
  */
 export async function openHost(options: HostOptions): Promise<OpenHost> {
-  for (const folder of [options.root, options.run]) {
-    if (!isAbsolute(folder))
-      throw new WeftError("INVALID_CONFIG", `invalid directory ${folder}: it should be an absolute path`);
+  for (const dir of [options.root, options.run]) {
+    if (!isAbsolute(dir))
+      throw new WeftError("INVALID_CONFIG", `invalid directory ${dir}: it should be an absolute path`);
   }
   const config = options.config === undefined ? defaultConfig : readConfig(options.config);
-  const log = openLog(options.purges ? "silent" : config["log-level"]);
+  const log = openLog(options.purge ? "silent" : config["log-level"]);
   captureConsole(log);
   const undo: Undo = [];
   try {
@@ -135,7 +135,7 @@ async function createPredefined(controller: Controller, config: DaemonConfig, jo
     if (!isWeftError(error, "POOLS_EXHAUSTED") && !isWeftError(error, "POOL_OVERLAP")) throw error;
     const job = jobs.add("network bridge");
     job.fail(error);
-    void job.retry({ pauseMs: 1000 }, create);
+    void job.retry({ delayMs: 1000 }, create);
     return [`weft runs without the network bridge for now: ${error.message}`];
   }
 }
@@ -159,31 +159,31 @@ async function open(
   const ownNetns = openSync("/proc/self/ns/net", "r");
   undo.push(() => closeSync(ownNetns));
   const hostNetns = `/proc/${process.pid}/fd/${ownNetns}`;
-  const ending = new AbortController();
-  const extraDrivers = loadDrivers(options.purges ? savedDriverPaths(root) : config["weft-drivers"]);
-  const controllerParts = await openParts({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
+  const closing = new AbortController();
+  const extraDrivers = loadDrivers(options.purge ? savedDriverPaths(root) : config["weft-drivers"]);
+  const controllerDeps = await openDeps({ root, hostNetns, extraDrivers, ...controllerOptions(config) });
   const jobs = new Jobs({ clock, random, log });
   const node: ClusterNode = new ClusterNode({
-    ...controllerParts,
+    ...controllerDeps,
     jobs,
     features: [...features, clusterHistory((loss) => lossText(node.records, loss), events, log)],
     log: log.child({ component: "cluster" }),
   });
   const controller = await Controller.assemble(
     {
-      ...controllerParts,
+      ...controllerDeps,
       overlay: node.overlay,
-      ipamDrivers: [...controllerParts.ipamDrivers, node.overlay.ipam],
+      ipamDrivers: [...controllerDeps.ipamDrivers, node.overlay.ipam],
       plugins: dockerPlugins({
-        answerLimitMs: config["weft-plugin-timeout"] * 1000,
-        onLeftBehind: (error) => {
+        timeoutMs: config["weft-plugin-timeout"] * 1000,
+        onLeak: (error) => {
           log.warn({ component: "plugins", err: error }, "left to the plugin");
           options.onLeftover?.(`a driver could not clean up: ${error.message}`);
         },
-        isFinal: options.purges === true,
-        ending: ending.signal,
+        isFinal: options.purge === true,
+        shutdown: closing.signal,
       }),
-      held: [...controllerParts.held, node.overlay.announcer],
+      held: [...controllerDeps.held, node.overlay.announcer],
     },
     (event) => {
       node.handleEvent(event);
@@ -191,23 +191,23 @@ async function open(
     },
   );
   undo.push(() => controller.close());
-  undo.push(() => ending.abort()); // or the controller would wait on hung plugins
+  undo.push(() => closing.abort()); // or the controller would wait on hung plugins
   const registry = new ContainerRegistry(controller.own("containers"), (name) => whereTasksRun(node, name));
   // Runs after the cluster is notified of the shutdown, but while container DNS still works.
-  undo.push(() => (options.isShuttingDown?.() === true ? endAllCommands(root, registry) : undefined));
+  undo.push(() => (options.isShuttingDown?.() === true ? stopAllContainers(root, registry) : undefined));
   const following = new AbortController();
   undo.push(() => following.abort());
-  if (options.purges === true) following.abort();
+  if (options.purge === true) following.abort();
   const follower = new PolicyFollower(
     node.records,
     controller.policies,
     jobs.group(following.signal, "cluster"),
   );
   const warnings: string[] = [];
-  if (options.purges !== true) {
-    warnings.push(...(await createPredefined(controller, config, jobs.group(ending.signal))));
-    const job = jobs.group(ending.signal).add("connection limit");
-    void job.repeat({ pauseMs: 1000 }, async () =>
+  if (options.purge !== true) {
+    warnings.push(...(await createPredefined(controller, config, jobs.group(closing.signal))));
+    const job = jobs.group(closing.signal).add("connection limit");
+    void job.repeat({ delayMs: 1000 }, async () =>
       job.runAgainIn(await controller.connectionLimit.reconcile()),
     );
     node.start(controller);
@@ -216,7 +216,7 @@ async function open(
   }
   const probing = new AbortController();
   undo.push(() => probing.abort());
-  if (options.purges === true) probing.abort();
+  if (options.purge === true) probing.abort();
   const prober = new NodeProber(
     { node, controller, hostNetns, clock },
     jobs.group(probing.signal, "cluster"),
@@ -226,14 +226,14 @@ async function open(
   const realRoot = realpathSync(root); // the OCI runtime rejects symlinks
   const discovery = new DiscoverySocket({ run, node, clock, jobs });
   undo.push(() => discovery.close());
-  if (options.purges !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
+  if (options.purge !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
   const docker = new DockerImages(() => engines.dockerSocket);
   const { launcher, health, images, volumes, manager } = await openContainers(
     { root: realRoot, controller, registry, docker, discovery, events, config, clock, random, jobs, log },
     undo,
   );
 
-  const names = new HostNames({ controller, clock, jobs: jobs.group(ending.signal, "exposed networks") });
+  const names = new HostDns({ controller, clock, jobs: jobs.group(closing.signal, "exposed networks") });
   const networks = new HostNetworks({
     names,
     controller,
@@ -255,7 +255,7 @@ async function open(
     ...(await hostMetrics({ controller, registry, node, jobs })),
     ...clusterMetrics(node, prober),
   ]);
-  const parts = {
+  const deps = {
     controller,
     cluster: node,
     name: () => node.questions.hostnameOf(node.questions.own),
@@ -264,7 +264,7 @@ async function open(
     jobs,
     facts,
     registry,
-    folders: { root, run },
+    dirs: { root, run },
     config,
     clock,
     version: weftVersion,
@@ -274,9 +274,9 @@ async function open(
     engines: () => engines.engines(),
   };
   const host = new Host({
-    ...parts,
+    ...deps,
     manager,
-    plan: (request) => planRequest({ ...parts, random, images }, request),
+    plan: (request) => planRequest({ ...deps, random, images }, request),
   });
   const engines: HostEngines = new HostEngines({
     controller,
@@ -284,8 +284,8 @@ async function open(
     registry,
     attachments: new Attachments({ controller, registry, manager, networks }),
     records: controller.own("engines"),
-    engineFolders: engineFoldersOf(config),
-    volumesOfTasks: () => volumesOfTasks(node.records),
+    engineDirs: engineDirsOf(config),
+    taskVolumes: () => volumesOfTasks(node.records),
     clock,
     jobs,
     log,
@@ -308,7 +308,7 @@ async function open(
     executors,
     secretFiles: new SecretFiles(realRoot),
     addressesOf: (selector) => controller.selectedAddresses(selector),
-    onRun: ({ name, container }, pid) => discovery.renewIn(name, pid, container.Command.Mounts),
+    onRun: ({ name, container }, pid) => discovery.remountIn(name, pid, container.Command.Mounts),
     clock,
     jobs,
   });
@@ -316,16 +316,16 @@ async function open(
   undo.push(() => (options.isShuttingDown?.() === true ? agent.stopWriters() : undefined));
   const channels = new HostChannels({ node, executors, registry, manager, launcher, host, clock });
   undo.push(() => channels.close());
-  const explain = new HostExplain({ ...parts, node, prober, host, events, hostNetns, random }, ending.signal);
+  const explain = new HostExplain({ ...deps, node, prober, host, events, hostNetns, random }, closing.signal);
   await engines.restore();
-  if (options.purges !== true) {
+  if (options.purge !== true) {
     await jobs.add("save driver paths").attempt(() => saveDriverPaths(root, config["weft-drivers"]));
     agent.start();
     names.keepRegistered();
-    const labels = jobs.group(ending.signal, "podman").add("labels of containers");
-    void labels.repeat({ pauseMs: askForLabelsEveryMs }, () => engines.askForLabels());
-    const rotation = jobs.group(ending.signal).add("log rotation");
-    void rotation.repeat({ pauseMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));
+    const labels = jobs.group(closing.signal, "podman").add("labels of containers");
+    void labels.repeat({ delayMs: labelPollMs }, () => engines.refreshLabels());
+    const rotation = jobs.group(closing.signal).add("log rotation");
+    void rotation.repeat({ delayMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));
   }
   events.add({ Type: "daemon", Action: "start", Actor: { Id: "", Name: weftVersion } });
   started();
@@ -363,9 +363,9 @@ async function open(
 }
 
 /** Uses a separate launcher, since monitoring has stopped so that restart policies don't trigger. */
-async function endAllCommands(root: string, registry: ContainerRegistry): Promise<void> {
+async function stopAllContainers(root: string, registry: ContainerRegistry): Promise<void> {
   const launcher = new Launcher({ root: realpathSync(root) });
-  await endCommands(registry.all(), launcher).finally(() => launcher.close());
+  await stopContainers(registry.all(), launcher).finally(() => launcher.close());
 }
 
 /** Marker file that exists while the daemon is starting. Cleared on reboot. */
@@ -376,7 +376,7 @@ const startingFile = "starting";
  * completed, the store is first checked in a subprocess, because LMDB can crash on a corrupt file without any
  * error message. Throws STORE with recovery advice.
  */
-async function markStart({ root, run }: Folders): Promise<() => void> {
+async function markStart({ root, run }: Dirs): Promise<() => void> {
   const file = join(run, startingFile);
   if (existsSync(file) && hasRecords(root)) await checkRecords({ root });
   writeFileSync(file, `${process.pid}\n`, { mode: 0o600 });

@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { type Engine, serveHttp } from "../api/index.ts";
-import { type Folders, isWeftError, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
+import { type Dirs, isWeftError, messageOf, runAll, socketPath, WeftError } from "../core/index.ts";
 import { disconnectUsers, networkLossWarnings } from "../engines/index.ts";
 import { type OpenHost, openHost } from "./open-host.ts";
-import { entriesOf, refuseOtherFiles, removeFolder } from "./operations/offline-operations.ts";
+import { assertNoForeignFiles, entriesOf, removeDir } from "./operations/offline-operations.ts";
 
 interface PurgeOptions {
   /** Whether to delete named volumes too. */
@@ -23,13 +23,13 @@ const stopTimeoutMs = 90_000;
  * DIRECTORY_NOT_OWNED and CLUSTER_IN_USE before removing anything. After any other error, the store is kept so
  * that the purge can be retried.
  */
-export async function purgeHost(folders: Folders, options: PurgeOptions): Promise<string | undefined> {
-  refuseOtherFiles(folders);
+export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<string | undefined> {
+  assertNoForeignFiles(dirs);
   const { onLeftover } = options;
-  const host = await openHost({ ...folders, purges: true, onLeftover });
+  const host = await openHost({ ...dirs, purge: true, onLeftover });
   const { service, controller, node, log, config } = host;
   try {
-    if (node.isOneOfManagers)
+    if (node.isQuorumMember)
       throw new WeftError(
         "CLUSTER_IN_USE",
         "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
@@ -37,7 +37,7 @@ export async function purgeHost(folders: Folders, options: PurgeOptions): Promis
     const engines = await service.engines.engines();
     await options.confirm(await networkLossWarnings(engines, service.host.containers({}, { all: true })));
     // Podman's network plugin calls the API to disconnect a container.
-    const listen = { socketPath: socketPath(folders.run) };
+    const listen = { socketPath: socketPath(dirs.run) };
     const server = await serveHttp(service, { listen, group: config.group, log });
     await removeWorkloads(host, engines, onLeftover).finally(() => server.close(0));
     if (options.volumes) await service.volumes.pruneVolumes({});
@@ -46,9 +46,9 @@ export async function purgeHost(folders: Folders, options: PurgeOptions): Promis
   } finally {
     await host.close();
   }
-  const volumes = join(folders.root, "volumes");
+  const volumes = join(dirs.root, "volumes");
   const keep = !options.volumes && entriesOf(volumes).length > 0;
-  for (const folder of [folders.root, folders.run]) await removeFolder(folder, keep ? "volumes" : undefined);
+  for (const dir of [dirs.root, dirs.run]) await removeDir(dir, keep ? "volumes" : undefined);
   return keep ? volumes : undefined;
 }
 
@@ -67,7 +67,7 @@ async function removeWorkloads(
   for (const { Name } of engines)
     await service.engines.removeEngine(Name).catch(report(`cannot remove weft's networks from ${Name}`));
   // Leave last, because the managers then start this node's tasks elsewhere.
-  await node.leaveForGood().catch((error: unknown) => {
+  await node.decommission().catch((error: unknown) => {
     if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // not a member
     onLeftover(`cannot leave the cluster (${messageOf(error)}): run weft node rm on a manager`);
   });

@@ -1,16 +1,16 @@
 import { setFlagsFromString } from "node:v8";
 import { serveHttp } from "../api/index.ts";
-import { type Folders, socketPath, weftVersion } from "../core/index.ts";
+import { type Dirs, socketPath, weftVersion } from "../core/index.ts";
 import { openHost } from "./open-host.ts";
 
 /** Daemon options. The daemon manages the network namespace that it was started in. */
-export interface DaemonOptions extends Folders {
+export interface DaemonOptions extends Dirs {
   /** Path of the configuration file. Default: no file. */
   readonly config?: string | undefined;
   /** Called once state is restored and the API socket is serving, with any startup warnings. */
   readonly onReady?: (warnings: readonly string[]) => void;
   /** Called once when shutdown starts, before anything is closed. */
-  readonly onEnding?: () => void;
+  readonly onStopping?: () => void;
 }
 
 /** How long shutdown waits for in-flight requests. */
@@ -36,7 +36,7 @@ function stopSignal(): Promise<NodeJS.Signals> {
  * INVALID_CONFIG, CONTROLLER_RUNNING, or another error.
  */
 export async function runDaemon(options: DaemonOptions): Promise<void> {
-  const ended = stopSignal();
+  const stopped = stopSignal();
   // On large machines, V8 lets garbage grow to 3x the live heap. Leave that memory for containers.
   setFlagsFromString("--heap-growing-percent=50");
   let isShuttingDown = false;
@@ -56,11 +56,11 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     metrics
       .load()
       .catch((error: unknown) => log.error({ component: "metrics", err: error }, "cannot load the metrics"));
-    const signal = await ended;
+    const signal = await stopped;
     isShuttingDown = signal === "SIGPWR";
-    options.onEnding?.();
+    options.onStopping?.();
     log.info({ component: "daemon", signal }, "ending");
-    await server.close(shutdownTimeoutMs, () => manager.giveUp());
+    await server.close(shutdownTimeoutMs, () => manager.abortWaits());
   } finally {
     await open.close();
   }

@@ -6,7 +6,7 @@ import { listenOnPath, type Mount, statusOf } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { type Clock, discoverySocketPath, type Jobs, messageOf } from "../core/index.ts";
 import { renewBindMount } from "../kernel/index.ts";
-import { answerTo, apiVersion } from "./routes.ts";
+import { apiVersion, handleRequest } from "./routes.ts";
 import { readSwarm, type Swarm } from "./swarm.ts";
 
 export interface DiscoverySocketInit {
@@ -18,9 +18,9 @@ export interface DiscoverySocketInit {
 }
 
 /** How long a cluster snapshot is cached. Traefik sends one request per service and per task. */
-const freshMs = 1000;
+const cacheTtlMs = 1000;
 /** Bounds memory, as each connection can buffer a response. Traefik and Prometheus need only a few. */
-const mostConnections = 64;
+const maxConnections = 64;
 
 /**
  * A read-only substitute for the Docker socket. Its clients are Internet-facing, so it never exposes
@@ -40,14 +40,14 @@ export class DiscoverySocket {
     this.#init = init;
     this.#path = discoverySocketPath(init.run);
     this.#server.on("connection", (socket) => this.#admit(socket));
-    this.#server.on("request", (request, response) => void this.#answer(request, response));
+    this.#server.on("request", (request, response) => void this.#respond(request, response));
   }
 
   /** Starts listening on the socket. Throws kernel errors. */
   async listen(): Promise<void> {
     mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
     const access = { mode: 0o666, group: "root", groupFile: "/etc/group" };
-    this.#removeFile = await listenOnPath(this.#server, this.#path, access, mostConnections);
+    this.#removeFile = await listenOnPath(this.#server, this.#path, access, maxConnections);
   }
 
   close(): void {
@@ -60,7 +60,7 @@ export class DiscoverySocket {
    * Remounts the socket in a running container after a daemon restart, since its bind mount still points to
    * the old, dead socket. Failures are reported by `weft doctor`.
    */
-  renewIn(container: string, pid: number, mounts: readonly Mount[]): void {
+  remountIn(container: string, pid: number, mounts: readonly Mount[]): void {
     for (const { Type, Source, Target } of mounts)
       if (Type === "bind" && Source === this.#path)
         void this.#init.jobs
@@ -75,18 +75,18 @@ export class DiscoverySocket {
       false,
     );
     const [oldest] = this.#connections.keys();
-    if (oldest !== undefined && this.#connections.size > mostConnections)
+    if (oldest !== undefined && this.#connections.size > maxConnections)
       this.#connections.delete(oldest.destroy());
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
     const { socket } = request;
     // Reject pipelining: a client that never reads could fill the daemon's memory with responses.
     if (this.#connections.get(socket) !== false) return void socket.destroy();
     this.#connections.set(socket, true);
     response.once("finish", () => this.#connections.has(socket) && this.#connections.set(socket, false));
-    const { status, body } = await answerTo(request, () => this.#swarm()).then(
-      (answer) => ({ status: 200, body: answer }),
+    const { status, body } = await handleRequest(request, () => this.#swarm()).then(
+      (result) => ({ status: 200, body: result }),
       (error: unknown) => ({ status: statusOf(error), body: { message: messageOf(error) } }),
     );
     const isText = typeof body === "string";
@@ -103,7 +103,7 @@ export class DiscoverySocket {
     const last = { swarm: readSwarm(node), until: Number.POSITIVE_INFINITY };
     this.#last = last;
     const expire = () => {
-      last.until = clock.monotonic() + freshMs;
+      last.until = clock.monotonic() + cacheTtlMs;
     };
     last.swarm.then(expire, expire);
     return last.swarm;

@@ -12,7 +12,7 @@ import { withVipLabel } from "./traefik-labels.ts";
 export const apiVersion = "1.44";
 
 /** Returns a response body (text or JSON). Throws for an invalid request or if `readSwarm` fails. */
-export async function answerTo(
+export async function handleRequest(
   { method, url = "", headers }: Pick<IncomingMessage, "method" | "url" | "headers">,
   readSwarm: () => Promise<Swarm>,
 ): Promise<unknown> {
@@ -61,7 +61,7 @@ export async function answerTo(
 }
 
 /** The fields that the `id`, `name` and `label` filters match against. */
-interface Identity {
+interface FilterFields {
   readonly id: string;
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -75,20 +75,20 @@ const DockerFilters = z.record(
 
 /** Returns a function that selects one item by `id` or, with no ID, all that match the filters. */
 function selector(id: string | undefined, filters: string | null) {
-  return <Item>(items: readonly Item[], identityOf: (item: Item) => Identity, keys: FilterKeys<Item>) => {
+  return <Item>(items: readonly Item[], fieldsOf: (item: Item) => FilterFields, keys: FilterKeys<Item>) => {
     if (id !== undefined) {
-      const found = items.find((item) => [identityOf(item).id, identityOf(item).name].includes(id));
+      const found = items.find((item) => [fieldsOf(item).id, fieldsOf(item).name].includes(id));
       if (found === undefined) throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
       return found;
     }
     // Match by prefix. weft's own API accepts regexes, but untrusted clients could use those for ReDoS.
-    const passes = filterBy<Item>(parseFilters(filters), {
-      id: (item, value) => identityOf(item).id.startsWith(value),
-      name: (item, value) => identityOf(item).name.startsWith(value),
-      label: (item, value) => hasLabel(identityOf(item).labels, value),
+    const matches = filterBy<Item>(parseFilters(filters), {
+      id: (item, value) => fieldsOf(item).id.startsWith(value),
+      name: (item, value) => fieldsOf(item).name.startsWith(value),
+      label: (item, value) => hasLabel(fieldsOf(item).labels, value),
       ...keys,
     });
-    return items.filter(passes);
+    return items.filter(matches);
   };
 }
 

@@ -35,22 +35,22 @@ export async function readSwarm(node: ClusterNode) {
   // Task addresses are only available through gossip.
   const used = [...new Set(virtuals.map(({ network }) => network))];
   const endpoints = (await Promise.all(used.map((network) => node.networks.endpoints(network)))).flat();
-  const endpointsOfTasks = new Map<string, NodeEndpoint[]>();
+  const taskEndpoints = new Map<string, NodeEndpoint[]>();
   for (const endpoint of endpoints)
     for (const key of endpoint.names.map((name) => `${endpoint.node} ${name}`))
-      endpointsOfTasks.set(key, [...(endpointsOfTasks.get(key) ?? []), endpoint]);
+      taskEndpoints.set(key, [...(taskEndpoints.get(key) ?? []), endpoint]);
 
   const services = new Map(serviceTable.list(store).map((service) => [service.id, service]));
   const vipsOf = ({ id }: ServiceRecord) =>
     virtualTable
       .list(store, id)
       .flatMap(({ network, vips }) =>
-        withLengths(vips, networks.get(network)).map((Addr) => ({ NetworkID: network, Addr })),
+        primaryCidr(vips, networks.get(network)).map((Addr) => ({ NetworkID: network, Addr })),
       );
   const attachmentsOf = (task: FilledTask) =>
-    (endpointsOfTasks.get(`${task.node} ${task.name}`) ?? []).map(({ network, addresses }) => ({
+    (taskEndpoints.get(`${task.node} ${task.name}`) ?? []).map(({ network, addresses }) => ({
       Network: { ID: network, Spec: { Name: networks.get(network)?.name } },
-      Addresses: withLengths(addresses, networks.get(network)),
+      Addresses: primaryCidr(addresses, networks.get(network)),
     }));
   return {
     networks: Array.from(networks.values(), networkOf),
@@ -70,7 +70,7 @@ export async function readSwarm(node: ClusterNode) {
 }
 
 /** Returns one CIDR address, preferring IPv4. With two, Prometheus would scrape each task twice. */
-function withLengths(addresses: readonly IpAddress[], network: ClusterNetwork | undefined): string[] {
+function primaryCidr(addresses: readonly IpAddress[], network: ClusterNetwork | undefined): string[] {
   const address = addresses.find(isIpv4) ?? addresses[0];
   const subnet = network?.subnets.find(
     ({ family }) => family === (address && isIpv4(address) ? 4 : 6),

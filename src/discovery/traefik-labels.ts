@@ -14,14 +14,14 @@ export function withVipLabel(service: Service, userAgent = ""): Service {
   const keys = Object.keys(Labels)
     .map((key) => key.toLowerCase())
     .filter((key) => key.startsWith("traefik."));
-  const isChosen = keys.some((key) => key.endsWith(".lbswarm") || key.includes(".sticky"));
-  if (keys.length === 0 || isChosen || service.Endpoint.VirtualIPs.length === 0) return service;
+  const isOverridden = keys.some((key) => key.endsWith(".lbswarm") || key.includes(".sticky"));
+  if (keys.length === 0 || isOverridden || service.Endpoint.VirtualIPs.length === 0) return service;
   // Traefik ignores a service with both traefik.docker.* and traefik.swarm.* labels, and only supports the
   // latter since 3.2.2.
   const isOld = /^Traefik v?(2\.|3\.[01]\.|3\.2\.[01]\b)/.test(userAgent);
-  const family = isOld || keys.some((key) => key.startsWith("traefik.docker.")) ? "docker" : "swarm";
+  const provider = isOld || keys.some((key) => key.startsWith("traefik.docker.")) ? "docker" : "swarm";
   return {
     ...service,
-    Spec: { ...service.Spec, Labels: { ...Labels, [`traefik.${family}.lbswarm`]: "true" } },
+    Spec: { ...service.Spec, Labels: { ...Labels, [`traefik.${provider}.lbswarm`]: "true" } },
   };
 }

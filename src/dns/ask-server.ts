@@ -1,9 +1,9 @@
 import { addressFromBytes, type Clock, type Family, type IpAddress, type Random } from "../core/index.ts";
-import { isKernelError, openUdpTo, type Peer, sendDatagram, sys } from "../kernel/index.ts";
+import { isKernelError, openUdpTo, type SocketPeer, sendDatagram, sys } from "../kernel/index.ts";
 import { readUpstreamReply, type UpstreamAnswer } from "./forward/upstream-answer.ts";
 import { encodeUpstreamQuery, type UpstreamQuestion } from "./forward/upstream-question.ts";
 import { encodeName } from "./name.ts";
-import { classIn, flag, largestUdpBytes, rcode, readUint16, recordType } from "./protocol.ts";
+import { classIn, flag, maxUdpBytes, rcode, readUint16, recordType } from "./protocol.ts";
 
 /** A DNS query result. `none`: no such address. `failed`: server error. `silent`: no response. */
 export type ServerReply =
@@ -11,40 +11,40 @@ export type ServerReply =
   | { readonly kind: "none" | "failed" | "silent" };
 
 /** A query to a single DNS server, sent from the network namespace at `netns`. */
-export interface ServerQuestion {
+export interface ServerQuery {
   readonly netns: string;
-  readonly server: Omit<Peer, "port">;
+  readonly server: Omit<SocketPeer, "port">;
   readonly name: string;
   readonly family: Family;
-  readonly withinMs: number;
+  readonly timeoutMs: number;
 }
 
 /** The socket polling interval and the query retransmission interval. */
-const readEveryMs = 3;
-const repeatEveryMs = 700;
+const pollMs = 3;
+const retransmitMs = 700;
 
 /** Queries a DNS server for a name's addresses, like a stub resolver. Unreachable means `silent`. */
-export async function askServer(
-  { netns, server, name, family, withinMs }: ServerQuestion,
+export async function queryServer(
+  { netns, server, name, family, timeoutMs }: ServerQuery,
   { clock, random }: { readonly clock: Clock; readonly random: Random },
 ): Promise<ServerReply> {
   const question = questionFor(name, family === 4 ? recordType.A : recordType.AAAA);
   if (question === undefined) return { kind: "none" };
   const id = readUint16(random.bytes(2), 0);
-  const received = Buffer.alloc(largestUdpBytes);
+  const received = Buffer.alloc(maxUdpBytes);
   let fd: number | undefined;
   try {
     fd = openUdpTo(netns, { ...server, port: 53 });
-    const began = clock.monotonic();
-    for (let sent = 0, isOver = false; !isOver; ) {
-      if (clock.monotonic() >= began + sent * repeatEveryMs) {
+    const start = clock.monotonic();
+    for (let sent = 0, timedOut = false; !timedOut; ) {
+      if (clock.monotonic() >= start + sent * retransmitMs) {
         sendDatagram(fd, encodeUpstreamQuery(question, id, true));
         sent++;
       }
-      await clock.sleep(readEveryMs);
-      isOver = clock.monotonic() >= began + withinMs;
+      await clock.sleep(pollMs);
+      timedOut = clock.monotonic() >= start + timeoutMs;
       const length = sys.recvNow(fd, received, "name server");
-      const reply = replyIn(received.subarray(0, length ?? 0), question, id);
+      const reply = parseReply(received.subarray(0, length ?? 0), question, id);
       if (reply !== undefined) return reply;
     }
   } catch (error) {
@@ -56,7 +56,7 @@ export async function askServer(
 }
 
 /** Returns a query for `localhost`, which any DNS server answers without recursion (RFC 6761 §6.3). */
-export function harmlessQuery(): Buffer {
+export function localhostQuery(): Buffer {
   const bytes = Buffer.concat([Buffer.from("\x09localhost\0"), Buffer.of(0, recordType.A, 0, classIn)]);
   return encodeUpstreamQuery(
     { key: "", bytes, type: recordType.A, flags: flag.RD, dnssecOk: false },
@@ -79,13 +79,13 @@ function questionFor(name: string, type: number): UpstreamQuestion | undefined {
 }
 
 /** Returns undefined if the message doesn't match the query. Truncated answers suffice for a trace. */
-function replyIn(message: Buffer, question: UpstreamQuestion, id: number): ServerReply | undefined {
+function parseReply(message: Buffer, question: UpstreamQuestion, id: number): ServerReply | undefined {
   const reply = readUpstreamReply(message, question, id);
   if (reply.kind === "stray") return undefined;
   if (reply.kind === "answer") return addressesIn(reply, question.type);
   if (reply.kind !== "truncated") return { kind: "failed" };
   message.writeUInt16BE(readUint16(message, 2) & ~flag.TC, 2);
-  const part = replyIn(message, question, id);
+  const part = parseReply(message, question, id);
   return part?.kind === "addresses" ? part : { kind: "failed" };
 }
 

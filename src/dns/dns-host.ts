@@ -87,7 +87,7 @@ export class DnsHost {
   /** Restricts the external names `sandbox` may resolve (undefined: all). Survives {@link stop}. */
   restrict(sandbox: Id, rules: NameRules | undefined): void {
     const filter = this.#filters.get(sandbox);
-    const hasOtherServers = !deepEqual(filter?.rules.servers, rules?.servers);
+    const serversChanged = !deepEqual(filter?.rules.servers, rules?.servers);
     filter?.set(rules ?? { patterns: [], others: "forward" });
     if (rules === undefined) this.#filters.delete(sandbox);
     else if (filter === undefined)
@@ -96,7 +96,7 @@ export class DnsHost {
         new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
       );
     const forwarding = this.#forwardings.get(sandbox);
-    if (hasOtherServers && forwarding !== undefined) this.forward(sandbox, forwarding);
+    if (serversChanged && forwarding !== undefined) this.forward(sandbox, forwarding);
   }
 
   /** See {@link Forwarder.flushCache}. */
@@ -125,11 +125,11 @@ export class DnsHost {
       counters: this.#counters,
       upstreams: () => this.#upstreamsOf(id),
     });
-    const places = {
+    const slots = {
       take: () => this.#connections.take(id),
       release: () => this.#connections.release(id),
     };
-    sandbox.server = serveDns({ ...fds, respond, counters: this.#counters, places });
+    sandbox.server = serveDns({ ...fds, respond, counters: this.#counters, slots });
     try {
       await sandbox.server;
     } catch (error) {
@@ -162,10 +162,10 @@ export class DnsHost {
   /** Stops serving all sandboxes, even if some fail, then throws any errors. */
   async close(): Promise<void> {
     this.#forwarder.close();
-    const ended = await Promise.allSettled([...this.#sandboxes.keys()].map((id) => this.stop(id)));
+    const results = await Promise.allSettled([...this.#sandboxes.keys()].map((id) => this.stop(id)));
     throwAll(
       "closing the DNS servers",
-      ended.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason] : [])),
+      results.flatMap((result) => (result.status === "rejected" ? [result.reason] : [])),
     );
   }
 

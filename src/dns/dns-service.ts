@@ -6,7 +6,7 @@ import type { NameLookup, NameRules } from "./name-filter.ts";
 import type { Publication } from "./name-table.ts";
 import type { ViewConfig } from "./name-view.ts";
 import type { ServerFds } from "./server.ts";
-import type { DnsChange, DnsNews, DnsRequest } from "./worker-messages.ts";
+import type { DnsChange, DnsRequest, LookupEvent } from "./worker-messages.ts";
 
 // Refers to the compiled .js file, because tsc does not rewrite this URL.
 const workerProgram = new URL("./dns-worker.js", import.meta.url);
@@ -25,7 +25,7 @@ export class DnsService {
   readonly crashes = new Events<WeftError>();
   /** Called for restricted sandboxes' lookups. Allowed answers wait for it. Must not reject. */
   onLookup: (lookup: NameLookup) => Promise<void> = async () => {};
-  readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange, DnsNews>;
+  readonly #thread: WorkerThread<DnsRequest, DnsStats | undefined, DnsChange, LookupEvent>;
 
   /**
    * Starts the worker without waiting for it, as startup takes nearly 100 ms. Calls can be made immediately
@@ -34,9 +34,9 @@ export class DnsService {
   constructor(program = workerProgram) {
     this.#thread = new WorkerThread(program, {
       name: "weft-dns",
-      onNews: async ({ number, lookup }) => {
+      onEvent: async ({ number, lookup }) => {
         await this.onLookup(lookup);
-        if (!this.isOver) this.#thread.notify({ kind: "opened", number });
+        if (!this.isClosed) this.#thread.notify({ kind: "opened", number });
       },
       onExit: (crash) => {
         if (crash !== undefined) this.crashes.emit(crash);
@@ -50,8 +50,8 @@ export class DnsService {
   }
 
   /** Whether the worker has exited or the service was closed. */
-  get isOver(): boolean {
-    return this.#thread.isOver;
+  get isClosed(): boolean {
+    return this.#thread.isClosed;
   }
 
   /**

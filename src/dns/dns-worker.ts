@@ -3,24 +3,24 @@ import { setPriority } from "node:os";
 import { parentPort } from "node:worker_threads";
 import { failedCall, WeftError, type WorkerCall, type WorkerReply } from "../core/index.ts";
 import { DnsHost, type DnsStats } from "./dns-host.ts";
-import type { DnsChange, DnsNews, DnsRequest, ToDnsWorker } from "./worker-messages.ts";
+import type { DnsChange, DnsRequest, LookupEvent, ToDnsWorker } from "./worker-messages.ts";
 
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "dns-worker runs in a worker thread only");
 /** Callbacks that resume each reported lookup once the main thread acknowledges its event ID. */
 const reported = new Map<number, () => void>();
-let lastNews = 0;
+let lastEventId = 0;
 const host = new DnsHost(
   (lookup) =>
     new Promise((resolve) => {
-      reported.set(++lastNews, resolve);
-      post({ kind: "news", news: { number: lastNews, lookup } });
+      reported.set(++lastEventId, resolve);
+      post({ kind: "event", event: { number: lastEventId, lookup } });
     }),
 );
 
 port.on("message", (messages: readonly ToDnsWorker[]) => {
   for (const message of messages) {
-    if ("call" in message) void answer(message);
+    if ("call" in message) void respond(message);
     else change(message);
   }
 });
@@ -39,7 +39,7 @@ function raisePriority(): void {
   }
 }
 
-function post(reply: WorkerReply<DnsStats | undefined, DnsNews>): void {
+function post(reply: WorkerReply<DnsStats | undefined, LookupEvent>): void {
   port?.postMessage(reply);
 }
 
@@ -70,7 +70,7 @@ function change(change: DnsChange): void {
   }
 }
 
-async function answer(request: WorkerCall<DnsRequest>): Promise<void> {
+async function respond(request: WorkerCall<DnsRequest>): Promise<void> {
   const { call } = request;
   try {
     post({ kind: "done", call, result: await perform(request) });

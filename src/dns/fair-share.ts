@@ -5,13 +5,13 @@
  * a factor of 1 (Choudhury and Hahne, "Dynamic queue length thresholds for shared-memory packet switches",
  * IEEE/ACM Transactions on Networking, 1998).
  */
-export class FairShare<Claimant> {
-  readonly #places: number;
-  readonly #taken = new Map<Claimant, number>();
+export class FairShare<Client> {
+  readonly #slots: number;
+  readonly #taken = new Map<Client, number>();
   #total = 0;
 
-  constructor(places: number) {
-    this.#places = places;
+  constructor(slots: number) {
+    this.#slots = slots;
   }
 
   /** The number of slots in use. */
@@ -20,30 +20,30 @@ export class FairShare<Claimant> {
   }
 
   /** The number of free slots. */
-  get left(): number {
-    return this.#places - this.#total;
+  get free(): number {
+    return this.#slots - this.#total;
   }
 
-  /** Returns the number of slots that `claimant` holds. */
-  takenBy(claimant: Claimant): number {
-    return this.#taken.get(claimant) ?? 0;
+  /** Returns the number of slots that `client` holds. */
+  takenBy(client: Client): number {
+    return this.#taken.get(client) ?? 0;
   }
 
-  /** Acquires a slot. Returns false if `claimant` already holds as many slots as remain free. */
-  take(claimant: Claimant): boolean {
-    const own = this.takenBy(claimant);
-    if (own >= this.left) return false;
-    this.#taken.set(claimant, own + 1);
+  /** Acquires a slot. Returns false if `client` already holds as many slots as remain free. */
+  take(client: Client): boolean {
+    const held = this.takenBy(client);
+    if (held >= this.free) return false;
+    this.#taken.set(client, held + 1);
     this.#total++;
     return true;
   }
 
-  /** Releases one slot. A no-op if `claimant` holds none. */
-  release(claimant: Claimant): void {
-    const own = this.takenBy(claimant);
-    if (own === 0) return;
-    if (own === 1) this.#taken.delete(claimant);
-    else this.#taken.set(claimant, own - 1);
+  /** Releases one slot. A no-op if `client` holds none. */
+  release(client: Client): void {
+    const held = this.takenBy(client);
+    if (held === 0) return;
+    if (held === 1) this.#taken.delete(client);
+    else this.#taken.set(client, held - 1);
     this.#total--;
   }
 }

@@ -15,8 +15,8 @@ export class Framer {
   #chunk: Uint8Array = new Uint8Array(0);
   #at = 0;
   /** A partial message, including its length prefix, carried over between chunks. Empty if none. */
-  #begun: Uint8Array = new Uint8Array(0);
-  #begunBytes = 0;
+  #partial: Uint8Array = new Uint8Array(0);
+  #partialBytes = 0;
 
   constructor(maxBytes: number) {
     this.#maxBytes = maxBytes;
@@ -31,49 +31,49 @@ export class Framer {
 
   /** Returns the next complete message, if any. The stream is unusable after "too-long". */
   next(): Frame | undefined {
-    return this.#begunBytes === 0 ? this.#fromChunk() : this.#fromBegun();
+    return this.#partialBytes === 0 ? this.#fromChunk() : this.#fromPartial();
   }
 
   #fromChunk(): Frame | undefined {
     const left = this.#chunk.length - this.#at;
     if (left === 0) return undefined;
-    if (left < lengthBytes) return this.#begin(lengthBytes);
+    if (left < lengthBytes) return this.#startPartial(lengthBytes);
     const length = this.#lengthAt(this.#chunk, this.#at);
     if (length > this.#maxBytes) return { kind: "too-long", length };
-    if (left < lengthBytes + length) return this.#begin(lengthBytes + length);
+    if (left < lengthBytes + length) return this.#startPartial(lengthBytes + length);
     const start = this.#at + lengthBytes;
     this.#at = start + length;
     return { kind: "message", message: this.#chunk.subarray(start, this.#at) };
   }
 
   /** Copies the rest of the chunk, so that the chunk's memory can be freed. */
-  #begin(wanted: number): undefined {
-    this.#begun = new Uint8Array(wanted);
+  #startPartial(wanted: number): undefined {
+    this.#partial = new Uint8Array(wanted);
     this.#fill();
   }
 
-  #fromBegun(): Frame | undefined {
+  #fromPartial(): Frame | undefined {
     this.#fill();
-    if (this.#begunBytes < this.#begun.length) return undefined;
-    const length = this.#lengthAt(this.#begun, 0);
+    if (this.#partialBytes < this.#partial.length) return undefined;
+    const length = this.#lengthAt(this.#partial, 0);
     if (length > this.#maxBytes) return { kind: "too-long", length };
-    if (this.#begun.length < lengthBytes + length) {
+    if (this.#partial.length < lengthBytes + length) {
       const longer = new Uint8Array(lengthBytes + length);
-      longer.set(this.#begun);
-      this.#begun = longer;
-      return this.#fromBegun();
+      longer.set(this.#partial);
+      this.#partial = longer;
+      return this.#fromPartial();
     }
-    const message = this.#begun.subarray(lengthBytes);
-    this.#begun = new Uint8Array(0);
-    this.#begunBytes = 0;
+    const message = this.#partial.subarray(lengthBytes);
+    this.#partial = new Uint8Array(0);
+    this.#partialBytes = 0;
     return { kind: "message", message };
   }
 
   #fill(): void {
-    const wanted = this.#begun.length - this.#begunBytes;
+    const wanted = this.#partial.length - this.#partialBytes;
     const part = this.#chunk.subarray(this.#at, this.#at + wanted);
-    this.#begun.set(part, this.#begunBytes);
-    this.#begunBytes += part.length;
+    this.#partial.set(part, this.#partialBytes);
+    this.#partialBytes += part.length;
     this.#at += part.length;
   }
 

@@ -2,9 +2,9 @@
 // Start with restarting-resolver.ts.
 // May import: kernel, core.
 
-export { askServer, harmlessQuery, type ServerReply } from "./ask-server.ts";
+export { localhostQuery, queryServer, type ServerReply } from "./ask-server.ts";
 export type { DnsStats } from "./dns-host.ts";
-export { askingAddress, type UpstreamServer } from "./forward/upstream-server.ts";
+export { querySourceAddress, type UpstreamServer } from "./forward/upstream-server.ts";
 export { nameKey } from "./name.ts";
 export type { NameLookup, NameRules } from "./name-filter.ts";
 export type { ViewConfig } from "./name-view.ts";

@@ -4,7 +4,7 @@ import type { UpstreamServer } from "./forward/upstream-server.ts";
 import { rcode, recordType } from "./protocol.ts";
 import { copyQuery } from "./query.ts";
 import type { Forward, ForwardRequest, Reply } from "./responder.ts";
-import { encodeRefusal } from "./response.ts";
+import { encodeErrorReply } from "./response.ts";
 
 /**
  * The external names a sandbox may resolve. Enforced here because the resolver forwards from the host
@@ -38,11 +38,11 @@ export interface NameFilterInit {
 }
 
 /** Reports load the daemon's main thread, so they are deduplicated and rate-limited per sandbox. */
-const reports = { most: 500, periodMs: 5000 } as const;
+const reportLimit = { max: 500, periodMs: 5000 } as const;
 /** Max addresses allowed per answer, and max queries queued until a sandbox's labels are known. */
-const most = { addresses: 64, waiting: 32 } as const;
+const limits = { addresses: 64, waiting: 32 } as const;
 /** Caps TTLs so that clients don't cache an address for longer than the firewall allows it. */
-const longestTtlSeconds = 900;
+const maxTtlSeconds = 900;
 
 /** Enforces {@link NameRules} on one sandbox's queries. */
 export class NameFilter {
@@ -75,23 +75,23 @@ export class NameFilter {
     const query = copyQuery(borrowed);
     const { name } = query.question;
     while (this.#rules.others === "wait") {
-      if (this.#waiting.length >= most.waiting) return undefined; // the client will retry
+      if (this.#waiting.length >= limits.waiting) return undefined; // the client will retry
       await new Promise<void>((resume) => this.#waiting.push(resume));
     }
 
     const { patterns, others } = this.#rules;
-    const isNamed = patterns.some((pattern) => matchesName(pattern, name));
-    if (!isNamed && others === "refuse") {
+    const isListed = patterns.some((pattern) => matchesName(pattern, name));
+    if (!isListed && others === "refuse") {
       if (this.#report(name, undefined) === undefined) this.#lost++;
-      return encodeRefusal(query, rcode.NXDOMAIN); // on REFUSED, musl skips the remaining search domains
+      return encodeErrorReply(query, rcode.NXDOMAIN); // on REFUSED, musl skips the remaining search domains
     }
 
     const reply = await forward({ query, transport });
-    if (reply === undefined || (!isNamed && others === "forward")) return reply;
+    if (reply === undefined || (!isListed && others === "forward")) return reply;
     const addresses = takeAddresses(reply);
     const opened = addresses.length === 0 ? Promise.resolve() : this.#report(name, addresses);
-    if (!isNamed) return reply;
-    return opened === undefined ? encodeRefusal(query, rcode.SERVFAIL) : opened.then(() => reply);
+    if (!isListed) return reply;
+    return opened === undefined ? encodeErrorReply(query, rcode.SERVFAIL) : opened.then(() => reply);
   }
 
   /** Reports a lookup. Returns undefined if the sandbox is over its rate limit. */
@@ -99,11 +99,11 @@ export class NameFilter {
     const { sandbox, report, now } = this.#init;
     if (now() >= this.#periodEnd) {
       this.#reported.clear();
-      this.#periodEnd = now() + reports.periodMs;
+      this.#periodEnd = now() + reportLimit.periodMs;
     }
     const key = `${name} ${addresses}`;
     // Denials may use only half the quota, so a flood of denied names can't block allowed lookups.
-    const limit = addresses === undefined ? reports.most / 2 : reports.most;
+    const limit = addresses === undefined ? reportLimit.max / 2 : reportLimit.max;
     if (!this.#reported.has(key) && this.#reported.size < limit) {
       this.#reported.set(key, report({ sandbox, name, addresses, lost: this.#lost }));
       this.#lost = 0;
@@ -118,9 +118,9 @@ function takeAddresses(reply: Uint8Array): readonly IpAddress[] {
   const lengths: Partial<Record<number, number>> = { [recordType.A]: 4, [recordType.AAAA]: 16 };
   const records = answerRecords(reply).filter(({ type, data }) => lengths[type] === data.length);
   for (const { ttlOffset } of records)
-    view.setUint32(ttlOffset, Math.min(view.getUint32(ttlOffset), longestTtlSeconds));
+    view.setUint32(ttlOffset, Math.min(view.getUint32(ttlOffset), maxTtlSeconds));
   return records
-    .slice(0, most.addresses)
+    .slice(0, limits.addresses)
     .map(({ data }) => addressFromBytes(data))
     .sort();
 }

@@ -16,15 +16,15 @@ export interface Publication {
 }
 
 /** Pseudo-stack that indexes every service by its primary name. Real stack names are never empty. */
-export const ownNames = "";
+export const primaryNames = "";
 
 /** The distinct addresses of one name, 4 or 16 bytes each. */
 export type Addresses = Readonly<Record<Family, readonly Uint8Array[]>>;
 
-/** The endpoints that share a name. `sum` caches their combined addresses until one changes. */
+/** The endpoints that share a name. `merged` caches their combined addresses until one changes. */
 interface NameRecord {
   readonly owners: Map<Id, readonly IpAddress[]>;
-  sum: Addresses | undefined;
+  merged: Addresses | undefined;
 }
 
 /** An endpoint's table entries, tracked so that {@link NameTable.withdraw} doesn't have to scan. */
@@ -65,10 +65,10 @@ export class NameTable {
       stack === undefined ? key : [key, inStack(stack, key)],
     );
     const [firstKey, firstName] = [...spelled][0] ?? [];
-    if (isService === true && firstKey !== undefined) keys.push(inStack(ownNames, firstKey));
-    const own = isService === true ? record.services : record.names;
-    record.endpoints.set(endpoint, { names: own, keys, addresses, firstName });
-    for (const key of keys) addOwner(own, key, endpoint, addresses);
+    if (isService === true && firstKey !== undefined) keys.push(inStack(primaryNames, firstKey));
+    const index = isService === true ? record.services : record.names;
+    record.endpoints.set(endpoint, { names: index, keys, addresses, firstName });
+    for (const key of keys) addOwner(index, key, endpoint, addresses);
     for (const address of addresses) addReverse(record.reverse, address, endpoint);
   }
 
@@ -139,8 +139,8 @@ function inStack(stack: string, key: NameKey): NameKey {
 
 function addressesOf(record: NameRecord | undefined, family: Family): readonly Uint8Array[] | undefined {
   if (record === undefined) return undefined;
-  record.sum ??= addressesByFamily(record.owners.values());
-  return record.sum[family];
+  record.merged ??= addressesByFamily(record.owners.values());
+  return record.merged[family];
 }
 
 function addOwner(
@@ -149,9 +149,9 @@ function addOwner(
   endpoint: Id,
   addresses: readonly IpAddress[],
 ): void {
-  const record = names.get(key) ?? { owners: new Map(), sum: undefined };
+  const record = names.get(key) ?? { owners: new Map(), merged: undefined };
   record.owners.set(endpoint, addresses);
-  record.sum = undefined;
+  record.merged = undefined;
   names.set(key, record);
 }
 
@@ -159,7 +159,7 @@ function removeOwner(names: Map<NameKey, NameRecord>, key: NameKey, endpoint: Id
   const record = names.get(key);
   if (record === undefined) return;
   record.owners.delete(endpoint);
-  record.sum = undefined;
+  record.merged = undefined;
   if (record.owners.size === 0) names.delete(key);
 }
 
@@ -179,7 +179,7 @@ function removeReverse(reverse: Map<IpAddress, Set<Id>>, address: IpAddress, end
 export function addressesByFamily(owned: Iterable<readonly IpAddress[]>): Addresses {
   const all = new Set<IpAddress>();
   for (const addresses of owned) for (const address of addresses) all.add(address);
-  const sum: Record<Family, Uint8Array[]> = { 4: [], 6: [] };
-  for (const address of all) sum[familyOf(address)].push(addressToBytes(address));
-  return sum;
+  const merged: Record<Family, Uint8Array[]> = { 4: [], 6: [] };
+  for (const address of all) merged[familyOf(address)].push(addressToBytes(address));
+  return merged;
 }

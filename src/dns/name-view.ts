@@ -1,6 +1,6 @@
 import type { Family, Id, IpAddress } from "../core/index.ts";
-import { belowWeftDomain, type NameKey, nameKey } from "./name.ts";
-import { type Addresses, addressesByFamily, type NameTable, ownNames } from "./name-table.ts";
+import { type NameKey, nameKey, stripWeftDomain } from "./name.ts";
+import { type Addresses, addressesByFamily, type NameTable, primaryNames } from "./name-table.ts";
 
 /** A network that a sandbox is attached to. */
 export interface NetworkRef {
@@ -88,26 +88,26 @@ export function createView(table: NameTable, { networks, links = [], stacks = []
   const scopes = scopesOf(networks);
   const networkLinks = links.filter((link) => "network" in link);
   const services = inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family));
-  const ofStacks = [...stacks, ownNames].map((stack) =>
+  const stackLookups = [...stacks, primaryNames].map((stack) =>
     inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack)),
   );
   const containers = networkLinks.length === 0 ? namesOf(table) : linksAndNamesOf(table, ids, networkLinks);
   const hosts = addressesByAlias(links.filter((link) => "address" in link));
   const search = (lookUp: LookUp, name: NameKey, family: Family) => {
-    const scoped = belowWeftDomain(name);
+    const scoped = stripWeftDomain(name);
     if (scoped === undefined)
       return lookUp(ids, name, family) ?? scopedAddresses(lookUp, scopes, name, family);
     const closest = scopes.findLast(({ suffix }) => scoped.endsWith(suffix));
     return closest && scopedAddresses(lookUp, [closest], scoped, family);
   };
   const searchServices = (name: NameKey, family: Family) => {
-    const ofAll = search(services, name, family);
-    if (ofAll === undefined) return undefined;
-    for (const ofStack of ofStacks) {
-      const own = search(ofStack, name, family);
-      if (own !== undefined) return own;
+    const fallback = search(services, name, family);
+    if (fallback === undefined) return undefined;
+    for (const stackLookup of stackLookups) {
+      const preferred = search(stackLookup, name, family);
+      if (preferred !== undefined) return preferred;
     }
-    return ofAll;
+    return fallback;
   };
   return {
     addresses(name, family) {

@@ -2,8 +2,8 @@ import { weftDomain } from "../core/index.ts";
 
 const dot = 0x2e;
 const backslash = 0x5c;
-const largestLabel = 63;
-const largestName = 255;
+const maxLabelBytes = 63;
+const maxNameBytes = 255;
 
 /**
  * A domain name normalized for lookups: latin1, ASCII letters lowercased (RFC 4343), dot-separated labels,
@@ -12,28 +12,28 @@ const largestName = 255;
 export type NameKey = string;
 
 /** A name read from a message. `end` is the offset of the first byte after the name. */
-export interface NameAt {
+export interface ParsedName {
   readonly key: NameKey;
   readonly end: number;
 }
 
 // Safe to share because names are parsed synchronously. Doubled in case every byte needs escaping.
-const scratch = Buffer.allocUnsafe(2 * largestName);
+const scratch = Buffer.allocUnsafe(2 * maxNameBytes);
 
 /**
  * Reads the uncompressed name at `start`. Returns undefined if the name is malformed, too long, or contains a
  * compression pointer: the first name of a message has no earlier name to point to. A dot inside a label
  * becomes `\.`.
  */
-export function readName(message: Uint8Array, start: number): NameAt | undefined {
+export function readName(message: Uint8Array, start: number): ParsedName | undefined {
   let at = start;
   let length = 0;
   for (;;) {
     const size = message[at++];
-    if (size === undefined || size > largestLabel) return undefined;
+    if (size === undefined || size > maxLabelBytes) return undefined;
     if (size === 0) return { key: scratch.toString("latin1", 0, length), end: at };
     const end = at + size;
-    if (end >= message.length || end - start >= largestName) return undefined;
+    if (end >= message.length || end - start >= maxNameBytes) return undefined;
     if (length > 0) scratch[length++] = dot;
     for (; at < end; at++) {
       const byte = message[at] ?? 0;
@@ -54,7 +54,7 @@ export function skipName(message: Uint8Array, start: number): number | undefined
     if (size === undefined) return undefined;
     if (size === 0) return at + 1;
     if (size >= 0xc0) return at + 2;
-    if (size > largestLabel) return undefined;
+    if (size > maxLabelBytes) return undefined;
     at += size + 1;
   }
 }
@@ -69,8 +69,8 @@ export function encodeName(text: string): Buffer | undefined {
   if (trimmed.includes("\\")) return undefined;
   const labels = trimmed.split(".").map((label) => Buffer.from(label));
   const total = labels.reduce((sum, label) => sum + label.length + 1, 1);
-  if (total > largestName) return undefined;
-  if (labels.some((label) => label.length === 0 || label.length > largestLabel)) return undefined;
+  if (total > maxNameBytes) return undefined;
+  if (labels.some((label) => label.length === 0 || label.length > maxLabelBytes)) return undefined;
   return Buffer.concat([...labels.flatMap((label) => [Buffer.of(label.length), label]), Buffer.of(0)]);
 }
 
@@ -83,6 +83,6 @@ export function nameKey(text: string): NameKey | undefined {
 const domainSuffix = `.${weftDomain}`;
 
 /** Strips the suffix from NAME.NETWORK.weft.internal. Returns undefined for other domains. */
-export function belowWeftDomain(name: NameKey): NameKey | undefined {
+export function stripWeftDomain(name: NameKey): NameKey | undefined {
   return name.endsWith(domainSuffix) ? name.slice(0, -domainSuffix.length) : undefined;
 }

@@ -39,16 +39,16 @@ export type Transport = "udp" | "tcp";
  * The EDNS UDP payload size that weft advertises, chosen to fit in an unfragmented IPv6 packet. It limits
  * upstream responses only; responses to clients use the size that the client advertises.
  */
-export const ourUdpBytes = 1232;
+export const ednsUdpBytes = 1232;
 
 /** Maximum UDP response size for clients without EDNS (RFC 1035 §4.2.1). */
 export const plainUdpBytes = 512;
 
 /** Maximum UDP payload size over IPv4. Applies even if the client advertises more. */
-export const largestUdpBytes = 65_507;
+export const maxUdpBytes = 65_507;
 
 /** Maximum message size over TCP, set by the two-byte length prefix (RFC 1035 §4.2.2). */
-export const largestTcpBytes = 65_535;
+export const maxTcpBytes = 65_535;
 
 /** Reads a big-endian 16-bit integer at `offset`. Out-of-bounds bytes read as 0. */
 export function readUint16(message: Uint8Array, offset: number): number {

@@ -37,12 +37,12 @@ export interface Query extends PartialQuery {
 }
 
 /** How to handle an incoming message: drop it, reject it with `rcode`, or answer it. */
-export type Incoming =
+export type ParsedQuery =
   | { readonly kind: "drop" }
   | { readonly kind: "refuse"; readonly query: PartialQuery; readonly rcode: Rcode }
   | { readonly kind: "answer"; readonly query: Query };
 
-const drop: Incoming = { kind: "drop" };
+const drop: ParsedQuery = { kind: "drop" };
 /** Size of the fixed fields after a record's name: TYPE, CLASS, TTL and RDLENGTH. */
 const recordFixedBytes = 10;
 
@@ -51,23 +51,23 @@ const recordFixedBytes = 10;
  * malformed messages with FORMERR, opcodes other than QUERY with NOTIMP, classes other than IN with REFUSED,
  * and EDNS versions other than 0 with BADVERS (RFC 6891 §6.1.3). Only the first question is used.
  */
-export function parseQuery(message: Uint8Array): Incoming {
+export function parseQuery(message: Uint8Array): ParsedQuery {
   if (message.length < 2) return drop;
   const id = readUint16(message, 0);
   const flags = readUint16(message, 2);
   if ((flags & flag.QR) !== 0) return drop;
-  if (message.length < headerBytes) return refusal(id, flags, rcode.FORMERR);
-  if ((flags & flag.OPCODE) !== 0) return refusal(id, flags, rcode.NOTIMP);
+  if (message.length < headerBytes) return rejection(id, flags, rcode.FORMERR);
+  if ((flags & flag.OPCODE) !== 0) return rejection(id, flags, rcode.NOTIMP);
   const questions = readUint16(message, 4);
   const name = questions === 0 ? undefined : readName(message, headerBytes);
-  if (name === undefined || name.end + 4 > message.length) return refusal(id, flags, rcode.FORMERR);
+  if (name === undefined || name.end + 4 > message.length) return rejection(id, flags, rcode.FORMERR);
   const question: Question = {
     name: name.key,
     type: readUint16(message, name.end),
     bytes: message.subarray(headerBytes, name.end + 4),
   };
   const opt = hasOneQuestionOnly(message) ? "none" : findOpt(message, name.end + 4);
-  if (opt === "broken") return refusal(id, flags, rcode.FORMERR);
+  if (opt === "broken") return rejection(id, flags, rcode.FORMERR);
   const query: Query = { id, flags, question, edns: opt === "none" ? undefined : opt.edns };
   if (opt !== "none" && opt.version !== 0) return { kind: "refuse", query, rcode: rcode.BADVERS };
   if (readUint16(message, name.end + 2) !== classIn) return { kind: "refuse", query, rcode: rcode.REFUSED };
@@ -79,7 +79,7 @@ export function copyQuery(query: Query): Query {
   return { ...query, question: { ...query.question, bytes: new Uint8Array(query.question.bytes) } };
 }
 
-function refusal(id: number, flags: number, code: Rcode): Incoming {
+function rejection(id: number, flags: number, code: Rcode): ParsedQuery {
   return { kind: "refuse", query: { id, flags, question: undefined, edns: undefined }, rcode: code };
 }
 

@@ -1,5 +1,5 @@
 import { weftDomain } from "../core/index.ts";
-import { belowWeftDomain, encodeName, type NameKey } from "./name.ts";
+import { encodeName, type NameKey, stripWeftDomain } from "./name.ts";
 import type { NameView } from "./name-view.ts";
 import { type Rcode, rcode, recordType } from "./protocol.ts";
 import type { Question } from "./query.ts";
@@ -54,7 +54,7 @@ export function resolve(question: Question, view: NameView, random: RandomBelow)
   if (name.endsWith(".arpa")) return resolvePointer(name, type, view);
   if (type === recordType.SRV && isServiceOfKnownName(name, view)) return noData;
   if (name === weftDomain) return noData;
-  const scoped = belowWeftDomain(name);
+  const scoped = stripWeftDomain(name);
   if (scoped === undefined) return unknown;
   // NXDOMAIN for a network name would let caches assume that nothing exists under it (RFC 8020).
   return view.isNetwork(scoped) ? noData : noSuchName;
@@ -76,7 +76,7 @@ function isServiceOfKnownName(name: NameKey, view: NameView): boolean {
 }
 
 /** Whether this is an A or AAAA query for a single-label name. Excludes the root. */
-export function asksForBareName({ name, type }: Question): boolean {
+export function isBareNameQuery({ name, type }: Question): boolean {
   return (type === recordType.A || type === recordType.AAAA) && name !== "" && !name.includes(".");
 }
 

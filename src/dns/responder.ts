@@ -3,7 +3,7 @@ import type { NameView } from "./name-view.ts";
 import { rcode, readUint16, type Transport } from "./protocol.ts";
 import { parseQuery, type Query } from "./query.ts";
 import { type RandomBelow, resolve, resolveUnknown } from "./resolver.ts";
-import { answerLimit, encodeAnswer, encodeRefusal } from "./response.ts";
+import { answerLimit, encodeAnswer, encodeErrorReply } from "./response.ts";
 
 /** A complete response message, or undefined if no response is sent. */
 export type Reply = Uint8Array | undefined;
@@ -59,7 +59,7 @@ export function createResponder(init: ResponderInit): Respond {
 function answer(init: ResponderInit, message: Uint8Array, transport: Transport): Reply | Promise<Reply> {
   const incoming = parseQuery(message);
   if (incoming.kind === "drop") return undefined;
-  if (incoming.kind === "refuse") return encodeRefusal(incoming.query, incoming.rcode);
+  if (incoming.kind === "refuse") return encodeErrorReply(incoming.query, incoming.rcode);
   const { query } = incoming;
   const view = init.view();
   let resolution = resolve(query.question, view, init.random);
@@ -74,7 +74,7 @@ function answer(init: ResponderInit, message: Uint8Array, transport: Transport):
 function serverFailure(message: Uint8Array): Reply {
   if (message.length < 2) return undefined;
   const [id, flags] = [readUint16(message, 0), readUint16(message, 2)];
-  return encodeRefusal({ id, flags, question: undefined, edns: undefined }, rcode.SERVFAIL);
+  return encodeErrorReply({ id, flags, question: undefined, edns: undefined }, rcode.SERVFAIL);
 }
 
 function countReply(counters: DnsCounters, reply: Uint8Array): void {

@@ -1,10 +1,10 @@
 import {
   classIn,
+  ednsUdpBytes,
   flag,
   headerBytes,
-  largestTcpBytes,
-  largestUdpBytes,
-  ourUdpBytes,
+  maxTcpBytes,
+  maxUdpBytes,
   plainUdpBytes,
   recordType,
   type Transport,
@@ -21,9 +21,9 @@ const pointerToQuestion = 0xc000 | headerBytes;
 
 /** Returns the maximum response size for `query`, in bytes. */
 export function answerLimit(query: PartialQuery, transport: Transport): number {
-  if (transport === "tcp") return largestTcpBytes;
+  if (transport === "tcp") return maxTcpBytes;
   const offered = query.edns?.udpBytes ?? plainUdpBytes;
-  return Math.min(Math.max(offered, plainUdpBytes), largestUdpBytes);
+  return Math.min(Math.max(offered, plainUdpBytes), maxUdpBytes);
 }
 
 /**
@@ -54,7 +54,7 @@ export function encodeAnswer(query: Query, answer: Answer, limit: number): Buffe
 }
 
 /** Encodes an error response with no records. Echoes the question if it could be parsed. */
-export function encodeRefusal(query: PartialQuery, rcode: number): Buffer {
+export function encodeErrorReply(query: PartialQuery, rcode: number): Buffer {
   const length =
     headerBytes + (query.question?.bytes.length ?? 0) + (query.edns === undefined ? 0 : optBytes);
   const message = Buffer.allocUnsafe(length);
@@ -70,9 +70,9 @@ function writeStart(
   extra: number,
   answers: number,
 ): number {
-  const repeated = query.flags & (flag.OPCODE | flag.RD | flag.CD);
+  const echoed = query.flags & (flag.OPCODE | flag.RD | flag.CD);
   message.writeUInt16BE(query.id, 0);
-  message.writeUInt16BE(flag.QR | flag.RA | repeated | extra | (rcode & 0xf), 2);
+  message.writeUInt16BE(flag.QR | flag.RA | echoed | extra | (rcode & 0xf), 2);
   message.writeUInt16BE(query.question === undefined ? 0 : 1, 4);
   message.writeUInt16BE(answers, 6);
   message.writeUInt16BE(0, 8);
@@ -108,7 +108,7 @@ export function writeOpt(message: Buffer, start: number, query: PartialQuery, rc
   if (query.edns === undefined) return;
   message.writeUInt8(0, start);
   message.writeUInt16BE(recordType.OPT, start + 1);
-  message.writeUInt16BE(ourUdpBytes, start + 3);
+  message.writeUInt16BE(ednsUdpBytes, start + 3);
   message.writeUInt8(rcode >> 4, start + 5);
   message.writeUInt8(0, start + 6);
   message.writeUInt16BE(query.edns.dnssecOk ? 0x8000 : 0, start + 7);

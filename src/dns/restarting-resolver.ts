@@ -33,9 +33,9 @@ interface Waiter {
 
 /** The restart backoff resets once the service has stayed up this long. */
 const stableMs = 60_000;
-/** Restart delay after the second consecutive crash. Doubles each time, up to `longestDelayMs`. */
+/** Restart delay after the second consecutive crash. Doubles each time, up to `maxDelayMs`. */
 const firstDelayMs = 200;
-const longestDelayMs = 10_000;
+const maxDelayMs = 10_000;
 
 /**
  * Supervises the host's {@link DnsService}. After a crash, it starts a new instance and restores all names,
@@ -65,7 +65,7 @@ export class RestartingResolver {
   readonly #waiters: Waiter[] = [];
   #restartTimer: Timer | undefined;
   #startedAt = 0;
-  #crashesInRow = 0;
+  #crashStreak = 0;
   #closed = false;
 
   /** Starts the service without waiting for it to become ready. */
@@ -92,7 +92,7 @@ export class RestartingResolver {
     try {
       await service?.stop(sandbox);
     } catch (error) {
-      if (this.#closed || service?.isOver !== true) throw error;
+      if (this.#closed || service?.isClosed !== true) throw error;
       // The crash already closed the sandbox's sockets.
     }
   }
@@ -120,17 +120,17 @@ export class RestartingResolver {
 
   /** See {@link DnsService.publish}. */
   publish(network: Id, endpoint: Id, publication: Publication): void {
-    const ofNetwork = this.#names.get(network);
-    if (ofNetwork === undefined) this.#names.set(network, new Map([[endpoint, publication]]));
-    else ofNetwork.set(endpoint, publication);
+    const endpoints = this.#names.get(network);
+    if (endpoints === undefined) this.#names.set(network, new Map([[endpoint, publication]]));
+    else endpoints.set(endpoint, publication);
     this.#current()?.publish(network, endpoint, publication);
   }
 
   /** See {@link DnsService.withdraw}. */
   withdraw(network: Id, endpoint: Id): void {
-    const ofNetwork = this.#names.get(network);
-    ofNetwork?.delete(endpoint);
-    if (ofNetwork?.size === 0) this.#names.delete(network);
+    const endpoints = this.#names.get(network);
+    endpoints?.delete(endpoint);
+    if (endpoints?.size === 0) this.#names.delete(network);
     this.#current()?.withdraw(network, endpoint);
   }
 
@@ -159,7 +159,7 @@ export class RestartingResolver {
   /** Returns the running service, if any. Throws CONTROLLER_CLOSED after close(). */
   #current(): DnsService | undefined {
     if (this.#closed) throw closedError();
-    return this.#service?.isOver === true ? undefined : this.#service;
+    return this.#service?.isClosed === true ? undefined : this.#service;
   }
 
   /** Runs `work` on the current service, or on its replacement if it is down or crashes midway. */
@@ -169,7 +169,7 @@ export class RestartingResolver {
       try {
         return await work(service);
       } catch (error) {
-        if (this.#closed || !service.isOver) throw error;
+        if (this.#closed || !service.isClosed) throw error;
       }
     }
     return work(this.#current() ?? (await this.#nextService()));
@@ -196,21 +196,21 @@ export class RestartingResolver {
     service.onLookup = (lookup) => this.onLookup(lookup);
     for (const [sandbox, rules] of this.#rules) service.restrict(sandbox, rules);
     for (const [sandbox, forwarding] of this.#forwardings) service.forward(sandbox, forwarding);
-    for (const [sandbox, open] of this.#served) void this.#serveAgain(service, sandbox, open);
+    for (const [sandbox, open] of this.#served) void this.#resumeServing(service, sandbox, open);
     for (const { resolve } of this.#waiters.splice(0)) resolve(service);
   }
 
   /** Restores a sandbox's listeners after a restart. On failure, emits one event and retries every 10 s. */
-  async #serveAgain(service: DnsService, sandbox: Id, open: OpenSockets, isFirst = true): Promise<void> {
+  async #resumeServing(service: DnsService, sandbox: Id, open: OpenSockets, isFirst = true): Promise<void> {
     try {
       await service.serve(sandbox, open());
     } catch (error) {
-      if (service.isOver || this.#served.get(sandbox) !== open) return; // superseded
+      if (service.isClosed || this.#served.get(sandbox) !== open) return; // superseded
       const retry = () => {
         this.#retries.delete(sandbox);
-        void this.#serveAgain(service, sandbox, open, false);
+        void this.#resumeServing(service, sandbox, open, false);
       };
-      this.#retries.set(sandbox, this.#startTimer(longestDelayMs, retry));
+      this.#retries.set(sandbox, this.#startTimer(maxDelayMs, retry));
       if (isFirst) this.events.emit({ kind: "not-served", sandbox, error: weftError(error) });
     }
   }
@@ -229,9 +229,9 @@ export class RestartingResolver {
   }
 
   #scheduleRestart(): void {
-    if (this.#now() - this.#startedAt >= stableMs) this.#crashesInRow = 0;
-    const crashes = this.#crashesInRow++;
-    const delayMs = crashes === 0 ? 0 : Math.min(firstDelayMs * 2 ** (crashes - 1), longestDelayMs);
+    if (this.#now() - this.#startedAt >= stableMs) this.#crashStreak = 0;
+    const crashes = this.#crashStreak++;
+    const delayMs = crashes === 0 ? 0 : Math.min(firstDelayMs * 2 ** (crashes - 1), maxDelayMs);
     this.#restartTimer = this.#startTimer(delayMs, () => {
       try {
         this.#start();

@@ -1,7 +1,7 @@
 import { messageOf, WeftError } from "../core/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import type { Respond } from "./responder.ts";
-import { type ConnectionPlaces, defaultTcpLimits, type TcpLimits } from "./tcp-connection.ts";
+import { type ConnectionSlots, defaultTcpLimits, type TcpLimits } from "./tcp-connection.ts";
 import { listenTcp } from "./tcp-listener.ts";
 import { type StartTimer, systemTimer } from "./timers.ts";
 import { listenUdp } from "./udp-listener.ts";
@@ -18,7 +18,7 @@ export interface ServerInit extends ServerFds {
   /** Defaults to {@link defaultTcpLimits}. */
   readonly limits?: TcpLimits;
   /** Shared pool of TCP connection slots. By default, only `limits` applies. */
-  readonly places?: ConnectionPlaces;
+  readonly slots?: ConnectionSlots;
   /** Defaults to system timers. */
   readonly startTimer?: StartTimer;
 }
@@ -29,7 +29,7 @@ export interface DnsServer {
   close(): Promise<void>;
 }
 
-const unlimited: ConnectionPlaces = { take: () => true, release: () => {} };
+const unlimited: ConnectionSlots = { take: () => true, release: () => {} };
 
 /**
  * Serves DNS over UDP and TCP. Takes ownership of both file descriptors, closing them in
@@ -39,22 +39,22 @@ export async function serveDns(init: ServerInit): Promise<DnsServer> {
   const { udpFd, tcpFd, respond, counters } = init;
   const limits = init.limits ?? defaultTcpLimits;
   const startTimer = init.startTimer ?? systemTimer;
-  const places = init.places ?? unlimited;
+  const slots = init.slots ?? unlimited;
   // Start both listeners in the same tick, so that neither file descriptor is ever left unowned.
   const [udp, tcp] = await Promise.allSettled([
     listenUdp(udpFd, respond, counters),
-    listenTcp(tcpFd, { respond, counters, limits, startTimer, places }),
+    listenTcp(tcpFd, { respond, counters, limits, startTimer, slots }),
   ]);
   const close = async () => {
     await Promise.all([udp, tcp].map((half) => (half.status === "fulfilled" ? half.value() : undefined)));
   };
   if (udp.status === "fulfilled" && tcp.status === "fulfilled") return { close };
   await close();
-  if (udp.status === "rejected") throw cannotListen("UDP", udpFd, udp.reason);
-  throw cannotListen("TCP", tcpFd, tcp.status === "rejected" ? tcp.reason : undefined);
+  if (udp.status === "rejected") throw listenError("UDP", udpFd, udp.reason);
+  throw listenError("TCP", tcpFd, tcp.status === "rejected" ? tcp.reason : undefined);
 }
 
-function cannotListen(protocol: string, fd: number, cause: unknown): WeftError {
+function listenError(protocol: string, fd: number, cause: unknown): WeftError {
   const message = `cannot serve DNS over ${protocol} on descriptor ${fd}: ${messageOf(cause)}`;
   return new WeftError("KERNEL", message, { cause });
 }

@@ -3,7 +3,7 @@ import type { DnsCounters } from "./counters.ts";
 import { Framer } from "./framing.ts";
 import type { Reply, Respond } from "./responder.ts";
 import type { StartTimer, Timer } from "./timers.ts";
-import { type TurnBudget, workOf } from "./turn-budget.ts";
+import { costOf, type WorkBudget } from "./turn-budget.ts";
 
 /** Per-sandbox limits for DNS over TCP. */
 export interface TcpLimits {
@@ -32,7 +32,7 @@ export const defaultTcpLimits: TcpLimits = {
 };
 
 /** A sandbox's handle on the pool of connection slots shared by all sandboxes. */
-export interface ConnectionPlaces {
+export interface ConnectionSlots {
   /** Acquires a slot. Returns false if none is available to this sandbox. */
   take(): boolean;
   release(): void;
@@ -43,12 +43,12 @@ export interface TcpInit {
   readonly counters: DnsCounters;
   readonly limits: TcpLimits;
   readonly startTimer: StartTimer;
-  readonly places: ConnectionPlaces;
+  readonly slots: ConnectionSlots;
 }
 
 export interface TcpConnectionInit extends TcpInit {
   /** Work budget shared by all of the sandbox's connections. */
-  readonly budget: TurnBudget;
+  readonly budget: WorkBudget;
   /** Called for each complete query. */
   readonly onQuery: () => void;
 }
@@ -65,13 +65,13 @@ export class TcpConnection {
   readonly #timer: Timer;
   #waiting = 0;
   #clientEnded = false;
-  #waitsForBudget = false;
+  #awaitingBudget = false;
 
   constructor(socket: Socket, init: TcpConnectionInit) {
     this.#socket = socket;
     this.#init = init;
     this.#framer = new Framer(init.limits.maxQueryBytes);
-    this.#timer = init.startTimer(init.limits.idleMs, () => this.cut());
+    this.#timer = init.startTimer(init.limits.idleMs, () => this.abort());
     socket.on("data", (chunk: Buffer) => {
       this.#framer.push(chunk);
       this.#pump();
@@ -91,7 +91,7 @@ export class TcpConnection {
   }
 
   /** Closes the connection immediately, discarding unsent responses. */
-  cut(): void {
+  abort(): void {
     if (this.#socket.destroyed) return;
     this.#init.counters.connectionsCut++;
     this.#socket.destroy();
@@ -111,15 +111,15 @@ export class TcpConnection {
   /** Returns false if it stopped early because of backpressure or an exhausted work budget. */
   #answerAll(): boolean {
     const { budget, onQuery } = this.#init;
-    while (this.#hasRoom()) {
-      if (budget.left <= 0) {
+    while (this.#hasCapacity()) {
+      if (budget.remaining <= 0) {
         this.#waitForBudget();
         return false;
       }
       const frame = this.#framer.next();
       if (frame === undefined) return true;
       if (frame.kind === "too-long") {
-        this.cut();
+        this.abort();
         return true;
       }
       onQuery();
@@ -130,22 +130,22 @@ export class TcpConnection {
   }
 
   #waitForBudget(): void {
-    if (this.#waitsForBudget) return;
-    this.#waitsForBudget = true;
+    if (this.#awaitingBudget) return;
+    this.#awaitingBudget = true;
     this.#init.budget.wait(() => {
-      this.#waitsForBudget = false;
+      this.#awaitingBudget = false;
       this.#pump();
     });
   }
 
-  #hasRoom(): boolean {
+  #hasCapacity(): boolean {
     const { maxUnsentBytes, maxWaiting } = this.#init.limits;
     return this.#socket.writableLength <= maxUnsentBytes && this.#waiting < maxWaiting;
   }
 
   #answer(message: Uint8Array): void {
     const reply = this.#init.respond(message, "tcp");
-    this.#init.budget.use(workOf(reply));
+    this.#init.budget.use(costOf(reply));
     if (!(reply instanceof Promise)) {
       this.#send(reply);
       return;

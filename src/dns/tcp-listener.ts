@@ -3,13 +3,13 @@ import { createServer, type Server, type Socket } from "node:net";
 import { sys } from "../kernel/index.ts";
 import { closeIfStillOwned, ownFd } from "./fd.ts";
 import { TcpConnection, type TcpInit } from "./tcp-connection.ts";
-import { TurnBudget } from "./turn-budget.ts";
+import { WorkBudget } from "./turn-budget.ts";
 
 /**
  * Per-connection SO_SNDBUF, which bounds the responses queued for a client that isn't reading. The kernel
  * doubles it for overhead. Without it, each buffer can grow to 4 MB.
  */
-const kernelUnsentBytes = 65_536;
+const sendBufferBytes = 65_536;
 
 /**
  * Serves DNS on `fd`, a bound TCP socket that may already be listening. Takes ownership of `fd`; on failure,
@@ -21,7 +21,7 @@ export async function listenTcp(fd: number, init: TcpInit): Promise<() => Promis
   const connections = new TcpConnections(init);
   const server = createServer({ allowHalfOpen: true, noDelay: true }, (socket) => connections.add(socket));
   try {
-    sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_SNDBUF, kernelUnsentBytes); // inherited by connections
+    sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_SNDBUF, sendBufferBytes); // inherited by connections
     await listen(server, fd);
   } catch (error) {
     closeIfStillOwned(owned);
@@ -54,7 +54,7 @@ function listen(server: Server, fd: number): Promise<void> {
 class TcpConnections {
   readonly #init: TcpInit;
   /** Shared by all connections. */
-  readonly #budget = new TurnBudget();
+  readonly #budget = new WorkBudget();
   /** Connections that hold a slot, least recently used first. */
   readonly #live = new Set<TcpConnection>();
   readonly #sockets = new Set<Socket>();
@@ -71,7 +71,7 @@ class TcpConnections {
   /** Serves a new connection, or closes it if no slot is available. */
   add(socket: Socket): void {
     const { counters } = this.#init;
-    if (!this.#makeRoom()) {
+    if (!this.#acquireSlot()) {
       counters.connectionsRefused++;
       socket.destroy();
       return;
@@ -81,27 +81,27 @@ class TcpConnections {
     const connection = new TcpConnection(socket, {
       ...this.#init,
       budget: this.#budget,
-      onQuery: () => this.#noteQuery(connection),
+      onQuery: () => this.#touch(connection),
     });
     this.#live.add(connection);
     socket.once("close", () => {
       this.#sockets.delete(socket);
-      this.#forget(connection);
+      this.#release(connection);
     });
   }
 
   /** Acquires a slot, evicting one of this sandbox's connections if needed. Returns false on failure. */
-  #makeRoom(): boolean {
-    const { limits, places } = this.#init;
-    if (this.#live.size < limits.maxConnections && places.take()) return true;
-    const idlest = this.#idlest();
-    if (idlest === undefined) return false;
-    this.#forget(idlest); // the fd closes now, but "close" is emitted later
-    idlest.cut();
-    return places.take();
+  #acquireSlot(): boolean {
+    const { limits, slots } = this.#init;
+    if (this.#live.size < limits.maxConnections && slots.take()) return true;
+    const victim = this.#pickVictim();
+    if (victim === undefined) return false;
+    this.#release(victim); // the fd closes now, but "close" is emitted later
+    victim.abort();
+    return slots.take();
   }
 
-  #idlest(): TcpConnection | undefined {
+  #pickVictim(): TcpConnection | undefined {
     let first: TcpConnection | undefined;
     for (const connection of this.#live) {
       if (!connection.isWaiting) return connection;
@@ -110,11 +110,11 @@ class TcpConnections {
     return first;
   }
 
-  #noteQuery(connection: TcpConnection): void {
+  #touch(connection: TcpConnection): void {
     if (this.#live.delete(connection)) this.#live.add(connection);
   }
 
-  #forget(connection: TcpConnection): void {
-    if (this.#live.delete(connection)) this.#init.places.release();
+  #release(connection: TcpConnection): void {
+    if (this.#live.delete(connection)) this.#init.slots.release();
   }
 }

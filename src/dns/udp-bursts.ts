@@ -1,7 +1,7 @@
 import { DatagramBatch, type Ipv4Peer } from "../kernel/index.ts";
 import type { DnsCounters } from "./counters.ts";
 import type { Reply, Respond } from "./responder.ts";
-import { TurnBudget, workOf } from "./turn-budget.ts";
+import { costOf, WorkBudget } from "./turn-budget.ts";
 
 /** Maximum query size. Longer datagrams are truncated, which usually makes them invalid. */
 const maxQueryBytes = 4096;
@@ -11,10 +11,10 @@ const maxPerCall = 64;
  * Maximum number of deferred datagrams: several times what one system call, or Node itself, reads per event
  * loop iteration.
  */
-const maxHeld = 256;
+const maxDeferred = 256;
 
 /** A query deferred to a later event loop iteration. */
-interface HeldQuery {
+interface DeferredQuery {
   readonly message: Buffer;
   readonly from: Ipv4Peer;
 }
@@ -46,8 +46,8 @@ export class UdpBursts {
   readonly #batch = sharedBatch();
   readonly #fd: number;
   readonly #init: UdpBurstsInit;
-  readonly #budget = new TurnBudget();
-  #held: HeldQuery[] = [];
+  readonly #budget = new WorkBudget();
+  #deferred: DeferredQuery[] = [];
 
   constructor(fd: number, init: UdpBurstsInit) {
     this.#fd = fd;
@@ -57,50 +57,50 @@ export class UdpBursts {
   /** Answers a datagram delivered by Node, then any others queued on the socket. */
   handle(message: Buffer, from: Ipv4Peer): void {
     const query = message.subarray(0, maxQueryBytes);
-    if (this.#held.length > 0 || this.#budget.left <= 0) {
-      this.#hold(query, from);
+    if (this.#deferred.length > 0 || this.#budget.remaining <= 0) {
+      this.#defer(query, from);
       return;
     }
     this.#answer(query, this.#batch.place(from));
-    this.#answerWaiting();
+    this.#drainSocket();
     this.#flush();
   }
 
   /** Drops deferred queries. Call this before closing the socket. */
   end(): void {
-    this.#held = [];
+    this.#deferred = [];
   }
 
-  #answerWaiting(): void {
-    for (let left = true; left && this.#budget.left > 0; ) {
-      const wanted = Math.min(maxPerCall, this.#budget.left);
+  #drainSocket(): void {
+    for (let more = true; more && this.#budget.remaining > 0; ) {
+      const wanted = Math.min(maxPerCall, this.#budget.remaining);
       const received = this.#receive(wanted);
       for (let slot = 0; slot < received; slot++) {
-        if (this.#budget.left > 0) this.#answer(this.#batch.message(slot), slot);
-        else this.#hold(this.#batch.message(slot), this.#batch.peer(slot));
+        if (this.#budget.remaining > 0) this.#answer(this.#batch.message(slot), slot);
+        else this.#defer(this.#batch.message(slot), this.#batch.peer(slot));
       }
       this.#flush(); // the next read reuses the buffer
-      left = received === wanted;
+      more = received === wanted;
     }
   }
 
-  #hold(message: Buffer, from: Ipv4Peer): void {
-    if (this.#held.length === maxHeld) {
+  #defer(message: Buffer, from: Ipv4Peer): void {
+    if (this.#deferred.length === maxDeferred) {
       this.#init.counters.dropped++;
       return;
     }
-    this.#held.push({ message, from });
-    if (this.#held.length === 1) this.#budget.wait(() => this.#answerHeld());
+    this.#deferred.push({ message, from });
+    if (this.#deferred.length === 1) this.#budget.wait(() => this.#answerDeferred());
   }
 
-  #answerHeld(): void {
-    while (this.#budget.left > 0) {
-      const next = this.#held.shift();
+  #answerDeferred(): void {
+    while (this.#budget.remaining > 0) {
+      const next = this.#deferred.shift();
       if (next === undefined) return; // Node delivers any newer datagrams
       this.#answer(next.message, this.#batch.place(next.from));
       this.#flush(); // the next datagram reuses the slot
     }
-    if (this.#held.length > 0) this.#budget.wait(() => this.#answerHeld());
+    if (this.#deferred.length > 0) this.#budget.wait(() => this.#answerDeferred());
   }
 
   #receive(wanted: number): number {
@@ -114,7 +114,7 @@ export class UdpBursts {
 
   #answer(message: Buffer, slot: number): void {
     const reply = this.#init.respond(message, "udp");
-    this.#budget.use(workOf(reply));
+    this.#budget.use(costOf(reply));
     if (reply instanceof Promise) {
       const from = this.#batch.peer(slot);
       void reply.then((late) => this.#init.sendLater(late, from));

@@ -27,7 +27,7 @@ export async function listenUdp(
   counters: DnsCounters,
 ): Promise<() => Promise<void>> {
   const owned = ownFd(fd);
-  const socket = createSocket({ type: "udp4", lookup: addressItself });
+  const socket = createSocket({ type: "udp4", lookup: noLookup });
   const closed = new Promise<void>((resolve) => socket.once("close", resolve));
   try {
     await bind(socket, fd);
@@ -74,7 +74,7 @@ function send(socket: Socket, reply: Reply, to: Ipv4Peer, counters: DnsCounters)
 }
 
 /** Bypasses Node's asynchronous name lookup, since destinations are always IP addresses. */
-function addressItself(
+function noLookup(
   host: string,
   _options: unknown,
   callback: (error: null, address: string, family: 4) => void,

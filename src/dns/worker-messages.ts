@@ -24,7 +24,7 @@ export type DnsChange =
   | { readonly kind: "view"; readonly sandbox: Id; readonly config: ViewConfig }
   | { readonly kind: "forward"; readonly sandbox: Id; readonly forwarding: Forwarding }
   | { readonly kind: "restrict"; readonly sandbox: Id; readonly rules: NameRules | undefined }
-  /** Acknowledges the {@link DnsNews} with this number: the firewall now allows its addresses. */
+  /** Acknowledges the {@link LookupEvent} with this number: the firewall now allows its addresses. */
   | { readonly kind: "opened"; readonly number: number }
   | { readonly kind: "flush-cache" }
   | {
@@ -36,7 +36,7 @@ export type DnsChange =
   | { readonly kind: "withdraw"; readonly network: Id; readonly endpoint: Id };
 
 /** A name lookup that the DNS worker reports to the main thread. */
-export interface DnsNews {
+export interface LookupEvent {
   readonly number: number;
   readonly lookup: NameLookup;
 }

@@ -14,17 +14,17 @@ import {
 } from "../store/index.ts";
 
 /** The result of createNetwork: driver-specific JSON with the host facts that planning depends on. */
-export const NetworkAnswer = mapOf(z.unknown());
-export type NetworkAnswer = z.infer<typeof NetworkAnswer>;
+export const DriverState = mapOf(z.unknown());
+export type DriverState = z.infer<typeof DriverState>;
 
 /**
  * Creates a parser for a network's driver state that throws STORE if it doesn't match `schema`. Results are
  * memoized because every plan reads the state.
  */
-export function answerReader<Answer extends NetworkAnswer>(
-  schema: z.ZodType<Answer>,
-): (network: { readonly id: Id; readonly answer: NetworkAnswer }) => Answer {
-  const checked = new WeakMap<NetworkAnswer, Answer>();
+export function stateReader<State extends DriverState>(
+  schema: z.ZodType<State>,
+): (network: { readonly id: Id; readonly answer: DriverState }) => State {
+  const checked = new WeakMap<DriverState, State>();
   return ({ id, answer }) => {
     const read = checked.get(answer) ?? readRecord(schema, `networks/${id} (its driver's answer)`, answer);
     checked.set(answer, read);
@@ -41,7 +41,7 @@ const StaticRoute = recordOf({
 export type StaticRoute = z.infer<typeof StaticRoute>;
 
 /** The result of a driver's join call. */
-export const JoinAnswer = recordOf({
+export const JoinResult = recordOf({
   /** Host link for weft to move into the sandbox. Unset if the plan creates the link in the sandbox. */
   link: z.string().optional(),
   /** Interface name prefix in the sandbox, such as `eth`. */
@@ -59,7 +59,7 @@ export const JoinAnswer = recordOf({
   /** True if the endpoint has no gateway and needs none. */
   disableGatewayService: z.boolean(),
 });
-export type JoinAnswer = z.infer<typeof JoinAnswer>;
+export type JoinResult = z.infer<typeof JoinResult>;
 
 /** An endpoint on another host, or that host's own address on the network. */
 export const RemoteEndpoint = recordOf({

@@ -10,7 +10,7 @@ import type {
 import type { KernelError, NetnsRef } from "../kernel/index.ts";
 import type { PortProtocol, PortSpec, PublishedPort } from "../ports/index.ts";
 import type { Wanted } from "../reconciler/index.ts";
-import type { JoinAnswer, NetworkAnswer, RemoteEndpoint, TableEntry } from "./answers.ts";
+import type { DriverState, JoinResult, RemoteEndpoint, TableEntry } from "./answers.ts";
 import type { ParentUser } from "./parent/parent.ts";
 
 /** Driver options, keyed by full name, such as `com.docker.network.bridge.name`. */
@@ -57,7 +57,7 @@ export interface DriverNetwork {
   readonly ipv6: boolean;
   readonly pools: readonly DriverPool[];
   /** Driver state returned by {@link Driver.createNetwork} and stored in the network record. */
-  readonly answer: NetworkAnswer;
+  readonly answer: DriverState;
 }
 
 /** An endpoint, as drivers see it. */
@@ -75,7 +75,7 @@ export interface DriverEndpoint {
 }
 
 /** Addresses that the driver assigned to an endpoint. It may only fill in those weft left unset. */
-export interface EndpointAnswer {
+export interface EndpointResult {
   readonly addresses?: readonly InterfaceAddress[];
   readonly macAddress?: MacAddress;
 }
@@ -118,7 +118,7 @@ export interface Publishing {
 }
 
 /** The ports that a sandbox publishes through one endpoint. */
-export interface Publication {
+export interface EndpointPorts {
   /** Host ports that are DNATed to the endpoint's addresses. */
   readonly translated: readonly PublishedPort[];
   /** Ports opened directly on the endpoint's addresses. */
@@ -190,7 +190,7 @@ export interface Driver extends DriverChanges {
    * Queries an out-of-process driver for its scope, overriding the one in {@link capabilities}. Throws
    * PLUGIN_UNREACHABLE.
    */
-  askScope?(): Promise<DriverCapabilities["scope"]>;
+  queryScope?(): Promise<DriverCapabilities["scope"]>;
   /**
    * Connects to an out-of-process driver. Called before a network is created. Throws DRIVER_NOT_FOUND or
    * PLUGIN_UNREACHABLE.
@@ -206,23 +206,19 @@ export interface Driver extends DriverChanges {
    *
    * Called at startup, when the host's links change, and before reporting drift, so it must be fast.
    */
-  refreshAnswer?(network: DriverNetwork): NetworkAnswer | undefined;
+  refreshState?(network: DriverNetwork): DriverState | undefined;
   /** Returns the maximum number of endpoints on the network. Unlimited by default. */
   endpointLimit?(network: DriverNetwork): number | undefined;
   /**
    * Returns true if weft should not generate MAC addresses, because endpoints inherit the parent's MAC or the
    * driver returns one from {@link createEndpoint}.
    */
-  decidesMac?(network: DriverNetwork): boolean;
+  assignsMac?(network: DriverNetwork): boolean;
   /**
    * Inspects the host to explain why the kernel failed to create an endpoint's link. Returns undefined to
    * keep the original kernel error.
    */
-  explainRefusal?(
-    network: DriverNetwork,
-    endpoint: DriverEndpoint,
-    refusal: KernelError,
-  ): WeftError | undefined;
+  explainError?(network: DriverNetwork, endpoint: DriverEndpoint, error: KernelError): WeftError | undefined;
   /** Returns driver-specific endpoint details for inspect output. */
   endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<Readonly<Record<string, unknown>>>;
   /** Returns the desired host objects for a network. Must be pure. */
@@ -232,7 +228,7 @@ export interface Driver extends DriverChanges {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinAnswer,
+    answer: JoinResult,
   ): readonly Wanted[];
 }
 
@@ -257,20 +253,20 @@ export interface DriverChanges {
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
     signal?: AbortSignal,
-  ): Promise<NetworkAnswer>;
+  ): Promise<DriverState>;
   deleteNetwork(network: DriverNetwork): Promise<void>;
   createEndpoint(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     signal?: AbortSignal,
-  ): Promise<EndpointAnswer>;
+  ): Promise<EndpointResult>;
   deleteEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   join(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     sandbox: Pick<DriverJoin, "sandboxId" | "netns">,
     signal?: AbortSignal,
-  ): Promise<JoinAnswer>;
+  ): Promise<JoinResult>;
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   /**
    * Called when the endpoint becomes its sandbox's default gateway, and undone by
@@ -298,7 +294,7 @@ export interface DriverPorts {
   /** Returns how ports are published through the network. */
   publishing(network: DriverNetwork): Publishing;
   /** Plans the objects for an endpoint's published ports. */
-  plan(network: DriverNetwork, publication: Publication): readonly Wanted[];
+  plan(network: DriverNetwork, publication: EndpointPorts): readonly Wanted[];
 }
 
 /** Implemented by drivers whose networks are Linux bridges. All methods are pure. */

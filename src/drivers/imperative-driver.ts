@@ -1,7 +1,7 @@
 import { WeftError } from "../core/index.ts";
 import type { KernelObject } from "../kernel/index.ts";
 import type { Wanted } from "../reconciler/index.ts";
-import type { JoinAnswer, NetworkAnswer } from "./answers.ts";
+import type { DriverState, JoinResult } from "./answers.ts";
 import type {
   AddressingNeeds,
   Driver,
@@ -9,7 +9,7 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
-  EndpointAnswer,
+  EndpointResult,
 } from "./contract.ts";
 
 /**
@@ -33,20 +33,20 @@ export abstract class ImperativeDriver implements Driver {
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
     signal?: AbortSignal,
-  ): Promise<NetworkAnswer>;
+  ): Promise<DriverState>;
   abstract deleteNetwork(network: DriverNetwork): Promise<void>;
   abstract createEndpoint(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     signal?: AbortSignal,
-  ): Promise<EndpointAnswer>;
+  ): Promise<EndpointResult>;
   abstract deleteEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
   abstract join(
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     sandbox: Pick<DriverJoin, "sandboxId" | "netns">,
     signal?: AbortSignal,
-  ): Promise<JoinAnswer>;
+  ): Promise<JoinResult>;
   abstract leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void>;
 
   /** Accepts all options, since only the driver's own process can validate them. */
@@ -75,7 +75,7 @@ export abstract class ImperativeDriver implements Driver {
     _network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinAnswer,
+    answer: JoinResult,
   ): readonly Wanted[] {
     const { netns, ifname } = join;
     if (answer.link === undefined)

@@ -3,15 +3,15 @@
 // May import: policy, balancer, ports, ipam, plugins, facts, reconciler, kernel, store, core.
 
 export { type Announcement, announced, announcedEntry, announcementType } from "./announcement.ts";
-export { JoinAnswer, NetworkAnswer, RemoteEndpoint, type StaticRoute, TableEntry } from "./answers.ts";
+export { DriverState, JoinResult, RemoteEndpoint, type StaticRoute, TableEntry } from "./answers.ts";
 export { BridgeDriver } from "./bridge/bridge-driver.ts";
 export type { BridgeFacts } from "./bridge/facts.ts";
 export { bridgeOption } from "./bridge/options.ts";
 export { hostLinkName } from "./bridge/plan.ts";
 export * from "./contract.ts";
-export { connectionLimitObjects, type Source } from "./firewall/connection-limit.ts";
+export { connectionLimitObjects, type TrafficSource } from "./firewall/connection-limit.ts";
 export { dockerGatewayBridge } from "./firewall/filter.ts";
-export { droppedFloods, floodLimit, floodMemoryMinutes } from "./firewall/flood-limit.ts";
+export { droppedFloods, floodLimit, floodTtlMinutes } from "./firewall/flood-limit.ts";
 export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
 export {
   type EtcdPeers,
@@ -28,8 +28,8 @@ export { type DriverKit, driverKit } from "./kit.ts";
 export { MacvlanDriver } from "./macvlan/macvlan-driver.ts";
 export { NativeDriver } from "./native-driver.ts";
 export { HostDriver, NullDriver } from "./null-driver.ts";
-export { conflictProbeOption, probesForConflicts, refuseMultipleSubnets } from "./options.ts";
-export type { EncryptingHost, Encryption } from "./overlay/encryption.ts";
+export { conflictProbeOption, probesForConflicts, rejectMultipleSubnets } from "./options.ts";
+export type { EncryptingHost, EncryptionConfig } from "./overlay/encryption.ts";
 export type { OverlayFacts, OverlayNode } from "./overlay/facts.ts";
 export {
   checkOverlayMtu,
@@ -43,15 +43,15 @@ export {
 export { OverlayDriver } from "./overlay/overlay-driver.ts";
 export { tunnelName } from "./overlay/plan.ts";
 export {
-  directWay,
-  mostWireguardNodes,
+  directPath,
+  maxWireguardNodes,
   nodeBlock,
+  type PeerPath,
   probeBlocks,
   type Relay,
   relayBlocks,
   tunnelAddress,
-  type Way,
-  type Wireguard,
+  type WireguardConfig,
 } from "./overlay/wireguard.ts";
-export type { ParentAnswer, ParentFacts, ParentUse, ParentUser } from "./parent/index.ts";
+export type { ParentFacts, ParentState, ParentUse, ParentUser } from "./parent/index.ts";
 export { RemoteDriver } from "./remote/remote-driver.ts";

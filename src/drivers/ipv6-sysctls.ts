@@ -1,4 +1,4 @@
-import { leastMtu, WeftError } from "../core/index.ts";
+import { minMtu, WeftError } from "../core/index.ts";
 import type { KernelObject, NetnsRef } from "../kernel/index.ts";
 
 /**
@@ -13,28 +13,28 @@ export function ipv6Sysctls(
   mtu: number | undefined,
 ): KernelObject[] {
   if (ipv6) return [ipv6Sysctl(netns, link, "disable_ipv6", "0"), ipv6Sysctl(netns, link, "accept_ra", "0")];
-  return lacksIpv6(mtu) ? [] : [ipv6Sysctl(netns, link, "disable_ipv6", "1")];
+  return belowIpv6Mtu(mtu) ? [] : [ipv6Sysctl(netns, link, "disable_ipv6", "1")];
 }
 
 /**
  * Whether `mtu` is below the IPv6 minimum. Linux then removes IPv6 and its sysctls from the link
  * (addrconf_notify in net/ipv6/addrconf.c), and re-enables it with default settings once the MTU is raised.
  */
-export function lacksIpv6(mtu: number | undefined): boolean {
-  return mtu !== undefined && mtu < leastMtu.ipv6;
+export function belowIpv6Mtu(mtu: number | undefined): boolean {
+  return mtu !== undefined && mtu < minMtu.ipv6;
 }
 
 /**
  * Returns the IPv6 sysctls for a link on a physical segment, where the sandbox learns its default route from
- * router advertisements. If the kernel supports ra_defrtr_metric (`ranks`), weft's own default route takes
- * priority. SLAAC is disabled, so addresses come only from IPAM.
+ * router advertisements. If the kernel supports ra_defrtr_metric (`hasRaMetric`), weft's own default route
+ * takes priority. SLAAC is disabled, so addresses come only from IPAM.
  */
-export function advertisedSysctls(netns: NetnsRef, link: string, ranks: boolean): KernelObject[] {
+export function advertisedSysctls(netns: NetnsRef, link: string, hasRaMetric: boolean): KernelObject[] {
   return [
     ipv6Sysctl(netns, link, "disable_ipv6", "0"),
     ipv6Sysctl(netns, link, "accept_ra", "1"),
     ipv6Sysctl(netns, link, "autoconf", "0"),
-    ...(ranks ? [ipv6Sysctl(netns, link, "ra_defrtr_metric", advertisedMetric)] : []),
+    ...(hasRaMetric ? [ipv6Sysctl(netns, link, "ra_defrtr_metric", advertisedMetric)] : []),
   ];
 }
 
@@ -42,7 +42,7 @@ export function advertisedSysctls(netns: NetnsRef, link: string, ranks: boolean)
 const advertisedMetric = "2048";
 
 /** Enables IPv6 on a link that the host also uses, leaving its accept_ra setting alone. */
-export function enabledSysctl(netns: NetnsRef, link: string): KernelObject {
+export function enableIpv6Sysctl(netns: NetnsRef, link: string): KernelObject {
   return ipv6Sysctl(netns, link, "disable_ipv6", "0");
 }
 
@@ -51,7 +51,7 @@ function ipv6Sysctl(netns: NetnsRef, link: string, name: string, value: string):
 }
 
 /** Throws FEATURE_MISSING if the network needs IPv6 and the kernel has it disabled. */
-export function refuseWithoutIpv6({ ipv6 }: { readonly ipv6: boolean }, available: boolean): void {
+export function checkIpv6Support({ ipv6 }: { readonly ipv6: boolean }, available: boolean): void {
   if (!ipv6 || available) return;
   throw new WeftError(
     "FEATURE_MISSING",

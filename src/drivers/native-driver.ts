@@ -1,5 +1,5 @@
 import type { Wanted } from "../reconciler/index.ts";
-import type { JoinAnswer, NetworkAnswer } from "./answers.ts";
+import type { DriverState, JoinResult } from "./answers.ts";
 import type {
   AddressingNeeds,
   Driver,
@@ -7,7 +7,7 @@ import type {
   DriverEndpoint,
   DriverJoin,
   DriverNetwork,
-  EndpointAnswer,
+  EndpointResult,
 } from "./contract.ts";
 
 /**
@@ -26,19 +26,19 @@ export abstract class NativeDriver implements Driver {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    answer: JoinAnswer,
+    answer: JoinResult,
   ): readonly Wanted[];
 
   async createNetwork(
     _network: Omit<DriverNetwork, "answer">,
     _others: readonly DriverNetwork[],
-  ): Promise<NetworkAnswer> {
+  ): Promise<DriverState> {
     return {};
   }
 
   async deleteNetwork(_network: DriverNetwork): Promise<void> {}
 
-  async createEndpoint(_network: DriverNetwork, _endpoint: DriverEndpoint): Promise<EndpointAnswer> {
+  async createEndpoint(_network: DriverNetwork, _endpoint: DriverEndpoint): Promise<EndpointResult> {
     return {};
   }
 
@@ -48,7 +48,7 @@ export abstract class NativeDriver implements Driver {
     _network: DriverNetwork,
     _endpoint: DriverEndpoint,
     _sandbox: Pick<DriverJoin, "sandboxId" | "netns">,
-  ): Promise<JoinAnswer> {
+  ): Promise<JoinResult> {
     return { gateways: [], staticRoutes: [], disableGatewayService: true };
   }
 

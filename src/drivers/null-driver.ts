@@ -1,7 +1,7 @@
 import type { Wanted } from "../reconciler/index.ts";
 import type { AddressingNeeds, DriverCapabilities, DriverNetwork } from "./contract.ts";
 import { NativeDriver } from "./native-driver.ts";
-import { refuseUnknownOptions } from "./options.ts";
+import { rejectUnknownOptions } from "./options.ts";
 
 /** Driver for the `none` network, whose sandboxes have only a loopback interface. */
 export class NullDriver extends NativeDriver {
@@ -16,7 +16,7 @@ export class NullDriver extends NativeDriver {
   };
 
   checkNetwork(network: Pick<DriverNetwork, "options">): AddressingNeeds {
-    refuseUnknownOptions(this.name, network.options, []);
+    rejectUnknownOptions(this.name, network.options, []);
     return { skipGateway: [4, 6] };
   }
 

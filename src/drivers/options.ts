@@ -1,4 +1,4 @@
-import { type Family, familyOf, type IpAddress, leastMtu, parseAddress, WeftError } from "../core/index.ts";
+import { type Family, familyOf, type IpAddress, minMtu, parseAddress, WeftError } from "../core/index.ts";
 import type { DriverOptions } from "./contract.ts";
 
 /** Controls address conflict probing. Supported by all drivers that attach to a physical segment. */
@@ -10,19 +10,19 @@ export function probesForConflicts(options: DriverOptions): boolean {
 }
 
 /** Throws UNKNOWN_OPTION for any option that is neither in `known` nor handled by weft itself. */
-export function refuseUnknownOptions(driver: string, options: DriverOptions, known: readonly string[]): void {
+export function rejectUnknownOptions(driver: string, options: DriverOptions, known: readonly string[]): void {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === conflictProbeOption) continue;
-    const knows = known.length === 0 ? "it has none" : `it knows ${[...known].sort().join(", ")}`;
+    const hint = known.length === 0 ? "it has none" : `it knows ${[...known].sort().join(", ")}`;
     throw new WeftError(
       "UNKNOWN_OPTION",
-      `unknown option ${JSON.stringify(name)} for driver ${driver}: ${knows}`,
+      `unknown option ${JSON.stringify(name)} for driver ${driver}: ${hint}`,
     );
   }
 }
 
 /** Throws INVALID_IPAM_CONFIG if the network has more than one subnet per address family. */
-export function refuseMultipleSubnets(
+export function rejectMultipleSubnets(
   driver: string,
   { pools }: { readonly pools: readonly { readonly family: Family }[] },
 ): void {
@@ -52,12 +52,12 @@ const maxMtu = 65535;
 export function mtuOption(options: DriverOptions, name: string, ipv6: boolean): number | undefined {
   const text = options[name];
   if (text === undefined || text === "0") return undefined;
-  const least = ipv6 ? leastMtu.ipv6 : leastMtu.ipv4;
+  const min = ipv6 ? minMtu.ipv6 : minMtu.ipv4;
   const mtu = /^[0-9]{1,5}$/.test(text) ? Number(text) : -1;
-  if (mtu < least || mtu > maxMtu) {
+  if (mtu < min || mtu > maxMtu) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid MTU number: ${text}: it should be from ${least} to ${maxMtu}`,
+      `invalid MTU number: ${text}: it should be from ${min} to ${maxMtu}`,
     );
   }
   return mtu;
@@ -81,11 +81,15 @@ export function addressOption(options: DriverOptions, name: string, family: Fami
 
 const nameCharacters = /^[A-Za-z0-9_][A-Za-z0-9_.@+-]*$/;
 
-/** Parses an interface name of up to `most` bytes (Linux allows 15). Throws INVALID_OPTION. */
-export function interfaceNameOption(options: DriverOptions, name: string, most: number): string | undefined {
+/** Parses an interface name of up to `maxLength` bytes (Linux allows 15). Throws INVALID_OPTION. */
+export function interfaceNameOption(
+  options: DriverOptions,
+  name: string,
+  maxLength: number,
+): string | undefined {
   const text = options[name];
   if (text === undefined) return undefined;
-  checkInterfaceName(text, name, most);
+  checkInterfaceName(text, name, maxLength);
   return text;
 }
 
@@ -97,10 +101,10 @@ export function interfacePrefixOption(options: DriverOptions, name: string): str
 }
 
 /** Throws INVALID_OPTION if `text` isn't a valid interface name. `what` labels it in the error. */
-export function checkInterfaceName(text: string, what: string, most = 15): void {
-  if (nameCharacters.test(text) && text.length <= most) return;
+export function checkInterfaceName(text: string, what: string, maxLength = 15): void {
+  if (nameCharacters.test(text) && text.length <= maxLength) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${JSON.stringify(text)}: it should be 1 to ${most} letters, digits, and _ . @ + - after the first`,
+    `invalid ${what} ${JSON.stringify(text)}: it should be 1 to ${maxLength} letters, digits, and _ . @ + - after the first`,
   );
 }

@@ -47,16 +47,16 @@ export function addressesOf(endpoint: ContainerEndpoint): readonly EndpointAddre
 }
 
 /** Converts user-specified IP and MAC addresses to endpoint fields, dropping any prefix lengths. */
-export function chosenAddresses(
+export function staticAddresses(
   given: readonly string[],
   mac: string | undefined,
 ): Pick<EndpointConfig, "IPv4Address" | "IPv6Address" | "MacAddress"> {
   const addresses = given.map((address) => address.replace(/\/.*/, ""));
-  const four = addresses.find((address) => isIP(address) !== 6);
-  const six = addresses.find((address) => isIP(address) === 6);
+  const ipv4 = addresses.find((address) => isIP(address) !== 6);
+  const ipv6 = addresses.find((address) => isIP(address) === 6);
   return {
-    ...(four !== undefined && { IPv4Address: four }),
-    ...(six !== undefined && { IPv6Address: six }),
+    ...(ipv4 !== undefined && { IPv4Address: ipv4 }),
+    ...(ipv6 !== undefined && { IPv6Address: ipv6 }),
     ...(mac !== undefined && { MacAddress: mac }),
   };
 }

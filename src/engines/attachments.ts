@@ -4,10 +4,10 @@ import type {
   ContainerManager,
   ContainerRecord,
   ContainerRegistry,
-  Description,
+  EngineMetadata,
   HandoverOptions,
 } from "../containers/index.ts";
-import { isPodmans } from "../containers/index.ts";
+import { isPodmanNetns } from "../containers/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
 import type { HostNetworks } from "../networks/index.ts";
 
@@ -43,13 +43,13 @@ export class Attachments {
       if (record === undefined) {
         const Labels = { ...config.Labels, [containerLabel]: Container };
         const request = ContainerCreate.parse({ ...config, Labels, Networks: [Endpoint] });
-        const awaitsLabels = handover !== undefined || isPodmans(config.Netns);
+        const awaitsLabels = handover !== undefined || isPodmanNetns(config.Netns);
         record = registry.find(
           (await manager.createContainer(request, { start: false, handover, awaitsLabels })).Id,
         );
       } else {
         const published = this.portsOf(Container);
-        if (published !== undefined) refuseLatePorts(published, config.Ports);
+        if (published !== undefined) rejectLatePorts(published, config.Ports);
         else if (config.Ports.length > 0) await manager.describe(record.id, { ports: config.Ports });
         const { Network, ...options } = Endpoint;
         await networks.connect(Network, { ...options, Container: record.id }, handover);
@@ -65,17 +65,17 @@ export class Attachments {
   }
 
   /** Removes the matching endpoint, if any. Removing the last endpoint also removes the sandbox. */
-  detach(container: string, isMeant: (endpoint: EndpointRecord) => boolean): Promise<void> {
+  detach(container: string, matches: (endpoint: EndpointRecord) => boolean): Promise<void> {
     const { manager, networks } = this.#init;
     return this.#lock.run(container, async () => {
       const record = this.#recordOf(container);
       if (record === undefined) return;
       const endpoints = this.#endpointsOf(record);
-      const meant = endpoints.find((endpoint) => isMeant(endpoint.record()));
-      if (endpoints.every((endpoint) => endpoint === meant))
-        await manager.removeContainer(record.id, { force: true }).catch(unlessRemoved);
-      else if (meant !== undefined)
-        await networks.disconnect(meant.networkId, { Container: record.id, Force: true });
+      const target = endpoints.find((endpoint) => matches(endpoint.record()));
+      if (endpoints.every((endpoint) => endpoint === target))
+        await manager.removeContainer(record.id, { force: true }).catch(ignoreNotFound);
+      else if (target !== undefined)
+        await networks.disconnect(target.networkId, { Container: record.id, Force: true });
     });
   }
 
@@ -85,7 +85,7 @@ export class Attachments {
    */
   describe(
     container: string,
-    description: Description & Required<Pick<Description, "labels">>,
+    description: EngineMetadata & Required<Pick<EngineMetadata, "labels">>,
   ): Promise<void> {
     const { manager } = this.#init;
     return this.#lock.run(container, async () => {
@@ -96,7 +96,7 @@ export class Attachments {
         await manager.describe(record.id, { ...description, labels });
       } catch (error) {
         if (!isWeftError(error, "CONTAINER_EXISTS") && !isWeftError(error, "SANDBOX_EXISTS"))
-          return unlessRemoved(error);
+          return ignoreNotFound(error);
         await manager.describe(record.id, {
           ...description,
           labels,
@@ -132,7 +132,7 @@ export class Attachments {
 }
 
 /** Published ports are fixed by the first network that supports them. Throws INVALID_PORT. */
-function refuseLatePorts(published: readonly string[], ports: readonly string[]): void {
+function rejectLatePorts(published: readonly string[], ports: readonly string[]): void {
   const late = ports.find((port) => !published.includes(port));
   if (late !== undefined)
     throw new WeftError(
@@ -142,6 +142,6 @@ function refuseLatePorts(published: readonly string[], ports: readonly string[])
 }
 
 /** Ignores a missing sandbox, which the user can remove at any time with `weft rm`. */
-function unlessRemoved(error: unknown): void {
+function ignoreNotFound(error: unknown): void {
   if (!isWeftError(error, "CONTAINER_NOT_FOUND") && !isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
 }

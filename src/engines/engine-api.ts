@@ -12,10 +12,10 @@ export const EngineEvent = z.object({
 });
 export type EngineEvent = z.infer<typeof EngineEvent>;
 
-const Refusal = z.object({ message: z.string() });
+const ErrorBody = z.object({ message: z.string() });
 
 /** Generous, because Docker blocks requests about a container while it is starting. */
-const answerWithinMs = 30_000;
+const requestTimeoutMs = 30_000;
 
 /** Docker Engine API client (docs.docker.com/reference/api/engine). All methods throw ENGINE. */
 export class EngineApi {
@@ -58,8 +58,8 @@ export class EngineApi {
   /** Sends a POST and hijacks the connection as a process's stdio stream. Supports half-close. */
   async hijack(path: string, body: unknown): Promise<Duplex> {
     const upgrading = this.withHeaders({ connection: "Upgrade", upgrade: "tcp" });
-    const call = upgrading.#request("POST", path, AbortSignal.timeout(answerWithinMs));
-    const response = await this.#accepted(await this.#answerTo(call, JSON.stringify(body)), `POST ${path}`);
+    const call = upgrading.#request("POST", path, AbortSignal.timeout(requestTimeoutMs));
+    const response = await this.#checkStatus(await this.#send(call, JSON.stringify(body)), `POST ${path}`);
     if (response.statusCode === 101) return Object.assign(response.socket, { allowHalfOpen: true });
     response.destroy();
     throw new WeftError(
@@ -78,17 +78,17 @@ export class EngineApi {
    */
   async events(actions: readonly string[], signal: AbortSignal): Promise<AsyncIterable<EngineEvent>> {
     const filters = encodeURIComponent(JSON.stringify({ type: ["container", "network"], event: actions }));
-    const response = await this.#answerTo(this.#request("GET", `/events?filters=${filters}`, signal));
-    return eventsIn(await this.#accepted(response, "GET /events"));
+    const response = await this.#send(this.#request("GET", `/events?filters=${filters}`, signal));
+    return eventsIn(await this.#checkStatus(response, "GET /events"));
   }
 
   /** Streams a GET response, or returns undefined on 404. `signal` overrides the default timeout. */
   async open(
     path: string,
-    signal = AbortSignal.timeout(answerWithinMs),
+    signal = AbortSignal.timeout(requestTimeoutMs),
   ): Promise<IncomingMessage | undefined> {
-    const response = await this.#answerTo(this.#request("GET", path, signal));
-    if (response.statusCode !== 404) return this.#accepted(response, `GET ${path}`);
+    const response = await this.#send(this.#request("GET", path, signal));
+    if (response.statusCode !== 404) return this.#checkStatus(response, `GET ${path}`);
     response.resume();
     return undefined;
   }
@@ -97,10 +97,10 @@ export class EngineApi {
     method: string,
     path: string,
     body?: unknown,
-    signal = AbortSignal.timeout(answerWithinMs),
+    signal = AbortSignal.timeout(requestTimeoutMs),
   ): Promise<string> {
-    const response = await this.#answerTo(this.#request(method, path, signal), JSON.stringify(body));
-    return text(await this.#accepted(response, `${method} ${path}`));
+    const response = await this.#send(this.#request(method, path, signal), JSON.stringify(body));
+    return text(await this.#checkStatus(response, `${method} ${path}`));
   }
 
   #request(method: string, path: string, signal: AbortSignal): ClientRequest {
@@ -108,7 +108,7 @@ export class EngineApi {
     return request({ socketPath: this.socketPath, method, path, headers, signal });
   }
 
-  #answerTo(call: ClientRequest, body?: string): Promise<IncomingMessage> {
+  #send(call: ClientRequest, body?: string): Promise<IncomingMessage> {
     return new Promise((resolve, reject) => {
       call.once("upgrade", (response, socket, head) => {
         socket.on("error", () => {}); // the reader also gets the error
@@ -126,11 +126,11 @@ export class EngineApi {
     });
   }
 
-  async #accepted(response: IncomingMessage, request: string): Promise<IncomingMessage> {
+  async #checkStatus(response: IncomingMessage, request: string): Promise<IncomingMessage> {
     if ((response.statusCode ?? 500) < 400) return response;
-    const answer = await text(response);
-    const { data } = Refusal.safeParse(parsed(answer));
-    const reason = data?.message ?? answer;
+    const body = await text(response);
+    const { data } = ErrorBody.safeParse(tryParseJson(body));
+    const reason = data?.message ?? body;
     throw new WeftError("ENGINE", `${this.name} refused ${request}: ${reason}`, { details: { reason } });
   }
 }
@@ -148,9 +148,9 @@ async function* eventsIn(response: IncomingMessage): AsyncIterable<EngineEvent> 
   }
 }
 
-function parsed(answer: string): unknown {
+function tryParseJson(body: string): unknown {
   try {
-    return JSON.parse(answer);
+    return JSON.parse(body);
   } catch {
     return undefined; // the caller shows the raw text
   }

@@ -17,11 +17,11 @@ export async function pullImage(
   // Without a tag, the engine would pull all tags.
   const wanted = digest !== undefined || /:[^/]*$/.test(image) ? image : `${image}:latest`;
   const failure = (reason: string) => {
-    const needsLogin = /unauthorized|auth credentials|authentication required|denied/i.test(reason);
+    const needsAuth = /unauthorized|auth credentials|authentication required|denied/i.test(reason);
     const remedy = `: check the name, and use --with-registry-auth, or run weft login ${registry} on the node`;
-    return new WeftError("ENGINE", `cannot pull image ${image}: ${reason}${needsLogin ? remedy : ""}`);
+    return new WeftError("ENGINE", `cannot pull image ${image}: ${reason}${needsAuth ? remedy : ""}`);
   };
-  const progress = await withLogin(api, image, login)
+  const progress = await withAuth(api, image, login)
     .post(`/images/create?fromImage=${encodeURIComponent(wanted)}`, undefined, signal)
     .catch((error: unknown) => {
       throw isWeftError(error) && "reason" in error.details ? failure(String(error.details.reason)) : error;
@@ -38,18 +38,18 @@ const Distribution = z.object({
 });
 
 /** Resolves an image's registry digest via Docker. Not supported by Podman. Throws ENGINE. */
-export async function digestByDocker(
+export async function digestViaDocker(
   api: EngineApi,
   image: string,
   login: AuthConfig | undefined,
   signal: AbortSignal,
 ): Promise<string> {
-  const found = await withLogin(api, image, login).find(`/distribution/${image}/json`, Distribution, signal);
+  const found = await withAuth(api, image, login).find(`/distribution/${image}/json`, Distribution, signal);
   if (found === undefined) throw new WeftError("ENGINE", "its registry has no such image");
   return found.Descriptor.digest;
 }
 
-function withLogin(api: EngineApi, image: string, given: AuthConfig | undefined): EngineApi {
+function withAuth(api: EngineApi, image: string, given: AuthConfig | undefined): EngineApi {
   const login = given ?? findLogin(parseImageName(image), process.env);
   if (login === undefined) return api;
   const serveraddress = login.Registry === hub ? "https://index.docker.io/v1/" : login.Registry;

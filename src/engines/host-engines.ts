@@ -11,9 +11,9 @@ import type {
   EngineOperations,
 } from "../api/index.ts";
 import { containerLabel } from "../api/index.ts";
-import type { EngineFolders } from "../cnm/index.ts";
+import type { EngineDirs } from "../cnm/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
-import { endpointView, isPodmans } from "../containers/index.ts";
+import { endpointView, isPodmanNetns } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
 import { recordOf, Table } from "../store/index.ts";
 import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
@@ -23,7 +23,7 @@ import {
   backendOf,
   hasPodmanFiles,
   type PodmanBackend,
-  podmanFolders,
+  podmanDirs,
   removePodmanFiles,
   writePodmanFiles,
 } from "./podman-files.ts";
@@ -32,9 +32,9 @@ import { isTested } from "./tested-versions.ts";
 export interface HostEnginesInit extends DockerEngineInit {
   readonly registry: ContainerRegistry;
   /** Directories from the daemon configuration, which override Podman's defaults. */
-  readonly engineFolders: EngineFolders;
+  readonly engineDirs: EngineDirs;
   /** Returns the names of the volumes used by this node's tasks. */
-  readonly volumesOfTasks: () => readonly string[];
+  readonly taskVolumes: () => readonly string[];
   /** Root of the host filesystem. Defaults to `/`. */
   readonly root?: string;
 }
@@ -56,7 +56,7 @@ export class HostEngines implements EngineOperations {
   readonly #root: string;
   readonly #lock = new KeyedLock();
   /** Podman containers whose label lookup failure has already been logged. */
-  readonly #undescribed = new Set<string>();
+  readonly #warned = new Set<string>();
   #docker: DockerEngine | undefined;
 
   constructor(init: HostEnginesInit) {
@@ -85,7 +85,7 @@ export class HostEngines implements EngineOperations {
   }
 
   engines(): Promise<readonly Engine[]> {
-    return Promise.all(this.#records().map((record) => this.#examine(record)));
+    return Promise.all(this.#records().map((record) => this.#inspect(record)));
   }
 
   /** Reconnects registered engines. Failures are only logged, as weft's own containers don't need one. */
@@ -102,7 +102,7 @@ export class HostEngines implements EngineOperations {
   /** Throws ENGINE (engine unavailable), SOCKET_IN_USE or FILE_EXISTS without adding the engine. */
   addEngine({ Name, Socket }: EngineAdd): Promise<EngineChanges> {
     return this.#lock.run(Name, async () => {
-      const before = this.#runnerOfTasks;
+      const before = this.#taskRuntime;
       const { Changes, Warnings } = await (Name === "docker"
         ? this.#addDocker(Socket ?? dockerSocket)
         : this.#addPodman(Socket ?? podmanSocket));
@@ -117,23 +117,23 @@ export class HostEngines implements EngineOperations {
   }
 
   /** The runtime for this node's image-based tasks. */
-  get #runnerOfTasks(): string {
+  get #taskRuntime(): string {
     return this.#record("docker")?.name ?? this.#record("podman")?.name ?? "weft";
   }
 
   /** Volumes belong to a runtime, so warn that tasks won't see their data if the runtime changes. */
   #volumeWarnings(before: string): readonly string[] {
-    const now = this.#runnerOfTasks;
-    return (now === before ? [] : this.#init.volumesOfTasks()).map(
+    const after = this.#taskRuntime;
+    return (after === before ? [] : this.#init.taskVolumes()).map(
       (name) =>
-        `${now} runs this node's new tasks, and they will not see the files in ${before}'s volume ${name}: ` +
+        `${after} runs this node's new tasks, and they will not see the files in ${before}'s volume ${name}: ` +
         `if you need these files, stop the service and copy them (${before} volume inspect ${name} shows where they are), or undo this command`,
     );
   }
 
   async #addDocker(socket: string): Promise<EngineChanges> {
     const record = { name: "docker", socket } as const;
-    const former = this.#record("docker");
+    const previous = this.#record("docker");
     await new EngineApi(socket).version();
     await this.close();
     try {
@@ -142,7 +142,7 @@ export class HostEngines implements EngineOperations {
       await this.#put(record);
     } catch (error) {
       await this.close();
-      if (former !== undefined) await this.#start(former);
+      if (previous !== undefined) await this.#start(previous);
       throw error;
     }
     return { Changes: [], Warnings: [] };
@@ -155,8 +155,8 @@ export class HostEngines implements EngineOperations {
     await this.#start(record);
     const { Changes, Warnings } = writePodmanFiles(backend, this.#root);
     await this.#put(record);
-    const folder = this.#foldersWith(backend)[backend];
-    if (isNew) Changes.push(`keeps a file for each network in ${folder}`);
+    const dir = this.#dirsWith(backend)[backend];
+    if (isNew) Changes.push(`keeps a file for each network in ${dir}`);
     if (!existsSync(socket))
       Warnings.push(
         "weft learns the labels of Podman's containers only by Podman's API: run systemctl enable --now podman.socket",
@@ -173,7 +173,7 @@ export class HostEngines implements EngineOperations {
           "ENGINE_NOT_FOUND",
           `engine ${JSON.stringify(name)} not found: weft engine ls lists them`,
         );
-      const before = this.#runnerOfTasks;
+      const before = this.#taskRuntime;
       const changes =
         record.name === "docker" ? await this.#removeDocker(record) : await this.#removePodman();
       await this.#init.records.transact((transaction) => engineTable.delete(transaction, name));
@@ -189,43 +189,45 @@ export class HostEngines implements EngineOperations {
   }
 
   async #removePodman(): Promise<readonly string[]> {
-    const { registry, controller, engineFolders } = this.#init;
-    const users = [...registry.all()].filter(({ config }) => isPodmans(config.Netns)).map(({ name }) => name);
+    const { registry, controller, engineDirs } = this.#init;
+    const users = [...registry.all()]
+      .filter(({ config }) => isPodmanNetns(config.Netns))
+      .map(({ name }) => name);
     if (users.length > 0)
       throw new WeftError(
         "ENGINE",
         `containers of Podman use weft's networks: stop ${users.join(", ")} first`,
       );
-    await controller.setEngineFolders(engineFolders);
+    await controller.setEngineDirs(engineDirs);
     return removePodmanFiles(this.#root);
   }
 
   async createAttachment(request: Attach): Promise<ContainerEndpoint> {
     const { attachments, registry } = this.#init;
     const endpoint = (await attachments.attach(request)).record();
-    void this.#describePodmans(request); // awaiting would deadlock: Podman's API blocks until this attach returns
+    void this.#fetchFromPodman(request); // awaiting would deadlock: Podman's API blocks until this attach returns
     return endpointView(endpoint, registry.find(endpoint.join?.sandbox ?? request.Name));
   }
 
   /** Copies a container's metadata from Podman's API to its sandbox. Never rejects. */
-  async #describePodmans(request: Pick<Attach, "Container" | "Netns" | "Dns" | "Name">): Promise<void> {
+  async #fetchFromPodman(request: Pick<Attach, "Container" | "Netns" | "Dns" | "Name">): Promise<void> {
     const { attachments, log } = this.#init;
     try {
       const description = await describePodmanContainer(this.podmanSocket, request);
       if (description !== undefined) await attachments.describe(request.Container, description);
     } catch (err) {
-      if (!this.#undescribed.has(request.Container))
+      if (!this.#warned.has(request.Container))
         log.warn({ component: "podman", container: request.Name, err }, "cannot read a container's labels");
-      this.#undescribed.add(request.Container);
+      this.#warned.add(request.Container);
     }
   }
 
   /** Retries Podman label lookups, as policies block a container until they succeed. Never rejects. */
-  async askForLabels(): Promise<void> {
+  async refreshLabels(): Promise<void> {
     const awaiting = [...this.#init.registry.all()].filter(({ awaitsLabels }) => awaitsLabels);
-    if (awaiting.length === 0) this.#undescribed.clear();
+    if (awaiting.length === 0) this.#warned.clear();
     for (const { name: Name, config } of awaiting)
-      await this.#describePodmans({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });
+      await this.#fetchFromPodman({ ...config, Name, Container: config.Labels[containerLabel] ?? "" });
   }
 
   removeAttachment({ Container, Interface }: Detach): Promise<void> {
@@ -239,36 +241,36 @@ export class HostEngines implements EngineOperations {
   }
 
   async #start(record: EngineRecord): Promise<void> {
-    if (record.name === "podman")
-      return this.#init.controller.setEngineFolders(this.#foldersWith(record.backend));
+    if (record.name === "podman") return this.#init.controller.setEngineDirs(this.#dirsWith(record.backend));
     const docker = new DockerEngine(this.#init, record.socket);
     await docker.start();
     this.#docker = docker;
   }
 
-  #foldersWith(backend: PodmanBackend): EngineFolders {
-    const { engineFolders } = this.#init;
-    return engineFolders[backend] === undefined
-      ? { ...engineFolders, ...podmanFolders(backend, this.#root) }
-      : engineFolders;
+  #dirsWith(backend: PodmanBackend): EngineDirs {
+    const { engineDirs } = this.#init;
+    return engineDirs[backend] === undefined
+      ? { ...engineDirs, ...podmanDirs(backend, this.#root) }
+      : engineDirs;
   }
 
   /** Returns an engine's version and any problems with its setup. Never rejects. */
-  async #examine(record: EngineRecord): Promise<Engine> {
+  async #inspect(record: EngineRecord): Promise<Engine> {
     const { name, socket } = record;
     const Problems: string[] = [];
-    const asked = name === "docker" ? new EngineApi(socket).version() : findPodmanVersion(socket, this.#root);
-    const Version = await asked.catch((error: unknown) => {
+    const lookup =
+      name === "docker" ? new EngineApi(socket).version() : findPodmanVersion(socket, this.#root);
+    const Version = await lookup.catch((error: unknown) => {
       Problems.push(messageOf(error));
       return "";
     });
-    const again = `run weft engine add ${name} again`;
+    const hint = `run weft engine add ${name} again`;
     if (name === "docker")
-      Problems.push(...(this.#docker?.problems ?? [`weft's plugin does not run: ${again}`]));
+      Problems.push(...(this.#docker?.problems ?? [`weft's plugin does not run: ${hint}`]));
     else if (Version !== "" && backendOf(Version) !== record.backend)
-      Problems.push(`Podman was set up for another major version: ${again}`);
+      Problems.push(`Podman was set up for another major version: ${hint}`);
     else if (!hasPodmanFiles(record.backend, this.#root))
-      Problems.push(`Podman lacks weft's plugin or settings: ${again}`);
+      Problems.push(`Podman lacks weft's plugin or settings: ${hint}`);
     if (name === "docker" && Version !== "" && this.#docker !== undefined)
       Problems.push(...(await this.#docker.lostContainers().catch((error: unknown) => [messageOf(error)])));
     return { Name: name, Socket: socket, Version, Tested: isTested(name, Version), Problems };

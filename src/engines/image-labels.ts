@@ -3,12 +3,12 @@ import { serviceLabel, taskLabel } from "../core/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
 /** The `Config` section of a container or image inspect response. Containers also have `Image`. */
-export const LabelledConfig = z.object({
+export const LabeledConfig = z.object({
   Labels: z.record(z.string(), z.string()).nullish(),
   Image: z.string().optional(),
 });
 
-const InspectedImage = z.object({ Config: LabelledConfig.nullish() });
+const InspectedImage = z.object({ Config: LabeledConfig.nullish() });
 
 /**
  * Groups of labels that a container's creator always sets together. They can match the image's labels,
@@ -32,8 +32,8 @@ export async function imageLabelsOf(
   if (image === "" || Object.keys(labels).length === 0) return [];
   const inspected = await api.find(`/images/${image}/json`, InspectedImage);
   if (inspected === undefined) return Object.keys(labels); // image was force-removed
-  const isGiven = (key: string) =>
+  const isExplicit = (key: string) =>
     labels[key] !== undefined && labels[key] !== inspected.Config?.Labels?.[key];
-  const proven: readonly string[] = setTogether.filter(([first]) => isGiven(first)).flat();
-  return Object.keys(labels).filter((key) => !isGiven(key) && !proven.includes(key));
+  const trusted: readonly string[] = setTogether.filter(([first]) => isExplicit(first)).flat();
+  return Object.keys(labels).filter((key) => !isExplicit(key) && !trusted.includes(key));
 }

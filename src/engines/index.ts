@@ -6,7 +6,7 @@ export { Attachments } from "./attachments.ts";
 export { DockerImages } from "./docker/docker-images.ts";
 export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
-export { digestByDocker } from "./engine-images.ts";
+export { digestViaDocker } from "./engine-images.ts";
 export { EngineTaskImages } from "./engine-task-images.ts";
 export { HostEngines } from "./host-engines.ts";
 export { disconnectUsers, networkLossWarnings } from "./network-users.ts";

@@ -1,11 +1,11 @@
 import { existsSync } from "node:fs";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
-import { type Description, isPodmans, machinesIn } from "../containers/index.ts";
+import { configuredIps, type EngineMetadata, isPodmanNetns } from "../containers/index.ts";
 import { WeftError } from "../core/index.ts";
-import { findProgram } from "../runtime/index.ts";
+import { findBinary } from "../runtime/index.ts";
 import { EngineApi } from "./engine-api.ts";
-import { imageLabelsOf, LabelledConfig } from "./image-labels.ts";
+import { imageLabelsOf, LabeledConfig } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";
 
 /** Default socket of a rootful `podman system service` (podman-system-service(1)). */
@@ -13,7 +13,7 @@ export const podmanSocket = "/run/podman/podman.sock";
 
 const Inspected = z.object({
   Image: z.string().default(""),
-  Config: LabelledConfig,
+  Config: LabeledConfig,
   NetworkSettings: z.object({ Networks: z.record(z.string(), z.unknown()).nullish() }).nullish(),
   HostConfig: z.object({ Dns: z.array(z.string()).nullish(), ExtraHosts: z.array(z.string()).nullish() }),
 });
@@ -21,16 +21,16 @@ const Inspected = z.object({
 /** Returns the installed Podman version. `root` is the host filesystem root. Throws ENGINE. */
 export async function findPodmanVersion(socket: string, root: string): Promise<string> {
   // A manually started service leaves a stale socket behind.
-  const told = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // fall back to the binary
-  if (told !== "") return told;
-  const program = findProgram("podman");
-  if (program === undefined)
+  const fromApi = existsSync(socket) ? await new EngineApi(socket, "Podman").version().catch(() => "") : ""; // fall back to the binary
+  if (fromApi !== "") return fromApi;
+  const binary = findBinary("podman");
+  if (binary === undefined)
     throw new WeftError("ENGINE", "Podman is not installed, or not on the PATH of weft's daemon");
-  const version = await podmanVersion(program, root);
+  const version = await podmanVersion(binary, root);
   if (version !== "") return version;
   throw new WeftError(
     "ENGINE",
-    `cannot tell the version of ${program}: run systemctl enable --now podman.socket, and try again`,
+    `cannot tell the version of ${binary}: run systemctl enable --now podman.socket, and try again`,
   );
 }
 
@@ -43,7 +43,7 @@ export async function describePodmanContainer(
   socket: string,
   { Container, Netns, Dns }: Pick<Attach, "Container" | "Netns" | "Dns">,
 ) {
-  if (!isPodmans(Netns) || !existsSync(socket)) return undefined;
+  if (!isPodmanNetns(Netns) || !existsSync(socket)) return undefined;
   const api = new EngineApi(socket, "Podman");
   const inspected = await api.find(`/containers/${Container}/json`, Inspected);
   if (inspected === undefined) return undefined;
@@ -54,7 +54,7 @@ export async function describePodmanContainer(
     labels,
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(inspected.NetworkSettings?.Networks ?? {}),
-    machines: machinesIn(inspected.HostConfig),
+    machines: configuredIps(inspected.HostConfig),
     ...(Dns.length === 0 && dns.length > 0 && { dns }),
-  } satisfies Description;
+  } satisfies EngineMetadata;
 }

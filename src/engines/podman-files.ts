@@ -11,7 +11,7 @@ import {
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import type { EngineChanges } from "../api/index.ts";
-import type { EngineFolders } from "../cnm/index.ts";
+import type { EngineDirs } from "../cnm/index.ts";
 
 /** Podman 4 uses CNI because its netavark may predate plugin support. Podman 5 dropped CNI. */
 export type PodmanBackend = "cni" | "netavark";
@@ -21,7 +21,7 @@ export function backendOf(version: string): PodmanBackend {
 }
 
 /** Podman's default network and plugin paths (containers.conf(5)). `script` is in scripts/package. */
-const places = {
+const paths = {
   cni: { networks: "etc/cni/net.d", plugin: "lib/cni/weft-cni", script: "weft-cni" },
   netavark: { networks: "etc/containers/networks", plugin: "lib/netavark/weft", script: "weft-netavark" },
 } as const;
@@ -36,14 +36,14 @@ enable_port_reservation = false
 ${backend === "cni" ? '[network]\nnetwork_backend = "cni"\n' : ""}`;
 
 /** Returns Podman's network config directory. In this file, `root` is the host filesystem root. */
-export function podmanFolders(backend: PodmanBackend, root: string): EngineFolders {
-  return { [backend]: join(root, places[backend].networks) };
+export function podmanDirs(backend: PodmanBackend, root: string): EngineDirs {
+  return { [backend]: join(root, paths[backend].networks) };
 }
 
 /** Writes Podman's config and symlinks weft's plugin. Idempotent. Throws filesystem errors. */
 export function writePodmanFiles(backend: PodmanBackend, root: string): EngineChanges {
   const changes: EngineChanges = { Changes: [], Warnings: [] };
-  const { plugin, script } = places[backend];
+  const { plugin, script } = paths[backend];
   const link = join(root, "usr/local", plugin);
   // weft's Debian package installs the plugin under /usr.
   if (!existsSync(join(root, "usr", plugin)) && !existsSync(link)) {
@@ -68,7 +68,7 @@ export function writePodmanFiles(backend: PodmanBackend, root: string): EngineCh
 
 /** Undoes {@link writePodmanFiles} and returns a message for each removed file. */
 export function removePodmanFiles(root: string): readonly string[] {
-  const links = Object.values(places)
+  const links = Object.values(paths)
     .map(({ plugin, script }) => ({ link: join(root, "usr/local", plugin), script }))
     .filter(({ link, script }) => targetOf(link)?.endsWith(`/scripts/package/${script}`))
     .map(({ link }) => link);
@@ -82,7 +82,7 @@ export function removePodmanFiles(root: string): readonly string[] {
 /** Whether weft's Podman config and plugin are still installed. */
 export function hasPodmanFiles(backend: PodmanBackend, root: string): boolean {
   const hasPlugin = ["usr", "usr/local"].some((prefix) =>
-    existsSync(join(root, prefix, places[backend].plugin)),
+    existsSync(join(root, prefix, paths[backend].plugin)),
   );
   return hasPlugin && existsSync(join(root, settingsFile));
 }
@@ -104,7 +104,7 @@ function targetOf(link: string): string | undefined {
 }
 
 function netavarkNetworks(root: string): readonly string[] {
-  const folder = join(root, places.netavark.networks);
-  const files = existsSync(folder) ? readdirSync(folder) : [];
+  const dir = join(root, paths.netavark.networks);
+  const files = existsSync(dir) ? readdirSync(dir) : [];
   return files.filter((file) => file.endsWith(".json")).map((file) => file.slice(0, -".json".length));
 }

@@ -7,8 +7,8 @@ import { gunzipSync } from "node:zlib";
  * Detects a Podman binary's version without running it: `4.3.1` from the Debian package, or just `5` from the
  * binary itself. Returns an empty string if neither works. `root` is the host filesystem root.
  */
-export async function podmanVersion(program: string, root: string): Promise<string> {
-  const file = await realpath(program);
+export async function podmanVersion(binary: string, root: string): Promise<string> {
+  const file = await realpath(binary);
   const packaged = file === join(root, "usr/bin/podman") ? await debianVersion(root) : undefined;
   return packaged ?? (await majorVersion(file)) ?? "";
 }

@@ -19,18 +19,18 @@ import { type Question, question } from "../cluster/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { compact, WeftError } from "../core/index.ts";
 import { capture } from "./capture/capture.ts";
-import { answerEvents, clusterEvents } from "./events/cluster-events.ts";
+import { clusterEvents, serveEvents } from "./events/cluster-events.ts";
 import type { EventLog } from "./events/event-log.ts";
-import { limitedSummary } from "./limited-summary.ts";
+import { truncateSummary } from "./limited-summary.ts";
 import { lossFindings } from "./probes/losses.ts";
 import type { NodeProber } from "./probes/node-prober.ts";
-import { answerPings, pingNodes } from "./probes/ping-nodes.ts";
+import { pingNodes, servePings } from "./probes/ping-nodes.ts";
 import { containerStats } from "./stats/container-stats.ts";
-import { answerTraces } from "./trace/node/answers.ts";
-import type { TraceParts } from "./trace/node/trace-parts.ts";
+import { serveTraces } from "./trace/node/answers.ts";
+import type { TraceDeps } from "./trace/node/trace-parts.ts";
 import { traceConnection } from "./trace/trace.ts";
 
-export interface HostExplainInit extends TraceParts {
+export interface HostExplainInit extends TraceDeps {
   readonly registry: ContainerRegistry;
   readonly host: Pick<HostOperations, "doctor" | "containers">;
   readonly engines: () => Promise<readonly Engine[]>;
@@ -38,9 +38,9 @@ export interface HostExplainInit extends TraceParts {
   readonly prober: NodeProber;
 }
 
-const doctorQuestion = question({ name: "doctor", body: z.null(), item: Finding });
-const enginesQuestion = question({ name: "engines", body: z.null(), item: Engine });
-const statsQuestion = question({ name: "stats", body: z.null(), item: ContainerStats });
+const doctorRpc = question({ name: "doctor", body: z.null(), item: Finding });
+const enginesRpc = question({ name: "engines", body: z.null(), item: Engine });
+const statsRpc = question({ name: "stats", body: z.null(), item: ContainerStats });
 const containersQuestion = question({
   name: "containers",
   body: z.object({ filters: Filters, all: z.boolean() }),
@@ -48,7 +48,7 @@ const containersQuestion = question({
 });
 
 /** Per-node timeouts for list and doctor RPCs. */
-const withinMs = { list: 10_000, doctor: 30_000 } as const;
+const timeoutMs = { list: 10_000, doctor: 30_000 } as const;
 
 /** Implements the diagnostics API for this host, and serves the matching RPCs to managers. */
 export class HostExplain implements ExplainOperations {
@@ -58,14 +58,14 @@ export class HostExplain implements ExplainOperations {
   constructor(init: HostExplainInit, signal: AbortSignal) {
     const { node, host, prober } = init;
     this.#init = init;
-    answerTraces(init, signal);
-    answerPings(node, prober);
-    answerEvents(init);
-    node.questions.answer(doctorQuestion, () => host.doctor());
-    node.questions.answer(enginesQuestion, () => init.engines());
-    node.questions.answer(statsQuestion, () => this.stats());
+    serveTraces(init, signal);
+    servePings(node, prober);
+    serveEvents(init);
+    node.questions.answer(doctorRpc, () => host.doctor());
+    node.questions.answer(enginesRpc, () => init.engines());
+    node.questions.answer(statsRpc, () => this.stats());
     node.questions.answer(containersQuestion, ({ filters, all }) =>
-      host.containers(filters, { all }).map(limitedSummary),
+      host.containers(filters, { all }).map(truncateSummary),
     );
   }
 
@@ -95,7 +95,7 @@ export class HostExplain implements ExplainOperations {
 
   async clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
     const { node, prober } = this.#init;
-    const lists = await this.#askAll(doctorQuestion, null, withinMs.doctor);
+    const lists = await this.#callAll(doctorRpc, null, timeoutMs.doctor);
     // Re-read packet loss findings, since other nodes may have reported theirs after the local check ran.
     const own = node.questions.hostnameOf(node.questions.own);
     const losses = lossFindings(node.records, prober.losses());
@@ -107,11 +107,11 @@ export class HostExplain implements ExplainOperations {
   }
 
   clusterEngines(): Promise<readonly NodeList<Engine>[]> {
-    return this.#askAll(enginesQuestion, null, withinMs.list);
+    return this.#callAll(enginesRpc, null, timeoutMs.list);
   }
 
   clusterStats(): Promise<readonly NodeList<ContainerStats>[]> {
-    return this.#askAll(statsQuestion, null, withinMs.list);
+    return this.#callAll(statsRpc, null, timeoutMs.list);
   }
 
   clusterContainers(
@@ -119,18 +119,18 @@ export class HostExplain implements ExplainOperations {
     { all }: { readonly all: boolean },
   ): Promise<readonly NodeList<ContainerSummary>[]> {
     this.#init.host.containers(filters, { all }); // reject an invalid filter once, not per node
-    return this.#askAll(containersQuestion, { filters, all }, withinMs.list);
+    return this.#callAll(containersQuestion, { filters, all }, timeoutMs.list);
   }
 
-  async #askAll<Body, Item>(
-    asked: Question<Body, Item>,
+  async #callAll<Body, Item>(
+    rpc: Question<Body, Item>,
     body: Body,
     silenceMs: number,
   ): Promise<readonly NodeList<Item>[]> {
     const { node } = this.#init;
     if (node.member !== undefined) await node.manager.catchUp(); // throws on a worker or without quorum
-    const answers = await node.questions.collect(asked, body, { nodes: "all", silenceMs });
-    return answers.map(({ hostname, items, failure }) => ({
+    const responses = await node.questions.collect(rpc, body, { nodes: "all", silenceMs });
+    return responses.map(({ hostname, items, failure }) => ({
       Node: hostname,
       Items: [...items],
       ...compact({ Failure: failure }),

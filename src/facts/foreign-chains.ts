@@ -40,11 +40,11 @@ export function foreignForwardChains(socket: NetlinkSocket): readonly ForeignCha
       !flags?.includes("dormant"),
   );
   if (tables.length === 0) return [];
-  const awake = new Set(tables.map(({ family, table }) => `${family} ${table}`));
+  const active = new Set(tables.map(({ family, table }) => `${family} ${table}`));
   return listAllChains(socket).flatMap((base): ForeignChain[] => {
     const { family, table, chain, hook } = base;
     if (hook?.hook !== "forward" || hook.type !== "filter") return [];
-    if (!isForwardFamily(family) || !awake.has(`${family} ${table}`)) return [];
+    if (!isForwardFamily(family) || !active.has(`${family} ${table}`)) return [];
     const acceptIn = chainForAcceptRule(socket, base);
     if (acceptIn !== undefined) return [{ family, table, chain, acceptIn }];
     const bridges = chain === "FORWARD" ? listRules(socket, base, chain).flatMap(dockerBridgeOf) : [];
@@ -56,7 +56,7 @@ export function foreignForwardChains(socket: NetlinkSocket): readonly ForeignCha
 function dockerBridgeOf({ expressions }: nftables.Rule): readonly string[] {
   const [load, compare] = expressions;
   const last = expressions.at(-1);
-  const isDockers = last?.kind === "verdict" && "chain" in last.verdict && last.verdict.chain === "DOCKER";
-  if (!isDockers || load?.kind !== "meta" || load.key !== "oifname" || compare?.kind !== "cmp") return [];
+  const isDockerJump = last?.kind === "verdict" && "chain" in last.verdict && last.verdict.chain === "DOCKER";
+  if (!isDockerJump || load?.kind !== "meta" || load.key !== "oifname" || compare?.kind !== "cmp") return [];
   return [Buffer.from(compare.value, "hex").toString().replaceAll("\0", "")];
 }

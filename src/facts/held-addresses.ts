@@ -15,7 +15,7 @@ const { getLink, IFF_RUNNING, listAddresses } = rtnetlink;
  * its addresses are read from the link. The rest are probed, unless the link is down. `socket` must be in the
  * prober's namespace. Rejects with ABORTED or KernelError.
  */
-export async function heldAddresses(
+export async function addressesInUse(
   socket: NetlinkSocket,
   prober: AddressProber,
   name: string,
@@ -24,27 +24,27 @@ export async function heldAddresses(
   const link = getLink(socket, name);
   if (link?.mac === undefined || probe.addresses.length === 0) return [];
   const { index, mac, up, flags } = link;
-  const ofLink = new Set<IpAddress>();
-  for (const { address } of listAddresses(socket, { link: index })) ofLink.add(addressPart(address));
-  const own = probe.addresses.filter((address) => ofLink.has(address));
-  const held = own.map((address) => ({ address, mac }));
-  const silent = !up || (flags & IFF_RUNNING) === 0;
-  const rest = probe.addresses.filter((address) => !ofLink.has(address));
-  if (silent || rest.length === 0 || probe.isEnough?.(held) === true) return held;
-  const { isEnough } = probe;
+  const onLink = new Set<IpAddress>();
+  for (const { address } of listAddresses(socket, { link: index })) onLink.add(addressPart(address));
+  const own = probe.addresses.filter((address) => onLink.has(address));
+  const inUse = own.map((address) => ({ address, mac }));
+  const isDown = !up || (flags & IFF_RUNNING) === 0;
+  const rest = probe.addresses.filter((address) => !onLink.has(address));
+  if (isDown || rest.length === 0 || probe.shouldStop?.(inUse) === true) return inUse;
+  const { shouldStop } = probe;
   const answered = await prober.probe(
     { index, mac },
     {
       ...probe,
       addresses: rest,
-      ...(isEnough === undefined ? {} : { isEnough: (others) => isEnough([...held, ...others]) }),
+      ...(shouldStop === undefined ? {} : { shouldStop: (others) => shouldStop([...inUse, ...others]) }),
     },
   );
-  return [...held, ...answered];
+  return [...inUse, ...answered];
 }
 
 /**
- * Watches for other machines claiming addresses that {@link heldAddresses} found free. Does nothing if the
+ * Watches for other machines claiming addresses that {@link addressesInUse} found free. Does nothing if the
  * link is down or has no MAC address. Throws KernelError.
  */
 export function guardAddresses(

@@ -14,7 +14,7 @@ export interface HostAddress {
 }
 
 /** The built-in routing tables: local, main and default. */
-const usualTables: readonly (number | undefined)[] = [255, 254, 253];
+const builtinTables: readonly (number | undefined)[] = [255, 254, 253];
 
 /** Returns the addresses of all links in the socket's namespace. Throws KernelError. */
 export function readHostAddresses(socket: NetlinkSocket): readonly HostAddress[] {
@@ -23,7 +23,7 @@ export function readHostAddresses(socket: NetlinkSocket): readonly HostAddress[]
     link,
   }));
   const rules = listRules(socket).filter(
-    ({ action, table }) => action === "lookup" && !usualTables.includes(table),
+    ({ action, table }) => action === "lookup" && !builtinTables.includes(table),
   );
   const own = new Set(listLinks(socket).flatMap((link) => (isOwnLink(link) ? [link.index] : [])));
   const gateways = addresses.filter(({ link }) => own.has(link));

@@ -15,7 +15,7 @@ import type { HostChange } from "./host-watch.ts";
 import type { Platform } from "./platform.ts";
 import type { HostRoute, HostSubnet } from "./route-follower.ts";
 import type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
-import type { WayOut } from "./way-out.ts";
+import type { EgressRoute } from "./way-out.ts";
 
 /** Host state, read on demand. Plans never use it directly: what they need is saved in the records. */
 export interface HostFacts {
@@ -36,9 +36,9 @@ export interface HostFacts {
    * if the link is missing or isn't Ethernet. Returns immediately if it is down or has no carrier. Rejects
    * with ABORTED or KernelError.
    */
-  heldAddresses(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]>;
+  addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]>;
   /**
-   * Watches for conflicts on addresses that {@link heldAddresses} found free, until they are assigned to a
+   * Watches for conflicts on addresses that {@link addressesInUse} found free, until they are assigned to a
    * container. The caller must release the guard. Throws KernelError.
    */
   guardAddresses(link: string, probe: Pick<AddressProbe, "addresses" | "ours">): AddressGuard;
@@ -54,14 +54,14 @@ export interface HostFacts {
   uplinkBridges(): readonly string[];
   /** Returns the sorted ports of `bridge` that weft didn't create. Empty if it doesn't exist. */
   underlayPorts(bridge: string): readonly string[];
-  /** Returns all links, including weft's, with an MTU below IPv6's {@link leastMtu}. Sorted. */
+  /** Returns all links, including weft's, with an MTU below IPv6's {@link minMtu}. Sorted. */
   smallLinks(): readonly string[];
   /** Returns a link's addresses, excluding IPv6 link-local ones. Empty if the link doesn't exist. */
   addressesOn(link: string): readonly InterfaceAddress[];
   /** Returns the addresses of all host links, including weft's. */
   hostAddresses(): readonly HostAddress[];
   /** Returns the host's route to the Internet, if it has one. Throws KernelError. */
-  wayOut(family: Family): WayOut | undefined;
+  egressRoute(family: Family): EgressRoute | undefined;
   /** Returns the egress link for `address` after policy routing, if any. Throws KernelError. */
   linkTo(address: IpAddress): string | undefined;
   /** Returns non-weft links that have an IPv4 address but are down. Throws KernelError. */
@@ -88,7 +88,7 @@ export interface HostFacts {
   /** Returns conntrack entries in a namespace (default: the host's). Rejects with KernelError. */
   trackedFlows(selection: conntrack.FlowSelection, path?: string): Promise<readonly conntrack.Flow[]>;
   /** Lists the nftables set that `member` belongs to. Empty if it is missing. Throws KernelError. */
-  elementsBeside(member: NftElementObject): readonly nftables.SetElement[];
+  elementsInSet(member: NftElementObject): readonly nftables.SetElement[];
   /** Whether the namespace at `path` is owned by a non-host user namespace. Throws KernelError. */
   hasOwnUserNamespace(path: string): boolean;
   /**
@@ -107,9 +107,9 @@ export interface HostFacts {
    */
   resolvConf(sandbox?: { readonly hostNetns: boolean }): string;
   /** Calls `listener` when {@link resolvConf} changes. Returns an unsubscribe function. */
-  followResolvConf(listener: () => void): () => void;
+  watchResolvConf(listener: () => void): () => void;
   /** Subscribes to external host changes and returns an unsubscribe function. Throws KernelError. */
-  followHost(listener: (change: HostChange) => void): () => unknown;
+  watchHost(listener: (change: HostChange) => void): () => unknown;
   /** Probes the kernel for each feature that weft uses. */
   features(): readonly Feature[];
   /** Returns the feature's details if the kernel is missing it, or undefined if it is available. */

@@ -44,7 +44,7 @@ export interface HostVlan {
 }
 
 /** Link kinds whose IFLA_LINK refers to a parent. For a veth, it refers to the peer. */
-const builtKinds: ReadonlySet<string> = new Set(["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"]);
+const childKinds: ReadonlySet<string> = new Set(["vlan", "macvlan", "macvtap", "ipvlan", "ipvtap", "macsec"]);
 
 /** Looks up a link by name in the socket's namespace. Throws KernelError. */
 export function readHostLink(socket: NetlinkSocket, name: string): HostLink | undefined {
@@ -55,16 +55,16 @@ export function readHostLink(socket: NetlinkSocket, name: string): HostLink | un
 /** Returns the child links of `name` within the socket's namespace. Throws KernelError. */
 export function readLinksOn(socket: NetlinkSocket, name: string): readonly HostLink[] {
   const links = listLinks(socket);
-  const below = links.find((link) => link.name === name)?.index;
-  const built = links.filter(
+  const parent = links.find((link) => link.name === name)?.index;
+  const children = links.filter(
     ({ lower, lowerNetnsId, kind }) =>
-      lower === below &&
-      below !== undefined &&
+      lower === parent &&
+      parent !== undefined &&
       lowerNetnsId === undefined &&
       kind !== undefined &&
-      builtKinds.has(kindName(kind)),
+      childKinds.has(kindName(kind)),
   );
-  return built.map((link) => hostLink(socket, link));
+  return children.map((link) => hostLink(socket, link));
 }
 
 function hostLink(socket: NetlinkSocket, link: rtnetlink.Link): HostLink {

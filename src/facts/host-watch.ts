@@ -275,7 +275,7 @@ function messagesOf(events: readonly MonitorEvent[]) {
 function watchRules(netnsFd: number, receiveBufferBytes: number): NetlinkMonitor {
   const socket = inNetns(netnsFd, () => NetlinkSocket.open(NETLINK_NETFILTER));
   try {
-    const exceptThread = nftables.askGeneration(socket).pid;
+    const exceptThread = nftables.queryGeneration(socket).pid;
     const groups = [nftables.NFNLGRP_NFTABLES];
     const filter = { filter: "generations", exceptThread } as const;
     return NetlinkMonitor.open({

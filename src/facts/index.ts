@@ -15,4 +15,4 @@ export { type HostRoute, type HostSubnet, isSpecific, localTable, mainTable } fr
 export type { SandboxLink, SandboxPort } from "./sandbox-links.ts";
 export { selectedAddresses } from "./selected-addresses.ts";
 export { addressPrefix, type UsedPrefixes, usedPrefixes } from "./used-prefixes.ts";
-export type { WayOut } from "./way-out.ts";
+export type { EgressRoute } from "./way-out.ts";

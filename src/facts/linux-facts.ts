@@ -8,7 +8,7 @@ import {
   type InterfaceAddress,
   type IpAddress,
   isLinkLocal,
-  leastMtu,
+  minMtu,
   systemClock,
 } from "../core/index.ts";
 import {
@@ -17,13 +17,13 @@ import {
   AddressProber,
   type ConnectedSocket,
   closeFd,
+  durableNetnsIdentity,
   type HeldAddress,
   hasOwnUserNamespace,
   inNetns,
   inNetnsAt,
   isKernelError,
   isOwnLink,
-  lastingNetnsIdentity,
   listConnectedSockets,
   type NftElementObject,
   openNetns,
@@ -38,18 +38,18 @@ import {
 } from "../kernel/netlink/index.ts";
 import { type Feature, type FeatureName, featureNames, probeFeatures } from "./features.ts";
 import { type ForeignChain, foreignForwardChains } from "./foreign-chains.ts";
-import { guardAddresses, heldAddresses } from "./held-addresses.ts";
+import { addressesInUse, guardAddresses } from "./held-addresses.ts";
 import { type HostAddress, readHostAddresses } from "./host-addresses.ts";
 import type { HostFacts, KernelTable } from "./host-facts.ts";
 import { type HostLink, readHostLink, readLinksOn, readWireLink, type WireLink } from "./host-link.ts";
 import { type HostChange, HostWatch } from "./host-watch.ts";
 import { type Platform, readPlatform } from "./platform.ts";
-import { ResolvConfFollower } from "./resolv-conf.ts";
-import { type HostRoute, type HostSubnet, RouteFollower } from "./route-follower.ts";
+import { ResolvConfWatcher } from "./resolv-conf.ts";
+import { type HostRoute, type HostSubnet, RouteTracker } from "./route-follower.ts";
 import { readPortsInto, readSandboxLinks, type SandboxLink, type SandboxPort } from "./sandbox-links.ts";
 import { readUdpPortUsers } from "./udp-port-users.ts";
 import { readUplinkBridges } from "./uplink-bridges.ts";
-import { readDownLinks, readLinkTo, readWayOut, type WayOut } from "./way-out.ts";
+import { type EgressRoute, readDownLinks, readEgressRoute, readLinkTo } from "./way-out.ts";
 
 const { getLink, IFF_LOOPBACK, kindName, listAddresses, listLinks, listRoutes } = rtnetlink;
 const { RT_TABLE_MAIN, RTPROT_RA } = rtnetlink;
@@ -69,13 +69,13 @@ interface LinkSummary {
 export class LinuxFacts implements HostFacts {
   readonly #fd: number;
   readonly #socket: NetlinkSocket;
-  readonly #routes: RouteFollower;
+  readonly #routes: RouteTracker;
   readonly #netnsPath: string;
   readonly #resolvConfPath: string;
   readonly #prober: AddressProber;
-  readonly #followers = new Set<ResolvConfFollower>();
+  readonly #watchers = new Set<ResolvConfWatcher>();
   /** Features known to be available. Cached, because they don't go away. */
-  readonly #offered = new Set<FeatureName>();
+  readonly #available = new Set<FeatureName>();
   /** Opened lazily and kept open, as closing it can block on the kernel's deferred nftables cleanup. */
   #netfilter: NetlinkSocket | undefined;
   /** Cached until the next microtask. */
@@ -91,7 +91,7 @@ export class LinuxFacts implements HostFacts {
       opened.push(() => closeFd(this.#fd));
       this.#socket = inNetns(this.#fd, () => NetlinkSocket.open(NETLINK_ROUTE));
       opened.push(() => this.#socket.close());
-      this.#routes = RouteFollower.open(this.#fd);
+      this.#routes = RouteTracker.open(this.#fd);
       this.#prober = new AddressProber(this.#fd, clock);
     } catch (error) {
       for (const close of opened.reverse()) close();
@@ -103,7 +103,7 @@ export class LinuxFacts implements HostFacts {
     // /proc/thread-self/net shows the namespace of the calling thread.
     return inNetns(this.#fd, () =>
       ["ip_tables_names", "ip6_tables_names"].some(
-        (name) => (readIfThere(`/proc/thread-self/net/${name}`) ?? "").trim() !== "",
+        (name) => (readIfExists(`/proc/thread-self/net/${name}`) ?? "").trim() !== "",
       ),
     );
   }
@@ -134,8 +134,8 @@ export class LinuxFacts implements HostFacts {
     return readPlatform();
   }
 
-  heldAddresses(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
-    return heldAddresses(this.#socket, this.#prober, link, probe);
+  addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
+    return addressesInUse(this.#socket, this.#prober, link, probe);
   }
 
   guardAddresses(link: string, probe: Pick<AddressProbe, "addresses" | "ours">): AddressGuard {
@@ -168,15 +168,15 @@ export class LinuxFacts implements HostFacts {
   }
 
   underlayPorts(bridge: string): readonly string[] {
-    return this.#summariseLinks().foreignPorts.get(bridge) ?? [];
+    return this.#summarizeLinks().foreignPorts.get(bridge) ?? [];
   }
 
   smallLinks(): readonly string[] {
-    return this.#summariseLinks().small;
+    return this.#summarizeLinks().small;
   }
 
   /** Summarizes all links. Cached briefly, because callers query many networks in a row. */
-  #summariseLinks(): LinkSummary {
+  #summarizeLinks(): LinkSummary {
     if (this.#linkSummary !== undefined) return this.#linkSummary;
     queueMicrotask(() => {
       this.#linkSummary = undefined;
@@ -192,8 +192,8 @@ export class LinuxFacts implements HostFacts {
     return addresses.filter((one) => familyOf(one) === 4 || !isLinkLocal(addressPart(one)));
   }
 
-  wayOut(family: Family): WayOut | undefined {
-    return readWayOut(this.#socket, family);
+  egressRoute(family: Family): EgressRoute | undefined {
+    return readEgressRoute(this.#socket, family);
   }
 
   linkTo(address: IpAddress): string | undefined {
@@ -216,7 +216,7 @@ export class LinuxFacts implements HostFacts {
     ] as const;
     return tables.flatMap(([holds, sysctl, file]) => {
       // There is one line per CPU, but each starts with the entry count for the whole table.
-      const text = inNetns(this.#fd, () => readIfThere(`/proc/thread-self/net/stat/${file}`));
+      const text = inNetns(this.#fd, () => readIfExists(`/proc/thread-self/net/stat/${file}`));
       const used = Number.parseInt(text?.split("\n")[1] ?? "", 16);
       const limit = Number(this.sysctl(sysctl));
       return used >= 0 && limit > 0 ? [{ holds, used, limit, sysctl }] : [];
@@ -241,7 +241,7 @@ export class LinuxFacts implements HostFacts {
   }
 
   netnsIdentity(path: string): string {
-    return lastingNetnsIdentity(path);
+    return durableNetnsIdentity(path);
   }
 
   sandboxLinks(path: string): readonly SandboxLink[] | undefined {
@@ -262,11 +262,11 @@ export class LinuxFacts implements HostFacts {
     try {
       return await conntrack.selectFlows(socket, selection);
     } finally {
-      await socket.closeSlowly();
+      await socket.closeAsync();
     }
   }
 
-  elementsBeside(member: NftElementObject): readonly nftables.SetElement[] {
+  elementsInSet(member: NftElementObject): readonly nftables.SetElement[] {
     this.#netfilter ??= inNetns(this.#fd, () => NetlinkSocket.open(NETLINK_NETFILTER));
     try {
       return nftables.listElements(this.#netfilter, member, member.type);
@@ -281,13 +281,13 @@ export class LinuxFacts implements HostFacts {
   }
 
   sysctl(key: string, netnsPath?: string): string | undefined {
-    const read = () => readIfThere(`/proc/sys/${key}`)?.trim();
+    const read = () => readIfExists(`/proc/sys/${key}`)?.trim();
     return netnsPath === undefined ? inNetns(this.#fd, read) : inNetnsAt(netnsPath, read);
   }
 
   linksWith(family: Family, key: "forwarding" | "force_forwarding"): readonly string[] {
     const isOn = (name: string) =>
-      (readIfThere(`/proc/sys/net/ipv${family}/conf/${name}/${key}`)?.trim() ?? "0") !== "0";
+      (readIfExists(`/proc/sys/net/ipv${family}/conf/${name}/${key}`)?.trim() ?? "0") !== "0";
     const others = listLinks(this.#socket).filter(
       (link) => (link.flags & IFF_LOOPBACK) === 0 && !isOwnLink(link),
     );
@@ -308,23 +308,23 @@ export class LinuxFacts implements HostFacts {
   }
 
   resolvConf({ hostNetns = false } = {}): string {
-    const text = readIfPossible(this.#resolvConfPath) ?? "";
+    const text = tryRead(this.#resolvConfPath) ?? "";
     const stub = /^nameserver[ \t]+127\.0\.0\.53[ \t]*$/m.test(text);
-    return stub && !hostNetns ? (readIfPossible(systemdResolvConf) ?? text) : text;
+    return stub && !hostNetns ? (tryRead(systemdResolvConf) ?? text) : text;
   }
 
-  followResolvConf(listener: () => void): () => void {
+  watchResolvConf(listener: () => void): () => void {
     const paths = [this.#resolvConfPath, systemdResolvConf];
     const read = () => this.resolvConf() + this.resolvConf({ hostNetns: true });
-    const follower = new ResolvConfFollower({ paths, read, listener });
-    this.#followers.add(follower);
+    const watcher = new ResolvConfWatcher({ paths, read, listener });
+    this.#watchers.add(watcher);
     return () => {
-      this.#followers.delete(follower);
-      follower.close();
+      this.#watchers.delete(watcher);
+      watcher.close();
     };
   }
 
-  followHost(listener: (change: HostChange) => void): () => Promise<void> {
+  watchHost(listener: (change: HostChange) => void): () => Promise<void> {
     const watch = HostWatch.open(this.#netnsPath);
     watch.events.subscribe(listener);
     return () => watch.close();
@@ -335,15 +335,15 @@ export class LinuxFacts implements HostFacts {
   }
 
   missingFeature(name: FeatureName): Feature | undefined {
-    if (this.#offered.has(name)) return undefined;
+    if (this.#available.has(name)) return undefined;
     const [feature] = probeFeatures([name]);
     if (feature?.available === false) return feature;
-    this.#offered.add(name);
+    this.#available.add(name);
     return undefined;
   }
 
   close(): void {
-    for (const follower of this.#followers) follower.close();
+    for (const watcher of this.#watchers) watcher.close();
     this.#netfilter?.close();
     this.#routes.close();
     this.#socket.close();
@@ -359,12 +359,12 @@ function summaryOf(links: readonly rtnetlink.Link[]): LinkSummary {
     if (bridge === undefined || isOwnLink(link)) continue;
     foreignPorts.set(bridge, [...(foreignPorts.get(bridge) ?? []), link.name].sort());
   }
-  const small = links.filter(({ mtu }) => mtu < leastMtu.ipv6);
+  const small = links.filter(({ mtu }) => mtu < minMtu.ipv6);
   return { foreignPorts, small: small.map(({ name }) => name).sort() };
 }
 
 /** Returns undefined on any error, such as the path being a directory or a broken symlink. */
-function readIfPossible(path: string): string | undefined {
+function tryRead(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch {
@@ -372,7 +372,7 @@ function readIfPossible(path: string): string | undefined {
   }
 }
 
-function readIfThere(path: string): string | undefined {
+function readIfExists(path: string): string | undefined {
   try {
     return readFileSync(path, "utf8");
   } catch (error) {

@@ -19,7 +19,7 @@ export const platforms = [
 export type Platform = (typeof platforms)[number];
 
 /** Where the kernel exposes the firmware's SMBIOS data (DSP0134). */
-const dmiFolder = "/sys/class/dmi/id";
+const dmiDir = "/sys/class/dmi/id";
 
 /** The SMBIOS strings that identify a platform. */
 type Dmi = Readonly<Record<"sys_vendor" | "product_name" | "bios_version" | "chassis_asset_tag", string>>;
@@ -28,7 +28,7 @@ type Dmi = Readonly<Record<"sys_vendor" | "product_name" | "bios_version" | "cha
 const azureChassis = "7783-7084-3265-9085-8269-3286-77";
 
 /** Platform detection rules, most specific first. Most match those in cloud-init's tools/ds-identify. */
-const signs: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
+const detectors: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
   [
     "Amazon EC2",
     ({ sys_vendor, bios_version }) => sys_vendor === "Amazon EC2" || bios_version.includes("amazon"),
@@ -56,20 +56,20 @@ const signs: readonly (readonly [Platform, (dmi: Dmi) => boolean])[] = [
 ];
 
 /** Detects the platform from SMBIOS data. Returns undefined for bare metal or an unknown platform. */
-export function readPlatform(folder: string = dmiFolder): Platform | undefined {
+export function readPlatform(dir: string = dmiDir): Platform | undefined {
   const dmi: Dmi = {
-    sys_vendor: textOf(folder, "sys_vendor"),
-    product_name: textOf(folder, "product_name"),
-    bios_version: textOf(folder, "bios_version"),
-    chassis_asset_tag: textOf(folder, "chassis_asset_tag"),
+    sys_vendor: readField(dir, "sys_vendor"),
+    product_name: readField(dir, "product_name"),
+    bios_version: readField(dir, "bios_version"),
+    chassis_asset_tag: readField(dir, "chassis_asset_tag"),
   };
-  return signs.find(([, isSo]) => isSo(dmi))?.[0];
+  return detectors.find(([, matches]) => matches(dmi))?.[0];
 }
 
 /** Reads an SMBIOS field, or returns an empty string if it is unavailable. */
-function textOf(folder: string, file: keyof Dmi): string {
+function readField(dir: string, file: keyof Dmi): string {
   try {
-    return readFileSync(join(folder, file), "utf8").trim();
+    return readFileSync(join(dir, file), "utf8").trim();
   } catch {
     return "";
   }

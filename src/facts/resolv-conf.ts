@@ -20,12 +20,12 @@ export interface ResolvConf {
 }
 
 /** Caches the last result, since startup parses the same file for up to a thousand containers. */
-let last: { readonly text: string; readonly says: ResolvConf } | undefined;
+let last: { readonly text: string; readonly parsed: ResolvConf } | undefined;
 
 /** Parses a resolv.conf file, ignoring invalid lines as libc does. */
 export function parseResolvConf(text: string): ResolvConf {
-  if (last?.text !== text) last = { text, says: parse(text) };
-  return last.says;
+  if (last?.text !== text) last = { text, parsed: parse(text) };
+  return last.parsed;
 }
 
 function parse(text: string): ResolvConf {
@@ -54,9 +54,9 @@ function serverIn(text: string | undefined): NameServer[] {
 }
 
 /** Debounce delay before reading the file, since many tools write it in several steps. */
-const quietMs = 50;
+const debounceMs = 50;
 
-export interface ResolvConfFollowerInit {
+export interface ResolvConfWatcherInit {
   /** The files that may list the host's name servers. */
   readonly paths: readonly string[];
   readonly read: () => string;
@@ -67,15 +67,15 @@ export interface ResolvConfFollowerInit {
  * Calls `listener` when the host's resolv.conf changes. Watches directories rather than files, because most
  * tools replace the file. For a symlink, also watches the target's directory. Doesn't keep the process alive.
  */
-export class ResolvConfFollower {
-  readonly #init: ResolvConfFollowerInit;
+export class ResolvConfWatcher {
+  readonly #init: ResolvConfWatcherInit;
   #watchers = new Map<string, FSWatcher>();
   #timer: NodeJS.Timeout | undefined;
   #text = "";
 
-  constructor(init: ResolvConfFollowerInit) {
+  constructor(init: ResolvConfWatcherInit) {
     this.#init = init;
-    this.#watchFolders();
+    this.#watchDirs();
     this.#text = this.#readOrKeep();
   }
 
@@ -85,33 +85,33 @@ export class ResolvConfFollower {
     this.#watchers.clear();
   }
 
-  #watchFolders(): void {
-    const folders = new Set(this.#init.paths.flatMap((path) => [dirname(path), ...realFolder(path)]));
-    for (const [folder, watcher] of this.#watchers) {
-      if (folders.has(folder)) continue;
+  #watchDirs(): void {
+    const dirs = new Set(this.#init.paths.flatMap((path) => [dirname(path), ...realDir(path)]));
+    for (const [dir, watcher] of this.#watchers) {
+      if (dirs.has(dir)) continue;
       watcher.close();
-      this.#watchers.delete(folder);
+      this.#watchers.delete(dir);
     }
-    for (const folder of folders) if (!this.#watchers.has(folder)) this.#watch(folder);
+    for (const dir of dirs) if (!this.#watchers.has(dir)) this.#watch(dir);
   }
 
-  #watch(folder: string): void {
+  #watch(dir: string): void {
     try {
-      const watcher = watch(folder, { persistent: false }, () => this.#touched());
-      watcher.on("error", () => this.#watchers.delete(folder)); // directory removed
-      this.#watchers.set(folder, watcher);
+      const watcher = watch(dir, { persistent: false }, () => this.#onChange());
+      watcher.on("error", () => this.#watchers.delete(dir)); // directory removed
+      this.#watchers.set(dir, watcher);
     } catch {
       // The directory doesn't exist on this host.
     }
   }
 
-  #touched(): void {
+  #onChange(): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#look(), quietMs).unref();
+    this.#timer = setTimeout(() => this.#check(), debounceMs).unref();
   }
 
-  #look(): void {
-    this.#watchFolders(); // the symlink target may have changed
+  #check(): void {
+    this.#watchDirs(); // the symlink target may have changed
     const text = this.#readOrKeep();
     if (text === this.#text) return;
     this.#text = text;
@@ -128,7 +128,7 @@ export class ResolvConfFollower {
   }
 }
 
-function realFolder(path: string): readonly string[] {
+function realDir(path: string): readonly string[] {
   try {
     return [dirname(realpathSync(path))];
   } catch {

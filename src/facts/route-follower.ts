@@ -61,15 +61,15 @@ export interface HostRoute {
  * Minimum prefix length of a real subnet; none is larger than 10.0.0.0/8. VPNs capture all traffic with
  * shorter prefixes such as 0.0.0.0/1 and 128.0.0.0/1, which are effectively default routes.
  */
-const leastSubnetLength = 8;
+const minPrefixLength = 8;
 
 /** Whether a route targets a specific range rather than acting as a default route. */
 export function isSpecific({ destination }: Pick<HostRoute, "destination">): boolean {
-  return lengthOf(destination) >= leastSubnetLength;
+  return lengthOf(destination) >= minPrefixLength;
 }
 
 /** Route types that don't indicate that an address is in use. */
-const otherTypes: readonly Route["type"][] = ["broadcast", "anycast", "multicast", "throw"];
+const ignoredTypes: readonly Route["type"][] = ["broadcast", "anycast", "multicast", "throw"];
 
 /** Protocols of the routes that are installed along with a host address. */
 const addressProtocols = [RTPROT_KERNEL, RTPROT_RA, RTPROT_DHCP];
@@ -81,7 +81,7 @@ const addressProtocols = [RTPROT_KERNEL, RTPROT_RA, RTPROT_DHCP];
  * always current, because the kernel queues a notification before the call that made the change returns.
  * Reads cost the same with ten weft networks, a thousand, or a full Internet routing table.
  */
-export class RouteFollower {
+export class RouteTracker {
   readonly #socket: NetlinkSocket;
   readonly #events: MulticastSocket;
   /** All links, by interface index. */
@@ -96,13 +96,13 @@ export class RouteFollower {
   }
 
   /** Starts tracking the routes in a network namespace. Throws KernelError. */
-  static open(netnsFd: number): RouteFollower {
+  static open(netnsFd: number): RouteTracker {
     return inNetns(netnsFd, () => {
       const socket = NetlinkSocket.open(NETLINK_ROUTE);
       try {
         const groups = [RTNLGRP_LINK, RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE];
         const events = MulticastSocket.open(NETLINK_ROUTE, groups, siteRoutesFilter());
-        return new RouteFollower(socket, events);
+        return new RouteTracker(socket, events);
       } catch (error) {
         socket.close();
         throw error;
@@ -113,7 +113,7 @@ export class RouteFollower {
   /** Returns the directly connected subnets, excluding weft networks. Throws KernelError. */
   subnets(): readonly HostSubnet[] {
     return this.#current()
-      .filter(leadsToSubnet)
+      .filter(isConnectedRoute)
       .map(({ destination, link = 0, protocol = 0 }) => ({
         subnet: destination,
         link: this.#links.get(link)?.name ?? "",
@@ -163,13 +163,13 @@ export class RouteFollower {
       // Linux sends no notification for routes removed along with a link's last address. Before 6.6, the same
       // goes for routes removed along with their source address.
       const { address = "", link: index = 0 } = decodeAddress(message) ?? {};
-      this.#doubt((one) => usesLink(one, index) || address.startsWith(`${one.preferredSource}/`));
+      this.#invalidateIf((one) => usesLink(one, index) || address.startsWith(`${one.preferredSource}/`));
     } else if (route !== undefined) this.#handleRoute(route, message);
   }
 
   #handleRoute(route: Route, { type, flags }: NetlinkMessage): void {
     if ((flags & NLM_F_REPLACE) !== 0) this.#dropReplaced(route);
-    if (!this.#counts(route)) return;
+    if (!this.#isTracked(route)) return;
     // IPv6 multipath next hops are added and removed individually.
     if (route.nextHops !== undefined && familyOf(route.destination) === 6) this.#stale = true;
     else if (type === RTM_NEWROUTE) this.#routes.set(keyOf(route), route);
@@ -181,26 +181,26 @@ export class RouteFollower {
    * dump for routing daemons, which replace routes often but keep one per destination.
    */
   #dropReplaced({ destination, table, priority }: Route): void {
-    const [former, ...others] = [...this.#routes.values()].filter(
+    const [previous, ...others] = [...this.#routes.values()].filter(
       (one) => one.destination === destination && one.table === table && one.priority === priority,
     );
-    if (former === undefined) return;
-    if (others.length === 0 && gatewaysOf(former).length > 0) this.#routes.delete(keyOf(former));
+    if (previous === undefined) return;
+    if (others.length === 0 && gatewaysOf(previous).length > 0) this.#routes.delete(keyOf(previous));
     else this.#stale = true;
   }
 
   #handleLink({ index, name, group, up }: rtnetlink.Link, isGone: boolean): void {
-    const former = this.#links.get(index);
+    const previous = this.#links.get(index);
     if (isGone) this.#links.delete(index);
     else this.#links.set(index, { name, group });
     // The link's routes were ignored while weft owned it.
-    if (!isGone && former !== undefined && isOwnLink(former) && !isOwnLink({ group })) this.#stale = true;
+    if (!isGone && previous !== undefined && isOwnLink(previous) && !isOwnLink({ group })) this.#stale = true;
     // The kernel silently removes IPv4 routes when their link is deleted or goes down.
-    if (isGone || !up || isOwnLink({ group })) this.#doubt((route) => usesLink(route, index));
+    if (isGone || !up || isOwnLink({ group })) this.#invalidateIf((route) => usesLink(route, index));
   }
 
   /** Forces a full dump on the next read if the kernel may have removed a tracked route. */
-  #doubt(mayBeGone: (route: Route) => boolean): void {
+  #invalidateIf(mayBeGone: (route: Route) => boolean): void {
     this.#stale ||= [...this.#routes.values()].some(mayBeGone);
   }
 
@@ -209,7 +209,7 @@ export class RouteFollower {
     this.#routes.clear();
     for (const { index, name, group } of listLinks(this.#socket)) this.#links.set(index, { name, group });
     for (const route of listSiteRoutes(this.#socket))
-      if (this.#counts(route)) this.#routes.set(keyOf(route), route);
+      if (this.#isTracked(route)) this.#routes.set(keyOf(route), route);
     this.#stale = false;
   }
 
@@ -217,8 +217,8 @@ export class RouteFollower {
    * Routes over weft's links are tracked only if they have a gateway, such as a VPN container. The WireGuard
    * link is an exception because it reaches other hosts.
    */
-  #counts(route: Route): boolean {
-    if (otherTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
+  #isTracked(route: Route): boolean {
+    if (ignoredTypes.includes(route.type) || isLinkLocal(addressPart(route.destination))) return false;
     if (route.link === undefined) return true;
     const link = this.#links.get(route.link);
     return (
@@ -246,7 +246,7 @@ function routeOfRule(
 }
 
 /** Whether the route's destination is a directly connected subnet. */
-function leadsToSubnet(route: Route): boolean {
+function isConnectedRoute(route: Route): boolean {
   const { destination, gateway, scope, protocol = 0, link, table } = route;
   if (link === undefined || table !== RT_TABLE_MAIN || gateway !== undefined || !isSpecific(route))
     return false;

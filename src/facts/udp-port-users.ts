@@ -31,9 +31,9 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
   const sockets = ([4, 6] as const)
     .filter((family) => !linkFamilies.includes(family))
     .flatMap((family) => inNetns(netnsFd, () => udpSockets(family, port)));
-  const programs = programsWith(sockets);
-  const unknown = sockets.length > 0 && links.length + programs.length === 0;
-  return [...links, ...programs, ...(unknown ? ["a socket of the kernel or of a container"] : [])];
+  const owners = socketOwners(sockets);
+  const unknown = sockets.length > 0 && links.length + owners.length === 0;
+  return [...links, ...owners, ...(unknown ? ["a socket of the kernel or of a container"] : [])];
 }
 
 function familyOfTunnel({ kind }: rtnetlink.Link): Family {
@@ -61,7 +61,7 @@ function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlin
 
 /** Returns the sockets bound to `port` in the calling thread's namespace. */
 function udpSockets(family: Family, port: number): readonly UdpSocket[] {
-  const text = unlessGone(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
+  const text = tryRead(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
   return (text ?? "").split("\n").flatMap((line) => {
     // Columns: sl local_address rem_address st queues timer retransmits uid timeout inode
     const [, local = "", , , , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
@@ -70,13 +70,13 @@ function udpSockets(family: Family, port: number): readonly UdpSocket[] {
 }
 
 /** Describes one owning process per socket, skipping sockets that no process has open. */
-function programsWith(sockets: readonly UdpSocket[]): readonly string[] {
+function socketOwners(sockets: readonly UdpSocket[]): readonly string[] {
   const wanted = new Map(sockets.map(({ inode, uid }) => [`socket:[${inode}]`, uid]));
   const found = new Set<string>();
   for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
     if (wanted.size === 0) break;
-    for (const fd of unlessGone(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
-      const target = unlessGone(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? "";
+    for (const fd of tryRead(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
+      const target = tryRead(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? "";
       const uid = wanted.get(target);
       if (wanted.delete(target)) found.add(`the program ${nameOf(pid)} (pid ${pid}, uid ${uid})`);
     }
@@ -86,12 +86,12 @@ function programsWith(sockets: readonly UdpSocket[]): readonly string[] {
 
 /** Returns a process name sanitized for logging, since a process can set its name to anything. */
 function nameOf(pid: string): string {
-  const name = unlessGone(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
+  const name = tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
   return name.trim().replace(new RegExp(unprintable, "gu"), "?");
 }
 
 /** Returns undefined on error: processes can exit or close files at any time, and IPv6 may be absent. */
-function unlessGone<T>(read: () => T): T | undefined {
+function tryRead<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {

@@ -1,15 +1,15 @@
 import { isOwnLink } from "../kernel/index.ts";
 import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
-import { readWayOut } from "./way-out.ts";
+import { readEgressRoute } from "./way-out.ts";
 
 const { kindName, listLinks } = rtnetlink;
 
 /** Link kinds that are stacked on physical NICs. The NICs themselves have no kind. */
-const onHardware = ["bond", "team", "vlan", "dsa"];
+const stackedKinds = ["bond", "team", "vlan", "dsa"];
 
 /** Whether a bridge port connects to a physical network rather than a container, VM or tunnel. */
 export function isPhysicalPort({ kind }: Pick<rtnetlink.Link, "kind">): boolean {
-  return kind === undefined || onHardware.includes(kindName(kind));
+  return kind === undefined || stackedKinds.includes(kindName(kind));
 }
 
 /**
@@ -17,12 +17,12 @@ export function isPhysicalPort({ kind }: Pick<rtnetlink.Link, "kind">): boolean 
  * route. Excludes weft's bridges. Throws KernelError.
  */
 export function readUplinkBridges(socket: NetlinkSocket): readonly string[] {
-  const waysOut = ([4, 6] as const).map((family) => readWayOut(socket, family)?.link.name);
+  const egressLinks = ([4, 6] as const).map((family) => readEgressRoute(socket, family)?.link.name);
   return listLinks(socket, { kind: "bridge" })
     .filter((bridge) => !isOwnLink(bridge))
     .filter(
       ({ name, index }) =>
-        waysOut.includes(name) || listLinks(socket, { master: index }).some(isPhysicalPort),
+        egressLinks.includes(name) || listLinks(socket, { master: index }).some(isPhysicalPort),
     )
     .map(({ name }) => name);
 }

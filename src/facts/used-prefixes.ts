@@ -45,7 +45,7 @@ export function usedPrefixes(
     ...machines.map(addressPrefix),
   ]);
   const routed = new Set(specific.map(({ destination }) => destination).filter((one) => !taken.has(one)));
-  return { taken: [...taken].filter(canBeHidden), routed: [...routed].filter(canBeHidden) };
+  return { taken: [...taken].filter(canBeShadowed), routed: [...routed].filter(canBeShadowed) };
 }
 
 /** Returns the /32 or /128 prefix for an address, treating IPv4-mapped addresses as IPv4. */
@@ -60,6 +60,6 @@ function unmapped(address: IpAddress): IpAddress {
 }
 
 /** Loopback and link-local addresses can't be shadowed by a network. */
-function canBeHidden(prefix: Prefix): boolean {
+function canBeShadowed(prefix: Prefix): boolean {
   return !isLoopback(addressPart(prefix)) && !isLinkLocal(addressPart(prefix));
 }

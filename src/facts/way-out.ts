@@ -6,7 +6,7 @@ import { type HostLink, readHostLink } from "./host-link.ts";
 const { getLink, listAddresses, listLinks, routeTo } = rtnetlink;
 
 /** The host's route to the Internet. */
-export interface WayOut {
+export interface EgressRoute {
   readonly link: HostLink;
   /** Next hop. Absent if the default route has no gateway, as on a tunnel. */
   readonly gateway?: IpAddress | undefined;
@@ -15,11 +15,11 @@ export interface WayOut {
 }
 
 /** Addresses of a.root-servers.net, used to find the default route since they have no specific route. */
-const outside = { 4: "198.41.0.4", 6: "2001:503:ba3e::2:30" } as Readonly<Record<Family, IpAddress>>; // both are valid
+const probeTargets = { 4: "198.41.0.4", 6: "2001:503:ba3e::2:30" } as Readonly<Record<Family, IpAddress>>; // both are valid
 
 /** Looks up the route to the Internet. Returns undefined if there is none. Throws KernelError. */
-export function readWayOut(socket: NetlinkSocket, family: Family): WayOut | undefined {
-  const route = routeTo(socket, outside[family]);
+export function readEgressRoute(socket: NetlinkSocket, family: Family): EgressRoute | undefined {
+  const route = routeTo(socket, probeTargets[family]);
   const name = route?.link === undefined ? undefined : getLink(socket, route.link)?.name;
   const link = name === undefined ? undefined : readHostLink(socket, name);
   if (link === undefined) return undefined;

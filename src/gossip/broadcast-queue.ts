@@ -7,7 +7,7 @@ interface Broadcast {
 }
 
 /** The space available for messages in one packet. */
-export interface MessageRoom {
+export interface PacketBudget {
   /** Framing overhead per message, in bytes. */
   readonly overhead: number;
   /** Total bytes available, including overhead. */
@@ -71,7 +71,7 @@ export class BroadcastQueue {
     limit,
     maxMessages = Number.POSITIVE_INFINITY,
     newOnly = false,
-  }: MessageRoom): Uint8Array[] {
+  }: PacketBudget): Uint8Array[] {
     const taken: Broadcast[] = [];
     let left = limit;
     let misses = 0;
@@ -105,8 +105,8 @@ export class BroadcastQueue {
   }
 
   /** Takes messages for one packet and ends the round. */
-  takeRound(room: MessageRoom, maxTransmits: number): Uint8Array[] {
-    const messages = this.take(room);
+  takeRound(budget: PacketBudget, maxTransmits: number): Uint8Array[] {
+    const messages = this.take(budget);
     this.endRound(maxTransmits);
     return messages;
   }
@@ -124,8 +124,8 @@ export class BroadcastQueue {
   }
 
   #dropOne(): void {
-    const mostSent = this.#tiers.findLast(({ size }) => size > 0);
-    const [subject] = mostSent?.keys() ?? [];
+    const maxSent = this.#tiers.findLast(({ size }) => size > 0);
+    const [subject] = maxSent?.keys() ?? [];
     if (subject !== undefined) this.remove(subject);
   }
 }

@@ -1,7 +1,7 @@
 import type { Random } from "../core/index.ts";
 
 /** A gossip node's clock, RNG and logger. Tests inject a virtual clock to simulate thousands of nodes. */
-export interface Environment {
+export interface GossipEnv {
   readonly timers: Timers;
   /** Used for choices such as gossip targets, never for key material. */
   readonly random: Random;

@@ -20,7 +20,7 @@ import { isWeftError, messageOf, WeftError } from "../core/index.ts";
 import { confinedInput, removeTree } from "../runtime/index.ts";
 import type { ImageRecord } from "./image-record.ts";
 import { fullName, parseImageName } from "./registry/index.ts";
-import { type Unpacking, unpack } from "./unpack.ts";
+import { type UnpackContext, unpack } from "./unpack.ts";
 
 const maxTags = 256;
 
@@ -28,7 +28,7 @@ const maxTags = 256;
  * Returns a path to the archive that can be mounted for skopeo. Throws IMAGE_UNAVAILABLE if the archive is
  * not a regular file.
  */
-export async function mountableArchive(file: string, { scratch, signal }: Unpacking): Promise<string> {
+export async function mountableArchive(file: string, { scratch, signal }: UnpackContext): Promise<string> {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "the daemon finds no such file");
   if (found.nlink > 0) return realpathSync(file);
@@ -45,9 +45,9 @@ export async function mountableArchive(file: string, { scratch, signal }: Unpack
  */
 export async function unpackArchive(
   file: string,
-  unpacking: Unpacking,
+  unpacking: UnpackContext,
 ): Promise<readonly (readonly [ImageRecord, readonly string[]])[]> {
-  const archive = await withoutGzip(await mountableArchive(file, unpacking), unpacking);
+  const archive = await decompress(await mountableArchive(file, unpacking), unpacking);
   const tags = await dockerTags(archive, unpacking);
   if (tags === undefined)
     return [[await unpackStaged(archive, `oci-archive:${confinedInput}`, unpacking), []]];
@@ -67,7 +67,7 @@ export async function unpackArchive(
 /** Returns undefined if the archive is not in Docker's format. */
 async function dockerTags(
   archive: string,
-  { skopeo, scratch, signal }: Unpacking,
+  { skopeo, scratch, signal }: UnpackContext,
 ): Promise<readonly string[] | undefined> {
   const directory = mkdtempSync(join(scratch, "list-"));
   const args = ["--tmpdir", directory, "list-tags", `docker-archive:${confinedInput}`];
@@ -83,7 +83,11 @@ async function dockerTags(
   }
 }
 
-async function unpackStaged(archive: string, reference: string, unpacking: Unpacking): Promise<ImageRecord> {
+async function unpackStaged(
+  archive: string,
+  reference: string,
+  unpacking: UnpackContext,
+): Promise<ImageRecord> {
   const { skopeo, scratch, signal } = unpacking;
   const directory = mkdtempSync(join(scratch, "stage-"));
   const blobs = join(directory, "blobs");
@@ -110,7 +114,7 @@ async function unpackStaged(archive: string, reference: string, unpacking: Unpac
  * Decompresses the archive if needed and returns the uncompressed file's path. Users often gzip `docker save`
  * output, which Debian's skopeo can't read.
  */
-async function withoutGzip(path: string, { scratch, signal }: Unpacking): Promise<string> {
+async function decompress(path: string, { scratch, signal }: UnpackContext): Promise<string> {
   const start = await buffer(createReadStream(path, { end: 1 }));
   if (start.toString("hex") !== "1f8b") return path;
   const plain = join(scratch, "plain");

@@ -92,10 +92,10 @@ export function pruneImages(transaction: Transaction, all: boolean, usersOf: Use
   };
 }
 
-function untag(transaction: Transaction, image: ImageRecord, gone: readonly string[]): ImageRemoval {
-  const names = image.names.filter((name) => !gone.includes(name));
+function untag(transaction: Transaction, image: ImageRecord, removed: readonly string[]): ImageRemoval {
+  const names = image.names.filter((name) => !removed.includes(name));
   imageTable.put(transaction, image.id, { ...image, names });
-  return { Untagged: gone.map(shortName), Deleted: [] };
+  return { Untagged: removed.map(shortName), Deleted: [] };
 }
 
 function deleteImage(transaction: Transaction, { id, names }: ImageRecord): ImageRemoval {

@@ -86,8 +86,8 @@ export const ImageHealth = z
   .transform((check) => {
     if (!check) return undefined;
     const { Test, ...fields } = check;
-    const [form, ...words] = Test ?? [];
-    const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...words] : words;
+    const [form, ...args] = Test ?? [];
+    const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...args] : args;
     return HealthCheck.parse(compact({ Args, ...fields }));
   });
 
@@ -100,11 +100,11 @@ const Text = z
   .max(maxTextLength)
   .nullish()
   .transform((text) => text ?? "");
-const Texts = z
+const Strings = z
   .array(z.string())
   .max(maxItems)
   .nullish()
-  .transform((texts) => texts ?? []);
+  .transform((strings) => strings ?? []);
 const Keys = z
   .record(z.string().max(maxTextLength), z.unknown())
   .nullish()
@@ -144,15 +144,15 @@ export const ImageConfiguration = z.object({
   created: Text.transform((text) => Date.parse(text) || 0),
   architecture: PlatformName,
   os: PlatformName,
-  rootfs: z.object({ diff_ids: Texts }),
+  rootfs: z.object({ diff_ids: Strings }),
   config: z
     .preprocess(
       (config) => config ?? {},
       z.object({
         User: Text,
-        Env: Texts.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
-        Entrypoint: Texts.transform((words) => (words.join() === "" ? [] : words)), // [""] clears the inherited entrypoint
-        Cmd: Texts,
+        Env: Strings.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
+        Entrypoint: Strings.transform((args) => (args.join() === "" ? [] : args)), // [""] clears the inherited entrypoint
+        Cmd: Strings,
         WorkingDir: Text.transform((path) => path && resolve("/", path)),
         StopSignal: Text,
         Volumes,

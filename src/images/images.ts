@@ -72,7 +72,7 @@ export class Images implements ImageOperations {
   constructor(init: ImagesInit) {
     const { root, records, config, clock, jobs } = init;
     const store = new LayerStore(join(root, "images"));
-    const skopeo = new Skopeo(store.folder, join(root, "run/images"), clock);
+    const skopeo = new Skopeo(store.dir, join(root, "run/images"), clock);
     this.#init = init;
     this.#store = store;
     this.#registries = new Registries(skopeo, config, jobs);
@@ -145,16 +145,16 @@ export class Images implements ImageOperations {
   ) {
     const { records, docker } = this.#init;
     const name = parseImageName(Name);
-    const own = () => (IfMissing ? lookUp(records, Name) : undefined);
-    const present = own();
+    const local = () => (IfMissing ? lookUp(records, Name) : undefined);
+    const present = local();
     if (present !== undefined && present.dockerId === undefined) return present;
-    return naming(`pull image ${Name}`, () =>
+    return wrapErrors(`pull image ${Name}`, () =>
       this.#pulls.run(fullName(name), async () => {
-        const image = own();
+        const image = local();
         // Check Docker before the registry: a user who built `app` locally doesn't want a public image of the
         // same name. Check even if we have a copy, since the image may have been rebuilt.
-        const asksDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
-        const dockerId = asksDocker ? (await docker.find(Name))?.id : undefined;
+        const checkDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
+        const dockerId = checkDocker ? (await docker.find(Name))?.id : undefined;
         if (dockerId !== undefined && dockerId !== image?.dockerId)
           return this.#copyFromDocker(name, dockerId, signal, onStep);
         return image ?? this.#fetch(name, AuthConfig, signal, onStep, isForTask && Name);
@@ -210,13 +210,13 @@ export class Images implements ImageOperations {
    * Whether an unqualified name refers to an image that was built or imported on this host. Docker Hub may
    * have an unrelated image with the same name.
    */
-  async isHomemade(text: string): Promise<boolean> {
+  async isLocalOnly(text: string): Promise<boolean> {
     const { registry, repository } = parseImageName(text);
     if (registry !== hub) return false;
-    const own = lookUp(this.#init.records, text);
+    const local = lookUp(this.#init.records, text);
     const digests =
-      own !== undefined && own.dockerId === undefined
-        ? own.names.filter((name) => !isTag(name))
+      local !== undefined && local.dockerId === undefined
+        ? local.names.filter((name) => !isTag(name))
         : (await this.#init.docker.find(text))?.digests;
     // The image may have been pulled from another registry and retagged.
     return (
@@ -227,7 +227,7 @@ export class Images implements ImageOperations {
 
   async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {
     const name = newTag(Name);
-    return naming(`import ${Path}`, () =>
+    return wrapErrors(`import ${Path}`, () =>
       this.#changes.add(signal, async (unpacking) => {
         const image = await unpack(unpacking, {
           reference: `tarball:${confinedInput}`,
@@ -239,7 +239,7 @@ export class Images implements ImageOperations {
   }
 
   loadImages({ Path }: ImageLoad, signal: AbortSignal): Promise<readonly Image[]> {
-    return naming(`load ${Path}`, () =>
+    return wrapErrors(`load ${Path}`, () =>
       this.#changes.add(signal, async (unpacking) => {
         const loaded = await unpackArchive(Path, unpacking);
         const images = await this.#init.records.transact((transaction) =>
@@ -294,7 +294,7 @@ export class Images implements ImageOperations {
 }
 
 /** Runs `work` and prefixes its error messages with the operation that failed. */
-async function naming<T>(what: string, work: () => Promise<T>): Promise<T> {
+async function wrapErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (cause) {

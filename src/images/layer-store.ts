@@ -32,13 +32,13 @@ export interface Layer {
 
 /** On-disk store for all image layers. */
 export class LayerStore {
-  readonly folder: string;
+  readonly dir: string;
   /** Exists from the start of a change until its sweep ends, so a restarted daemon knows to clean up. */
   readonly #scratch: string;
 
-  constructor(folder: string) {
-    this.folder = folder;
-    this.#scratch = join(folder, "scratch");
+  constructor(dir: string) {
+    this.dir = dir;
+    this.#scratch = join(dir, "scratch");
   }
 
   /** Whether the store may contain data that no image references. */
@@ -54,11 +54,11 @@ export class LayerStore {
 
   /** Returns the directory that contains a layer's files. */
   filesOf(layer: Id): string {
-    return join(this.folder, "overlay", layer, "diff");
+    return join(this.dir, "overlay", layer, "diff");
   }
 
   /** Returns the ID and layers (top first) of the image skopeo stored as `name`. Throws IMAGE_UNAVAILABLE. */
-  imageCalled(name: string): { readonly id: Id; readonly layers: readonly Layer[] } {
+  imageByName(name: string): { readonly id: Id; readonly layers: readonly Layer[] } {
     const image = this.#read("overlay-images/images.json", StoredImages).find(({ names }) =>
       names.includes(name),
     );
@@ -78,14 +78,14 @@ export class LayerStore {
    * until another one succeeds. The layer index is rewritten last because that requires free disk space.
    */
   async sweep(kept: ReadonlySet<string>): Promise<void> {
-    const at = (...path: string[]) => join(this.folder, ...path);
+    const at = (...path: string[]) => join(this.dir, ...path);
     const entries = (...path: string[]) => (existsSync(at(...path)) ? readdir(at(...path)) : []);
-    const isWaste = (name: string) => /^\.?([0-9a-f]{64}|te?mp)/.test(name) && !kept.has(name.slice(0, 64));
+    const isGarbage = (name: string) => /^\.?([0-9a-f]{64}|te?mp)/.test(name) && !kept.has(name.slice(0, 64));
     // weft keeps its own image records, and skopeo doesn't need this metadata to find reusable layers.
     await removeTree(at("overlay-images"));
     for (const name of await entries("scratch")) await removeTree(at("scratch", name));
-    for (const folder of ["overlay", "overlay-layers"])
-      for (const name of await entries(folder)) if (isWaste(name)) await removeTree(at(folder, name));
+    for (const dir of ["overlay", "overlay-layers"])
+      for (const name of await entries(dir)) if (isGarbage(name)) await removeTree(at(dir, name));
     for (const name of await entries("overlay/l")) {
       const [, layer = ""] = (await readlink(at("overlay/l", name))).split("/"); // ../ID/diff
       if (!kept.has(layer)) await rm(at("overlay/l", name));
@@ -104,7 +104,7 @@ export class LayerStore {
   }
 
   #read<Item>(file: string, schema: z.ZodType<readonly Item[]>): readonly Item[] {
-    const path = join(this.folder, file);
+    const path = join(this.dir, file);
     try {
       return existsSync(path) ? schema.parse(JSON.parse(readFileSync(path, "utf8"))) : [];
     } catch (cause) {
@@ -115,7 +115,7 @@ export class LayerStore {
   #unknownFormat(cause?: unknown): WeftError {
     return new WeftError(
       "IMAGE_UNAVAILABLE",
-      `weft cannot read what skopeo has written to ${this.folder}: report this with the output of skopeo --version`,
+      `weft cannot read what skopeo has written to ${this.dir}: report this with the output of skopeo --version`,
       { cause },
     );
   }

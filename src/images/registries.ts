@@ -32,7 +32,7 @@ export interface ImageSource {
 }
 
 /** Suggested fixes for common skopeo errors. */
-const remedies: readonly (readonly [RegExp, (registry: string) => string])[] = [
+const hints: readonly (readonly [RegExp, (registry: string) => string])[] = [
   [
     /unauthorized|authentication required|denied|invalid username/i,
     (registry) => `check the name, or run weft login ${registry}; a service also needs --with-registry-auth`,
@@ -49,12 +49,12 @@ const remedies: readonly (readonly [RegExp, (registry: string) => string])[] = [
  * Inactivity timeout for small registry requests. It exceeds the 30 s connect timeout after which skopeo
  * tries the next mirror in its own config.
  */
-const answerWithinMs = 45_000;
+const requestTimeoutMs = 45_000;
 /**
  * Matches errors from a healthy mirror that doesn't have the image. Docker Hub mirrors also return
  * authorization errors for names that don't exist on Docker Hub.
  */
-const lacksImage = /manifest unknown|name unknown|not found|denied|unauthorized/i;
+const imageMissing = /manifest unknown|name unknown|not found|denied|unauthorized/i;
 
 /** Client for registries and their mirrors. */
 export class Registries {
@@ -91,7 +91,7 @@ export class Registries {
       const digest = name.digest ?? (await this.#digestAt(sourceOf(undefined), signal));
       return use(digest, sourceOf(digest));
     };
-    const ofMirrors: string[] = [];
+    const mirrorErrors: string[] = [];
     for (const mirror of name.registry === hub ? this.#config["registry-mirrors"] : []) {
       const job = this.#mirrorJobs.get(mirror) ?? this.#jobs.add(`registry mirror ${mirror}`);
       this.#mirrorJobs.set(mirror, job);
@@ -101,14 +101,14 @@ export class Registries {
         return result;
       } catch (error) {
         if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error; // otherwise, try the next source
-        ofMirrors.push(`mirror ${mirror}: ${reasonOf(error)}`);
-        if (!lacksImage.test(error.message)) job.fail(new Error(reasonOf(error)));
+        mirrorErrors.push(`mirror ${mirror}: ${reasonOf(error)}`);
+        if (!imageMissing.test(error.message)) job.fail(new Error(reasonOf(error)));
       }
     }
     return tryAt(name.registry).catch((error: unknown) => {
       if (!isWeftError(error, "IMAGE_UNAVAILABLE")) throw error;
-      const reason = withRemedy(error, name.registry);
-      const message = ofMirrors.length === 0 ? reason : [...ofMirrors, `${hub}: ${reason}`].join("; ");
+      const reason = withHint(error, name.registry);
+      const message = mirrorErrors.length === 0 ? reason : [...mirrorErrors, `${hub}: ${reason}`].join("; ");
       throw new WeftError(error.code, message, { cause: error });
     });
   }
@@ -124,12 +124,12 @@ export class Registries {
       await this.#skopeo.run({
         args: ["login", ...options, "--", Registry],
         input: Password,
-        patienceMs: answerWithinMs,
+        timeoutMs: requestTimeoutMs,
         signal,
       });
     } catch (cause) {
       if (!isWeftError(cause, "IMAGE_UNAVAILABLE")) throw cause;
-      const message = /invalid username/.test(cause.message) ? cause.message : withRemedy(cause, Registry);
+      const message = /invalid username/.test(cause.message) ? cause.message : withHint(cause, Registry);
       throw new WeftError("LOGIN_FAILED", `cannot log in to ${Registry}: ${message}`, { cause });
     }
   }
@@ -137,7 +137,7 @@ export class Registries {
   /** Hashes the top-level manifest, so the digest of a multi-arch image is valid on every node. */
   async #digestAt({ reference, isInsecure, login }: ImageSource, signal: AbortSignal): Promise<string> {
     const args = ["inspect", "--raw", ...tlsOptions("", isInsecure), reference];
-    const manifest = await this.#skopeo.run({ args, login, patienceMs: answerWithinMs, signal });
+    const manifest = await this.#skopeo.run({ args, login, timeoutMs: requestTimeoutMs, signal });
     return `sha256:${createHash("sha256").update(manifest).digest("hex")}`;
   }
 
@@ -164,8 +164,8 @@ function reasonOf(error: WeftError): string {
   return error.message.replace(/^(Error parsing image name|initializing source) \S+: /, "");
 }
 
-function withRemedy(error: WeftError, registry: string): string {
+function withHint(error: WeftError, registry: string): string {
   const reason = reasonOf(error);
-  const remedy = remedies.find(([pattern]) => pattern.test(reason))?.[1](registry);
-  return remedy === undefined ? reason : `${reason}: ${remedy}`;
+  const hint = hints.find(([pattern]) => pattern.test(reason))?.[1](registry);
+  return hint === undefined ? reason : `${reason}: ${hint}`;
 }

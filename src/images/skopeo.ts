@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { AuthConfig } from "../api/index.ts";
 import { type Clock, WeftError } from "../core/index.ts";
-import { ConfinedProcess, findProgram, loggedMessage } from "../runtime/index.ts";
+import { ConfinedProcess, findBinary, loggedMessage } from "../runtime/index.ts";
 
 /** A single invocation of skopeo(1). */
 export interface SkopeoCall {
@@ -17,13 +17,13 @@ export interface SkopeoCall {
   /** The only host location skopeo may write to. Default: none. */
   readonly writes?: "store" | { readonly directory: string };
   /** Kills skopeo if it does almost no I/O for this long. Default: five minutes. */
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   /** Aborting kills skopeo and rejects the call with the abort reason. */
   readonly signal: AbortSignal;
 }
 
 /** Env var that points skopeo at our storage config. Also identifies the skopeo processes we started. */
-const settingsVariable = "CONTAINERS_STORAGE_CONF";
+const configEnvVar = "CONTAINERS_STORAGE_CONF";
 
 /** Generous because some mirrors fetch an entire layer before sending the first byte. */
 const idleTimeoutMs = 300_000;
@@ -35,36 +35,36 @@ const storeCapabilities = [...fileCapabilities, "FSETID", "MKNOD", "SETFCAP", "S
 /** Runs a confined skopeo on weft's store, using the host's policy, CAs and registries.conf(5). */
 export class Skopeo {
   readonly #store: string;
-  readonly #memory: string;
+  readonly #runDir: string;
   readonly #settings: string;
   readonly #clock: Pick<Clock, "sleep">;
 
-  /** `memory` must be on a tmpfs, so that credentials are never written to disk. */
-  constructor(store: string, memory: string, clock: Pick<Clock, "sleep">) {
+  /** `runDir` must be on a tmpfs, so that credentials are never written to disk. */
+  constructor(store: string, runDir: string, clock: Pick<Clock, "sleep">) {
     this.#clock = clock;
     this.#store = store;
-    this.#memory = memory;
-    this.#settings = join(memory, "storage.conf");
+    this.#runDir = runDir;
+    this.#settings = join(runDir, "storage.conf");
   }
 
   /** Returns skopeo's stdout. Throws RUNTIME_MISSING, or IMAGE_UNAVAILABLE with skopeo's error message. */
   async run(call: SkopeoCall): Promise<Buffer> {
-    const { login, input = "", patienceMs = idleTimeoutMs } = call;
-    const over = new AbortController();
-    const signal = AbortSignal.any([call.signal, over.signal]);
+    const { login, input = "", timeoutMs = idleTimeoutMs } = call;
+    const done = new AbortController();
+    const signal = AbortSignal.any([call.signal, done.signal]);
     signal.throwIfAborted();
-    const program = findProgram("skopeo");
-    if (program === undefined)
+    const binary = findBinary("skopeo");
+    if (binary === undefined)
       throw new WeftError(
         "RUNTIME_MISSING",
         "weft needs skopeo for images: install it, on Debian by `apt-get install skopeo`",
       );
-    const folder = this.#prepare(login);
+    const dir = this.#prepare(login);
     try {
-      const skopeo = this.#start(program, call, folder);
+      const skopeo = this.#start(binary, call, dir);
       const child = skopeo.runtime;
       signal.addEventListener("abort", () => skopeo.kill(), { once: true });
-      this.#watchProgress(skopeo, patienceMs, signal).catch((error: unknown) => over.abort(error));
+      this.#watchProgress(skopeo, timeoutMs, signal).catch((error: unknown) => done.abort(error));
       child.stdin.on("error", () => {}).end(input); // failures are reported through the exit code
       const [output, log, [status]] = await Promise.all([
         buffer(child.stdout),
@@ -74,26 +74,26 @@ export class Skopeo {
       signal.throwIfAborted();
       if (status === 0) return output;
       const reason = status === null || status > 128 ? "skopeo was killed" : loggedMessage(log);
-      throw new WeftError("IMAGE_UNAVAILABLE", reason.slice(-longestReason));
+      throw new WeftError("IMAGE_UNAVAILABLE", reason.slice(-maxReasonLength));
     } finally {
-      over.abort();
-      rmSync(folder, { recursive: true, force: true });
+      done.abort();
+      rmSync(dir, { recursive: true, force: true });
     }
   }
 
-  #start(binary: string, { args, archive, writes }: SkopeoCall, folder: string): ConfinedProcess {
+  #start(binary: string, { args, archive, writes }: SkopeoCall, dir: string): ConfinedProcess {
     const { SSL_CERT_FILE = "", SSL_CERT_DIR = "", CONTAINERS_REGISTRIES_CONF = "" } = process.env;
     const userSettings = [join(homedir(), ".config/containers"), CONTAINERS_REGISTRIES_CONF];
-    const credentials = join(folder, "credentials");
+    const credentials = join(dir, "credentials");
     // `skopeo login` writes the credentials back after verifying them.
     const writable =
-      writes === "store" ? [this.#store, join(this.#memory, "state")] : [writes?.directory ?? credentials];
+      writes === "store" ? [this.#store, join(this.#runDir, "state")] : [writes?.directory ?? credentials];
     const confinement = {
       binary,
       args,
       environment: {
         ...process.env,
-        [settingsVariable]: this.#settings,
+        [configEnvVar]: this.#settings,
         REGISTRY_AUTH_FILE: join(credentials, "auth.json"),
       },
       readable: [...userSettings, SSL_CERT_FILE, ...SSL_CERT_DIR.split(":"), this.#settings, credentials],
@@ -101,19 +101,19 @@ export class Skopeo {
       inputFile: archive,
       capabilities: writes === "store" ? storeCapabilities : fileCapabilities,
     };
-    return new ConfinedProcess(confinement, join(folder, "bundle"));
+    return new ConfinedProcess(confinement, join(dir, "bundle"));
   }
 
-  /** Rejects with IMAGE_UNAVAILABLE if skopeo stalls for `patienceMs`. Also rejects on abort. */
-  async #watchProgress(skopeo: ConfinedProcess, patienceMs: number, signal: AbortSignal): Promise<never> {
-    for (let idleLooks = 0, before = 0; idleLooks < looksPerPatience; ) {
-      await this.#clock.sleep(patienceMs / looksPerPatience, signal);
+  /** Rejects with IMAGE_UNAVAILABLE if skopeo stalls for `timeoutMs`. Also rejects on abort. */
+  async #watchProgress(skopeo: ConfinedProcess, timeoutMs: number, signal: AbortSignal): Promise<never> {
+    for (let idlePolls = 0, before = 0; idlePolls < pollsPerTimeout; ) {
+      await this.#clock.sleep(timeoutMs / pollsPerTimeout, signal);
       const { pid } = skopeo;
-      const now = pid === undefined ? 0 : bytesMovedBy(pid);
-      idleLooks = now !== undefined && now - before < idleBytes ? idleLooks + 1 : 0;
+      const now = pid === undefined ? 0 : ioBytesOf(pid);
+      idlePolls = now !== undefined && now - before < idleBytes ? idlePolls + 1 : 0;
       before = now ?? 0;
     }
-    throw new WeftError("IMAGE_UNAVAILABLE", `no data has arrived for ${patienceMs / 1000} s`);
+    throw new WeftError("IMAGE_UNAVAILABLE", `no data has arrived for ${timeoutMs / 1000} s`);
   }
 
   /**
@@ -122,57 +122,57 @@ export class Skopeo {
    */
   async killOrphans(): Promise<void> {
     const isOrphan = (pid: string) =>
-      /^\d+$/.test(pid) && environmentOf(pid).includes(`${settingsVariable}=${this.#settings}`);
+      /^\d+$/.test(pid) && environmentOf(pid).includes(`${configEnvVar}=${this.#settings}`);
     // Repeat the scan, since an orphan may fork just before it is killed.
-    for (let look = 0; look < mostLooks; look++) {
+    for (let attempt = 0; attempt < maxKillAttempts; attempt++) {
       const orphans = readdirSync("/proc").filter(isOrphan);
       if (orphans.length === 0) break;
       for (const pid of orphans) killProcess(Number(pid));
-      await this.#clock.sleep(lookAgainMs);
+      await this.#clock.sleep(killRetryMs);
     }
-    rmSync(this.#memory, { recursive: true, force: true });
+    rmSync(this.#runDir, { recursive: true, force: true });
   }
 
   /** Creates a temporary directory holding the credentials for one call. */
   #prepare(login: AuthConfig | undefined): string {
-    mkdirSync(join(this.#memory, "state"), { recursive: true, mode: 0o700 });
+    mkdirSync(join(this.#runDir, "state"), { recursive: true, mode: 0o700 });
     // See containers-storage.conf(5). The host's config may select another driver or additional stores.
     const settings = [
       "[storage]",
       'driver = "overlay"',
       `graphroot = ${JSON.stringify(this.#store)}`,
-      `runroot = ${JSON.stringify(join(this.#memory, "state"))}`,
+      `runroot = ${JSON.stringify(join(this.#runDir, "state"))}`,
       "[storage.options]",
       'pull_options = { enable_partial_images = "false" }', // partial pulls don't compute layer digests
       "[storage.options.overlay]",
       'skip_mount_home = "true"', // otherwise skopeo leaks a host mount
     ];
-    if (!readdirSync(this.#memory).includes("storage.conf"))
+    if (!readdirSync(this.#runDir).includes("storage.conf"))
       writeFileSync(this.#settings, `${settings.join("\n")}\n`);
-    const folder = mkdtempSync(join(this.#memory, "call-"));
-    mkdirSync(join(folder, "credentials"));
+    const dir = mkdtempSync(join(this.#runDir, "call-"));
+    mkdirSync(join(dir, "credentials"));
     const auth = login && Buffer.from(`${login.Username}:${login.Password}`).toString("base64");
     writeFileSync(
-      join(folder, "credentials/auth.json"),
+      join(dir, "credentials/auth.json"),
       JSON.stringify({ auths: login ? { [login.Registry]: { auth } } : {} }),
     );
-    return folder;
+    return dir;
   }
 }
 
 /** Bounds the wait, so that a process stuck in the kernel can't block daemon startup. */
-const mostLooks = 200;
-const lookAgainMs = 10;
+const maxKillAttempts = 200;
+const killRetryMs = 10;
 
 /** skopeo errors can embed a whole page from the registry. Keep only the end, which has the cause. */
-const longestReason = 350;
+const maxReasonLength = 350;
 
-const looksPerPatience = 10;
+const pollsPerTimeout = 10;
 /** Even an idle Go process does a few bytes of I/O between polls to wake its threads. */
 const idleBytes = 256;
 
 /** Returns the total bytes a process has read and written, including sockets and pipes (proc_pid_io(5)). */
-function bytesMovedBy(pid: number): number | undefined {
+function ioBytesOf(pid: number): number | undefined {
   try {
     const [, read, written] =
       /^rchar: (\d+)\nwchar: (\d+)/.exec(readFileSync(`/proc/${pid}/io`, "utf8")) ?? [];

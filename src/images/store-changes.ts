@@ -5,7 +5,7 @@ import type { Store } from "../store/index.ts";
 import { imageTable } from "./image-record.ts";
 import type { LayerStore } from "./layer-store.ts";
 import type { Skopeo } from "./skopeo.ts";
-import { type Unpacking, watchDisk } from "./unpack.ts";
+import { type UnpackContext, watchDisk } from "./unpack.ts";
 
 export interface StoreChangesInit {
   readonly records: Pick<Store, "get" | "range" | "transact">;
@@ -49,16 +49,16 @@ export class StoreChanges {
   }
 
   /** Runs `work`, which unpacks and records images. Aborts it if the disk is nearly full. */
-  add<T>(signal: AbortSignal, work: (unpacking: Unpacking) => Promise<T>): Promise<T> {
-    return this.#change(async (folder) => {
-      const over = new AbortController();
+  add<T>(signal: AbortSignal, work: (unpacking: UnpackContext) => Promise<T>): Promise<T> {
+    return this.#change(async (dir) => {
+      const done = new AbortController();
       const unpacking = {
         ...this.#init,
-        scratch: mkdtempSync(join(folder, "pull-")),
-        signal: AbortSignal.any([signal, over.signal, this.#closing.signal]),
+        scratch: mkdtempSync(join(dir, "pull-")),
+        signal: AbortSignal.any([signal, done.signal, this.#closing.signal]),
       };
-      watchDisk(unpacking).catch((error: unknown) => over.abort(error));
-      return work(unpacking).finally(() => over.abort());
+      watchDisk(unpacking).catch((error: unknown) => done.abort(error));
+      return work(unpacking).finally(() => done.abort());
     });
   }
 
@@ -82,9 +82,9 @@ export class StoreChanges {
   async #changeNow<T>(work: (scratch: string) => Promise<T>): Promise<T> {
     const scratch = await this.#lock.run("store", async () => {
       await this.#sweepIfIdle(); // the previous sweep may have failed
-      const folder = this.#init.store.beginChange();
+      const dir = this.#init.store.beginChange();
       this.#changes++;
-      return folder;
+      return dir;
     });
     try {
       return await work(scratch);

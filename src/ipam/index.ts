@@ -16,7 +16,7 @@ export * from "./ledger.ts";
 export * from "./network-allocation.ts";
 export {
   defaultGatewayName,
-  isAnyOfSize,
+  isSizeOnly,
   type PoolConfig,
   parseNetworkConfig,
   SubnetConfig,

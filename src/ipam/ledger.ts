@@ -129,19 +129,19 @@ export function leaseKey({ driver, poolId, address }: LeaseName): StoreKey {
 export function writeLease(transaction: Transaction, lease: Lease): void {
   const key = leaseKey(lease);
   const stored = transaction.get(key);
-  const known = stored === undefined ? undefined : readRecord(LeaseRecord, key, stored);
-  if (known !== undefined && known.owner !== lease.owner) {
+  const existing = stored === undefined ? undefined : readRecord(LeaseRecord, key, stored);
+  if (existing !== undefined && existing.owner !== lease.owner) {
     throw new WeftError("ADDRESS_IN_USE", "Address already in use", {
       details: { address: lease.address, poolId: lease.poolId },
     });
   }
-  if (known?.kind === lease.kind) return;
+  if (existing?.kind === lease.kind) return;
   const record: LeaseRecord = { owner: lease.owner, kind: lease.kind };
   transaction.put(key, record);
 }
 
 /** Deletes a lease record. Returns false if it doesn't exist. */
-export function eraseLease(transaction: Transaction, lease: LeaseName): boolean {
+export function deleteLease(transaction: Transaction, lease: LeaseName): boolean {
   return transaction.delete(leaseKey(lease));
 }
 
@@ -174,8 +174,8 @@ function readAddress(key: StoreKey, prefix: string): IpAddress {
   try {
     return parseAddress(key.slice(prefix.length));
   } catch (cause) {
-    const words = `${key} is not a valid address lease: the store is damaged: restore a backup`;
-    throw new WeftError("STORE", words, { cause });
+    const message = `${key} is not a valid address lease: the store is damaged: restore a backup`;
+    throw new WeftError("STORE", message, { cause });
   }
 }
 

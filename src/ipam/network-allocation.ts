@@ -25,7 +25,7 @@ import {
   requestAddressTypeOption,
 } from "./ipam-driver.ts";
 import { type AllocatedPool, type NetworkLease, releaseNetwork } from "./ledger.ts";
-import { isAnyOfSize, type PoolConfig } from "./network-config.ts";
+import { isSizeOnly, type PoolConfig } from "./network-config.ts";
 import { requestAddress } from "./request-address.ts";
 
 /** Give up after a driver returns this many overlapping pools. */
@@ -74,7 +74,7 @@ async function allocatePool(
   const leases: NetworkLease[] = [];
   const draft = { driver, config, lease, leases, signal };
   try {
-    let gateway = await namedGateway(draft);
+    let gateway = await explicitGateway(draft);
     const auxAddresses = await takeAuxAddresses(draft);
     if (gateway === undefined && !request.skipGateway.includes(config.family)) {
       gateway = await takeGateway(draft, undefined);
@@ -100,7 +100,7 @@ interface Draft {
 }
 
 /** Returns the gateway specified by the user or returned by the driver with the pool, if any. */
-async function namedGateway(draft: Draft): Promise<InterfaceAddress | undefined> {
+async function explicitGateway(draft: Draft): Promise<InterfaceAddress | undefined> {
   const { config, lease, leases } = draft;
   const chosen = lease.data[gatewayOption];
   if (chosen !== undefined) {
@@ -135,11 +135,11 @@ async function takeGateway(
   const options = { [requestAddressTypeOption]: gatewayOption };
   try {
     const wanted = address === undefined ? { options } : { address, options };
-    const given = await requestAddress(driver, lease, wanted, signal);
-    if (given !== undefined) leases.push({ address: addressPart(given), kind: "gateway" });
-    return given;
+    const leased = await requestAddress(driver, lease, wanted, signal);
+    if (leased !== undefined) leases.push({ address: addressPart(leased), kind: "gateway" });
+    return leased;
   } catch (error) {
-    throw explained(`failed to allocate gateway (${address ?? ""})`, error);
+    throw wrapError(`failed to allocate gateway (${address ?? ""})`, error);
   }
 }
 
@@ -170,14 +170,14 @@ async function takeAuxAddresses({
     } catch (error) {
       // The driver never allocates addresses outside its range, so no lease is needed.
       if (isWeftError(error, "ADDRESS_OUT_OF_RANGE")) continue;
-      throw explained(`failed to allocate secondary ip address (${name}:${address})`, error);
+      throw wrapError(`failed to allocate secondary ip address (${name}:${address})`, error);
     }
   }
   return Object.fromEntries(taken);
 }
 
 /** Prefixes an error's message with the step that failed, preserving its code. */
-function explained(what: string, error: unknown): WeftError {
+function wrapError(what: string, error: unknown): WeftError {
   const code = isWeftError(error) ? error.code : "INTERNAL";
   return new WeftError(code, `${what}: ${messageOf(error)}`, { cause: error });
 }
@@ -196,29 +196,29 @@ async function requestPool(
   signal: AbortSignal | undefined,
 ): Promise<PoolLease> {
   const wanted = poolRequest(request, config);
-  const dynamic = config.subnet === undefined || isAnyOfSize(config.subnet);
+  const dynamic = config.subnet === undefined || isSizeOnly(config.subnet);
   const local = request.addressSpace === driver.defaultAddressSpaces.local;
-  const unfit: PoolLease[] = [];
-  const giveBack = (leases: readonly PoolLease[]) => releasePools(driver, leases);
+  const rejected: PoolLease[] = [];
+  const release = (leases: readonly PoolLease[]) => releasePools(driver, leases);
   let lease: PoolLease;
   try {
     lease = await driver.requestPool(wanted, signal);
     while (dynamic && local && isInUse(lease.pool, request)) {
-      unfit.push(lease);
-      if (unfit.length === maxPoolAttempts) {
+      rejected.push(lease);
+      if (rejected.length === maxPoolAttempts) {
         const message = `ipam driver ${driver.name} gave ${maxPoolAttempts} pools that overlap networks of the host`;
         throw new WeftError("INVALID_DRIVER_RESPONSE", message);
       }
       lease = await driver.requestPool(wanted, signal);
     }
   } catch (error) {
-    return await rollBack(error, () => giveBack(unfit));
+    return await rollBack(error, () => release(rejected));
   }
   try {
-    await giveBack(unfit);
+    await release(rejected);
     return lease;
   } catch (error) {
-    return await rollBack(error, () => giveBack([lease]));
+    return await rollBack(error, () => release([lease]));
   }
 }
 
@@ -254,9 +254,9 @@ function isInUse(pool: Prefix, { reserved, routed = [] }: NetworkAllocationReque
 async function rollBack(error: unknown, undo: () => Promise<void>): Promise<never> {
   try {
     await undo();
-  } catch (second) {
-    throw new WeftError("TEARDOWN", `${messageOf(error)}; then ${messageOf(second)}`, {
-      cause: new AggregateError([error, second]),
+  } catch (undoError) {
+    throw new WeftError("TEARDOWN", `${messageOf(error)}; then ${messageOf(undoError)}`, {
+      cause: new AggregateError([error, undoError]),
     });
   }
   throw error;

@@ -111,9 +111,9 @@ function parseSubnet(
     return undefined;
   }
   if (!subnet.canonical) problems.push(`invalid subnet ${text}: it should be ${subnet.prefix}`);
-  const namesAddresses = ipRange !== "" || gateway !== "" || Object.keys(auxAddresses).length > 0;
+  const hasAddresses = ipRange !== "" || gateway !== "" || Object.keys(auxAddresses).length > 0;
   if (lengthOf(subnet.prefix) === 0) {
-    if (namesAddresses)
+    if (hasAddresses)
       problems.push(
         `invalid subnet ${text}: it means any free subnet, so name one that has the gateway, ip-range and aux-address`,
       );
@@ -131,7 +131,7 @@ function parseSubnet(
 function parseIpRange(text: string, subnet: Prefix, problems: string[]): Prefix | undefined {
   if (text === "") return undefined;
   const range = readPrefix(text);
-  const problem = (why: string) => problems.push(`invalid ip-range ${text}: ${why}`);
+  const problem = (reason: string) => problems.push(`invalid ip-range ${text}: ${reason}`);
   if (range === undefined) problem("invalid CIDR block notation");
   else if (familyOf(range.prefix) !== familyOf(subnet)) {
     problem(`parent subnet is an IPv${familyOf(subnet)} block`);
@@ -153,7 +153,7 @@ function parseAuxAddresses(
 ): Readonly<Record<string, IpAddress>> {
   const addresses: [string, IpAddress][] = [];
   for (const [name, text] of Object.entries(entries)) {
-    const parse = name === defaultGatewayName[6] ? parseRouter : parseMember;
+    const parse = name === defaultGatewayName[6] ? parseRouter : parseInSubnet;
     const address = parse(text, subnet, `auxiliary address ${name}`, problems);
     if (address !== undefined) addresses.push([name, address]);
     else if (text === "") problems.push(`invalid auxiliary address ${name}: invalid address`);
@@ -162,14 +162,19 @@ function parseAuxAddresses(
   return Object.fromEntries(addresses);
 }
 
-/** Like {@link parseMember}, but allows IPv6 link-local addresses, often all that a router advertises. */
+/** Like {@link parseInSubnet}, but allows IPv6 link-local addresses, often all that a router advertises. */
 function parseRouter(text: string, subnet: Prefix, what: string, problems: string[]): IpAddress | undefined {
   const address = readAddress(text);
   const isRouter = address !== undefined && familyOf(address) === 6 && isLinkLocal(address);
-  return isRouter && familyOf(subnet) === 6 ? address : parseMember(text, subnet, what, problems);
+  return isRouter && familyOf(subnet) === 6 ? address : parseInSubnet(text, subnet, what, problems);
 }
 
-function parseMember(text: string, subnet: Prefix, what: string, problems: string[]): IpAddress | undefined {
+function parseInSubnet(
+  text: string,
+  subnet: Prefix,
+  what: string,
+  problems: string[],
+): IpAddress | undefined {
   if (text === "") return undefined;
   const address = readAddress(text);
   if (address === undefined) problems.push(`invalid ${what}: invalid address`);
@@ -182,15 +187,13 @@ function parseMember(text: string, subnet: Prefix, what: string, problems: strin
 }
 
 function checkOverlaps(pools: readonly PoolConfig[], problems: string[]): void {
-  const subnets = pools.flatMap(({ subnet }) =>
-    subnet === undefined || isAnyOfSize(subnet) ? [] : [subnet],
-  );
+  const subnets = pools.flatMap(({ subnet }) => (subnet === undefined || isSizeOnly(subnet) ? [] : [subnet]));
   const clash = subnets.some((subnet, i) => subnets.slice(i + 1).some((other) => overlaps(subnet, other)));
   if (clash) problems.push("multiple overlapping subnet configuration is not supported");
 }
 
 /** Whether `subnet` is a size-only request like `0.0.0.0/24`. Duplicates request separate subnets. */
-export function isAnyOfSize(subnet: Prefix): boolean {
+export function isSizeOnly(subnet: Prefix): boolean {
   return lengthOf(subnet) > 0 && (subnet.startsWith("0.0.0.0/") || subnet.startsWith("::/"));
 }
 

@@ -14,9 +14,9 @@ export async function requestAddress(
 ): Promise<InterfaceAddress | undefined> {
   const { address } = await driver.requestAddress(poolId, request, signal);
   if (address === undefined) return undefined;
-  const given = addressPart(address);
-  if (contains(pool, given) && (request.address === undefined || request.address === given)) return address;
-  await driver.releaseAddress(poolId, given).catch(() => {}); // best effort
+  const leased = addressPart(address);
+  if (contains(pool, leased) && (request.address === undefined || request.address === leased)) return address;
+  await driver.releaseAddress(poolId, leased).catch(() => {}); // best effort
   throw new WeftError(
     "INVALID_DRIVER_RESPONSE",
     `IPAM driver ${driver.name} gave address ${address}, where it should be ${request.address ?? "one"} of pool ${pool}`,

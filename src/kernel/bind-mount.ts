@@ -8,15 +8,15 @@ import * as sys from "./syscalls.ts";
  */
 export function renewBindMount(pid: number, source: string, target: string): void {
   const descriptors: number[] = [];
-  const kept = (fd: number) => {
+  const track = (fd: number) => {
     descriptors.push(fd);
     return fd;
   };
   try {
-    const namespace = kept(sys.open(`/proc/${pid}/ns/mnt`, sys.O_RDONLY));
-    const root = kept(sys.open(`/proc/${pid}/root`, sys.O_PATH));
-    const current = fstatSync(kept(sys.openInRoot(root, target, sys.O_PATH)));
-    const copy = kept(sys.cloneMount(source));
+    const namespace = track(sys.open(`/proc/${pid}/ns/mnt`, sys.O_RDONLY));
+    const root = track(sys.open(`/proc/${pid}/root`, sys.O_PATH));
+    const current = fstatSync(track(sys.openInRoot(root, target, sys.O_PATH)));
+    const copy = track(sys.cloneMount(source));
     if (isSameFile(current, fstatSync(copy))) return;
     // Only unmount sockets: the container could redirect `target` to a mount that masks a host file.
     if (!current.isSocket()) return;
@@ -39,24 +39,24 @@ function isSameFile(a: Stats, b: Stats): boolean {
 /** Runs `work` with the calling thread in another mount namespace, where paths can't escape the root. */
 function inMountNamespace(namespace: number, work: () => void): void {
   const cwd = process.cwd();
-  const own = sys.open("/proc/thread-self/ns/mnt", sys.O_RDONLY);
+  const original = sys.open("/proc/thread-self/ns/mnt", sys.O_RDONLY);
   try {
     sys.unshare(sys.CLONE_FS); // setns fails while the root is shared with other threads
     sys.setns(namespace, sys.CLONE_NEWNS, "a container's mount namespace");
     try {
       work();
     } finally {
-      returnTo(own);
+      returnTo(original);
       process.chdir(cwd);
     }
   } finally {
-    sys.close(own);
+    sys.close(original);
   }
 }
 
-function returnTo(own: number): void {
+function returnTo(original: number): void {
   try {
-    sys.setns(own, sys.CLONE_NEWNS, "own mount namespace");
+    sys.setns(original, sys.CLONE_NEWNS, "own mount namespace");
   } catch (error) {
     process.stderr.write(`weft: cannot return to the own mount namespace: ${String(error)}\n`);
     process.abort(); // unsafe to run on a container's files

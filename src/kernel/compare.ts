@@ -105,16 +105,16 @@ function sameIfWanted<T>(wanted: T | undefined, found: T | undefined): boolean {
 function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
   if (deepEqual(wanted, found)) return true;
   const isShared = Object.values(wanted.chains).some(({ kept }) => kept);
-  return isShared && deepEqual(ownPart(wanted, wanted), ownPart(found, wanted));
+  return isShared && deepEqual(managedPart(wanted, wanted), managedPart(found, wanted));
 }
 
 /** Returns the part of a table to compare. Includes unknown base chains, since they see traffic directly. */
-function ownPart({ family, table, flags, sets, chains }: TableDefinition, wanted: TableDefinition) {
+function managedPart({ family, table, flags, sets, chains }: TableDefinition, wanted: TableDefinition) {
   const named = Object.entries(sets).filter(([set]) => wanted.sets[set] !== undefined);
-  const judged = Object.entries(chains).filter(
+  const compared = Object.entries(chains).filter(
     ([chain, { hook }]) => wanted.chains[chain] !== undefined || hook !== undefined,
   );
-  const withoutKept = judged.map(([chain, definition]) => [
+  const withoutKept = compared.map(([chain, definition]) => [
     chain,
     wanted.chains[chain]?.kept ? "kept" : definition,
   ]);

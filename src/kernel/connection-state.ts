@@ -24,10 +24,10 @@ export function connectionState(fd: number): "pending" | "connected" | "closed" 
 }
 
 /** Returns a connection's MSS and its number of unacknowledged segments. Throws KernelError. */
-export function segmentsOf(fd: number): { readonly mostBytes: number; readonly unacknowledged: number } {
+export function segmentsOf(fd: number): { readonly mss: number; readonly unacknowledged: number } {
   const info = infoOf(fd);
   return {
-    mostBytes: info.readUInt32LE(tcpInfo.segmentBytes),
+    mss: info.readUInt32LE(tcpInfo.segmentBytes),
     unacknowledged: info.readUInt32LE(tcpInfo.unacknowledged),
   };
 }

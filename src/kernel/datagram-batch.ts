@@ -39,7 +39,7 @@ export class DatagramBatch {
   readonly #queued: Headers;
   #queuedCount = 0;
   #queuedBytes = 0;
-  #refused = 0;
+  #dropped = 0;
 
   constructor({ slots, maxBytes, replyBytes }: DatagramBatchInit) {
     this.#slots = slots;
@@ -109,7 +109,7 @@ export class DatagramBatch {
     const full = this.#queuedCount > this.#slots;
     if (full || this.#queuedBytes + reply.length > this.#replies.length) this.#send(fd);
     if (reply.length > this.#replies.length) {
-      this.#refused++;
+      this.#dropped++;
       return;
     }
     this.#replies.set(reply, this.#queuedBytes);
@@ -122,15 +122,15 @@ export class DatagramBatch {
   /** Sends the queued replies. Returns the number of replies dropped since the last flush. */
   flush(fd: number): number {
     this.#send(fd);
-    const refused = this.#refused;
-    this.#refused = 0;
-    return refused;
+    const dropped = this.#dropped;
+    this.#dropped = 0;
+    return dropped;
   }
 
   #send(fd: number): void {
     for (let done = 0; done < this.#queuedCount; ) {
       const sent = sys.sendmmsgNow(fd, this.#queued.from(done), this.#queuedCount - done);
-      if (sent === 0) this.#refused++; // skip the rejected datagram and try the rest
+      if (sent === 0) this.#dropped++; // skip the rejected datagram and try the rest
       done += Math.max(sent, 1);
     }
     this.#queuedCount = 0;

@@ -22,19 +22,19 @@ export function lockFile(path: string): number {
  * A per-network-namespace file that only root can open (mode 0600), so unprivileged users can't lock it. A
  * /proc mount in a different PID namespace has its own copy with an independent lock.
  */
-const fileOfNetns = "/proc/sys/net/ipv4/tcp_fastopen_key";
+const netnsLockFile = "/proc/sys/net/ipv4/tcp_fastopen_key";
 
 /**
  * Takes an advisory lock on a network namespace, held until the returned descriptor is closed. Throws
  * KernelError (EWOULDBLOCK if another process holds the lock).
  */
 export function lockNetns(netnsPath: string): number {
-  return inNetnsAt(netnsPath, () => openLocked(fileOfNetns, sys.O_RDONLY));
+  return inNetnsAt(netnsPath, () => openLocked(netnsLockFile, sys.O_RDONLY));
 }
 
 /** Returns the PID of the process holding the {@link lockNetns} lock, if any. */
 export function netnsLockHolder(netnsPath: string): number | undefined {
-  return inNetnsAt(netnsPath, () => lockHolder(fileOfNetns));
+  return inNetnsAt(netnsPath, () => lockHolder(netnsLockFile));
 }
 
 /**
@@ -57,10 +57,10 @@ export function lockHolder(path: string): number | undefined {
  * system, and its device numbers don't always match stat(2), for example on btrfs.
  */
 function hasOpen(pid: number, { dev, ino }: Stats): boolean {
-  const folder = `/proc/${pid}/fd`;
+  const dir = `/proc/${pid}/fd`;
   try {
-    return readdirSync(folder).some((fd) => {
-      const found = statSync(`${folder}/${fd}`, { throwIfNoEntry: false });
+    return readdirSync(dir).some((fd) => {
+      const found = statSync(`${dir}/${fd}`, { throwIfNoEntry: false });
       return found?.dev === dev && found.ino === ino;
     });
   } catch {
@@ -91,13 +91,13 @@ export function closeFd(fd: number): void {
 }
 
 /**
- * Sets close-on-exec on every open file under `folder` (an absolute path), so that child processes don't
- * inherit them. Needed for files that a library opens without O_CLOEXEC, such as LMDB's data file (lmdb.h,
+ * Sets close-on-exec on every open file under `dir` (an absolute path), so that child processes don't inherit
+ * them. Needed for files that a library opens without O_CLOEXEC, such as LMDB's data file (lmdb.h,
  * mdb_env_get_fd). Requires /proc. Throws KernelError.
  */
-export function closeOnExecBelow(folder: string): void {
+export function closeOnExecBelow(dir: string): void {
   for (const name of readdirSync("/proc/self/fd")) {
-    if (targetOf(name)?.startsWith(`${folder}/`)) sys.setCloseOnExec(Number(name), true);
+    if (targetOf(name)?.startsWith(`${dir}/`)) sys.setCloseOnExec(Number(name), true);
   }
 }
 

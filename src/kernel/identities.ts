@@ -109,8 +109,8 @@ export function identityOf(object: KernelObject): Identity {
 const elementIdentities = new WeakMap<NftElementObject, Identity>();
 
 function identityOfElement(object: NftElementObject): Identity {
-  const known = elementIdentities.get(object);
-  if (known !== undefined) return known;
+  const cached = elementIdentities.get(object);
+  if (cached !== undefined) return cached;
   const { netns, family, table, set } = object;
   const found = identity("nft-element", netns, family, table, set, canonicalJson(normalKeyOf(object)));
   elementIdentities.set(object, found);
@@ -128,7 +128,7 @@ export function alsoProvides(object: KernelObject): readonly Identity[] {
  * created first, and `object` disappears with them. Excludes the host namespace and lo, which weft never
  * creates.
  */
-export function containersOf(object: KernelObject): readonly Identity[] {
+export function parentsOf(object: KernelObject): readonly Identity[] {
   switch (object.kind) {
     case "netns":
     case "file":
@@ -136,7 +136,7 @@ export function containersOf(object: KernelObject): readonly Identity[] {
     case "link":
       return [
         ...inNetnses(object.spec.type === "veth" ? [object.netns, object.spec.peer.netns] : [object.netns]),
-        ...parentOf(object.spec),
+        ...lowerLinkOf(object.spec),
       ];
     case "port":
       return [linkIdentity(object.netns, object.link), linkIdentity(object.netns, object.master)];
@@ -168,7 +168,7 @@ export function containersOf(object: KernelObject): readonly Identity[] {
 }
 
 /** Returns the parent interface for link types that have one. Deleting the parent deletes the link. */
-function parentOf(spec: LinkSpec): Identity[] {
+function lowerLinkOf(spec: LinkSpec): Identity[] {
   switch (spec.type) {
     case "vlan":
     case "macvlan":
@@ -180,14 +180,14 @@ function parentOf(spec: LinkSpec): Identity[] {
 }
 
 /** Single-entry cache, since hundreds of consecutive elements usually belong to the same table. */
-let lastTable: { readonly of: NftElementObject; readonly containers: readonly Identity[] } | undefined;
+let lastTable: { readonly of: NftElementObject; readonly parents: readonly Identity[] } | undefined;
 
 function tableOfElement(object: NftElementObject): readonly Identity[] {
   const { netns, family, table } = object;
   const last = lastTable?.of;
   if (lastTable === undefined || last?.netns !== netns || last.family !== family || last.table !== table)
-    lastTable = { of: object, containers: [tableIdentity(netns, family, table)] };
-  return lastTable.containers;
+    lastTable = { of: object, parents: [tableIdentity(netns, family, table)] };
+  return lastTable.parents;
 }
 
 /**
@@ -198,21 +198,21 @@ function tableOfElement(object: NftElementObject): readonly Identity[] {
 export function removedWith(object: KernelObject): readonly Identity[] {
   if (object.kind === "link" && object.spec.type === "veth") return inNetnses([object.netns]);
   if (object.kind === "link" && object.spec.type === "moved") return []; // must be moved back to the host first
-  if (object.kind === "link" && object.netns !== hostNetns && parentOf(object.spec).length > 0)
-    return parentOf(object.spec);
-  return containersOf(object);
+  if (object.kind === "link" && object.netns !== hostNetns && lowerLinkOf(object.spec).length > 0)
+    return lowerLinkOf(object.spec);
+  return parentsOf(object);
 }
 
 /**
- * Whether deleting `container` also removes the objects inside it, or `object` in particular.
+ * Whether deleting `parent` also removes the objects inside it, or `object` in particular.
  *
  * Deleting an adopted link is a no-op. Deleting a namespace created by a container runtime only unmounts it,
  * and the namespace may live on. weft must therefore delete its tables and links there individually, but
  * leaves lo and the sysctls as they are.
  */
-export function removesContents(container: KernelObject, object?: KernelObject): boolean {
-  if (container.kind === "link") return container.spec.type !== "adopted";
-  if (container.kind !== "netns" || container.from === undefined) return true;
+export function removesContents(parent: KernelObject, object?: KernelObject): boolean {
+  if (parent.kind === "link") return parent.spec.type !== "adopted";
+  if (parent.kind !== "netns" || parent.from === undefined) return true;
   return object === undefined || object.kind === "up" || object.kind === "sysctl";
 }
 
@@ -230,19 +230,19 @@ function onLink(netns: NetnsRef, link: string): Identity[] {
  * unchanged and rejected later by the kernel.
  */
 export function normalKeyOf({ type, element }: NftElementObject): SetElement["key"] {
-  return whereFitting(element.key, (key) => normalKey(type, key));
+  return tryNormalize(element.key, (key) => normalKey(type, key));
 }
 
 /** Returns the element's non-key fields in the kernel's normalized form. */
 export function normalValueOf({ type, element }: NftElementObject): Omit<SetElement, "key"> {
   const { key: _key, data, ...rest } = element;
   if (data === undefined) return rest;
-  return { ...rest, data: whereFitting(data, (one) => normalData(type, one)) };
+  return { ...rest, data: tryNormalize(data, (one) => normalData(type, one)) };
 }
 
-function whereFitting<T>(value: T, normal: (value: T) => T): T {
+function tryNormalize<T>(value: T, normalize: (value: T) => T): T {
   try {
-    return normal(value);
+    return normalize(value);
   } catch (error) {
     if (error instanceof RangeError || isWeftError(error)) return value;
     throw error;

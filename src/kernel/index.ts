@@ -20,14 +20,14 @@ export { type AddressGuard, type HeldAddress, noGuard } from "./neighbours/addre
 export { type AddressProbe, AddressProber } from "./neighbours/address-prober.ts";
 export {
   type ConnectedSocket,
-  type Listener,
+  type ListeningSocket,
   listConnectedSockets,
   listListeners,
 } from "./netlink/listeners.ts";
 export * from "./netns.ts";
 export * from "./objects.ts";
 export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";
-export { answersEcho, findPathMtu, internetChecksum, type Path } from "./path-mtu.ts";
+export { canPing, findPathMtu, internetChecksum, type ProbePath } from "./path-mtu.ts";
 export { openPseudoTerminal, setTerminalSize } from "./pseudo-terminal.ts";
 export * from "./sockets.ts";
 export * as sys from "./syscalls.ts";

@@ -2,11 +2,11 @@ import os from "node:os";
 import { WeftError } from "../core/index.ts";
 
 // Node also lists EWOULDBLOCK and ENOTSUP, which are aliases for EAGAIN and EOPNOTSUPP.
-const secondNames = new Set(["EWOULDBLOCK", "ENOTSUP"]);
+const aliases = new Set(["EWOULDBLOCK", "ENOTSUP"]);
 const errnoNumbers: Readonly<Record<string, number>> = os.constants.errno;
 const errnoNames = new Map<number, string>(
   Object.entries(errnoNumbers)
-    .filter(([name]) => !secondNames.has(name))
+    .filter(([name]) => !aliases.has(name))
     .map(([name, number]) => [number, name]),
 );
 // Errno values missing from Node's table (include/uapi/asm-generic/errno.h).
@@ -25,7 +25,7 @@ export function errnoName(errno: number): string {
 }
 
 /** Hints for errors caused by resource limits rather than by the request itself. */
-const remedies = new Map([
+const hints = new Map([
   [
     "EMFILE",
     "this process has reached its limit of open files: raise LimitNOFILE= of its unit, or ulimit -n",
@@ -63,7 +63,7 @@ export class KernelError extends WeftError {
     const name = errnoName(init.errno);
     const { call, object, reason, words, offset } = init;
     const subject = reason === undefined ? object : `${object}, which is ${reason}`;
-    const explanation = words ?? remedies.get(name);
+    const explanation = words ?? hints.get(name);
     super("KERNEL", `${call} ${subject}: ${name}${explanation === undefined ? "" : ` (${explanation})`}`, {
       details: { errno: name, call, object, words, offset, ...(reason && { reason }) },
     });

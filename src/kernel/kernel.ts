@@ -1,18 +1,18 @@
 import type { Family, IpAddress, MacAddress, ProtocolNumber } from "../core/index.ts";
 import type { KernelError } from "./kernel-error.ts";
-import type { Flow, UnseenFlow } from "./netlink/conntrack/index.ts";
+import type { Flow, UntrackedFlow } from "./netlink/conntrack/index.ts";
 import type { KernelObject, NetnsRef, NftElementObject } from "./objects.ts";
 
 /** A single change to the host's kernel state. */
 export type Operation =
   | { readonly op: "create"; readonly object: KernelObject }
-  /** Updates an existing object in place. `former` is its value before the update. */
-  | { readonly op: "change"; readonly object: KernelObject; readonly former: KernelObject }
+  /** Updates an existing object in place. `previous` is its value before the update. */
+  | { readonly op: "change"; readonly object: KernelObject; readonly previous: KernelObject }
   /** `object` is the last known state. Deleting an object that no longer exists succeeds. */
   | { readonly op: "delete"; readonly object: KernelObject };
 
 /** An operation's result: undefined on success, a KernelError, or "skipped" if another one failed. */
-export type Outcome = KernelError | "skipped" | undefined;
+export type OpResult = KernelError | "skipped" | undefined;
 
 /**
  * A follow-up action for a change, such as announcing an address. Effects must be idempotent, because they
@@ -59,7 +59,7 @@ export interface DeleteFlowsEffect {
 export interface ReplaceFlowsEffect {
   readonly effect: "replace-flows";
   readonly deleted: readonly Flow[];
-  readonly added: readonly UnseenFlow[];
+  readonly added: readonly UntrackedFlow[];
 }
 
 /** Updates the host's dynamic sets, whose elements aren't in any plan. Renewing resets the timeout. */
@@ -70,7 +70,7 @@ export interface RenewElementsEffect {
 }
 
 /** An effect's result: undefined on success. */
-export type EffectOutcome = Error | undefined;
+export type EffectResult = Error | undefined;
 
 /** Selects what {@link Kernel.read} reads. */
 export interface KernelQuery {
@@ -81,22 +81,22 @@ export interface KernelQuery {
    * mounted on it. `read` still reports those for abandoned namespaces, so that the reconciler removes the
    * file.
    */
-  readonly givenUp?: ReadonlySet<NetnsRef> | undefined;
+  readonly abandoned?: ReadonlySet<NetnsRef> | undefined;
   /** Directory of weft's namespaces. weft owns everything in it. */
-  readonly netnsFolder?: string | undefined;
+  readonly netnsDir?: string | undefined;
   /** Directory of per-sandbox files. weft owns everything in it. */
-  readonly fileFolder?: string | undefined;
+  readonly fileDir?: string | undefined;
   /** Reads only the host's nftables state: weft's tables and its accept rules in third-party chains. */
   readonly only?: "rules" | undefined;
   /**
-   * Objects to look up individually because the dumps don't cover them: sysctls, files outside `fileFolder`,
-   * and the ports, addresses and link states of namespaces not listed in `namespaces`.
+   * Objects to look up individually because the dumps don't cover them: sysctls, files outside `fileDir`, and
+   * the ports, addresses and link states of namespaces not listed in `namespaces`.
    */
   readonly lookUp: readonly KernelObject[];
 }
 
 /** An object observed in the kernel. */
-export interface Found {
+export interface FoundObject {
   readonly object: KernelObject;
   /** Whether the object has weft's mark or is in a weft directory, making it an orphan if unclaimed. */
   readonly marked: boolean;
@@ -108,7 +108,7 @@ export interface Found {
  */
 export interface Kernel {
   /** Returns the existing objects that match the query. Throws KernelError. */
-  read(query: KernelQuery): Promise<readonly Found[]>;
+  read(query: KernelQuery): Promise<readonly FoundObject[]>;
   /**
    * Applies the operations in order, batching where possible, and returns a result for each. After a failure,
    * the rest of that batch may still run, but later batches are skipped.
@@ -116,12 +116,12 @@ export interface Kernel {
    * Consecutive nftables operations in one namespace form a transaction. If it fails, each rejected operation
    * gets its own error and the rest of the transaction is skipped, including earlier operations.
    */
-  apply(operations: readonly Operation[]): Promise<readonly Outcome[]>;
+  apply(operations: readonly Operation[]): Promise<readonly OpResult[]>;
   /**
    * Runs the effects and returns a result for each, continuing past failures. Effects that need the same
    * kernel request are coalesced.
    */
-  run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]>;
+  run(effects: readonly Effect[]): Promise<readonly EffectResult[]>;
   /** Closes the sockets. */
   close(): void;
 }

@@ -11,11 +11,11 @@ import { getEnvironmentData, isMainThread, setEnvironmentData } from "node:worke
 const key = "weft: threads that load koffi";
 /** Indices into the shared state: the number of threads loading koffi, and a process-exiting flag. */
 const loading = 0;
-const ending = 1;
+const exiting = 1;
 /** Bounds the wait on exit, because a thread terminated while loading koffi never reports completion. */
 const loadTimeoutMs = 2000;
 
-const shared = sharedNumbers();
+const shared = sharedState();
 let isCounted = false;
 if (!isMainThread && shared !== undefined) begin(shared);
 
@@ -23,43 +23,43 @@ if (!isMainThread && shared !== undefined) begin(shared);
 export const koffi: typeof import("koffi") = createRequire(import.meta.url)("koffi");
 
 /** Signals that this thread has finished loading koffi. */
-export function koffiIsLoaded(): void {
+export function markKoffiLoaded(): void {
   if (shared !== undefined) end(shared);
 }
 
 /** Returns the shared state, or undefined in a worker if the main thread hasn't imported this file. */
-function sharedNumbers(): Int32Array | undefined {
-  const known = getEnvironmentData(key);
-  if (known instanceof Int32Array) return known;
+function sharedState(): Int32Array | undefined {
+  const existing = getEnvironmentData(key);
+  if (existing instanceof Int32Array) return existing;
   if (!isMainThread) return undefined;
-  const made = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
-  setEnvironmentData(key, made);
-  process.once("exit", () => waitForThreads(made));
-  return made;
+  const created = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
+  setEnvironmentData(key, created);
+  process.once("exit", () => waitForThreads(created));
+  return created;
 }
 
-function begin(numbers: Int32Array): void {
+function begin(state: Int32Array): void {
   isCounted = true;
-  Atomics.add(numbers, loading, 1);
-  process.once("exit", () => end(numbers)); // in case koffi fails to load
-  if (Atomics.load(numbers, ending) === 0) return;
+  Atomics.add(state, loading, 1);
+  process.once("exit", () => end(state)); // in case koffi fails to load
+  if (Atomics.load(state, exiting) === 0) return;
   // The process is already exiting, so wait to be terminated instead of loading koffi.
-  end(numbers);
-  Atomics.wait(numbers, ending, 1, loadTimeoutMs);
+  end(state);
+  Atomics.wait(state, exiting, 1, loadTimeoutMs);
 }
 
-function end(numbers: Int32Array): void {
+function end(state: Int32Array): void {
   if (!isCounted) return;
   isCounted = false;
-  Atomics.sub(numbers, loading, 1);
-  Atomics.notify(numbers, loading);
+  Atomics.sub(state, loading, 1);
+  Atomics.notify(state, loading);
 }
 
-function waitForThreads(numbers: Int32Array): void {
-  Atomics.store(numbers, ending, 1);
+function waitForThreads(state: Int32Array): void {
+  Atomics.store(state, exiting, 1);
   const deadline = performance.now() + loadTimeoutMs;
-  for (let threads = Atomics.load(numbers, loading); threads > 0; threads = Atomics.load(numbers, loading)) {
+  for (let threads = Atomics.load(state, loading); threads > 0; threads = Atomics.load(state, loading)) {
     const left = deadline - performance.now();
-    if (left <= 0 || Atomics.wait(numbers, loading, threads, left) === "timed-out") return;
+    if (left <= 0 || Atomics.wait(state, loading, threads, left) === "timed-out") return;
   }
 }

@@ -79,7 +79,7 @@ export function isOwnTable(name: string): boolean {
  * nftables sets whose elements block traffic. Their elements are deleted after the links they protect, so
  * that a link is never left unprotected.
  */
-export const closingSets: ReadonlySet<string> = new Set([
+export const blockingSets: ReadonlySet<string> = new Set([
   "ifs",
   "internal",
   "guarded",

@@ -37,7 +37,7 @@ export function openNetns(path: string): number {
  * since everything afterward would run in the wrong namespace.
  */
 export function inNetns<T>(fd: number, work: () => T): T {
-  return elsewhere(() => sys.setns(fd, sys.CLONE_NEWNET, `network namespace fd ${fd}`), work);
+  return switchNetns(() => sys.setns(fd, sys.CLONE_NEWNET, `network namespace fd ${fd}`), work);
 }
 
 /** Like {@link inNetns}, for the namespace at `path`. */
@@ -55,39 +55,39 @@ export function inNetnsAt<T>(path: string, work: () => T): T {
  * everything opened in it is closed, even if the process is killed.
  */
 export function inNewNetns<T>(work: () => T): T {
-  return elsewhere(() => sys.unshare(sys.CLONE_NEWNET), work);
+  return switchNetns(() => sys.unshare(sys.CLONE_NEWNET), work);
 }
 
 /**
  * Cached descriptor for the main thread's original namespace, since opening it accounts for half the cost of
  * a namespace switch. Worker threads don't cache theirs, because it would leak when they exit.
  */
-let home: number | undefined;
-let isAway = false;
+let mainNetnsFd: number | undefined;
+let isSwitched = false;
 
 /** Switches namespaces by calling `enter`, runs `work`, and restores the previous namespace. */
-function elsewhere<T>(enter: () => void, work: () => T): T {
-  const isKept = isMainThread && !isAway;
-  const back = (isKept ? home : undefined) ?? sys.open(ownNetns, sys.O_RDONLY);
-  if (isKept) home = back;
-  const wasAway = isAway;
+function switchNetns<T>(enter: () => void, work: () => T): T {
+  const useCache = isMainThread && !isSwitched;
+  const savedFd = (useCache ? mainNetnsFd : undefined) ?? sys.open(ownNetns, sys.O_RDONLY);
+  if (useCache) mainNetnsFd = savedFd;
+  const wasSwitched = isSwitched;
   try {
     enter();
-    isAway = true;
+    isSwitched = true;
     try {
       return work();
     } finally {
-      returnTo(back);
-      isAway = wasAway;
+      returnTo(savedFd);
+      isSwitched = wasSwitched;
     }
   } finally {
-    if (!isKept) sys.close(back);
+    if (!useCache) sys.close(savedFd);
   }
 }
 
-function returnTo(back: number): void {
+function returnTo(savedFd: number): void {
   try {
-    sys.setns(back, sys.CLONE_NEWNET, "own network namespace");
+    sys.setns(savedFd, sys.CLONE_NEWNET, "own network namespace");
   } catch (error) {
     process.stderr.write(`weft: cannot return to the own network namespace: ${String(error)}\n`);
     process.abort();
@@ -96,7 +96,7 @@ function returnTo(back: number): void {
 
 /**
  * Creates a network namespace and pins it with a bind mount at `path` until {@link removeNetns} is called.
- * The directory must be a private mount ({@link mountPrivateFolder}), or other mount namespaces would keep it
+ * The directory must be a private mount ({@link mountPrivateDir}), or other mount namespaces would keep it
  * alive. Throws KernelError (EEXIST if the file exists), leaving nothing behind.
  *
  * With `userNamespace`, it is owned by a new user namespace whose capabilities don't apply to any other
@@ -137,7 +137,7 @@ export function isNetns(path: string): boolean {
   try {
     fd = openNetns(path);
   } catch (error) {
-    if (isKernelError(error, ...nothingThere)) return false;
+    if (isKernelError(error, ...notFoundErrnos)) return false;
     throw error;
   }
   try {
@@ -148,7 +148,7 @@ export function isNetns(path: string): boolean {
 }
 
 /** Errors from {@link openNetns} that mean the path doesn't exist. */
-export const nothingThere = ["ENOENT", "ENOTDIR"] as const;
+export const notFoundErrnos = ["ENOENT", "ENOTDIR"] as const;
 
 let nsfsDevice: number | undefined;
 
@@ -176,7 +176,7 @@ export function netnsIdentity(path: string): string {
  * Returns `BOOT/DEVICE:INODE` for the namespace at `path`. The boot ID keeps it from matching a namespace
  * that reuses the same path and inode after a reboot. Throws KernelError.
  */
-export function lastingNetnsIdentity(path: string): string {
+export function durableNetnsIdentity(path: string): string {
   const boot = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
   return `${boot}/${netnsIdentity(path)}`;
 }
@@ -198,7 +198,7 @@ export function identityIfNetns(fd: number): string | undefined {
  * point. This keeps bind mounts under it from propagating to other mount namespaces, even though systemd
  * makes / a shared mount. Throws KernelError.
  */
-export function mountPrivateFolder(path: string): void {
+export function mountPrivateDir(path: string): void {
   mkdirSync(path, { recursive: true, mode: 0o700 });
   if (!isMountPoint(path))
     sys.mount("weft", path, "tmpfs", sys.MS_NOSUID | sys.MS_NODEV | sys.MS_NOEXEC, "mode=0700");
@@ -206,8 +206,8 @@ export function mountPrivateFolder(path: string): void {
   sys.mount(null, path, null, sys.MS_PRIVATE, null);
 }
 
-/** Undoes {@link mountPrivateFolder}, unmounting everything under it and removing the directory. */
-export function unmountPrivateFolder(path: string): void {
+/** Undoes {@link mountPrivateDir}, unmounting everything under it and removing the directory. */
+export function unmountPrivateDir(path: string): void {
   if (isMountPoint(path)) sys.umount(path, sys.MNT_DETACH);
   rmSync(path, { recursive: true, force: true });
 }

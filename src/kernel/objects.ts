@@ -14,7 +14,7 @@ export interface NetnsObject {
   readonly netns: NetnsRef;
   /** A runtime-created namespace (`/proc/PID/ns/net`). Only used to mount it, as the process may exit. */
   readonly from?: string | undefined;
-  /** Expected identity of the namespace at `from`, to guard against PID reuse (`lastingNetnsIdentity`). */
+  /** Expected identity of the namespace at `from`, to guard against PID reuse (`durableNetnsIdentity`). */
   readonly identity?: string | undefined;
   /** Whether a new namespace gets its own user namespace. Can't be changed after creation. */
   readonly userNamespace?: boolean | undefined;

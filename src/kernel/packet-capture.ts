@@ -29,7 +29,7 @@ const at = { nameLength: 8, controlLength: 40, iovec: 56, name: 72, control: 96,
 /** Captures packets on all links in a network namespace. Keeps the namespace alive until closed. */
 export class PacketCapture {
   readonly #fd: number;
-  readonly #memory = sys.fixedMemory(at.data + snapLength);
+  readonly #memory = sys.pinnedMemory(at.data + snapLength);
 
   /** If `ports` is non-empty, captures only TCP, UDP and SCTP on those ports. Throws KernelError. */
   constructor(netns: string, ports: readonly number[]) {
@@ -85,12 +85,12 @@ export class PacketCapture {
   }
 
   close(): Promise<void> {
-    return sys.closeSlowly(this.#fd);
+    return sys.closeAsync(this.#fd);
   }
 }
 
 /** Additional classic BPF opcodes: 16-bit loads, index register loads, and bit tests. */
-const more = {
+const ops = {
   loadHalf: 0x28,
   loadHalfAfterIndex: 0x48,
   setIndex: 0x01,
@@ -102,7 +102,7 @@ const etherType = 0xffff_f000;
 
 /** Builds a port filter for packets that start at the IP header. Jump offsets are instructions to skip. */
 function portFilter(ports: readonly number[]): readonly BpfInstruction[] {
-  const [accept, refuse] = [
+  const [accept, drop] = [
     [bpf.return, 0, 0, snapLength],
     [bpf.return, 0, 0, 0],
   ] as const;
@@ -113,27 +113,27 @@ function portFilter(ports: readonly number[]): readonly BpfInstruction[] {
     [bpf.jumpIfEqual, 3, 0, 6],
     [bpf.jumpIfEqual, 2, 0, 17],
     [bpf.jumpIfEqual, 1, 0, 132],
-    refuse,
+    drop,
     findHeader,
     ...[0, 2].flatMap((offset): BpfInstruction[] => [
-      [more.loadHalfAfterIndex, 0, 0, offset],
+      [ops.loadHalfAfterIndex, 0, 0, offset],
       ...isOneOf(ports, accept),
     ]),
-    refuse,
+    drop,
   ];
   // Only the first fragment has ports.
   const ipv4: BpfInstruction[] = [
-    [more.loadHalf, 0, 0, 6],
-    [more.jumpIfSet, 0, 1, 0x1fff],
-    refuse,
-    ...hasPort(9, [more.indexFromIpv4, 0, 0, 0]),
+    [ops.loadHalf, 0, 0, 6],
+    [ops.jumpIfSet, 0, 1, 0x1fff],
+    drop,
+    ...hasPort(9, [ops.indexFromIpv4, 0, 0, 0]),
   ];
   return [
     [bpf.loadWord, 0, 0, etherType],
     [bpf.jumpIfEqual, 0, ipv4.length, 0x0800],
     ...ipv4,
     [bpf.jumpIfEqual, 1, 0, 0x86dd],
-    refuse,
-    ...hasPort(6, [more.setIndex, 0, 0, 40]),
+    drop,
+    ...hasPort(6, [ops.setIndex, 0, 0, 40]),
   ];
 }

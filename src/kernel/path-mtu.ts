@@ -1,10 +1,10 @@
-import { type Clock, type IpAddress, isIpv4, leastMtu, type Random } from "../core/index.ts";
+import { type Clock, type IpAddress, isIpv4, minMtu, type Random } from "../core/index.ts";
 import { isKernelError } from "./kernel-error.ts";
 import { socketAddress } from "./sockets.ts";
 import * as sys from "./syscalls.ts";
 
 /** The network path from a local address to a remote host. */
-export interface Path {
+export interface ProbePath {
   readonly from: IpAddress;
   readonly to: IpAddress;
   /** MTU of the outgoing interface, in bytes. */
@@ -12,23 +12,23 @@ export interface Path {
 }
 
 /** Sends ICMP echo requests of varying sizes to one host. Sizes are total IP packet lengths in bytes. */
-export interface Echoes {
+export interface Pinger {
   /** Sends an echo request with fragmentation disabled, best effort. */
   request(size: number): void;
   /** Returns the sizes of the echo replies received since the last call. */
-  answered(): readonly number[];
+  replies(): readonly number[];
 }
 
 /** Attempts before a size is considered too large. Ten is enough to tolerate 33% packet loss. */
-const tries = 10;
+const maxAttempts = 10;
 /** Delay between attempts. */
 const intervalMs = 50;
 /** How long to wait for replies after the final attempt. */
-const lastAnswerTimeoutMs = 500;
+const finalTimeoutMs = 500;
 /** How often to poll for replies. */
-const stepMs = 10;
+const pollMs = 10;
 /** Number of sizes to probe in parallel. */
-const sizesAtOnce = 16;
+const sizesPerRound = 16;
 
 /**
  * Returns the path MTU to another host, in bytes. Probes with ICMP echo requests, because routers may drop
@@ -36,15 +36,15 @@ const sizesAtOnce = 16;
  * Throws KernelError if the socket can't be set up, or the signal's abort reason.
  */
 export async function findPathMtu(
-  path: Path,
+  path: ProbePath,
   { clock, random }: { readonly clock: Pick<Clock, "monotonic" | "sleep">; readonly random: Random },
   signal?: AbortSignal,
 ): Promise<number | undefined> {
-  const echoes = new EchoSocket(path, random);
+  const pinger = new EchoSocket(path, random);
   try {
-    return await largestEcho(echoes, path.linkMtu, clock, signal);
+    return await maxEcho(pinger, path.linkMtu, clock, signal);
   } finally {
-    echoes.close();
+    pinger.close();
   }
 }
 
@@ -52,61 +52,61 @@ export async function findPathMtu(
 const ping = { bytes: 84, timeoutMs: 1000 };
 
 /** Whether a host replies to a single ping. Throws KernelError if the socket can't be set up. */
-export async function answersEcho(
+export async function canPing(
   to: IpAddress,
   { clock, random }: { readonly clock: Pick<Clock, "sleep">; readonly random: Random },
 ): Promise<boolean> {
-  const echoes = new EchoSocket({ to, linkMtu: ping.bytes }, random);
+  const pinger = new EchoSocket({ to, linkMtu: ping.bytes }, random);
   try {
-    echoes.request(ping.bytes);
+    pinger.request(ping.bytes);
     await clock.sleep(ping.timeoutMs);
-    return echoes.answered().includes(ping.bytes);
+    return pinger.replies().includes(ping.bytes);
   } finally {
-    echoes.close();
+    pinger.close();
   }
 }
 
 /**
- * Returns the largest size up to `most` that gets a reply. Returns undefined if even 1280 bytes fails. Every
+ * Returns the largest size up to `max` that gets a reply. Returns undefined if even 1280 bytes fails. Every
  * path should carry that size (RFC 8200 §5), so a failure suggests a firewall rather than a low MTU.
  */
-export async function largestEcho(
-  echoes: Echoes,
-  most: number,
+export async function maxEcho(
+  pinger: Pinger,
+  max: number,
   clock: Pick<Clock, "monotonic" | "sleep">,
   signal?: AbortSignal,
 ): Promise<number | undefined> {
-  if ((await largestOf([most], echoes, clock, signal)) === most) return most;
-  let answered = leastMtu.ipv6 - 1; // a sentinel
-  let tooLarge = most;
+  if ((await maxOf([max], pinger, clock, signal)) === max) return max;
+  let answered = minMtu.ipv6 - 1; // a sentinel
+  let tooLarge = max;
   while (tooLarge - answered > 1) {
-    const step = Math.ceil((tooLarge - answered - 1) / sizesAtOnce);
+    const step = Math.ceil((tooLarge - answered - 1) / sizesPerRound);
     const sizes: number[] = [];
     for (let size = answered + 1; size < tooLarge; size += step) sizes.push(size);
-    sizes.push(most); // retry the maximum in case the path was briefly down
-    answered = (await largestOf(sizes, echoes, clock, signal)) ?? answered;
+    sizes.push(max); // retry the maximum in case the path was briefly down
+    answered = (await maxOf(sizes, pinger, clock, signal)) ?? answered;
     tooLarge = sizes.find((size) => size > answered) ?? tooLarge;
   }
-  return answered < leastMtu.ipv6 ? undefined : answered;
+  return answered < minMtu.ipv6 ? undefined : answered;
 }
 
 /** Returns the largest of `sizes` (sorted ascending) that gets a reply, or undefined if none does. */
-async function largestOf(
+async function maxOf(
   sizes: readonly number[],
-  echoes: Echoes,
+  pinger: Pinger,
   clock: Pick<Clock, "monotonic" | "sleep">,
   signal: AbortSignal | undefined,
 ): Promise<number | undefined> {
   let largest: number | undefined;
-  for (let sent = 1; sent <= tries; sent++) {
+  for (let sent = 1; sent <= maxAttempts; sent++) {
     const missing = sizes.filter((size) => size > (largest ?? 0));
     if (missing.length === 0) return largest;
-    for (const size of missing) echoes.request(size);
-    const end = clock.monotonic() + (sent < tries ? intervalMs : lastAnswerTimeoutMs);
-    for (let isOver = false; !isOver && largest !== sizes.at(-1); ) {
-      await clock.sleep(stepMs, signal);
-      isOver = clock.monotonic() >= end; // check before reading, so that a process stall doesn't miss replies
-      const answered = echoes.answered().filter((size) => sizes.includes(size)); // some hosts truncate replies
+    for (const size of missing) pinger.request(size);
+    const end = clock.monotonic() + (sent < maxAttempts ? intervalMs : finalTimeoutMs);
+    for (let expired = false; !expired && largest !== sizes.at(-1); ) {
+      await clock.sleep(pollMs, signal);
+      expired = clock.monotonic() >= end; // check before reading, so that a process stall doesn't miss replies
+      const answered = pinger.replies().filter((size) => sizes.includes(size)); // some hosts truncate replies
       if (answered.length > 0) largest = Math.max(largest ?? 0, ...answered);
     }
   }
@@ -132,14 +132,14 @@ const neverFragment = 3;
 const headerBytes = 4;
 
 /** A raw ICMP socket for pinging one host. */
-class EchoSocket implements Echoes {
+class EchoSocket implements Pinger {
   readonly #fd: number;
   readonly #family: (typeof families)[4 | 6];
   /** Random payload included in each request, so that off-path hosts can't forge a reply. */
   readonly #content: Buffer;
   readonly #received: Buffer;
 
-  constructor({ from, to, linkMtu }: Omit<Path, "from"> & Partial<Path>, random: Random) {
+  constructor({ from, to, linkMtu }: Omit<ProbePath, "from"> & Partial<ProbePath>, random: Random) {
     this.#family = families[isIpv4(to) ? 4 : 6];
     const { domain, protocol, level, mtuDiscover, ipBytes } = this.#family;
     this.#content = Buffer.from(random.bytes(linkMtu - ipBytes - headerBytes));
@@ -162,15 +162,15 @@ class EchoSocket implements Echoes {
       this.#content.subarray(0, size - ipBytes - headerBytes),
     ]);
     message.writeUInt16BE(internetChecksum(message), 2); // the kernel sets it for ICMPv6
-    lostIfRefused(() => sys.sendNow(this.#fd, message, message.length));
+    ignoreErrno(() => sys.sendNow(this.#fd, message, message.length));
   }
 
-  answered(): readonly number[] {
+  replies(): readonly number[] {
     const { domain, reply, ipBytes } = this.#family;
     const sizes: number[] = [];
     // Bound the loop, since a packet flood could keep the socket readable forever.
     for (let count = 0; count < 1000; count++) {
-      const length = lostIfRefused(() => sys.recvNow(this.#fd, this.#received, "echoes"));
+      const length = ignoreErrno(() => sys.recvNow(this.#fd, this.#received, "echoes"));
       if (length === undefined) break;
       // Only IPv4 sockets receive the IP header (raw(7)).
       const start = domain === sys.AF_INET ? ((this.#received[0] ?? 0) & 0xf) * 4 : 0;
@@ -188,7 +188,7 @@ class EchoSocket implements Echoes {
 }
 
 /** Treats kernel errors, such as EMSGSIZE or a firewall's EPERM, as packet loss and returns undefined. */
-function lostIfRefused(call: () => number | undefined): number | undefined {
+function ignoreErrno(call: () => number | undefined): number | undefined {
   try {
     return call();
   } catch (error) {

@@ -12,13 +12,13 @@ export function openPseudoTerminal(size: TerminalSize): { readonly master: numbe
   const master = sys.open("/dev/ptmx", sys.O_RDWR | sys.O_NOCTTY | sys.O_NONBLOCK);
   try {
     const settings = Buffer.alloc(termios.bytes);
-    sys.controlTerminal(master, "TCGETS", settings);
+    sys.terminalIoctl(master, "TCGETS", settings);
     for (const at of [termios.inputFlagsAt, termios.localFlagsAt]) settings.writeUInt32LE(0, at);
-    sys.controlTerminal(master, "TCSETS", settings);
+    sys.terminalIoctl(master, "TCSETS", settings);
     setTerminalSize(master, size);
-    sys.controlTerminal(master, "TIOCSPTLCK", Buffer.alloc(4)); // 0 unlocks the slave
+    sys.terminalIoctl(master, "TIOCSPTLCK", Buffer.alloc(4)); // 0 unlocks the slave
     const number = Buffer.alloc(4);
-    sys.controlTerminal(master, "TIOCGPTN", number);
+    sys.terminalIoctl(master, "TIOCGPTN", number);
     return { master, slave: sys.open(`/dev/pts/${number.readUInt32LE()}`, sys.O_RDWR | sys.O_NOCTTY) };
   } catch (error) {
     sys.close(master);
@@ -31,5 +31,5 @@ export function setTerminalSize(fd: number, { columns, rows }: TerminalSize): vo
   const winsize = Buffer.alloc(8);
   winsize.writeUInt16LE(rows, 0);
   winsize.writeUInt16LE(columns, 2);
-  sys.controlTerminal(fd, "TIOCSWINSZ", winsize);
+  sys.terminalIoctl(fd, "TIOCSWINSZ", winsize);
 }

@@ -12,7 +12,7 @@ function abstractAddress(name: string): Buffer {
 }
 
 /** Size of sun_path in struct sockaddr_un, including the trailing NUL. */
-const longestPath = 108;
+const maxPathBytes = 108;
 
 /**
  * Sends a datagram to a Unix socket in the current namespace. `address` is an absolute path, or an abstract
@@ -21,7 +21,7 @@ const longestPath = 108;
  */
 export function sendUnixDatagram(address: string, datagram: Uint8Array): void {
   const isAbstract = address.startsWith("@");
-  if ((!isAbstract && !address.startsWith("/")) || Buffer.byteLength(address) >= longestPath)
+  if ((!isAbstract && !address.startsWith("/")) || Buffer.byteLength(address) >= maxPathBytes)
     throw new RangeError(`${JSON.stringify(address)} is no unix socket's address`);
   const bytes = isAbstract ? abstractAddress(address.slice(1)) : pathAddress(address);
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0);
@@ -103,7 +103,7 @@ export function socketAddress(address: IpAddress, port: number): Buffer {
 }
 
 /** The remote end of a client socket. */
-export interface Peer {
+export interface SocketPeer {
   readonly address: IpAddress;
   /** Interface name, in the socket's namespace, for reaching a link-local address. */
   readonly zone?: string;
@@ -117,7 +117,7 @@ export interface Peer {
  * source port. It only receives datagrams from the peer, and reports ECONNREFUSED if nothing is listening
  * there. On failure, closes the socket and throws KernelError.
  */
-export function openUdpTo(netnsPath: string, peer: Peer): number {
+export function openUdpTo(netnsPath: string, peer: SocketPeer): number {
   return connectOrClose(openClient(netnsPath, sys.SOCK_DGRAM, peer), peer);
 }
 
@@ -125,7 +125,7 @@ export function openUdpTo(netnsPath: string, peer: Peer): number {
  * Opens a non-blocking TCP socket in the namespace at `netnsPath`, for the caller to connect to `peer`. The
  * connection uses the socket's namespace regardless of the caller's. Throws KernelError.
  */
-export function openTcpFor(netnsPath: string, peer: Peer): number {
+export function openTcpFor(netnsPath: string, peer: SocketPeer): number {
   return openClient(netnsPath, sys.SOCK_STREAM, peer);
 }
 
@@ -133,11 +133,11 @@ export function openTcpFor(netnsPath: string, peer: Peer): number {
  * Like {@link openTcpFor}, but also starts connecting. Connection errors surface on later reads and writes.
  * On an immediate failure, closes the socket and throws KernelError.
  */
-export function openTcpTo(netnsPath: string, peer: Peer): number {
+export function openTcpTo(netnsPath: string, peer: SocketPeer): number {
   return connectOrClose(openTcpFor(netnsPath, peer), peer);
 }
 
-function connectOrClose(fd: number, peer: Peer): number {
+function connectOrClose(fd: number, peer: SocketPeer): number {
   try {
     sys.connectNow(fd, socketAddress(peer.address, peer.port), peerText(peer));
     return fd;
@@ -152,7 +152,7 @@ export function sendDatagram(fd: number, datagram: Uint8Array): void {
   sys.send(fd, datagram, "send", `fd ${fd}`);
 }
 
-function openClient(netnsPath: string, type: number, { address, zone, source }: Peer): number {
+function openClient(netnsPath: string, type: number, { address, zone, source }: SocketPeer): number {
   const domain = familyOf(address) === 4 ? sys.AF_INET : sys.AF_INET6;
   const fd = inNetnsAt(netnsPath, () => sys.socket(domain, type | sys.SOCK_NONBLOCK, 0));
   try {
@@ -167,6 +167,6 @@ function openClient(netnsPath: string, type: number, { address, zone, source }: 
   }
 }
 
-function peerText({ address, port }: Peer): string {
+function peerText({ address, port }: SocketPeer): string {
   return familyOf(address) === 4 ? `${address}:${port}` : `[${address}]:${port}`;
 }

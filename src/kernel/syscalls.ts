@@ -3,7 +3,7 @@
 
 import { protocolNumbers } from "../core/index.ts";
 import { KernelError } from "./kernel-error.ts";
-import { koffi, koffiIsLoaded } from "./koffi-loading.ts";
+import { koffi, markKoffiLoaded } from "./koffi-loading.ts";
 
 // Async calls run on koffi's threads. Its default of 256 concurrent calls is too low for a large teardown.
 koffi.config({ max_async_calls: 4096 });
@@ -21,7 +21,7 @@ const raw = {
   setsockopt: libc.func("int setsockopt(int fd, int level, int name, const void *value, uint32_t length)"),
   getsockopt: libc.func("int getsockopt(int fd, int level, int name, void *value, _Inout_ uint32_t *length)"),
   /** Like `getsockopt`, but takes the length in a buffer so that koffi need not copy an array. */
-  getsockoptHere: libc.func("int getsockopt(int fd, int level, int name, void *value, void *length)"),
+  getsockoptBuffer: libc.func("int getsockopt(int fd, int level, int name, void *value, void *length)"),
   send: libc.func("intptr_t send(int fd, const void *buffer, size_t length, int flags)"),
   recv: libc.func("intptr_t recv(int fd, void *buffer, size_t length, int flags)"),
   recvmsg: libc.func("intptr_t recvmsg(int fd, void *message, int flags)"),
@@ -61,7 +61,7 @@ const raw = {
   syscall: libc.func("long syscall(long number, ...)"),
 };
 
-koffiIsLoaded();
+markKoffiLoaded();
 
 function check(result: number, call: string, object: string): number {
   if (result < 0) throw new KernelError({ errno: koffi.errno(), call, object });
@@ -263,7 +263,7 @@ const optionLength = Buffer.alloc(4);
 /** Reads a socket option of type int. Throws KernelError. */
 export function getsockoptNumber(fd: number, level: number, name: number): number {
   optionLength.writeUInt32LE(4);
-  const result = raw.getsockoptHere(fd, level, name, optionValue, optionLength);
+  const result = raw.getsockoptBuffer(fd, level, name, optionValue, optionLength);
   if (result < 0) check(result, "getsockopt", `level ${level} option ${name}`);
   return optionValue.readInt32LE();
 }
@@ -278,10 +278,10 @@ export function send(fd: number, buffer: Uint8Array, call: string, object: strin
 
 /** Runs {@link send} off-thread, for requests that block in the kernel. Rejects with KernelError. */
 export function sendAsync(fd: number, buffer: Uint8Array, call: string, object: string): Promise<number> {
-  return onOtherThread(raw.send, [fd, buffer, buffer.length, 0], call, object);
+  return callAsync(raw.send, [fd, buffer, buffer.length, 0], call, object);
 }
 
-function onOtherThread(
+function callAsync(
   func: typeof raw.send,
   args: readonly unknown[],
   call: string,
@@ -334,17 +334,17 @@ export function discard(fd: number, length: number): void {
  * buffer is full. Throws KernelError.
  */
 export function sendNow(fd: number, buffer: Uint8Array, length: number): number | undefined {
-  return nowOrNever(raw.send(fd, buffer, length, MSG_DONTWAIT | MSG_NOSIGNAL), "send", fd);
+  return checkNonBlocking(raw.send(fd, buffer, length, MSG_DONTWAIT | MSG_NOSIGNAL), "send", fd);
 }
 
 /** Receives one datagram into a struct msghdr, or returns undefined on EAGAIN. Throws KernelError. */
 export function recvmsgNow(fd: number, header: Uint8Array, flags = 0): number | undefined {
-  return nowOrNever(raw.recvmsg(fd, header, flags | MSG_DONTWAIT), "recvmsg", fd);
+  return checkNonBlocking(raw.recvmsg(fd, header, flags | MSG_DONTWAIT), "recvmsg", fd);
 }
 
 /** Sends one datagram from a struct msghdr. Returns undefined if it would block. Throws KernelError. */
 export function sendmsgNow(fd: number, header: Uint8Array): number | undefined {
-  return nowOrNever(raw.sendmsg(fd, header, MSG_DONTWAIT | MSG_NOSIGNAL), "sendmsg", fd);
+  return checkNonBlocking(raw.sendmsg(fd, header, MSG_DONTWAIT | MSG_NOSIGNAL), "sendmsg", fd);
 }
 
 /**
@@ -352,7 +352,7 @@ export function sendmsgNow(fd: number, header: Uint8Array): number | undefined {
  * pending. Throws KernelError.
  */
 export function acceptNow(fd: number): number | undefined {
-  return nowOrNever(raw.accept4(fd, null, null, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
+  return checkNonBlocking(raw.accept4(fd, null, null, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
 }
 
 const peerLength = Buffer.alloc(4);
@@ -360,7 +360,7 @@ const peerLength = Buffer.alloc(4);
 /** Like {@link acceptNow}, but also writes the client's sockaddr to `peer`, truncated to fit. */
 export function acceptFromNow(fd: number, peer: Uint8Array): number | undefined {
   peerLength.writeUInt32LE(peer.length);
-  return nowOrNever(raw.accept4(fd, peer, peerLength, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
+  return checkNonBlocking(raw.accept4(fd, peer, peerLength, SOCK_CLOEXEC | SOCK_NONBLOCK), "accept4", fd);
 }
 
 /**
@@ -379,7 +379,7 @@ export function shutdown(fd: number, how: number): void {
   check(raw.shutdown(fd, how), "shutdown", `fd ${fd}`);
 }
 
-function nowOrNever(result: number, call: string, fd: number): number | undefined {
+function checkNonBlocking(result: number, call: string, fd: number): number | undefined {
   return result < 0 && koffi.errno() === EAGAIN ? undefined : checkFd(result, call, fd);
 }
 
@@ -392,7 +392,7 @@ function checkFd(result: number, call: string, fd: number): number {
  * Allocates pinned memory that C structs can point to. The address stays valid as long as `bytes` is
  * referenced.
  */
-export function fixedMemory(length: number): { readonly bytes: Buffer; readonly address: bigint } {
+export function pinnedMemory(length: number): { readonly bytes: Buffer; readonly address: bigint } {
   // The garbage collector may move small arrays, but not a buffer backed by its own ArrayBuffer.
   const bytes = Buffer.from(new ArrayBuffer(length));
   return { bytes, address: koffi.address(bytes) };
@@ -438,7 +438,7 @@ export function growDescriptorTable(highest: number): void {
 }
 
 /** Runs {@link growDescriptorTable} off-thread to avoid blocking the event loop. */
-export function growDescriptorTableSlowly(highest: number): Promise<void> {
+export function growDescriptorTableAsync(highest: number): Promise<void> {
   return new Promise((resolve) => raw.dup2.async(-1, highest, () => resolve()));
 }
 
@@ -497,7 +497,7 @@ export function close(fd: number): void {
  * for an RCU grace period (10 to 20 ms). The descriptor number may already have been reused by the time the
  * promise resolves.
  */
-export function closeSlowly(fd: number): Promise<void> {
+export function closeAsync(fd: number): Promise<void> {
   return new Promise((resolve) => {
     // close(2) releases the descriptor even if it returns an error.
     raw.close.async(fd, () => resolve());
@@ -531,28 +531,28 @@ const idleSeconds = 2;
 
 /**
  * Starts a child process in new namespaces (CLONE_NEW*) and returns its PID. The child never execs; it only
- * calls sleep(3). Call {@link endIdleChild} as soon as you are done with it. Throws KernelError.
+ * calls sleep(3). Call {@link killIdleChild} as soon as you are done with it. Throws KernelError.
  */
 export function startIdleChild(namespaces: number): number {
-  const stack = fixedMemory(65_536);
+  const stack = pinnedMemory(65_536);
   const top = (stack.address + BigInt(stack.bytes.length)) & ~15n;
   // Block all signals so that the child inherits the mask. Otherwise Node's handlers would forward the
   // child's signals to this process.
-  const former = Buffer.alloc(128); // sigset_t
-  raw.sigprocmask(SIG_SETMASK, Buffer.alloc(former.length, 0xff), former);
+  const previous = Buffer.alloc(128); // sigset_t
+  raw.sigprocmask(SIG_SETMASK, Buffer.alloc(previous.length, 0xff), previous);
   try {
     // CLONE_FILES stops the child from holding copies of our descriptors open. Omitting SIGCHLD ensures that
-    // only `endIdleChild` reaps it.
+    // only `killIdleChild` reaps it.
     const pid = raw.clone(libc.symbol("sleep"), top, namespaces | CLONE_FILES, idleSeconds);
     return check(pid, "clone", `flags 0x${namespaces.toString(16)}`);
   } finally {
-    raw.sigprocmask(SIG_SETMASK, former, null);
+    raw.sigprocmask(SIG_SETMASK, previous, null);
     stack.bytes.fill(0); // prevents the stack from being garbage collected before the child has its copy
   }
 }
 
 /** Kills and reaps a child started by {@link startIdleChild}. */
-export function endIdleChild(pid: number): void {
+export function killIdleChild(pid: number): void {
   raw.kill(pid, SIGKILL);
   while (raw.waitpid(pid, null, WALL) < 0 && koffi.errno() === EINTR);
 }
@@ -574,14 +574,14 @@ export function mount(
 }
 
 /** Runs {@link mount} off-thread, since network file systems can block. Rejects with KernelError. */
-export async function mountSlowly(...args: Parameters<typeof mount>): Promise<void> {
-  await onOtherThread(raw.mount, args, "mount", args[1]);
+export async function mountAsync(...args: Parameters<typeof mount>): Promise<void> {
+  await callAsync(raw.mount, args, "mount", args[1]);
 }
 
 /** Flushes the file system containing `path` to disk (syncfs(2)). Rejects with KernelError. */
 export async function syncFileSystem(path: string): Promise<void> {
   const fd = open(path, O_RDONLY);
-  await onOtherThread(raw.syncfs, [fd], "syncfs", path).finally(() => close(fd));
+  await callAsync(raw.syncfs, [fd], "syncfs", path).finally(() => close(fd));
 }
 
 /** Returns a close-on-exec fd for a detached bind mount of `path` (open_tree(2)). Throws KernelError. */
@@ -625,7 +625,7 @@ export function hasWirelessExtensions(fd: number, name: string): boolean {
 }
 
 /** Issues a terminal ioctl. The kernel reads or fills in `argument`. Throws KernelError. */
-export function controlTerminal(
+export function terminalIoctl(
   fd: number,
   request: keyof typeof terminalRequests,
   argument: Uint8Array,

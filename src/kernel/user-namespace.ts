@@ -19,7 +19,7 @@ export function mountNetnsWithOwner(path: string): void {
   } catch (error) {
     throw asKernelError(error, "write", "the id maps of a user namespace");
   } finally {
-    sys.endIdleChild(child);
+    sys.killIdleChild(child);
   }
 }
 

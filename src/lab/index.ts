@@ -2,6 +2,6 @@
 // Start with lab.ts.
 // May import: api, runtime, kernel, core.
 
-export { createLab, Lab, type NodeState } from "./lab.ts";
+export { createLab, Lab, type LabNodeState } from "./lab.ts";
 export type { LabNode } from "./lab-node.ts";
-export { mostNodes } from "./switch.ts";
+export { maxNodes } from "./switch.ts";

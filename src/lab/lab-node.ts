@@ -3,10 +3,10 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Id, newId, systemRandom } from "../core/index.ts";
 import type { Launcher, ProcessIdentity } from "../runtime/index.ts";
-import { type Addresses, addressesOf, netnsOf } from "./switch.ts";
+import { addressesOf, type LabAddresses, netnsOf } from "./switch.ts";
 
 /** A lab node: a container that simulates a host. */
-export interface LabNode extends Addresses {
+export interface LabNode extends LabAddresses {
   /** Also used as the node's hostname. */
   readonly name: string;
   /** The container ID. */
@@ -21,28 +21,28 @@ export function newNode(number: number): LabNode {
 }
 
 /** Returns the directory mounted at /var/lib in the node. */
-export function diskOf(folder: string, name: string): string {
-  return join(folder, "nodes", name);
+export function diskOf(dir: string, name: string): string {
+  return join(dir, "nodes", name);
 }
 
 /** Returns the path of the file mounted at /etc/hosts in the node. */
-export function hostsFileOf(folder: string, name: string): string {
-  return join(folder, `${name}-hosts`);
+export function hostsFileOf(dir: string, name: string): string {
+  return join(dir, `${name}-hosts`);
 }
 
 /**
  * Starts a node's container in its network namespace, but not its daemon. The node gets a private copy of the
  * host file system and its own /run and /var/lib. Throws the same errors as `Launcher.create`.
  */
-export async function startNode(launcher: Launcher, folder: string, node: LabNode): Promise<LabNode> {
+export async function startNode(launcher: Launcher, dir: string, node: LabNode): Promise<LabNode> {
   const { name, id } = node;
   // tsc does not rewrite extensions in URLs, hence the .js.
   const program = fileURLToPath(new URL("./node-program.js", import.meta.url));
   const container = await launcher.create({
     id,
     sandbox: {
-      key: netnsOf(join(folder, "run"), name),
-      files: [{ source: hostsFileOf(folder, name), target: "/etc/hosts" }],
+      key: netnsOf(join(dir, "run"), name),
+      files: [{ source: hostsFileOf(dir, name), target: "/etc/hosts" }],
       info: () => ({ containerId: id, hostname: name, domainName: "" }),
     },
     command: [process.execPath, program],
@@ -53,11 +53,11 @@ export async function startNode(launcher: Launcher, folder: string, node: LabNod
     mounts: [
       // Nested containers need a real file system: their writable layers cannot live on the node's overlayfs
       // root.
-      { type: "bind", source: diskOf(folder, name), target: "/var/lib", createSource: true },
-      { type: "bind", source: join(folder, "weft"), target: "/run/weft-lab/weft" },
+      { type: "bind", source: diskOf(dir, name), target: "/var/lib", createSource: true },
+      { type: "bind", source: join(dir, "weft"), target: "/run/weft-lab/weft" },
     ],
   });
-  allowLimits(container.process.pid);
+  delegateCgroup(container.process.pid);
   await container.start();
   return { ...node, process: container.process };
 }
@@ -67,7 +67,7 @@ export async function startNode(launcher: Launcher, folder: string, node: LabNod
  * controllers for its children, so this moves the node's init process into a child cgroup. The runtime then
  * starts exec processes there too.
  */
-function allowLimits(pid: number): void {
+function delegateCgroup(pid: number): void {
   const [, path = ""] = /^0::(.*)$/m.exec(readFileSync(`/proc/${pid}/cgroup`, "utf8")) ?? [];
   const cgroup = join("/sys/fs/cgroup", path);
   const controllers = join(cgroup, "cgroup.controllers");

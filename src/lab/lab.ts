@@ -4,17 +4,17 @@ import { rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { WeftClient } from "../api/client/index.ts";
-import { defaultFolders, socketPath, systemClock, type TerminalSize, WeftError } from "../core/index.ts";
-import { lockHolder, mountPrivateFolder, requireRoot, unmountPrivateFolder } from "../kernel/index.ts";
+import { defaultDirs, socketPath, systemClock, type TerminalSize, WeftError } from "../core/index.ts";
+import { lockHolder, mountPrivateDir, requireRoot, unmountPrivateDir } from "../kernel/index.ts";
 import { type ExecCall, type ExecInit, type ExecProcess, execAttached, Launcher } from "../runtime/index.ts";
 import { diskOf, hostsFileOf, type LabNode, newNode, startNode } from "./lab-node.ts";
 import { nodesFileOf, readNodes, writeNodes } from "./nodes-file.ts";
-import { connectNode, createSwitch, disconnectNode, heal, lose, lossesOf, netnsFolder } from "./switch.ts";
+import { connectNode, createSwitch, disconnectNode, heal, lossesOf, netnsDir, setLoss } from "./switch.ts";
 
 export interface LabInit {
   /** The lab directory. Must not exist yet, and must be disk-backed because the nodes run containers. */
-  readonly folder: string;
-  /** The number of nodes, at most {@link mostNodes}. */
+  readonly dir: string;
+  /** The number of nodes, at most {@link maxNodes}. */
   readonly count: number;
   /** Path to the weft executable. */
   readonly program: string;
@@ -29,28 +29,28 @@ export interface LabInit {
  * Throws LAB_EXISTS, ROOT_REQUIRED, or LAUNCH if a daemon fails to start. Also propagates errors from
  * `Launcher.create` and from forming the cluster.
  */
-export async function createLab({ folder: path, count, program, managers }: LabInit): Promise<void> {
+export async function createLab({ dir: path, count, program, managers }: LabInit): Promise<void> {
   requireRoot();
   const nodes = Array.from({ length: count }, (_, i) => newNode(i + 1));
-  const folder = makeFolder(path);
-  writeNodes(folder, nodes);
-  const launcher = new Launcher({ root: folder });
+  const dir = makeDir(path);
+  writeNodes(dir, nodes);
+  const launcher = new Launcher({ root: dir });
   try {
-    const run = join(folder, "run");
-    mountPrivateFolder(run);
+    const run = join(dir, "run");
+    mountPrivateDir(run);
     createSwitch(run);
     for (const node of nodes) connectNode(run, node);
-    for (const { name } of nodes) writeFileSync(hostsFileOf(folder, name), hostsText(nodes));
+    for (const { name } of nodes) writeFileSync(hostsFileOf(dir, name), hostsText(nodes));
     // Give the nodes a `weft` command that is independent of the host's PATH. Resolve symlinks, which may
     // live in /tmp or /run where the nodes cannot see them.
     const script = `#!${process.execPath} --\nimport(${JSON.stringify(realpathSync(program))});\n`;
-    writeFileSync(join(folder, "weft"), script, { mode: 0o755 });
-    writeNodes(folder, await all(nodes.map((node) => startNode(launcher, folder, node))));
-    const lab = new Lab(folder);
+    writeFileSync(join(dir, "weft"), script, { mode: 0o755 });
+    writeNodes(dir, await all(nodes.map((node) => startNode(launcher, dir, node))));
+    const lab = new Lab(dir);
     await all(nodes.map(({ name }) => lab.start(name)));
     if (managers > 0) await formCluster(lab.nodes, managers);
   } catch (error) {
-    await new Lab(folder).remove().catch(() => {}); // report the original error
+    await new Lab(dir).remove().catch(() => {}); // report the original error
     throw error;
   } finally {
     await launcher.close();
@@ -59,7 +59,7 @@ export async function createLab({ folder: path, count, program, managers }: LabI
 
 /** Returns the host path of a node's daemon socket, via /proc/PID/root. */
 function socketIn({ process }: LabNode): string {
-  return join(`/proc/${process?.pid}/root`, socketPath(defaultFolders.run));
+  return join(`/proc/${process?.pid}/root`, socketPath(defaultDirs.run));
 }
 
 async function formCluster(nodes: readonly LabNode[], managers: number): Promise<void> {
@@ -73,32 +73,32 @@ async function formCluster(nodes: readonly LabNode[], managers: number): Promise
 }
 
 /** State of a node's daemon. "ended" means the node's container exited, e.g. after a host reboot. */
-export type NodeState = "running" | "daemon stopped" | "ended";
+export type LabNodeState = "running" | "daemon stopped" | "ended";
 
 /** A handle to a lab created by {@link createLab}. */
 export class Lab {
   readonly nodes: readonly LabNode[];
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #run: string;
   readonly #launcher: Launcher;
 
-  /** Opens the lab in `folder`. Throws LAB_NOT_FOUND and ROOT_REQUIRED. */
-  constructor(folder: string) {
+  /** Opens the lab in `dir`. Throws LAB_NOT_FOUND and ROOT_REQUIRED. */
+  constructor(dir: string) {
     requireRoot();
-    if (!existsSync(nodesFileOf(folder)))
-      throw new WeftError("LAB_NOT_FOUND", `there is no lab in ${folder}: create one with \`weft lab up\``);
-    this.nodes = readNodes(folder);
-    this.#folder = realpathSync(folder); // the OCI runtime rejects symlinks
-    this.#run = join(this.#folder, "run");
-    this.#launcher = new Launcher({ root: this.#folder });
+    if (!existsSync(nodesFileOf(dir)))
+      throw new WeftError("LAB_NOT_FOUND", `there is no lab in ${dir}: create one with \`weft lab up\``);
+    this.nodes = readNodes(dir);
+    this.#dir = realpathSync(dir); // the OCI runtime rejects symlinks
+    this.#run = join(this.#dir, "run");
+    this.#launcher = new Launcher({ root: this.#dir });
   }
 
-  stateOf({ name, id }: LabNode): NodeState {
+  stateOf({ name, id }: LabNode): LabNodeState {
     if (this.#hasEnded() || existsSync(this.#launcher.exitFile(id))) return "ended";
-    return this.#daemonOf(name) === undefined ? "daemon stopped" : "running";
+    return this.#daemonPid(name) === undefined ? "daemon stopped" : "running";
   }
 
-  /** Returns the packet loss percentage from a node to each of its peers. See {@link lose}. */
+  /** Returns the packet loss percentage from a node to each of its peers. See {@link setLoss}. */
   lossesOf({ name }: LabNode): ReadonlyMap<string, number> {
     return this.#hasEnded() ? new Map() : lossesOf(this.#run, name);
   }
@@ -120,7 +120,7 @@ export class Lab {
 
   /** Returns the current host path of a node's daemon socket. Throws the same errors as {@link kill}. */
   socketOf(name: string): string {
-    const now = new Lab(this.#folder); // a reboot replaces the node's process
+    const now = new Lab(this.#dir); // a reboot replaces the node's process
     now.#requireDaemon(name);
     return socketIn(now.#node(name));
   }
@@ -128,7 +128,7 @@ export class Lab {
   /** Starts a node's daemon with `weft up`. Throws LAUNCH with its stderr, or any {@link exec} error. */
   async start(name: string): Promise<void> {
     const { program, args, id, process } = this.#execCall(name, { command: ["weft", "up"] });
-    const file = join(this.#folder, `${name}.json`);
+    const file = join(this.#dir, `${name}.json`);
     writeFileSync(file, JSON.stringify(process));
     try {
       await promisify(execFile)(program, [...args, "--process", file, id]);
@@ -145,7 +145,7 @@ export class Lab {
   async kill(name: string): Promise<void> {
     const pid = this.#requireDaemon(name);
     process.kill(pid, "SIGKILL");
-    while (this.#daemonOf(name) === pid) await systemClock.sleep(10);
+    while (this.#daemonPid(name) === pid) await systemClock.sleep(10);
   }
 
   /**
@@ -154,30 +154,30 @@ export class Lab {
    */
   async reboot(name: string): Promise<void> {
     const node = this.#node(name);
-    await this.#end(node);
+    await this.#killNode(node);
     disconnectNode(this.#run, name);
     connectNode(this.#run, node);
     try {
-      const started = await startNode(this.#launcher, this.#folder, node);
+      const started = await startNode(this.#launcher, this.#dir, node);
       writeNodes(
-        this.#folder,
+        this.#dir,
         this.nodes.map((one) => (one === node ? started : one)),
       );
     } finally {
       await this.#launcher.close(); // stop watching it
     }
-    await new Lab(this.#folder).start(name);
+    await new Lab(this.#dir).start(name);
   }
 
   /**
    * Sets the packet loss percentage between two nodes. Throws LAB_NOT_FOUND, LAB_STOPPED, or INVALID_OPTION if
    * `a` and `b` are the same node.
    */
-  lose(a: string, b: string, percent: number): void {
-    lose(this.#run, this.#pair(a, b), percent);
+  setLoss(a: string, b: string, percent: number): void {
+    setLoss(this.#run, this.#pair(a, b), percent);
   }
 
-  /** Clears the packet loss between two nodes. Throws the same errors as {@link lose}. */
+  /** Clears the packet loss between two nodes. Throws the same errors as {@link setLoss}. */
   heal(a: string, b: string): void {
     heal(this.#run, this.#pair(a, b));
   }
@@ -192,20 +192,20 @@ export class Lab {
   async remove(): Promise<void> {
     await all(this.nodes.map((node) => this.#removeNode(node)));
     await this.#launcher.close();
-    unmountPrivateFolder(this.#run);
-    await rm(this.#folder, { recursive: true });
+    unmountPrivateDir(this.#run);
+    await rm(this.#dir, { recursive: true });
   }
 
   async #removeNode(node: LabNode): Promise<void> {
-    await this.#end(node);
+    await this.#killNode(node);
     await this.#launcher.remove(node.id);
   }
 
   /** Kills every process on a node. */
-  async #end({ id, process }: LabNode): Promise<void> {
+  async #killNode({ id, process }: LabNode): Promise<void> {
     const found = process === undefined ? undefined : await this.#launcher.find(id, process);
     // The runtime leaks cgroups if it removes a container whose processes are still exiting.
-    if (found?.state === "running") await found.container.end({ signal: "SIGKILL", graceMs: Infinity });
+    if (found?.state === "running") await found.container.stop({ signal: "SIGKILL", graceMs: Infinity });
   }
 
   #pair(a: string, b: string): readonly [string, string] {
@@ -224,7 +224,7 @@ export class Lab {
   }
 
   #requireDaemon(name: string): number {
-    const pid = this.#daemonOf(this.#node(name).name);
+    const pid = this.#daemonPid(this.#node(name).name);
     if (pid !== undefined) return pid;
     throw new WeftError(
       "DAEMON_UNREACHABLE",
@@ -242,26 +242,26 @@ export class Lab {
 
   /** Whether the host has rebooted since the lab was created, which empties the run directory. */
   #hasEnded(): boolean {
-    return !existsSync(netnsFolder(this.#run));
+    return !existsSync(netnsDir(this.#run));
   }
 
   /** Returns the PID of a node's daemon, found through the lock on its data directory. */
-  #daemonOf(name: string): number | undefined {
-    return lockHolder(join(diskOf(this.#folder, name), "weft/lock"));
+  #daemonPid(name: string): number | undefined {
+    return lockHolder(join(diskOf(this.#dir, name), "weft/lock"));
   }
 }
 
 /** Creates the lab directory and returns its real path. Throws LAB_EXISTS if it already exists. */
-function makeFolder(folder: string): string {
-  mkdirSync(dirname(folder), { recursive: true });
+function makeDir(dir: string): string {
+  mkdirSync(dirname(dir), { recursive: true });
   try {
-    mkdirSync(folder, { mode: 0o700 });
-    return realpathSync(folder);
+    mkdirSync(dir, { mode: 0o700 });
+    return realpathSync(dir);
   } catch (error) {
     if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
-    const advice = existsSync(nodesFileOf(folder))
+    const advice = existsSync(nodesFileOf(dir))
       ? "there is a lab already: see `weft lab ps`, or remove it with `weft lab down`"
-      : `${folder} exists and is no lab: remove it, or name another directory by WEFT_LAB`;
+      : `${dir} exists and is no lab: remove it, or name another directory by WEFT_LAB`;
     throw new WeftError("LAB_EXISTS", advice);
   }
 }

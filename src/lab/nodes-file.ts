@@ -5,24 +5,24 @@ import type { ProcessIdentity } from "../runtime/index.ts";
 import { type LabNode, newNode } from "./lab-node.ts";
 
 /** Returns the path of the file that lists a lab's nodes. */
-export function nodesFileOf(folder: string): string {
-  return join(folder, "nodes.json");
+export function nodesFileOf(dir: string): string {
+  return join(dir, "nodes.json");
 }
 
 /** Saves the lab's nodes, which must be ordered by node number. */
-export function writeNodes(folder: string, nodes: readonly LabNode[]): void {
-  writeFileSync(nodesFileOf(folder), JSON.stringify(nodes));
+export function writeNodes(dir: string, nodes: readonly LabNode[]): void {
+  writeFileSync(nodesFileOf(dir), JSON.stringify(nodes));
 }
 
 /** Loads the lab's nodes. Throws LAB_NOT_FOUND if the file is corrupt. */
-export function readNodes(folder: string): readonly LabNode[] {
-  const file = nodesFileOf(folder);
+export function readNodes(dir: string): readonly LabNode[] {
+  const file = nodesFileOf(dir);
   try {
     const stored: unknown = JSON.parse(readFileSync(file, "utf8"));
     if (!Array.isArray(stored)) throw new TypeError("it is no list");
     return stored.map((node: unknown, index) => nodeOf(node, index + 1));
   } catch (cause) {
-    const advice = `restart the machine, which ends the lab, and remove ${folder}`;
+    const advice = `restart the machine, which ends the lab, and remove ${dir}`;
     throw new WeftError("LAB_NOT_FOUND", `cannot read ${file}: ${messageOf(cause)}: ${advice}`, { cause });
   }
 }

@@ -22,13 +22,13 @@ import {
 } from "../kernel/netlink/index.ts";
 
 /** The IPv4 and IPv6 addresses of a node or the gateway. */
-export interface Addresses {
+export interface LabAddresses {
   readonly ipv4: IpAddress;
   readonly ipv6: IpAddress;
 }
 
 /** Maximum number of nodes that fit in the lab's subnets. */
-export const mostNodes = 250;
+export const maxNodes = 250;
 
 /** The nodes' default gateway. It is assigned to the switch, which has no uplink. */
 const gateway = addressesOf(254);
@@ -37,18 +37,18 @@ const gateway = addressesOf(254);
  * Returns the addresses for a node number. 198.18.0.0/15 is reserved for benchmarking (RFC 2544), so it does
  * not overlap the node's other networks.
  */
-export function addressesOf(number: number): Addresses {
+export function addressesOf(number: number): LabAddresses {
   return { ipv4: parseAddress(`198.18.0.${number}`), ipv6: parseAddress(`fd18::${number}`) };
 }
 
 /** Returns the directory that holds the network namespaces. `run` is the launcher's run directory. */
-export function netnsFolder(run: string): string {
+export function netnsDir(run: string): string {
   return join(run, "netns");
 }
 
 /** Returns the network namespace path for a node or the switch. */
 export function netnsOf(run: string, name: string): string {
-  return join(netnsFolder(run), name);
+  return join(netnsDir(run), name);
 }
 
 /** Name of both the switch's namespace and the bridge inside it. */
@@ -97,20 +97,20 @@ const switchTable: nftables.TableDefinition = {
  * drop bridged traffic (br_netfilter).
  */
 export function createSwitch(run: string): void {
-  mkdirSync(netnsFolder(run), { mode: 0o700 });
+  mkdirSync(netnsDir(run), { mode: 0o700 });
   createNetns(netnsOf(run, switchName));
   request(run, switchName, [
     rtnetlink.createLink({ name: switchName, index: linkIndex, up: true, kind: { kind: "bridge" } }),
     ...addressesOn(linkIndex, gateway),
   ]);
-  inRules(run, (socket) => nftables.commit(socket, nftables.createTable(switchTable)));
+  withNftables(run, (socket) => nftables.commit(socket, nftables.createTable(switchTable)));
 }
 
 /**
  * Creates a node's network namespace and connects it to the switch. The links, addresses and routes are not
  * marked as owned by weft, since the node's daemon would otherwise remove them.
  */
-export function connectNode(run: string, { name, ...own }: { readonly name: string } & Addresses): void {
+export function connectNode(run: string, { name, ...own }: { readonly name: string } & LabAddresses): void {
   createNetns(netnsOf(run, name));
   const { addRoute, changeLink, createLink } = rtnetlink;
   const switchFd = openNetns(netnsOf(run, switchName));
@@ -142,16 +142,16 @@ export function disconnectNode(run: string, name: string): void {
 }
 
 /** Sets the packet loss percentage between two nodes, replacing any previous value. */
-export function lose(run: string, [a, b]: readonly [string, string], percent: number): void {
+export function setLoss(run: string, [a, b]: readonly [string, string], percent: number): void {
   heal(run, [a, b]);
   const numbers = Array.from({ length: percent }, (_, number) => number);
   const elements = numbers.flatMap((number) => [{ key: [a, b, number] }, { key: [b, a, number] }]);
-  inRules(run, (socket) => nftables.commit(socket, nftables.addElements(lossSet, lossType, elements)));
+  withNftables(run, (socket) => nftables.commit(socket, nftables.addElements(lossSet, lossType, elements)));
 }
 
 /** Clears the packet loss between two nodes, or between all nodes if `pair` is omitted. */
 export function heal(run: string, pair: readonly string[] = []): void {
-  inRules(run, (socket) => {
+  withNftables(run, (socket) => {
     const elements = nftables
       .listElements(socket, lossSet, lossType)
       .filter(({ key }) => pair.every((name) => key.includes(name)));
@@ -162,14 +162,14 @@ export function heal(run: string, pair: readonly string[] = []): void {
 /** Returns the packet loss percentage from a node to each peer, omitting peers with no loss. */
 export function lossesOf(run: string, name: string): ReadonlyMap<string, number> {
   const losses = new Map<string, number>();
-  for (const { key } of inRules(run, (socket) => nftables.listElements(socket, lossSet, lossType))) {
+  for (const { key } of withNftables(run, (socket) => nftables.listElements(socket, lossSet, lossType))) {
     const other = String(key[1]);
     if (key[0] === name) losses.set(other, (losses.get(other) ?? 0) + 1);
   }
   return losses;
 }
 
-function addressesOn(link: number, { ipv4, ipv6 }: Addresses): readonly NetlinkRequest[] {
+function addressesOn(link: number, { ipv4, ipv6 }: LabAddresses): readonly NetlinkRequest[] {
   return [interfaceAddress(ipv4, 24), interfaceAddress(ipv6, 64)].map((address) =>
     rtnetlink.addAddress({ link, address, flags: rtnetlink.IFA_F_NODAD }),
   );
@@ -186,7 +186,7 @@ function request(run: string, name: string, requests: readonly NetlinkRequest[])
 }
 
 /** Calls `work` with an nftables socket in the switch's namespace. */
-function inRules<T>(run: string, work: (socket: NetlinkSocket) => T): T {
+function withNftables<T>(run: string, work: (socket: NetlinkSocket) => T): T {
   const socket = inNetnsAt(netnsOf(run, switchName), () => NetlinkSocket.open(NETLINK_NETFILTER));
   try {
     return work(socket);

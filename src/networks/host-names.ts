@@ -5,8 +5,8 @@ import { addressPart, type Clock, hostResolver, type Jobs, messageOf, weftDomain
 import { enforced } from "../policy/index.ts";
 import { type Resolved, registerDomain, systemResolved } from "./resolved.ts";
 
-/** Dependencies of {@link HostNames}. The optional fields are for tests. */
-export interface HostNamesInit {
+/** Dependencies of {@link HostDns}. The optional fields are for tests. */
+export interface HostDnsInit {
   readonly controller: Pick<Controller, "networks" | "policies">;
   readonly jobs: Jobs;
   readonly clock: Pick<Clock, "sleep">;
@@ -19,16 +19,16 @@ export interface HostNamesInit {
  * How often to check that the domain is registered with systemd-resolved. The registration can be missing
  * because resolved started late or a repair recreated the link.
  */
-const registerEveryMs = 10_000;
+const registerIntervalMs = 10_000;
 /** Timeout for the test lookup of weft's resolver from the host. */
-const lookUpWithinMs = 2000;
+const lookupTimeoutMs = 2000;
 
 /** Routes the host's DNS queries to weft while any network is exposed, and diagnoses failures. */
-export class HostNames {
-  readonly #init: Required<HostNamesInit>;
+export class HostDns {
+  readonly #init: Required<HostDnsInit>;
   #hasJob = false;
 
-  constructor(init: HostNamesInit) {
+  constructor(init: HostDnsInit) {
     const lookUp = async (name: string) => (await lookup(name, { family: 4 })).address;
     this.#init = { resolved: systemResolved, lookUp, ...init };
   }
@@ -40,12 +40,12 @@ export class HostNames {
     const unneeded = new AbortController();
     const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("names on the host");
     this.#hasJob = true;
-    void job.repeat({ pauseMs: registerEveryMs }, async () => {
+    void job.repeat({ delayMs: registerIntervalMs }, async () => {
       const network = controller.networks().find((one) => one.info().exposed);
       this.#hasJob = network !== undefined;
       if (network === undefined) return unneeded.abort();
-      await network.keepExposed();
-      if (resolved.isHere()) await registerDomain(resolved);
+      await network.ensureExposed();
+      if (resolved.isRunning()) await registerDomain(resolved);
     });
   }
 
@@ -53,7 +53,7 @@ export class HostNames {
   async afterExposure(network: NetworkRecord): Promise<readonly string[]> {
     const { resolved } = this.#init;
     try {
-      if (resolved.isHere()) await registerDomain(resolved);
+      if (resolved.isRunning()) await registerDomain(resolved);
     } catch (error) {
       return [`${messageOf(error)}: weft tries again, and weft doctor shows the result`];
     } finally {
@@ -81,7 +81,7 @@ export class HostNames {
     const check = checkOf("host-dns");
     if ((await this.#addressOf(`${name}.`)) === address)
       return { ...check, Level: "ok", Found: `programs find the names below ${weftDomain}`, Advice: "" };
-    const Advice = this.#init.resolved.isHere()
+    const Advice = this.#init.resolved.isRunning()
       ? "systemd-resolved runs, so let them ask it: make /etc/resolv.conf a link to /run/systemd/resolve/stub-resolv.conf"
       : `start systemd-resolved, or name dnsmasq in /etc/resolv.conf and give it the line server=/${weftDomain}/${address}#${port}`;
     return {
@@ -98,7 +98,7 @@ export class HostNames {
     try {
       return await Promise.race([
         lookUp(name),
-        clock.sleep(lookUpWithinMs, done.signal).then(() => undefined),
+        clock.sleep(lookupTimeoutMs, done.signal).then(() => undefined),
       ]);
     } catch {
       return undefined; // lookup failed

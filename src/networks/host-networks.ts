@@ -10,12 +10,12 @@ import type {
   NewEvent,
   PruneReport,
 } from "../api/index.ts";
-import { type FilterKeys, filterBy, hasLabel, identityKeys, parseFlag, parseWord } from "../api/index.ts";
+import { type FilterKeys, filterBy, hasLabel, identityKeys, parseEnum, parseFlag } from "../api/index.ts";
 import type { AbsentNetwork, ClusterNetworkRequest, ClusterNetworks } from "../cluster/index.ts";
 import type { Controller, Network, NetworkOptions, NetworkRecord } from "../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HandoverOptions } from "../containers/index.ts";
-import { type Clock, isWeftError, parseTime, refuseShortId, WeftError, weftDomain } from "../core/index.ts";
-import type { HostNames } from "./host-names.ts";
+import { type Clock, isWeftError, parseTime, rejectShortId, WeftError, weftDomain } from "../core/index.ts";
+import type { HostDns } from "./host-names.ts";
 import { absentView, clusterView, containersView, networkView, parentView } from "./network-view.ts";
 
 /** Networks that exist on every host and cannot be removed. */
@@ -34,7 +34,7 @@ export interface HostNetworksInit {
   /** Returns warnings about anything that a new network's subnets overlap. */
   readonly overlapsOf?: (network: Network) => readonly string[];
   /** Unset in a dry run, which must not change the host's DNS configuration. */
-  readonly names?: Pick<HostNames, "afterExposure">;
+  readonly names?: Pick<HostDns, "afterExposure">;
 }
 
 /** Implements the network API operations for one host. */
@@ -108,9 +108,9 @@ export class HostNetworks implements NetworkOperations {
     const { controller, cluster } = this.#init;
     const absent = this.#findAbsent(reference)?.network;
     const network = absent ?? controller.network(reference);
-    refuseShortId("network", reference, network.name);
-    const here = absent === undefined ? controller.network(network.id) : undefined;
-    await (here?.info().scope === "local" ? here.delete() : cluster.remove(network.id, options));
+    rejectShortId("network", reference, network.name);
+    const local = absent === undefined ? controller.network(network.id) : undefined;
+    await (local?.info().scope === "local" ? local.delete() : cluster.remove(network.id, options));
     this.#emit("destroy", network);
   }
 
@@ -213,7 +213,8 @@ export class HostNetworks implements NetworkOperations {
     const driver = await controller.drivers.network(Driver);
     // Outside a cluster, a plugin may provide multi-host connectivity on its own.
     return (
-      driver.capabilities.scope === "global" || (cluster.isJoined && (await driver.askScope?.()) === "global")
+      driver.capabilities.scope === "global" ||
+      (cluster.isJoined && (await driver.queryScope?.()) === "global")
     );
   }
 
@@ -243,13 +244,13 @@ export class HostNetworks implements NetworkOperations {
       scope: {
         read: (value) => {
           // Docker calls the scope of overlay networks `swarm`.
-          const wanted = parseWord("scope", value === "swarm" ? "global" : value, ["local", "global"]);
+          const wanted = parseEnum("scope", value === "swarm" ? "global" : value, ["local", "global"]);
           return ({ Scope }) => Scope === wanted;
         },
       },
       type: {
         read: (value) => {
-          const isBuiltin = parseWord("type", value, ["builtin", "custom"]) === "builtin";
+          const isBuiltin = parseEnum("type", value, ["builtin", "custom"]) === "builtin";
           return ({ Name }) => isBuiltin === predefined.has(Name);
         },
       },
@@ -260,12 +261,12 @@ export class HostNetworks implements NetworkOperations {
   #emit(
     Action: string,
     { id, name, driver }: Pick<Network, "id" | "name" | "driver">,
-    facts: Readonly<Record<string, string>> = {},
+    attributes: Readonly<Record<string, string>> = {},
   ): void {
     this.#init.emit({
       Type: "network",
       Action,
-      Actor: { Id: id, Name: name, Attributes: { driver, network: name, ...facts } },
+      Actor: { Id: id, Name: name, Attributes: { driver, network: name, ...attributes } },
     });
   }
 }
@@ -275,7 +276,7 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
   const { Name, Driver, EnableIPv4, EnableIPv6, Internal, ConfigOnly } = request;
   const { options = {}, labels = {}, ipam = {}, configFrom } = networkOptions(request);
   const { driver = "default", options: ipamOptions = {}, subnets = [] } = ipam;
-  const refused = [
+  const invalid = [
     ["--ipv4=false", !EnableIPv4],
     ["--config-only", ConfigOnly],
     ["--config-from", configFrom !== undefined && Driver === "overlay"],
@@ -283,8 +284,8 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
     ["--ipam-opt without --ipam-driver", driver === "default" && Object.keys(ipamOptions).length > 0],
   ].flatMap(([option, isGiven]) => (isGiven ? [option] : []));
   const what = Driver === "overlay" ? "an overlay network" : "a network of the whole cluster";
-  if (refused.length > 0)
-    throw new WeftError("INVALID_OPTION", `${what} cannot have ${refused.join(" or ")}: omit it`);
+  if (invalid.length > 0)
+    throw new WeftError("INVALID_OPTION", `${what} cannot have ${invalid.join(" or ")}: omit it`);
   return {
     ...{
       name: Name,

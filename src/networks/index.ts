@@ -2,9 +2,9 @@
 // Start with host-networks.ts, then policies/host-policies.ts.
 // May import: containers, cluster, api, cnm, policy, balancer, store, core.
 
-export { HostNames } from "./host-names.ts";
+export { HostDns } from "./host-names.ts";
 export { clusterRequest, HostNetworks, type HostNetworksInit, networkOptions } from "./host-networks.ts";
-export { checkChange, networksOf, refuseAll, refuseByOptions } from "./policies/check-change.ts";
+export { checkChange, checkPolicySupport, networksOf, throwOnIssues } from "./policies/check-change.ts";
 export {
   clusterPolicies,
   PolicyFollower,
@@ -13,4 +13,4 @@ export {
   writePolicies,
 } from "./policies/cluster-policies.ts";
 export { HostPolicies } from "./policies/host-policies.ts";
-export type { Survey } from "./policies/survey.ts";
+export type { PolicySurvey } from "./policies/survey.ts";

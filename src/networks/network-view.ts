@@ -1,13 +1,13 @@
 import type { IpamConfig, Network as NetworkDocument, NetworkParent } from "../api/index.ts";
 import { meshPortsOf, type VirtualService } from "../balancer/index.ts";
 import type { AbsentNetwork, ClusterNetwork, NodeEndpoint } from "../cluster/index.ts";
-import { type Network, type NetworkRecord, type NetworkStatus, optionObstacleOf } from "../cnm/index.ts";
+import { type Network, type NetworkRecord, type NetworkStatus, optionBlockerOf } from "../cnm/index.ts";
 import { addressOf } from "../containers/index.ts";
 import { addressPart, familyOf, type Id, type Prefix, selectorPrefix, timeText } from "../core/index.ts";
 
 /** Builds a network's list entry, without containers. `shared` is its cluster record, if any. */
 export function networkView(record: NetworkRecord, shared?: ClusterNetwork): NetworkDocument {
-  const obstacle = optionObstacleOf(record);
+  const obstacle = optionBlockerOf(record);
   return {
     Name: record.name,
     Id: record.id,

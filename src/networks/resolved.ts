@@ -6,22 +6,22 @@ import { hostResolver, messageOf, resolverLink, WeftError, weftDomain } from "..
 /** The host's systemd-resolved. */
 export interface Resolved {
   /** Whether systemd-resolved is running in this network namespace. */
-  isHere(): boolean;
+  isRunning(): boolean;
   /** Runs `resolvectl` and returns its output. Throws RESOLVED. */
   resolvectl(...args: readonly string[]): Promise<string>;
 }
 
 /** Timeout for each resolvectl call. */
-const answerWithinMs = 5000;
+const timeoutMs = 5000;
 
 /** The production implementation. Requires systemd 247 or later. */
 export const systemResolved: Resolved = {
   // resolvectl identifies links by index, so a systemd-resolved in another namespace would configure the
   // wrong link.
-  isHere: () => hasOwnSocket("/run/systemd/resolve/io.systemd.Resolve"),
+  isRunning: () => hasLocalSocket("/run/systemd/resolve/io.systemd.Resolve"),
   async resolvectl(...args) {
     try {
-      return (await promisify(execFile)("resolvectl", args, { timeout: answerWithinMs })).stdout;
+      return (await promisify(execFile)("resolvectl", args, { timeout: timeoutMs })).stdout;
     } catch (cause) {
       const reason = messageOf(cause).trim().split("\n").at(-1); // last line of its stderr
       throw new WeftError("RESOLVED", `resolvectl ${args.join(" ")} has failed: ${reason}`, { cause });
@@ -30,7 +30,7 @@ export const systemResolved: Resolved = {
 };
 
 /** Whether a process in this network namespace has a Unix socket bound at `path`. */
-export function hasOwnSocket(path: string): boolean {
+export function hasLocalSocket(path: string): boolean {
   // /proc/self/net/unix lists only this namespace's sockets. Any user can forge an entry with a crafted
   // abstract socket name, so check that the file exists too.
   return existsSync(path) && readFileSync("/proc/self/net/unix", "latin1").includes(` ${path}\n`);

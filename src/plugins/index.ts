@@ -2,5 +2,5 @@
 // Start with plugin.ts.
 // May import: core.
 
-export { Plugin, type PluginAnswer, type PluginKind, type PluginOptions } from "./plugin.ts";
-export type { PluginFolders } from "./plugin-files.ts";
+export { Plugin, type PluginKind, type PluginOptions, type PluginResponse } from "./plugin.ts";
+export type { PluginDirs } from "./plugin-files.ts";

@@ -4,7 +4,7 @@ import type { ConnectionOptions } from "node:tls";
 import { messageOf, WeftError } from "../core/index.ts";
 
 /** The directories searched during plugin discovery. */
-export interface PluginFolders {
+export interface PluginDirs {
   /** Contains one socket per running plugin. */
   readonly sockets: string;
   /** Directories of .spec and .json files that hold plugin addresses. */
@@ -12,7 +12,7 @@ export interface PluginFolders {
 }
 
 /** Docker's defaults (https://docs.docker.com/engine/extend/plugin_api/#plugin-discovery). */
-export const dockerFolders: PluginFolders = {
+export const dockerDirs: PluginDirs = {
   sockets: "/run/docker/plugins",
   specs: ["/etc/docker/plugins", "/usr/lib/docker/plugins"],
 };
@@ -23,14 +23,14 @@ export type PluginAddress =
   | { readonly host: string; readonly port: number; readonly tls?: ConnectionOptions };
 
 /** Returns the candidate discovery files for a plugin, in order of precedence. */
-function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly string[] {
-  const inFolder = (folder: string, kind: string) => [
-    join(folder, `${name}.${kind}`),
-    join(folder, name, `${name}.${kind}`),
+function pluginFiles(name: string, { sockets, specs }: PluginDirs): readonly string[] {
+  const inDir = (dir: string, kind: string) => [
+    join(dir, `${name}.${kind}`),
+    join(dir, name, `${name}.${kind}`),
   ];
   return [
-    ...inFolder(sockets, "sock"),
-    ...specs.flatMap((folder) => [...inFolder(folder, "spec"), ...inFolder(folder, "json")]),
+    ...inDir(sockets, "sock"),
+    ...specs.flatMap((dir) => [...inDir(dir, "spec"), ...inDir(dir, "json")]),
   ];
 }
 
@@ -38,16 +38,16 @@ function pluginFiles(name: string, { sockets, specs }: PluginFolders): readonly 
  * Looks up a plugin's address. Throws DRIVER_NOT_FOUND, listing the paths searched, or INVALID_CONFIG if the
  * first file found has no valid address.
  */
-export function findPlugin(name: string, folders: PluginFolders): PluginAddress {
+export function findPlugin(name: string, dirs: PluginDirs): PluginAddress {
   const isName = /^\w[\w.-]*$/.test(name) && name !== "weft"; // reject path traversal and weft's own Docker plugin
-  const files = isName ? pluginFiles(name, folders) : [];
+  const files = isName ? pluginFiles(name, dirs) : [];
   const file = files.find((one) => existsSync(one));
   if (file === undefined) {
-    const places = [
-      `${folders.sockets}/${name}.sock`,
-      ...folders.specs.map((one) => `${one}/${name}.spec or .json`),
+    const paths = [
+      `${dirs.sockets}/${name}.sock`,
+      ...dirs.specs.map((one) => `${one}/${name}.spec or .json`),
     ];
-    throw new WeftError("DRIVER_NOT_FOUND", `there is no plugin at ${places.join(", ")}`);
+    throw new WeftError("DRIVER_NOT_FOUND", `there is no plugin at ${paths.join(", ")}`);
   }
   if (file.endsWith(".sock")) return { socketPath: file };
   try {

@@ -1,30 +1,30 @@
 import { request as httpRequest, type IncomingMessage, type RequestOptions } from "node:http";
 import { isWeftError, messageOf, unprintable, WeftError } from "../core/index.ts";
-import { dockerFolders, findPlugin, type PluginAddress, type PluginFolders } from "./plugin-files.ts";
+import { dockerDirs, findPlugin, type PluginAddress, type PluginDirs } from "./plugin-files.ts";
 
 /** The Docker plugin interfaces that weft supports. */
 export type PluginKind = "NetworkDriver" | "IpamDriver";
 
 /** An unvalidated JSON response from a plugin. */
-export type PluginAnswer = Readonly<Record<string, unknown>>;
+export type PluginResponse = Readonly<Record<string, unknown>>;
 
 /** Options shared by all plugins. */
 export interface PluginOptions {
   /** Defaults to Docker's plugin directories. */
-  readonly folders?: PluginFolders;
+  readonly dirs?: PluginDirs;
   /** Timeout for each plugin request. */
-  readonly answerLimitMs: number;
+  readonly timeoutMs: number;
   /** Called when a plugin fails to remove one of its resources and weft will not retry. */
-  readonly onLeftBehind: (error: WeftError) => void;
+  readonly onLeak: (error: WeftError) => void;
   /** True when weft is being uninstalled, in which case cleanup skips unreachable plugins. */
   readonly isFinal: boolean;
   /** Aborted on daemon shutdown. In-flight calls fail and are rolled back on the next start. */
-  readonly ending: AbortSignal;
+  readonly shutdown: AbortSignal;
 }
 
-const connectLimitMs = 1500;
+const connectTimeoutMs = 1500;
 /** Maximum response size in bytes. */
-const maxAnswerLength = 1 << 20;
+const maxResponseBytes = 1 << 20;
 
 /** The result of the activation handshake: the plugin's address and the interfaces it implements. */
 interface Activation {
@@ -69,9 +69,9 @@ export class Plugin {
       signal,
       optional = false,
     }: { readonly signal?: AbortSignal | undefined; readonly optional?: boolean } = {},
-  ): Promise<PluginAnswer> {
+  ): Promise<PluginResponse> {
     const { address } = await this.#activated();
-    return this.#ask(address, method, message, { signal, optional });
+    return this.#request(address, method, message, { signal, optional });
   }
 
   /**
@@ -85,7 +85,7 @@ export class Plugin {
     } catch (error) {
       if (!isWeftError(error)) throw error;
       if (error.code !== "INVALID_DRIVER_RESPONSE" && !this.#options.isFinal) throw error;
-      this.#options.onLeftBehind(error);
+      this.#options.onLeak(error);
     }
   }
 
@@ -98,72 +98,75 @@ export class Plugin {
   }
 
   async #activate(): Promise<Activation> {
-    const address = findPlugin(this.name, this.#options.folders ?? dockerFolders);
-    const { Implements } = await this.#ask(address, "Plugin.Activate");
+    const address = findPlugin(this.name, this.#options.dirs ?? dockerDirs);
+    const { Implements } = await this.#request(address, "Plugin.Activate");
     return { address, kinds: Implements };
   }
 
-  async #ask(
+  async #request(
     address: PluginAddress,
     method: string,
     message?: object,
     { signal, optional }: { readonly signal?: AbortSignal | undefined; readonly optional?: boolean } = {},
-  ): Promise<PluginAnswer> {
-    const { answerLimitMs, ending } = this.#options;
-    const limit = AbortSignal.timeout(answerLimitMs);
-    let answer: { readonly status: number; readonly text: string };
+  ): Promise<PluginResponse> {
+    const { timeoutMs, shutdown } = this.#options;
+    const limit = AbortSignal.timeout(timeoutMs);
+    let response: { readonly status: number; readonly text: string };
     try {
-      const signals = [limit, ending, ...(signal === undefined ? [] : [signal])];
-      answer = await post(address, `/${method}`, message, AbortSignal.any(signals));
+      const signals = [limit, shutdown, ...(signal === undefined ? [] : [signal])];
+      response = await post(address, `/${method}`, message, AbortSignal.any(signals));
     } catch (error) {
       if (signal?.aborted === true)
         throw new WeftError("ABORTED", `the request was aborted during ${method} of plugin ${this.name}`, {
           cause: error,
         });
       this.#activation = undefined; // it may restart at a different address
-      const why = ending.aborted
+      const why = shutdown.aborted
         ? "the daemon is ending"
         : limit.aborted
-          ? `it did not answer within ${answerLimitMs / 1000} s`
+          ? `it did not answer within ${timeoutMs / 1000} s`
           : messageOf(error);
       throw new WeftError("PLUGIN_UNREACHABLE", `plugin ${this.name} failed at ${method}: ${why}`, {
         cause: error,
       });
     }
-    if (answer.status === 404 && optional === true) return {};
-    return this.#read(method, answer);
+    if (response.status === 404 && optional === true) return {};
+    return this.#read(method, response);
   }
 
   /** Docker's network plugins report errors as `Err`, and IPAM plugins as `Error`. */
-  #read(method: string, { status, text }: { readonly status: number; readonly text: string }): PluginAnswer {
-    const answer = parseObject(text);
-    const refusal = answer?.Err || answer?.Error;
-    if (refusal)
+  #read(
+    method: string,
+    { status, text }: { readonly status: number; readonly text: string },
+  ): PluginResponse {
+    const response = parseObject(text);
+    const failure = response?.Err || response?.Error;
+    if (failure)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `plugin ${this.name} refused ${method}: ${shown(String(refusal))}`,
+        `plugin ${this.name} refused ${method}: ${sanitize(String(failure))}`,
       );
-    if (answer !== undefined && status === 200) return answer;
+    if (response !== undefined && status === 200) return response;
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `plugin ${this.name} answered ${method} with status ${status} and ${shown(JSON.stringify(text))}, where it should be a JSON object`,
+      `plugin ${this.name} answered ${method} with status ${status} and ${sanitize(JSON.stringify(text))}, where it should be a JSON object`,
     );
   }
 }
 
-function parseObject(text: string): PluginAnswer | undefined {
+function parseObject(text: string): PluginResponse | undefined {
   try {
     const value: unknown = JSON.parse(text);
     // The cast is safe because JSON object keys are always strings.
     return typeof value === "object" && value !== null && !Array.isArray(value)
-      ? (value as PluginAnswer)
+      ? (value as PluginResponse)
       : undefined;
   } catch {
     return undefined;
   }
 }
 
-function shown(text: string): string {
+function sanitize(text: string): string {
   const short = text.length > 300 ? `${text.slice(0, 300)}...` : text;
   return short.replace(new RegExp(unprintable, "gu"), " ");
 }
@@ -183,26 +186,26 @@ async function post(
     signal,
     headers: { Accept: "application/vnd.docker.plugins.v1.2+json", "Content-Length": body.length },
   };
-  const { tls, ...place } = "host" in address ? address : { ...address, tls: undefined };
+  const { tls, ...target } = "host" in address ? address : { ...address, tls: undefined };
   const request =
     tls === undefined
-      ? httpRequest({ ...options, ...place })
-      : process.getBuiltinModule("node:https").request({ ...options, ...place, ...tls }); // rarely needed
-  const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-    const late = setTimeout(() => request.destroy(new Error("it accepted no connection")), connectLimitMs);
-    request.once("socket", (socket) => socket.once("connect", () => clearTimeout(late)));
-    request.once("close", () => clearTimeout(late));
+      ? httpRequest({ ...options, ...target })
+      : process.getBuiltinModule("node:https").request({ ...options, ...target, ...tls }); // rarely needed
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    const timer = setTimeout(() => request.destroy(new Error("it accepted no connection")), connectTimeoutMs);
+    request.once("socket", (socket) => socket.once("connect", () => clearTimeout(timer)));
+    request.once("close", () => clearTimeout(timer));
     request.once("response", resolve);
     request.on("error", reject);
     request.end(body);
   });
   const parts: Buffer[] = [];
   let length = 0;
-  for await (const part of answer as AsyncIterable<Buffer>) {
+  for await (const part of response as AsyncIterable<Buffer>) {
     // Chunks are Buffers because no encoding is set.
     length += part.length;
-    if (length > maxAnswerLength) throw new Error(`its answer is longer than ${maxAnswerLength} bytes`);
+    if (length > maxResponseBytes) throw new Error(`its answer is longer than ${maxResponseBytes} bytes`);
     parts.push(part);
   }
-  return { status: answer.statusCode ?? 0, text: Buffer.concat(parts).toString("utf8") };
+  return { status: response.statusCode ?? 0, text: Buffer.concat(parts).toString("utf8") };
 }

@@ -4,20 +4,20 @@ import { type Policy, type PolicyTest, peersOf } from "./policy.ts";
 import { type PortRange, parsePorts, portsText } from "./ranges.ts";
 
 /** An error or warning about a policy field. `path` locates the field, e.g. `tests.0`. */
-export interface PolicyRemark {
+export interface PolicyIssue {
   readonly policy: string;
   readonly path: string;
   readonly text: string;
 }
 
 /** Maximum peer comparisons per policy test. At the limit, a test blocks the daemon for about 1 s. */
-const mostSteps = 5_000_000;
+const maxSteps = 5_000_000;
 
 /** Runs the tests in one network's policies and returns the failures. Audit mode counts as enforced. */
-export function brokenTests(
+export function failedTests(
   policies: readonly Policy[],
   containers: readonly NamedContainer[],
-): readonly PolicyRemark[] {
+): readonly PolicyIssue[] {
   return policies.flatMap(({ name, select, tests = [] }) =>
     tests.flatMap((test, at) => {
       const text = failureOf(policies, containers, {
@@ -36,13 +36,13 @@ function failureOf(
   { from = {}, to = {}, port, expect }: PolicyTest,
 ): string | undefined {
   const range = port === undefined ? undefined : parsePorts(port);
-  const policies = all.map((policy) => onlyAbout(range, policy));
+  const policies = all.map((policy) => filterByPort(range, policy));
   const clients = endsOf(policies, from, containers);
   // A `*` DNS rule lets a container reach any address, since anyone can point a name at it.
   const servers = endsOf(policies, to, containers).map((end) =>
     expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
   );
-  if (clients.length * servers.length * policies.flatMap(peersOf).length > mostSteps)
+  if (clients.length * servers.length * policies.flatMap(peersOf).length > maxSteps)
     return "the test meets too many rules: give it a smaller cidr, or fewer ports";
   for (const client of clients)
     for (const server of servers) {
@@ -60,17 +60,17 @@ function failureOf(
 }
 
 /** Returns a copy of the policy with only the rules that apply to `range`. */
-function onlyAbout(range: PortRange | undefined, { ingress, egress, ...policy }: Policy): Policy {
-  const concerns = ({ ports }: { readonly ports?: readonly (string | number)[] | undefined }) =>
+function filterByPort(range: PortRange | undefined, { ingress, egress, ...policy }: Policy): Policy {
+  const applies = ({ ports }: { readonly ports?: readonly (string | number)[] | undefined }) =>
     ports === undefined || (range !== undefined && commonPorts(ports.map(parsePorts), [range]).length > 0);
-  return { ...policy, ingress: ingress?.filter(concerns), egress: egress?.filter(concerns) };
+  return { ...policy, ingress: ingress?.filter(applies), egress: egress?.filter(applies) };
 }
 
 /** Returns the selectors of a policy that match none of its network's containers. */
-export function idleSelectors(
+export function unmatchedSelectors(
   policy: Policy,
   containers: readonly NamedContainer[],
-): readonly PolicyRemark[] {
+): readonly PolicyIssue[] {
   const tested = (policy.tests ?? []).flatMap((test, at) =>
     (["from", "to"] as const).flatMap((end) =>
       test[end] ? { peer: test[end], path: `tests.${at}.${end}` } : [],

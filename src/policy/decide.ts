@@ -2,16 +2,16 @@
 // kubernetes.io/docs/concepts/services-networking/network-policies
 
 import { type IpAddress, matchesName, protocolNumbers } from "../core/index.ts";
-import { type Container, selects } from "./labels.ts";
+import { type PolicyContainer, selects } from "./labels.ts";
 import type { Policy } from "./policy.ts";
 import { isWithin, type PortRange, pointOf, portProtocols } from "./ranges.ts";
-import { closureOf, type Direction, once, type PeerMatch, type Rule } from "./rules.ts";
+import { type Direction, isolationOf, memoize, type PeerMatch, type PolicyRule } from "./rules.ts";
 
 /** One side of a connection, with the attributes that a network's rules can match on. */
-export interface End {
+export interface PolicyEnd {
   readonly address?: IpAddress | undefined;
   /** Set if this side is a container on the policy's network. */
-  readonly container?: Container | undefined;
+  readonly container?: PolicyContainer | undefined;
   /**
    * The container's addresses on the policy's network, set when `address` is its address on Docker's gateway
    * bridge. An `except` entry that covers any of them excludes the container.
@@ -34,49 +34,49 @@ export function portOf(protocol: number, number: number): Port | undefined {
 }
 
 /** The policy decision for one direction: the client's egress or the server's ingress. */
-export type Ruling =
+export type DirectionDecision =
   | { readonly ruling: "open" }
   | { readonly ruling: "allowed"; readonly policy: string; readonly rule: number }
   /** `policies` isolate the container and no rule matches. Empty if its labels are not yet known. */
   | { readonly ruling: "denied"; readonly policies: readonly string[] };
 
 /** A connection is allowed unless either side denies it. Reply traffic is allowed implicitly. */
-export type Decision = Readonly<Record<Direction, Ruling>>;
+export type PolicyDecision = Readonly<Record<Direction, DirectionDecision>>;
 
 /** Evaluates a connection against all policies of one network. */
 export function decide(
   policies: readonly Policy[],
-  client: End,
-  server: End,
+  client: PolicyEnd,
+  server: PolicyEnd,
   port: Port | undefined,
-): Decision {
-  const ruling = (direction: Direction, { container }: End, peer: End): Ruling => {
-    const closure = container && closureOf(policies, container, direction);
-    if (closure === undefined) return { ruling: "open" };
-    const rule = closure.rules.find((one) => hasPort(one, port) && hasPeer(one, peer));
+): PolicyDecision {
+  const ruling = (direction: Direction, { container }: PolicyEnd, peer: PolicyEnd): DirectionDecision => {
+    const isolation = container && isolationOf(policies, container, direction);
+    if (isolation === undefined) return { ruling: "open" };
+    const rule = isolation.rules.find((one) => hasPort(one, port) && hasPeer(one, peer));
     return rule
       ? { ruling: "allowed", policy: rule.policy, rule: rule.number }
-      : { ruling: "denied", policies: closure.policies };
+      : { ruling: "denied", policies: isolation.policies };
   };
   return { egress: ruling("egress", client, server), ingress: ruling("ingress", server, client) };
 }
 
 /** Whether a rule applies to a port. */
-export function hasPort({ ports }: Rule, port: Port | undefined): boolean {
+export function hasPort({ ports }: PolicyRule, port: Port | undefined): boolean {
   const isIn = ({ protocol, from, to }: PortRange) =>
     protocol === port?.protocol && from <= port.number && port.number <= to;
   return ports === undefined || ports.some(isIn);
 }
 
-function hasPeer({ peers }: Rule, end: End): boolean {
+function hasPeer({ peers }: PolicyRule, end: PolicyEnd): boolean {
   return peers.some((peer) => matches(peer, end));
 }
 
 /** Memoized because one address may be checked against 10,000 rules. */
-const pointsOf = once(({ address }: End) => (address === undefined ? [] : [pointOf(address)]));
+const pointsOf = memoize(({ address }: PolicyEnd) => (address === undefined ? [] : [pointOf(address)]));
 
 /** Whether a rule's peer matches one side of a connection. */
-export function matches(peer: PeerMatch, end: End): boolean {
+export function matches(peer: PeerMatch, end: PolicyEnd): boolean {
   const { container, networkAddresses = [], names = [] } = end;
   switch (peer.kind) {
     case "containers":
@@ -97,13 +97,17 @@ export function matches(peer: PeerMatch, end: End): boolean {
 export type AllowedPorts = readonly PortRange[] | "all";
 
 /** Returns the ports on which a client can reach a server. Consistent with {@link decide}. */
-export function allowedPorts(policies: readonly Policy[], client: End, server: End): AllowedPorts {
-  const portsOf = (direction: Direction, { container }: End, peer: End): AllowedPorts => {
-    const rules = (container && closureOf(policies, container, direction))?.rules.filter((rule) =>
+export function allowedPorts(
+  policies: readonly Policy[],
+  client: PolicyEnd,
+  server: PolicyEnd,
+): AllowedPorts {
+  const portsOf = (direction: Direction, { container }: PolicyEnd, peer: PolicyEnd): AllowedPorts => {
+    const rules = (container && isolationOf(policies, container, direction))?.rules.filter((rule) =>
       hasPeer(rule, peer),
     );
     if (rules === undefined || rules.some(({ ports }) => ports === undefined)) return "all";
-    return joined(rules.flatMap(({ ports = [] }) => ports));
+    return mergePorts(rules.flatMap(({ ports = [] }) => ports));
   };
   return commonPorts(portsOf("egress", client, server), portsOf("ingress", server, client));
 }
@@ -118,7 +122,7 @@ export function commonPorts(one: AllowedPorts, other: AllowedPorts): AllowedPort
   );
 }
 
-function joined(ranges: readonly PortRange[]): readonly PortRange[] {
+function mergePorts(ranges: readonly PortRange[]): readonly PortRange[] {
   const result: PortRange[] = [];
   const order = ({ protocol, from }: PortRange) => portProtocols.indexOf(protocol) * 65_536 + from;
   for (const range of ranges.toSorted((a, b) => order(a) - order(b))) {
@@ -130,7 +134,7 @@ function joined(ranges: readonly PortRange[]): readonly PortRange[] {
 }
 
 /** Formats one direction's decision for display. Returns undefined if that side is not isolated. */
-export function rulingText(direction: Direction, ruling: Ruling): string | undefined {
+export function decisionText(direction: Direction, ruling: DirectionDecision): string | undefined {
   if (ruling.ruling === "open") return undefined;
   if (ruling.ruling === "allowed") return `${direction} allowed by ${ruling.policy}, rule ${ruling.rule}`;
   return ruling.policies.length === 0

@@ -1,25 +1,25 @@
 import { addressFromBigInt, type IpAddress, matchesName, parseAddress } from "../core/index.ts";
-import type { End } from "./decide.ts";
-import { type Container, selects, split } from "./labels.ts";
-import { type Peer, type Policy, peersOf } from "./policy.ts";
+import type { PolicyEnd } from "./decide.ts";
+import { type PolicyContainer, selects, split } from "./labels.ts";
+import { type Policy, type PolicyPeer, peersOf } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
-import { matchOf, once, patternsOf } from "./rules.ts";
+import { matchOf, memoize, patternsOf } from "./rules.ts";
 
 /** A container with its name and its addresses on one network. */
-export interface NamedContainer extends Container {
+export interface NamedContainer extends PolicyContainer {
   /** For a task, this is the service name. */
   readonly name: string;
   readonly addresses: readonly IpAddress[];
 }
 
 /** A representative of peers that the policies treat identically. `members` lists their names. */
-export type Example = End & { readonly members: readonly string[] };
+export type Example = PolicyEnd & { readonly members: readonly string[] };
 
 /** Stands in for an arbitrary public IP, since a DNS name's addresses are unknown until lookup. */
 const publicAddress = parseAddress("1.0.0.0");
 
 /** Collects the labels, address ranges and DNS patterns that any rule or selector references. */
-const mentionedIn = once((policies: readonly Policy[]) => {
+const mentionedIn = memoize((policies: readonly Policy[]) => {
   const matches = policies
     .flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)])
     .map(matchOf);
@@ -67,7 +67,10 @@ export function examplesOf(
 }
 
 /** Returns the containers that a peer selects, taking image labels into account. */
-export function selectedBy(peer: Peer, containers: readonly NamedContainer[]): readonly NamedContainer[] {
+export function selectedBy(
+  peer: PolicyPeer,
+  containers: readonly NamedContainer[],
+): readonly NamedContainer[] {
   const match = matchOf(peer);
   return containers.filter(
     ({ labels, imageLabels = "" }) =>
@@ -82,7 +85,7 @@ export function selectedBy(peer: Peer, containers: readonly NamedContainer[]): r
  */
 export function endsOf(
   policies: readonly Policy[],
-  peer: Peer,
+  peer: PolicyPeer,
   containers: readonly NamedContainer[],
 ): readonly Example[] {
   const match = matchOf(peer);
@@ -120,7 +123,7 @@ export function endsOf(
 }
 
 /** Formats a peer or selector as single-line YAML. */
-export function peerText(peer: Peer): string {
+export function peerText(peer: PolicyPeer): string {
   const word = (value: string) =>
     /^[a-z][\w./-]*$|^\d+(\.\d+){3}(\/\d+)?$/i.test(value) && !/^(true|false|null)$/i.test(value)
       ? value

@@ -11,7 +11,7 @@ import {
   WeftError,
 } from "../core/index.ts";
 import { merged, parseBlock, without } from "./ranges.ts";
-import type { PolicyScene } from "./scene.ts";
+import type { PolicyInput } from "./scene.ts";
 
 /**
  * Label that lets a container use addresses beyond those weft assigned to it. This is a label because every
@@ -20,7 +20,7 @@ import type { PolicyScene } from "./scene.ts";
 export const allowedAddressesLabel = "weft.allowed-addresses";
 
 /** Parses the label's comma-separated list of subnets and addresses. Throws INVALID_OPTION. */
-export function furtherAddresses(labels: Readonly<Record<string, string>>): readonly Prefix[] {
+export function extraAddresses(labels: Readonly<Record<string, string>>): readonly Prefix[] {
   try {
     return labels[allowedAddressesLabel]?.split(",").map((text) => parseBlock(text.trim())) ?? [];
   } catch (cause) {
@@ -41,19 +41,19 @@ export interface UsableAddresses {
  * inside the container's own network, but single-address entries do if no endpoint holds the address. Each
  * such floating IP is attributed to the first container allowed to use it.
  */
-export function usableAddresses({ endpoints, subnets }: PolicyScene): ReadonlyMap<Id, UsableAddresses> {
+export function usableAddresses({ endpoints, subnets }: PolicyInput): ReadonlyMap<Id, UsableAddresses> {
   const found = new Map<Id, UsableAddresses>();
-  const asking = endpoints.filter(({ further }) => further.length > 0);
-  const given = new Set(asking.length === 0 ? [] : endpoints.flatMap(({ addresses }) => addresses));
+  const requesting = endpoints.filter(({ extra }) => extra.length > 0);
+  const assigned = new Set(requesting.length === 0 ? [] : endpoints.flatMap(({ addresses }) => addresses));
   const counted = new Set<IpAddress>();
-  for (const { id, further } of asking) {
+  for (const { id, extra } of requesting) {
     const isFree = (address: IpAddress) =>
-      !given.has(address) && subnets.some((subnet) => contains(subnet, address));
-    const singles = further.filter((prefix) => sizeOf(prefix) === 1n && isFree(addressPart(prefix)));
+      !assigned.has(address) && subnets.some((subnet) => contains(subnet, address));
+    const singles = extra.filter((prefix) => sizeOf(prefix) === 1n && isFree(addressPart(prefix)));
     const floating = [...new Set(singles.map(addressPart))].filter((address) => !counted.has(address));
     for (const address of floating) counted.add(address);
     found.set(id, {
-      ranges: merged([...without(further.map(rangeOf), subnets.map(rangeOf)), ...singles.map(rangeOf)]),
+      ranges: merged([...without(extra.map(rangeOf), subnets.map(rangeOf)), ...singles.map(rangeOf)]),
       floating,
     });
   }

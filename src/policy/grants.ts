@@ -6,7 +6,7 @@ import type { PrefixRange } from "../core/index.ts";
 import { hasPort, type Port } from "./decide.ts";
 import type { LabelDigests } from "./labels.ts";
 import { merged, type PortRange, portProtocols } from "./ranges.ts";
-import { type Closure, once, type PeerMatch, patternsOf } from "./rules.ts";
+import { type Isolation, memoize, type PeerMatch, patternsOf } from "./rules.ts";
 
 /** A set of peers identified by one group number in nftables. */
 export interface PeerGroup {
@@ -26,9 +26,9 @@ export interface Grant {
   readonly group: PeerGroup;
 }
 
-/** The compiled rules for containers that share an {@link Closure}. */
+/** The compiled rules for containers that share an {@link Isolation}. */
 export interface Grants {
-  /** Peers from rules with no port list. This group's number also identifies the {@link Closure}. */
+  /** Peers from rules with no port list. This group's number also identifies the {@link Isolation}. */
   readonly onAllPorts: PeerGroup;
   /** Single ports are looked up first, so their groups also include the peers of enclosing ranges. */
   readonly onSomePorts: readonly Grant[];
@@ -50,15 +50,15 @@ function groupOf(
 }
 
 /** Returns the group of all peers allowed on a port. */
-export function groupOn({ rules }: Closure, port: Port): PeerGroup {
+export function groupOn({ rules }: Isolation, port: Port): PeerGroup {
   return groupOf(rules.filter((rule) => hasPort(rule, port)).flatMap(({ peers }) => peers));
 }
 
 /** A port range and the peers that a single rule allows on it. */
 type Opening = PortRange & { readonly peers: readonly PeerMatch[] };
 
-/** Compiles the rules of an {@link Closure} into grants. */
-export const grantsOf = once(({ key, rules }: Closure): Grants => {
+/** Compiles the rules of an {@link Isolation} into grants. */
+export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
   const peers = rules.filter(({ ports }) => ports === undefined).flatMap((rule) => rule.peers);
   const openings = rules.flatMap((rule) =>
     (rule.ports ?? []).map((ports): Opening => ({ ...ports, peers: rule.peers })),
@@ -83,17 +83,17 @@ function disjoint(openings: readonly Opening[]): readonly Opening[] {
   const ranges = openings.filter(({ from, to }) => from < to).sort((a, b) => b.from - a.from);
   const edges = [...new Set(ranges.flatMap(({ from, to }) => [from, to + 1]))].sort((a, b) => a - b);
   const pieces: Opening[] = [];
-  let around: readonly Opening[] = [];
+  let active: readonly Opening[] = [];
   for (const [at, from] of edges.entries()) {
-    around = around.filter(({ to }) => to >= from);
-    while (ranges.at(-1)?.from === from) around = [...around, ...ranges.splice(-1)];
-    const [first] = around;
+    active = active.filter(({ to }) => to >= from);
+    while (ranges.at(-1)?.from === from) active = [...active, ...ranges.splice(-1)];
+    const [first] = active;
     if (first !== undefined)
       pieces.push({
         ...first,
         from,
         to: (edges[at + 1] ?? 0) - 1,
-        peers: around.flatMap(({ peers }) => peers),
+        peers: active.flatMap(({ peers }) => peers),
       });
   }
   const singles = new Map(pieces.filter(({ from, to }) => from === to).map((piece) => [piece.from, piece]));

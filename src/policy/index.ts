@@ -2,18 +2,25 @@
 // Start with policy.ts, then decide.ts and plan.ts.
 // May import: kernel, store, core.
 
-export { brokenTests, idleSelectors, type PolicyRemark } from "./check-tests.ts";
-export { type Decision, decide, type End, type Port, portOf, rulingText } from "./decide.ts";
+export { failedTests, type PolicyIssue, unmatchedSelectors } from "./check-tests.ts";
+export { decide, decisionText, type PolicyDecision, type PolicyEnd, type Port, portOf } from "./decide.ts";
 export { type NamedContainer, peerText } from "./examples.ts";
-export { allowedAddressesLabel, furtherAddresses } from "./further-addresses.ts";
-export { type Container, digestsOf, LabelDigests, labelsOf, selects, toldDigests } from "./labels.ts";
+export { allowedAddressesLabel, extraAddresses } from "./further-addresses.ts";
+export {
+  digestsOf,
+  LabelDigests,
+  labelsOf,
+  type PolicyContainer,
+  selects,
+  truncateDigests,
+} from "./labels.ts";
 export { matrixOf } from "./matrix.ts";
-export { mostNetworks } from "./numbered-groups.ts";
+export { maxNetworks } from "./numbered-groups.ts";
 export { type PolicyPlan, planPolicies } from "./plan.ts";
-export { Peer, Policy, type PolicyTest, peersOf } from "./policy.ts";
+export { Policy, PolicyPeer, type PolicyTest, peersOf } from "./policy.ts";
 export { parseBlock, parsePorts, portsText } from "./ranges.ts";
-export { closureOf, type Direction, directions, enforced, namesOf, once } from "./rules.ts";
-export type { PolicyEndpoint, PolicyScene, ProxiedPort } from "./scene.ts";
-export { learntAddress, refusalSeconds, refusalSets } from "./tables.ts";
+export { type Direction, directions, enforced, isolationOf, memoize, namesOf } from "./rules.ts";
+export type { PolicyEndpoint, PolicyInput, ProxiedPort } from "./scene.ts";
+export { denialSeconds, denialSets, learnedAddress } from "./tables.ts";
 export { planTracking } from "./tracking.ts";
 export { containerZone } from "./zones.ts";

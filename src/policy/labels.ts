@@ -6,7 +6,7 @@ import type { Selector } from "./policy.ts";
 /** Digest length in characters. At 48 bits, accidental collisions are negligible. */
 const digestLength = 8;
 /** Maximum digests published per container. Excess labels are dropped and grant no access. */
-const mostDigests = 400;
+const maxDigests = 400;
 
 /**
  * A container's name and labels as published to other nodes: one digest each, concatenated. They are hashed
@@ -14,12 +14,12 @@ const mostDigests = 400;
  */
 export const LabelDigests = z
   .string()
-  .max(digestLength * mostDigests)
+  .max(digestLength * maxDigests)
   .regex(/^([\w-]{8})*$/);
 export type LabelDigests = z.infer<typeof LabelDigests>;
 
 /** The container attributes that policies match on. */
-export interface Container {
+export interface PolicyContainer {
   /** Undefined until the engine reports them. Until then the container is isolated and never matches. */
   readonly labels?: LabelDigests | undefined;
   /** Labels inherited from the image. They can isolate the container but never grant access. */
@@ -46,8 +46,8 @@ export function digestsOf({ container, ...selector }: Selector): LabelDigests {
 }
 
 /** Truncates a container's digests to the maximum that can be published to other nodes. */
-export function toldDigests(digests: LabelDigests): LabelDigests {
-  return digests.slice(0, digestLength * mostDigests);
+export function truncateDigests(digests: LabelDigests): LabelDigests {
+  return digests.slice(0, digestLength * maxDigests);
 }
 
 /** Splits a concatenated digest string into individual digests. */

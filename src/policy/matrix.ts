@@ -1,6 +1,6 @@
 import { type AllowedPorts, allowedPorts, commonPorts } from "./decide.ts";
 import { type Example, endsOf, examplesOf, type NamedContainer } from "./examples.ts";
-import { type Peer, type Policy, peersOf } from "./policy.ts";
+import { type Policy, type PolicyPeer, peersOf } from "./policy.ts";
 
 /** A matrix row or column: peers that the policies treat identically. */
 export interface MatrixGroup {
@@ -18,13 +18,13 @@ export interface Matrix {
 export function matrixOf(
   policies: readonly Policy[],
   containers: readonly NamedContainer[],
-  mostGroups: number,
+  maxGroups: number,
 ): Matrix {
-  const outer = new Map<string, MatrixGroup & { readonly ends: readonly Example[] }>();
+  const external = new Map<string, MatrixGroup & { readonly ends: readonly Example[] }>();
   for (const { peer } of policies.flatMap(peersOf)) {
-    const name = outerName(peer);
-    if (name !== undefined && !outer.has(name) && outer.size < mostGroups)
-      outer.set(name, {
+    const name = externalName(peer);
+    if (name !== undefined && !external.has(name) && external.size < maxGroups)
+      external.set(name, {
         kind: peer.dns ? "name" : "addresses",
         members: [name],
         ends: endsOf(policies, peer, []),
@@ -36,9 +36,9 @@ export function matrixOf(
         (example) => ({ kind: "containers", members: example.members.toSorted(), ends: [example] }) as const,
       )
       .sort((a, b) => String(a.members).localeCompare(String(b.members))),
-    ...outer.values(),
+    ...external.values(),
     { kind: "external", members: ["outside"], ends: [{ members: [] }] } as const,
-  ].slice(0, mostGroups);
+  ].slice(0, maxGroups);
   const ports = groups.map((from) =>
     groups.map((to) => {
       if (from.kind === "name" || (from.kind !== "containers" && to.kind !== "containers")) return undefined;
@@ -50,6 +50,6 @@ export function matrixOf(
   return { groups: groups.map(({ kind, members }) => ({ kind, members })), ports };
 }
 
-function outerName({ cidr, except = [], dns }: Peer): string | undefined {
+function externalName({ cidr, except = [], dns }: PolicyPeer): string | undefined {
   return dns ?? (except.length === 0 ? cidr : `${cidr} except ${except.join(" ")}`);
 }

@@ -4,7 +4,7 @@ import { type LabelDigests, selects, split } from "./labels.ts";
 /** Low bits of a group number that identify the group. The high bits identify the network. */
 const numberBits = 22;
 /** Maximum number of networks with policies per host. */
-export const mostNetworks = 2 ** (32 - numberBits) - 1;
+export const maxNetworks = 2 ** (32 - numberBits) - 1;
 
 /** Numbers a network's peer groups by hashing their keys, so numbers survive edits and restarts. */
 export class NumberedGroups {

@@ -8,12 +8,12 @@ import type { LabelDigests } from "./labels.ts";
 import { NumberedGroups } from "./numbered-groups.ts";
 import type { Policy } from "./policy.ts";
 import { keyPartOf } from "./ranges.ts";
-import { type Closure, closureOf, directions } from "./rules.ts";
-import type { PolicyScene, ProxiedPort } from "./scene.ts";
+import { directions, type Isolation, isolationOf } from "./rules.ts";
+import type { PolicyInput, ProxiedPort } from "./scene.ts";
 import { element } from "./tables.ts";
 
 export interface RulesPlan {
-  readonly closures: ReadonlySet<Closure>;
+  readonly isolations: ReadonlySet<Isolation>;
   readonly parts: ReadonlyMap<string, readonly KernelObject[]>;
   readonly groups: NumberedGroups;
   /** Returns the numbers of the peer groups that a container belongs to. */
@@ -24,14 +24,14 @@ export interface RulesPlan {
 const lastPlans = new WeakMap<readonly Policy[], { readonly key: string; readonly plan: RulesPlan }>();
 
 /** Builds the nftables port and address elements for rules that apply to at least one container. */
-export function planRules({ number, policies, endpoints, proxied }: PolicyScene): RulesPlan {
-  const closures = new Set<Closure>();
+export function planRules({ number, policies, endpoints, proxied }: PolicyInput): RulesPlan {
+  const isolations = new Set<Isolation>();
   for (const endpoint of endpoints)
     for (const direction of directions) {
-      const closure = closureOf(policies, endpoint, direction);
-      if (closure !== undefined) closures.add(closure);
+      const isolation = isolationOf(policies, endpoint, direction);
+      if (isolation !== undefined) isolations.add(isolation);
     }
-  const sorted = [...closures].sort((a, b) => (a.key < b.key ? -1 : 1));
+  const sorted = [...isolations].sort((a, b) => (a.key < b.key ? -1 : 1));
   const closedPorts = proxied.flatMap((port) => {
     const group = clientsOf(policies, port);
     return group === undefined ? [] : { ...port, servers: [], group };
@@ -46,7 +46,8 @@ export function planRules({ number, policies, endpoints, proxied }: PolicyScene)
 
   const groups = new NumberedGroups(number);
   const parts = new Map<string, readonly KernelObject[]>();
-  for (const closure of sorted) parts.set(`ports of ${closure.key}`, portElements(grantsOf(closure), groups));
+  for (const isolation of sorted)
+    parts.set(`ports of ${isolation.key}`, portElements(grantsOf(isolation), groups));
   parts.set(
     "proxied ports",
     closedPorts.map((port) => proxiedElement(port, groups.numberOf(port.group))),
@@ -55,19 +56,19 @@ export function planRules({ number, policies, endpoints, proxied }: PolicyScene)
     "addresses",
     [...groups.all()].flatMap(([group, { ranges }]) => ranges.map((range) => rangeElement(group, range))),
   );
-  const plan = { closures, parts, groups, groupsWith: groups.byLabels() };
+  const plan = { isolations, parts, groups, groupsWith: groups.byLabels() };
   lastPlans.set(policies, { key, plan });
   return plan;
 }
 
 /** Single ports get their own map because lookups in the range map slow down as it grows. */
 function portElements({ onAllPorts, onSomePorts }: Grants, groups: NumberedGroups): readonly KernelObject[] {
-  const closure = groups.numberOf(onAllPorts);
+  const isolation = groups.numberOf(onAllPorts);
   return onSomePorts.map(({ ports: { protocol, from, to }, group }) => {
     const data = [groups.numberOf(group)];
     return from === to
-      ? element("ports", [closure, protocol, from], { data })
-      : element("ranges", [closure, protocol, { from, to }], { data });
+      ? element("ports", [isolation, protocol, from], { data })
+      : element("ranges", [isolation, protocol, { from, to }], { data });
   });
 }
 
@@ -83,13 +84,13 @@ function rangeElement(group: number, range: PrefixRange): KernelObject {
  * while the backends' rules for the port differ.
  */
 function clientsOf(policies: readonly Policy[], { port, servers }: ProxiedPort): PeerGroup | undefined {
-  const closures = new Set(servers.flatMap((server) => closureOf(policies, server, "ingress") ?? []));
+  const isolations = new Set(servers.flatMap((server) => isolationOf(policies, server, "ingress") ?? []));
   // A task whose labels are not yet known receives no traffic, so it must not block the port for the other
   // tasks.
-  const known = [...closures].filter(
-    (closure) => closure.policies.length > 0 || servers.every(({ labels }) => labels === undefined),
+  const known = [...isolations].filter(
+    (isolation) => isolation.policies.length > 0 || servers.every(({ labels }) => labels === undefined),
   );
-  const [first, ...others] = known.map((closure) => groupOn(closure, port));
+  const [first, ...others] = known.map((isolation) => groupOn(isolation, port));
   return others.every(({ key }) => key === first?.key)
     ? first
     : groupOn({ key: "", policies: [], rules: [] }, port);

@@ -3,12 +3,12 @@ import type { KernelObject } from "../kernel/index.ts";
 import { matches } from "./decide.ts";
 import { usableAddresses } from "./further-addresses.ts";
 import { grantsOf } from "./grants.ts";
-import type { Container } from "./labels.ts";
+import type { PolicyContainer } from "./labels.ts";
 import { planRules, type RulesPlan } from "./plan-rules.ts";
 import type { Policy } from "./policy.ts";
 import { isWithin, pointOf } from "./ranges.ts";
-import { closureOf, directions, once } from "./rules.ts";
-import type { PolicyEndpoint, PolicyScene } from "./scene.ts";
+import { directions, isolationOf, memoize } from "./rules.ts";
+import type { PolicyEndpoint, PolicyInput } from "./scene.ts";
 import { guardNetwork, guardPort, openPort } from "./source-guard.ts";
 import { element, policyTable } from "./tables.ts";
 
@@ -22,34 +22,34 @@ export interface PolicyPlan {
   /** Kernel objects, split into parts with stable names so that a change touches only affected parts. */
   readonly parts: ReadonlyMap<string, readonly KernelObject[]>;
   /** Returns the peer groups that should receive the results of a container's DNS lookups. */
-  nameGrants(container: Container): readonly NameGrant[];
+  nameGrants(container: PolicyContainer): readonly NameGrant[];
 }
 
 /** Computes the kernel objects that enforce a network's policies on this host. Pure function. */
-export function planPolicies(scene: PolicyScene): PolicyPlan {
-  const { policies, endpoints } = scene;
-  const rules = planRules(scene);
-  const usable = usableAddresses(scene);
+export function planPolicies(input: PolicyInput): PolicyPlan {
+  const { policies, endpoints } = input;
+  const rules = planRules(input);
+  const usable = usableAddresses(input);
   const parts = new Map(rules.parts);
-  parts.set("network", networkObjects(scene, usable.size > 0));
+  parts.set("network", networkObjects(input, usable.size > 0));
 
   const known = knownMemberships(rules);
   for (const endpoint of endpoints) {
-    const further = usable.get(endpoint.id);
+    const extra = usable.get(endpoint.id);
     parts.set(
       `guard of ${endpoint.id}`,
-      further === undefined ? plainGuard(endpoint) : guardElements(endpoint, further.ranges),
+      extra === undefined ? plainGuard(endpoint) : guardElements(endpoint, extra.ranges),
     );
     const membership =
-      known.get(endpoint) ?? memberElements(policies, rules, endpoint, further?.floating ?? []);
-    if (further === undefined) known.set(endpoint, membership);
+      known.get(endpoint) ?? memberElements(policies, rules, endpoint, extra?.floating ?? []);
+    if (extra === undefined) known.set(endpoint, membership);
     parts.set(`endpoint ${endpoint.id}`, membership);
   }
 
-  const nameGrants = (container: Container) => {
-    const closure = closureOf(policies, container, "egress");
-    if (closure === undefined || !rules.closures.has(closure)) return [];
-    const { onAllPorts, onSomePorts } = grantsOf(closure);
+  const nameGrants = (container: PolicyContainer) => {
+    const isolation = isolationOf(policies, container, "egress");
+    if (isolation === undefined || !rules.isolations.has(isolation)) return [];
+    const { onAllPorts, onSomePorts } = grantsOf(isolation);
     const groups = new Set(
       [onAllPorts, ...onSomePorts.map(({ group }) => group)].filter(({ patterns }) => patterns.length > 0),
     );
@@ -59,8 +59,8 @@ export function planPolicies(scene: PolicyScene): PolicyPlan {
 }
 
 /** Cached so that adding one container does not recompute the memberships of all the others. */
-const knownMemberships = once((_: RulesPlan) => new WeakMap<PolicyEndpoint, readonly KernelObject[]>());
-const plainGuard = once((endpoint: PolicyEndpoint) => guardElements(endpoint, []));
+const knownMemberships = memoize((_: RulesPlan) => new WeakMap<PolicyEndpoint, readonly KernelObject[]>());
+const plainGuard = memoize((endpoint: PolicyEndpoint) => guardElements(endpoint, []));
 
 /** Returns the nftables elements that isolate a container and add it to its peer groups. */
 function memberElements(
@@ -74,13 +74,13 @@ function memberElements(
   // Containers without a policy share Docker's gateway bridge and can spoof addresses on it, so selectors
   // never match on gateway bridge addresses.
   const onGateway = ports.slice(1).flatMap((port) => port.addresses);
-  const judged = [...addresses, ...onGateway];
+  const enforcedOn = [...addresses, ...onGateway];
   return [
     ...directions.flatMap((direction) => {
-      const closure = closureOf(policies, endpoint, direction);
-      if (closure === undefined) return direction === "ingress" ? ports.map(openPort) : [];
-      const data = [groups.numberOf(grantsOf(closure).onAllPorts)];
-      return judged.map((address) => element(`${direction}${familyOf(address)}`, [address], { data }));
+      const isolation = isolationOf(policies, endpoint, direction);
+      if (isolation === undefined) return direction === "ingress" ? ports.map(openPort) : [];
+      const data = [groups.numberOf(grantsOf(isolation).onAllPorts)];
+      return enforcedOn.map((address) => element(`${direction}${familyOf(address)}`, [address], { data }));
     }),
     ...groupsWith(labels).flatMap((group) =>
       addresses.map((address) => element(`peers${familyOf(address)}`, [group, address])),
@@ -104,18 +104,18 @@ function exceptedElements(
     .map(([group]) => element(`excepted${familyOf(address)}`, [group, address]));
 }
 
-function guardElements({ ports }: PolicyEndpoint, further: readonly PrefixRange[]): readonly KernelObject[] {
+function guardElements({ ports }: PolicyEndpoint, extra: readonly PrefixRange[]): readonly KernelObject[] {
   return ports.flatMap((port, nth) => [
-    ...guardPort(port, nth === 0 ? further : []),
+    ...guardPort(port, nth === 0 ? extra : []),
     // Leave out containers that act as routers, since they send ICMP errors about other hosts' connections.
-    ...(further.length > 0 ? [] : port.addresses).map((address) =>
+    ...(extra.length > 0 ? [] : port.addresses).map((address) =>
       element(`same${familyOf(address)}`, [address, address]),
     ),
   ]);
 }
 
 function networkObjects(
-  { bridges, subnets, isOverlay, meshed }: PolicyScene,
+  { bridges, subnets, isOverlay, meshed }: PolicyInput,
   hasRouter: boolean,
 ): readonly KernelObject[] {
   return [

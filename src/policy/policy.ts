@@ -54,7 +54,7 @@ const Selector = z.strictObject(selectorKeys).meta({ id: "PolicySelector" });
 export type Selector = z.infer<typeof Selector>;
 
 /** The remote side of a connection: containers on the same network, a CIDR block, or a DNS name. */
-export const Peer = z
+export const PolicyPeer = z
   .strictObject({
     ...selectorKeys,
     cidr: Block.optional(),
@@ -64,16 +64,16 @@ export const Peer = z
     }),
   })
   .superRefine(({ cidr, except, dns, ...selector }, context) => {
-    const refuse = (message: string, ...path: (string | number)[]) =>
+    const reject = (message: string, ...path: (string | number)[]) =>
       context.addIssue({ code: "custom", message, path });
     const kinds = [cidr, dns, Object.keys(selector)[0]].filter((kind) => kind !== undefined);
-    if (kinds.length > 1) refuse("it mixes containers, cidr and dns: write an item for each");
-    if (except !== undefined && cidr === undefined) refuse("it needs cidr beside it", "except");
+    if (kinds.length > 1) reject("it mixes containers, cidr and dns: write an item for each");
+    if (except !== undefined && cidr === undefined) reject("it needs cidr beside it", "except");
     for (const [at, part] of (except ?? []).entries())
-      if (cidr !== undefined && isOutside(part, cidr)) refuse(`${part} is no part of ${cidr}`, "except", at);
+      if (cidr !== undefined && isOutside(part, cidr)) reject(`${part} is no part of ${cidr}`, "except", at);
   })
   .meta({ id: "PolicyPeer" });
-export type Peer = z.infer<typeof Peer>;
+export type PolicyPeer = z.infer<typeof PolicyPeer>;
 
 function isOutside(part: string, block: string): boolean {
   const areValid = Block.safeParse(part).success && Block.safeParse(block).success;
@@ -81,13 +81,13 @@ function isOutside(part: string, block: string): boolean {
 }
 
 /** DNS names cannot be clients, because their addresses are learned from a container's own lookups. */
-const Client = Peer.superRefine(({ dns }, context) => {
+const Client = PolicyPeer.superRefine(({ dns }, context) => {
   if (dns !== undefined)
     context.addIssue({ code: "custom", path: ["dns"], message: "only egress can have names: use cidr" });
 });
 
 /** An optional, non-empty list. Avoids the Kubernetes pitfall where an empty list allows everything. */
-function someOf<Item extends z.ZodType>(item: Item, description: string) {
+function nonEmpty<Item extends z.ZodType>(item: Item, description: string) {
   return z
     .array(item)
     .min(1, "it is empty: leave the key out to allow all, or remove the rule")
@@ -95,13 +95,13 @@ function someOf<Item extends z.ZodType>(item: Item, description: string) {
     .meta({ description });
 }
 
-const ports = someOf(Ports, "Default: all ports and protocols, and ping.");
+const ports = nonEmpty(Ports, "Default: all ports and protocols, and ping.");
 
 /** An assertion that a connection is allowed or denied. */
 const PolicyTest = z
   .strictObject({
     from: Client.optional().meta({ description: "Default: the containers that the policy selects." }),
-    to: Peer.optional().meta({ description: "Default: the containers that the policy selects." }),
+    to: PolicyPeer.optional().meta({ description: "Default: the containers that the policy selects." }),
     port: Ports.optional().meta({ description: "Default: a ping." }),
     expect: z.enum(["allow", "deny"], "it should be allow or deny"),
   })
@@ -119,11 +119,11 @@ export const Policy = z
         "With audit, everything passes, and `weft flows --denied` shows what would not. Default: enforce.",
     }),
     ingress: z
-      .array(z.strictObject({ from: someOf(Client, "Default: anybody."), ports }))
+      .array(z.strictObject({ from: nonEmpty(Client, "Default: anybody."), ports }))
       .optional()
       .meta({ description: "With this key, the containers accept only what some policy's rule allows." }),
     egress: z
-      .array(z.strictObject({ to: someOf(Peer, "Default: anywhere."), ports }))
+      .array(z.strictObject({ to: nonEmpty(PolicyPeer, "Default: anywhere."), ports }))
       .optional()
       .meta({ description: "With this key, the containers open only what some policy's rule allows." }),
     tests: z.array(PolicyTest).optional().meta({ description: "weft refuses each change that breaks one." }),
@@ -139,7 +139,7 @@ export type Policy = z.infer<typeof Policy>;
 export function peersOf({
   ingress = [],
   egress = [],
-}: Policy): readonly { readonly peer: Peer; readonly path: string }[] {
+}: Policy): readonly { readonly peer: PolicyPeer; readonly path: string }[] {
   return [
     ...ingress.flatMap(({ from = [] }, rule) =>
       from.map((peer, at) => ({ peer, path: `ingress.${rule}.from.${at}` })),

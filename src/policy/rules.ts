@@ -1,8 +1,8 @@
 // Compiles policies into the rules that apply to a single container.
 
 import { defaultPrefix, type PrefixRange, rangeOf } from "../core/index.ts";
-import { type Container, digestsOf, type LabelDigests, selects } from "./labels.ts";
-import type { Peer, Policy } from "./policy.ts";
+import { digestsOf, type LabelDigests, type PolicyContainer, selects } from "./labels.ts";
+import type { Policy, PolicyPeer } from "./policy.ts";
 import { type PortRange, parseBlock, parsePorts, without } from "./ranges.ts";
 
 /** `ingress` covers a container's inbound connections and `egress` its outbound connections. */
@@ -22,7 +22,7 @@ export type PeerMatch = { readonly key: string } & (
 );
 
 /** A compiled policy rule. */
-export interface Rule {
+export interface PolicyRule {
   readonly policy: string;
   /** The rule's 1-based position in the policy. */
   readonly number: number;
@@ -32,15 +32,15 @@ export interface Rule {
 }
 
 /** The rules for a container that is isolated in one direction. All other traffic is denied. */
-export interface Closure {
+export interface Isolation {
   /** Shared by all containers on a network that have the same rules. */
   readonly key: string;
   /** Names of the policies that isolate the container. Empty if its labels are not yet known. */
   readonly policies: readonly string[];
-  readonly rules: readonly Rule[];
+  readonly rules: readonly PolicyRule[];
 }
 
-const anybody: PeerMatch = {
+const anyPeer: PeerMatch = {
   kind: "addresses",
   key: "anybody",
   ranges: [rangeOf(defaultPrefix(4)), rangeOf(defaultPrefix(6))],
@@ -48,7 +48,7 @@ const anybody: PeerMatch = {
 };
 
 /** Compiles a peer into a matcher. */
-export function matchOf({ cidr, except = [], dns, ...selector }: Peer): PeerMatch {
+export function matchOf({ cidr, except = [], dns, ...selector }: PolicyPeer): PeerMatch {
   if (dns !== undefined) {
     const pattern = dns.toLowerCase().replace(/\.$/, "");
     return { kind: "name", key: `name ${pattern}`, pattern };
@@ -68,15 +68,19 @@ export function matchOf({ cidr, except = [], dns, ...selector }: Peer): PeerMatc
 }
 
 /** A compiled policy. The rule list is undefined for a direction that the policy does not restrict. */
-type ReadPolicy = { readonly name: string; readonly selector: LabelDigests } & Readonly<
-  Record<Direction, readonly Rule[] | undefined>
+type CompiledPolicy = { readonly name: string; readonly selector: LabelDigests } & Readonly<
+  Record<Direction, readonly PolicyRule[] | undefined>
 >;
 
-function readPolicy({ name, select, ingress, egress }: Policy): ReadPolicy {
-  const ruleOf = (at: number, peers?: readonly Peer[], ports?: readonly (string | number)[]): Rule => ({
+function compilePolicy({ name, select, ingress, egress }: Policy): CompiledPolicy {
+  const ruleOf = (
+    at: number,
+    peers?: readonly PolicyPeer[],
+    ports?: readonly (string | number)[],
+  ): PolicyRule => ({
     policy: name,
     number: at + 1,
-    peers: peers?.map(matchOf) ?? [anybody],
+    peers: peers?.map(matchOf) ?? [anyPeer],
     ports: ports?.map(parsePorts),
   });
   return {
@@ -88,7 +92,7 @@ function readPolicy({ name, select, ingress, egress }: Policy): ReadPolicy {
 }
 
 /** Memoizes a function by the identity of its argument, which must be immutable. */
-export function once<Argument extends object, Result>(
+export function memoize<Argument extends object, Result>(
   compute: (argument: Argument) => Result,
 ): (argument: Argument) => Result {
   const results = new WeakMap<Argument, Result>();
@@ -100,14 +104,14 @@ export function once<Argument extends object, Result>(
 }
 
 /** Memoized because every evaluation and plan needs this, and a network can have 10,000 rules. */
-const readAll = once((policies: readonly Policy[]) => ({
-  all: policies.map(readPolicy),
-  closures: new Map<string, Closure>(),
-  ofContainers: new WeakMap<Container, Readonly<Record<Direction, Closure | undefined>>>(),
+const compileAll = memoize((policies: readonly Policy[]) => ({
+  all: policies.map(compilePolicy),
+  isolations: new Map<string, Isolation>(),
+  byContainer: new WeakMap<PolicyContainer, Readonly<Record<Direction, Isolation | undefined>>>(),
 }));
 
 /** Filters out policies in audit mode. */
-export const enforced = once((policies: readonly Policy[]): readonly Policy[] =>
+export const enforced = memoize((policies: readonly Policy[]): readonly Policy[] =>
   policies.filter(({ mode }) => mode !== "audit"),
 );
 
@@ -115,41 +119,41 @@ export const enforced = once((policies: readonly Policy[]): readonly Policy[] =>
  * Returns a container's rules for one direction, or undefined if it is not isolated. `policies` must be the
  * full list for its network.
  */
-export function closureOf(
+export function isolationOf(
   policies: readonly Policy[],
-  container: Container,
+  container: PolicyContainer,
   direction: Direction,
-): Closure | undefined {
+): Isolation | undefined {
   if (policies.length === 0) return undefined;
-  const { ofContainers } = readAll(policies);
-  const both = ofContainers.get(container) ?? {
-    egress: findClosure(policies, container, "egress"),
-    ingress: findClosure(policies, container, "ingress"),
+  const { byContainer } = compileAll(policies);
+  const both = byContainer.get(container) ?? {
+    egress: findIsolation(policies, container, "egress"),
+    ingress: findIsolation(policies, container, "ingress"),
   };
-  ofContainers.set(container, both);
+  byContainer.set(container, both);
   return both[direction];
 }
 
-function findClosure(
+function findIsolation(
   policies: readonly Policy[],
-  { labels, imageLabels = "" }: Container,
+  { labels, imageLabels = "" }: PolicyContainer,
   direction: Direction,
-): Closure | undefined {
-  const { all, closures } = readAll(policies);
-  const closing = all.filter(
+): Isolation | undefined {
+  const { all, isolations } = compileAll(policies);
+  const isolating = all.filter(
     (one) => one[direction] !== undefined && selects(one.selector, labels?.concat(imageLabels)),
   );
-  if (closing.length === 0 && labels !== undefined) return undefined;
-  const granting = closing.filter(({ selector }) => selects(selector, labels));
-  const names = closing.map(({ name }) => name);
+  if (isolating.length === 0 && labels !== undefined) return undefined;
+  const granting = isolating.filter(({ selector }) => selects(selector, labels));
+  const names = isolating.map(({ name }) => name);
   const key = `${direction} ${names} ${granting.map(({ name }) => name)}`;
-  const closure = closures.get(key) ?? {
+  const isolation = isolations.get(key) ?? {
     key,
     policies: names,
     rules: granting.flatMap((one) => one[direction] ?? []),
   };
-  closures.set(key, closure);
-  return closure;
+  isolations.set(key, isolation);
+  return isolation;
 }
 
 /** Returns the distinct DNS patterns among the peers. */
@@ -158,4 +162,4 @@ export function patternsOf(peers: readonly PeerMatch[]): readonly string[] {
 }
 
 /** Returns the DNS patterns that an isolated container is allowed to resolve. */
-export const namesOf = once(({ rules }: Closure) => patternsOf(rules.flatMap(({ peers }) => peers)));
+export const namesOf = memoize(({ rules }: Isolation) => patternsOf(rules.flatMap(({ peers }) => peers)));

@@ -2,18 +2,18 @@
 
 import type { Family, Id, IpAddress, Prefix } from "../core/index.ts";
 import type { Port } from "./decide.ts";
-import type { Container } from "./labels.ts";
+import type { PolicyContainer } from "./labels.ts";
 import type { Policy } from "./policy.ts";
 import type { GuardedPort } from "./source-guard.ts";
 
 /** A container's endpoint on a network with policies. */
-export interface PolicyEndpoint extends Container {
+export interface PolicyEndpoint extends PolicyContainer {
   readonly id: Id;
   readonly addresses: readonly IpAddress[];
   /** Its port on the network's bridge, then any port on Docker's gateway bridge. Empty if remote. */
   readonly ports: readonly GuardedPort[];
   /** Extra addresses that the operator allows the container to use. */
-  readonly further: readonly Prefix[];
+  readonly extra: readonly Prefix[];
 }
 
 /** A published host port whose clients may reach the container through the userland proxy. */
@@ -24,12 +24,12 @@ export interface ProxiedPort {
   readonly hostPort: number;
   readonly port: Port;
   /** The backend containers. A routing mesh port can have more than one. */
-  readonly servers: readonly Container[];
+  readonly servers: readonly PolicyContainer[];
 }
 
 /** One host's view of a network and its policies. */
-export interface PolicyScene {
-  /** Between 1 and `mostNetworks`, and unique among the host's networks. */
+export interface PolicyInput {
+  /** Between 1 and `maxNetworks`, and unique among the host's networks. */
   readonly number: number;
   /** Excludes policies in audit mode. */
   readonly policies: readonly Policy[];

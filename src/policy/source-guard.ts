@@ -54,7 +54,7 @@ const icmpv6 = {
   reports: [131, 132, 143],
 } as const;
 /** Size of a neighbor solicitation or advertisement with one option (RFC 4861 §4.3, §4.4). */
-const longestDiscovery = 32;
+const maxDiscoveryBytes = 32;
 const hasType = (type: nftables.Operand) => match(payload("icmpv6 type"), "==", type);
 /** Rules out extension headers, which could hide the fields that the rules inspect. */
 const isPlain = [
@@ -78,8 +78,8 @@ function ifOwn(
   ...before: readonly nftables.Clause[]
 ) {
   return {
-    given: [...before, match(concat(port, mac, address), "in", set(`own${family}`)), accept],
-    further: [...before, match(concat(port, address), "in", set(`further${family}`)), accept],
+    assigned: [...before, match(concat(port, mac, address), "in", set(`own${family}`)), accept],
+    extra: [...before, match(concat(port, address), "in", set(`further${family}`)), accept],
   };
 }
 
@@ -95,15 +95,15 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
   source: [
     // Drop tagged frames: they bypass br_netfilter, and the receiver treats VLAN 0 as untagged.
     [match(payload("ether type"), "==", ["vlan", "8021ad"]), drop],
-    from4.given,
+    from4.assigned,
     [match(concat(iifname, sender), "!=", set("macs")), drop],
-    from4.further,
-    byArp.given,
-    byArp.further,
+    from4.extra,
+    byArp.assigned,
+    byArp.extra,
     [hasOwnMac, match(payload("arp saddr ip"), "==", "0.0.0.0"), accept],
     [hasType({ from: icmpv6.routerSolicitation, to: icmpv6.redirect }), goTo("discovery")],
-    from6.given,
-    from6.further,
+    from6.assigned,
+    from6.extra,
     [...isReport, match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), accept],
     [drop],
   ],
@@ -111,20 +111,20 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
   // smuggling.
   discovery: [
     [match(payload("ip6 nexthdr"), "!=", "icmpv6"), drop],
-    [match(payload("ip6 length"), ">", longestDiscovery), drop],
+    [match(payload("ip6 length"), ">", maxDiscoveryBytes), drop],
     [match(payload("ip6 saddr"), "==", ["::", "fe80::/10"]), goTo("discovered")],
-    ...[from6.given, from6.further].map((rule) => rule.with(-1, goTo("discovered"))),
+    ...[from6.assigned, from6.extra].map((rule) => rule.with(-1, goTo("discovered"))),
     [drop],
   ],
   // Containers may not send router messages and may advertise only their own addresses.
-  discovered: [[hasType(icmpv6.solicitation), accept], advertised.given, advertised.further, [drop]],
+  discovered: [[hasType(icmpv6.solicitation), accept], advertised.assigned, advertised.extra, [drop]],
   // Check the destination too, since a frame with another IP would be evaluated against the wrong container's
   // policies.
   target: [
-    to4.given,
-    to6.given,
-    to4.further,
-    to6.further,
+    to4.assigned,
+    to6.assigned,
+    to4.extra,
+    to6.extra,
     [match(payload("ether type"), "==", "arp"), accept],
     [...neighbourDiscovery[0], accept],
     [...isReport, drop], // only the bridge needs it
@@ -144,7 +144,7 @@ function filterChain(
   return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("bridge", clauses) };
 }
 
-const isUnjudged = [
+const isUnchecked = [
   match(masked(meta("mark"), allowedMark), "==", 0),
   match(payload("ether type"), "!=", "arp"),
 ] as const;
@@ -164,8 +164,8 @@ const guardTable: NftTableObject = {
       prerouting: filterChain("prerouting", -210, [[match(iifname, "in", set("ports")), goTo("source")]]),
       // Fail closed: without the br_netfilter module, policies never see bridged frames, so drop them.
       forward: filterChain("forward", 10, [
-        [...isUnjudged, match(iifname, "in", set("ports")), drop],
-        [...isUnjudged, match(oifname, "in", set("ports")), drop],
+        [...isUnchecked, match(iifname, "in", set("ports")), drop],
+        [...isUnchecked, match(oifname, "in", set("ports")), drop],
       ]),
       postrouting: filterChain("postrouting", 0, [[match(oifname, "in", set("ports")), goTo("target")]]),
       ...Object.fromEntries(
@@ -190,16 +190,16 @@ export interface GuardedPort {
   readonly addresses: readonly IpAddress[];
 }
 
-/** Returns the set elements that restrict a port to its addresses. `further` must not overlap. */
+/** Returns the set elements that restrict a port to its addresses. `extra` must not overlap. */
 export function guardPort(
   { link, mac, addresses }: GuardedPort,
-  further: readonly PrefixRange[],
+  extra: readonly PrefixRange[],
 ): readonly KernelObject[] {
   return [
     element("ports", [link]),
     element("macs", [link, mac]),
     ...addresses.map((address) => element(`own${familyOf(address)}`, [link, mac, address])),
-    ...further.map((range) => element(`further${range.family}`, [link, keyPartOf(range)])),
+    ...extra.map((range) => element(`further${range.family}`, [link, keyPartOf(range)])),
   ];
 }
 

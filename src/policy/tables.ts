@@ -19,7 +19,7 @@ const {
   concat,
   ct,
   drop,
-  goBack,
+  ret,
   goTo,
   insert,
   jump,
@@ -35,13 +35,13 @@ const {
 } = nftables;
 
 /** How long an address learned from DNS stays allowed after the lookup or the last packet. */
-const learntSeconds = 3600;
+const learnedSeconds = 3600;
 /** How long the kernel keeps a record of a denied connection. */
-export const refusalSeconds = 600;
+export const denialSeconds = 600;
 /** Per-source rate limit on new denial records, so that one flood cannot crowd out other sources. */
-const refusalLimit = { kind: "limit", of: "packets", rate: 30n, perSeconds: 60n, burst: 200 } as const;
+const denialLimit = { kind: "limit", of: "packets", rate: 30n, perSeconds: 60n, burst: 200 } as const;
 
-const remembering = { dynamic: true, size: 262_144, timeoutMs: refusalSeconds * 1000 } as const;
+const dynamicSet = { dynamic: true, size: 262_144, timeoutMs: denialSeconds * 1000 } as const;
 
 /** Defines one family's sets. A `classid` identifies a rule set or a peer group (see grants.ts). */
 function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
@@ -52,7 +52,7 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     /** Peer group members: single addresses, address ranges, and per-client addresses learned from DNS. */
     peers: { key: ["classid", address] },
     blocks: { key: ["classid", address], interval: true },
-    learnt: { key: ["classid", address, address], ...remembering, timeoutMs: learntSeconds * 1000 },
+    learnt: { key: ["classid", address, address], ...dynamicSet, timeoutMs: learnedSeconds * 1000 },
     /** Addresses on Docker's gateway bridge that are excluded from a group's ranges. */
     excepted: { key: ["classid", address] },
     /** The peer group allowed on an isolated container's published port, for one host address or all. */
@@ -68,13 +68,13 @@ function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
     /** The subnets of the networks with policies. */
     subnets: { key: [address], interval: true },
     /** Recently denied connections (client, server, protocol, port), each with a counter. */
-    refused: { key: [address, address, "inet_proto", "inet_service"], ...remembering },
-    /** Per-source state for {@link refusalLimit}, and the number of packets that exceeded it. */
-    quota: { key: [address], ...remembering },
-    lost: { key: [address], ...remembering },
+    refused: { key: [address, address, "inet_proto", "inet_service"], ...dynamicSet },
+    /** Per-source state for {@link denialLimit}, and the number of packets that exceeded it. */
+    quota: { key: [address], ...dynamicSet },
+    lost: { key: [address], ...dynamicSet },
     /** Like `quota` and `lost`, but shared by all external clients of a server. */
-    outerQuota: { key: [address], ...remembering },
-    outerLost: { key: [address], ...remembering },
+    outerQuota: { key: [address], ...dynamicSet },
+    outerLost: { key: [address], ...dynamicSet },
   } as const satisfies Readonly<Record<string, nftables.SetType>>;
 }
 
@@ -128,8 +128,8 @@ type Chains = Readonly<Record<string, readonly (readonly nftables.Clause[])[]>>;
 function memberRules(family: Family, address: nftables.Term): readonly nftables.Clause[][] {
   const key = concat(number, address);
   return [
-    [match(key, "in", set(`peers${family}`)), goBack],
-    [match(key, "in", set(`blocks${family}`)), match(key, "!=", set(`excepted${family}`)), goBack],
+    [match(key, "in", set(`peers${family}`)), ret],
+    [match(key, "in", set(`blocks${family}`)), match(key, "!=", set(`excepted${family}`)), ret],
   ];
 }
 
@@ -142,7 +142,7 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   const isMember = [
     ...memberRules(family, peer),
     ...(direction === "egress"
-      ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), goBack]]
+      ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), ret]]
       : []),
   ];
   // Allow routing mesh traffic from other nodes. The sending node has already checked the real client, and
@@ -150,7 +150,7 @@ function directionChains(family: Family, direction: "egress" | "ingress"): Chain
   const isByMesh = [
     match(client, "in", set(`nodes${family}`)),
     match(concat(server, ...port), "in", set(`meshed${family}`)),
-    goBack,
+    ret,
   ];
   return {
     [name]: [
@@ -175,10 +175,10 @@ const serverPorts = { from: 0, to: 32_767 } as const;
 function familyChains(family: Family): Chains {
   const { client, server, source, destination } = endsIn(family);
   const of = (name: string) => `${name}${family}`;
-  const remember = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
-  const rememberFor = (payer: nftables.Term, quota: string, lost: string) => [
-    [insert("update", of(quota), payer, refusalLimit), remember, drop],
-    [insert("update", of(lost), payer, { kind: "counter" })],
+  const record = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
+  const recordFor = (key: nftables.Term, quota: string, lost: string) => [
+    [insert("update", of(quota), key, denialLimit), record, drop],
+    [insert("update", of(lost), key, { kind: "counter" })],
     [drop],
   ];
   return {
@@ -206,21 +206,21 @@ function familyChains(family: Family): Chains {
     ],
     // ICMP errors can carry data, so a container may send them only for its own connections.
     [of("related")]: [
-      [match(concat(source, source), "!=", set(of("same"))), goBack],
-      [match(concat(source, client), "in", set(of("same"))), goBack],
-      [match(concat(source, server), "in", set(of("same"))), goBack],
+      [match(concat(source, source), "!=", set(of("same"))), ret],
+      [match(concat(source, client), "in", set(of("same"))), ret],
+      [match(concat(source, server), "in", set(of("same"))), ret],
       [drop],
     ],
     ...directionChains(family, "egress"),
     ...directionChains(family, "ingress"),
     [of("proxy")]: [...memberRules(family, source), [goTo(of("refuse"))]],
     [of("refuse")]: [
-      [match(concat(client, server, ...port), "in", set(of("refused"))), remember, drop],
+      [match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
       [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
-      ...rememberFor(client, "quota", "lost"),
+      ...recordFor(client, "quota", "lost"),
     ],
     // An external host can spoof any number of addresses, so a server's external clients share one limit.
-    [of("refuse-outsider")]: rememberFor(server, "outerQuota", "outerLost"),
+    [of("refuse-outsider")]: recordFor(server, "outerQuota", "outerLost"),
   };
 }
 
@@ -234,10 +234,10 @@ const families = [4, 6] as const;
  */
 function proxiedRules(family: Family): readonly nftables.Clause[][] {
   const { isOfFamily, destination } = endsIn(family);
-  const called = [meta("l4proto"), payload("th dport")] as const;
+  const target = [meta("l4proto"), payload("th dport")] as const;
   return [
-    [isOfFamily, lookUp(concat(destination, ...called), `proxied${family}`), jump(`proxy${family}`)],
-    [isOfFamily, lookUp(concat(...called), `any${family}`), jump(`proxy${family}`)],
+    [isOfFamily, lookUp(concat(destination, ...target), `proxied${family}`), jump(`proxy${family}`)],
+    [isOfFamily, lookUp(concat(...target), `any${family}`), jump(`proxy${family}`)],
   ];
 }
 
@@ -299,12 +299,12 @@ export const policyTable: NftTableObject = {
 export const element = elementOf(policyTableName, sets);
 
 /** Returns the element that adds a resolved address to a group, only for the client that resolved it. */
-export function learntAddress(group: number, server: IpAddress, client: IpAddress): NftElementObject {
+export function learnedAddress(group: number, server: IpAddress, client: IpAddress): NftElementObject {
   return element(`learnt${familyOf(server)}`, [group, server, client]);
 }
 
 /** The sets that record denied connections, represented as elements with an empty key. */
-export const refusalSets = {
+export const denialSets = {
   refused: families.map((family) => element(`refused${family}`, [])),
   lost: families.map((family) => element(`lost${family}`, [])),
   outerLost: families.map((family) => element(`outerLost${family}`, [])),

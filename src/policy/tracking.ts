@@ -2,7 +2,7 @@ import { familyOf, type IpAddress, type MacAddress } from "../core/index.ts";
 import { hostNetns, type KernelObject } from "../kernel/index.ts";
 import { element, policyTable } from "./tables.ts";
 
-export interface Bridge {
+export interface TrackedBridge {
   readonly name: string;
   /** This node's MAC address. Set only for overlay networks. */
   readonly nodeMac?: MacAddress | undefined;
@@ -13,7 +13,7 @@ export interface Bridge {
  * IP rules. `nodes` lists the other nodes' addresses on the network.
  */
 export function planTracking(
-  { name, nodeMac }: Bridge,
+  { name, nodeMac }: TrackedBridge,
   nodes: readonly IpAddress[],
 ): readonly KernelObject[] {
   const zones =

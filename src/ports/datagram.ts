@@ -54,7 +54,7 @@ const pktinfo6: PacketInfo = {
 const packetInfos: readonly PacketInfo[] = [{ ...pktinfo4, at: 40 }, pktinfo6, pktinfo4];
 
 /** The sender and the destination address of a datagram. */
-export interface Origin {
+export interface DatagramOrigin {
   /** Unique per pair of sender and destination address. */
   readonly key: string;
   /** The sender as a struct sockaddr. */
@@ -72,7 +72,7 @@ export class Datagram {
   readonly #control: Buffer;
 
   constructor() {
-    const { bytes, address } = sys.fixedMemory(payloadAt + maxPayload);
+    const { bytes, address } = sys.pinnedMemory(payloadAt + maxPayload);
     this.#memory = bytes;
     this.#name = bytes.subarray(nameAt, nameAt + nameBytes);
     this.#control = bytes.subarray(controlAt, controlAt + controlBytes);
@@ -90,7 +90,7 @@ export class Datagram {
     return sys.recvmsgNow(fd, this.#memory);
   }
 
-  /** Returns the {@link Origin.key} of the last received datagram. */
+  /** Returns the {@link DatagramOrigin.key} of the last received datagram. */
   originKey(): string {
     // The port and address, plus the flow info and scope ID for IPv6.
     const sender = this.#name.toString("latin1", 2, this.#isIpv6() ? nameBytes : 8);
@@ -101,14 +101,14 @@ export class Datagram {
   }
 
   /** Returns the origin of the last received datagram. `key` is the result of {@link originKey}. */
-  origin(key: string): Origin {
+  origin(key: string): DatagramOrigin {
     const name = Buffer.from(this.#name.subarray(0, this.#memory.readUInt32LE(nameLengthAt)));
     const info = this.#packetInfo();
-    return { key, name, control: info && this.#answerControl(info) };
+    return { key, name, control: info && this.#replyControl(info) };
   }
 
   /** Sends `length` payload bytes to the origin. Returns false if it would block. Throws KernelError. */
-  answer(fd: number, { name, control }: Origin, length: number): boolean {
+  reply(fd: number, { name, control }: DatagramOrigin, length: number): boolean {
     name.copy(this.#name);
     control?.copy(this.#control);
     this.#setLengths(name.length, control?.length ?? 0, length);
@@ -137,7 +137,7 @@ export class Datagram {
     );
   }
 
-  #answerControl({ at, bytes, indexAt, addressAt, addressBytes }: PacketInfo): Buffer {
+  #replyControl({ at, bytes, indexAt, addressAt, addressBytes }: PacketInfo): Buffer {
     // Control messages are padded to a multiple of 8 bytes.
     const control = Buffer.from(this.#control.subarray(at, at + cmsgHeaderBytes + ((bytes + 7) & ~7)));
     const data = control.subarray(cmsgHeaderBytes);

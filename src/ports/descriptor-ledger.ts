@@ -1,11 +1,11 @@
 import { sys } from "../kernel/index.ts";
 
 /** The default per-process file descriptor limit (fs.nr_open). Higher descriptors are not tracked. */
-const highest = 1 << 20;
+const maxFds = 1 << 20;
 
 /** Allocates the shared memory for an empty ledger. */
 export function newLedgerMemory(): SharedArrayBuffer {
-  return new SharedArrayBuffer(highest / 8);
+  return new SharedArrayBuffer(maxFds / 8);
 }
 
 /**
@@ -22,7 +22,7 @@ export class DescriptorLedger {
 
   /** Records a newly opened descriptor and returns it. */
   own(fd: number): number {
-    if (fd < highest) Atomics.or(this.#bits, fd >> 5, 1 << (fd & 31));
+    if (fd < maxFds) Atomics.or(this.#bits, fd >> 5, 1 << (fd & 31));
     return fd;
   }
 
@@ -30,7 +30,7 @@ export class DescriptorLedger {
   close(fd: number): void {
     // Clear the bit first, so that a crash in between only leaks the descriptor. In the reverse order, the
     // parent might close a descriptor number that another thread has already reused.
-    if (fd < highest) Atomics.and(this.#bits, fd >> 5, ~(1 << (fd & 31)));
+    if (fd < maxFds) Atomics.and(this.#bits, fd >> 5, ~(1 << (fd & 31)));
     sys.close(fd);
   }
 

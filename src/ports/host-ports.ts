@@ -1,7 +1,7 @@
 import { type IpAddress, throwAll, WeftError } from "../core/index.ts";
 import { type EphemeralSettings, portsAfter } from "./ephemeral-ports.ts";
-import { formatHostPort, type HostPort, type Refusal, refusalError } from "./port-binding.ts";
-import { PortBook } from "./port-book.ts";
+import { type BindFailure, bindError, formatHostPort, type HostPort } from "./port-binding.ts";
+import { PortTable } from "./port-book.ts";
 import type { PortProtocol } from "./port-protocol.ts";
 import type { PortBinding, PortRange, PortSpec } from "./port-records.ts";
 import type { PortSockets } from "./port-sockets.ts";
@@ -71,7 +71,7 @@ export class HostPorts {
   readonly #sockets: PortSockets;
   readonly #settings: () => EphemeralSettings;
   readonly #onReserve: () => void;
-  readonly #book = new PortBook<Reservation>();
+  readonly #table = new PortTable<Reservation>();
   readonly #last: Map<PortProtocol, number>;
   #isInBatch = false;
 
@@ -89,17 +89,17 @@ export class HostPorts {
 
   /** All reserved ports. */
   get bindings(): readonly PortBinding[] {
-    return [...this.#book.values()].map(({ binding }) => binding);
+    return [...this.#table.values()].map(({ binding }) => binding);
   }
 
   /** Number of reserved ports. */
   get size(): number {
-    return this.#book.size;
+    return this.#table.size;
   }
 
   /** Whether `owner` has reserved exactly this address and port. */
   has(owner: PortOwner, hostPort: HostPort): boolean {
-    return this.#book.get(hostPort)?.owner === owner;
+    return this.#table.get(hostPort)?.owner === owner;
   }
 
   /**
@@ -157,7 +157,7 @@ export class HostPorts {
     const taken: TakenPort[] = [];
     const reserved: PortBinding[] = [];
     const isReserved = (binding: PortBinding) => {
-      const reservation = this.#book.get(binding);
+      const reservation = this.#table.get(binding);
       return reservation?.owner === owner && reservation.binding.port === binding.port;
     };
     const missing = bindings.filter((binding) => !isReserved(binding));
@@ -172,7 +172,7 @@ export class HostPorts {
             reserved.push(...missing.slice(at, at + outcome));
             at += outcome;
           } else {
-            if (!isReserved(one)) taken.push({ binding: one, reason: refusalError(outcome) });
+            if (!isReserved(one)) taken.push({ binding: one, reason: bindError(outcome) });
             at++;
           }
         }
@@ -192,9 +192,9 @@ export class HostPorts {
     const errors: unknown[] = [];
     const sockets = new Set<SharedSocket>();
     for (const binding of bindings) {
-      const reservation = this.#book.get(binding);
+      const reservation = this.#table.get(binding);
       if (reservation?.owner !== owner) continue;
-      this.#book.delete(binding);
+      this.#table.delete(binding);
       reservation.socket.reservations.delete(reservation);
       sockets.add(reservation.socket);
     }
@@ -214,7 +214,7 @@ export class HostPorts {
   releaseAllocated(owner: PortOwner, bindings: readonly PortBinding[]): void {
     this.release(
       owner,
-      bindings.filter((binding) => this.#book.get(binding)?.binding === binding),
+      bindings.filter((binding) => this.#table.get(binding)?.binding === binding),
     );
   }
 
@@ -223,14 +223,14 @@ export class HostPorts {
    * released. Throws INTERNAL if the port is not reserved.
    */
   socketOf(owner: PortOwner, binding: PortBinding): PortSocket {
-    const reservation = this.#book.get(binding);
+    const reservation = this.#table.get(binding);
     if (reservation?.owner === owner) return reservation.socket;
     throw new WeftError("INTERNAL", `the host port ${formatHostPort(binding)} is not reserved`);
   }
 
   /** Releases all ports. */
   close(): void {
-    const owners = new Set([...this.#book.values()].map(({ owner }) => owner));
+    const owners = new Set([...this.#table.values()].map(({ owner }) => owner));
     for (const owner of owners) this.release(owner, this.bindings);
   }
 
@@ -249,8 +249,8 @@ export class HostPorts {
 
   #allocateExactly(claimant: Claimant, request: PortRequest, hostPort: number): readonly PortBinding[] {
     const bindings = bindingsOf(request, hostPort);
-    const refusal = this.#takeAll(claimant, bindings);
-    if (refusal !== undefined) throw refusalError(refusal);
+    const failure = this.#takeAll(claimant, bindings);
+    if (failure !== undefined) throw bindError(failure);
     return bindings;
   }
 
@@ -276,9 +276,9 @@ export class HostPorts {
   ): readonly PortBinding[] {
     for (const hostPort of ports) {
       const bindings = bindingsOf(request, hostPort);
-      const refusal = this.#takeAll(claimant, bindings);
-      if (refusal === undefined) return bindings;
-      if (refusal.why === "no-address") throw refusalError(refusal); // no other port would help
+      const failure = this.#takeAll(claimant, bindings);
+      if (failure === undefined) return bindings;
+      if (failure.why === "no-address") throw bindError(failure); // no other port would help
     }
     const where = request.hostAddresses.join(" and ");
     throw new WeftError(
@@ -288,7 +288,7 @@ export class HostPorts {
   }
 
   /** Reserves all bindings or none. Returns the reason if one cannot be reserved. */
-  #takeAll(claimant: Claimant, bindings: readonly PortBinding[]): Refusal | undefined {
+  #takeAll(claimant: Claimant, bindings: readonly PortBinding[]): BindFailure | undefined {
     let taken = 0;
     try {
       for (let one = bindings[taken]; one !== undefined; one = bindings[taken]) {
@@ -307,13 +307,13 @@ export class HostPorts {
    * both, saving time and a descriptor. Returns the number of bindings reserved, or the reason for the
    * failure.
    */
-  #takeNext(claimant: Claimant, one: PortBinding, next: PortBinding | undefined): 1 | 2 | Refusal {
-    if (next !== undefined && this.#takeBoth(claimant, one, next)) return 2;
+  #takeNext(claimant: Claimant, one: PortBinding, next: PortBinding | undefined): 1 | 2 | BindFailure {
+    if (next !== undefined && this.#takeDualStack(claimant, one, next)) return 2;
     return this.#take(claimant, one) ?? 1;
   }
 
-  #take({ owner, isSetAside, early }: Claimant, binding: PortBinding): Refusal | undefined {
-    if (this.#book.conflicts(binding) || isSetAside(binding)) return { hostPort: binding, why: "published" };
+  #take({ owner, isSetAside, early }: Claimant, binding: PortBinding): BindFailure | undefined {
+    if (this.#table.conflicts(binding) || isSetAside(binding)) return { hostPort: binding, why: "published" };
     const opened = this.#sockets.open(binding, { early });
     if (opened.kind !== "open") return { hostPort: binding, why: opened.kind };
     this.#record(owner, opened.fd, [binding]);
@@ -321,15 +321,15 @@ export class HostPorts {
   }
 
   /** Reserves a matching pair of IPv4 and IPv6 bindings with one socket. Returns false if it cannot. */
-  #takeBoth({ owner, isSetAside }: Claimant, four: PortBinding, six: PortBinding): boolean {
-    const { protocol, hostPort } = four;
-    if (protocol === "sctp" || protocol !== six.protocol || hostPort !== six.hostPort) return false;
-    if (four.hostAddress !== "0.0.0.0" || six.hostAddress !== "::") return false;
-    if (this.#book.conflicts(four) || this.#book.conflicts(six)) return false;
-    if (isSetAside(four) || isSetAside(six)) return false;
-    const fd = this.#sockets.openBoth({ protocol, hostPort });
+  #takeDualStack({ owner, isSetAside }: Claimant, v4: PortBinding, v6: PortBinding): boolean {
+    const { protocol, hostPort } = v4;
+    if (protocol === "sctp" || protocol !== v6.protocol || hostPort !== v6.hostPort) return false;
+    if (v4.hostAddress !== "0.0.0.0" || v6.hostAddress !== "::") return false;
+    if (this.#table.conflicts(v4) || this.#table.conflicts(v6)) return false;
+    if (isSetAside(v4) || isSetAside(v6)) return false;
+    const fd = this.#sockets.openDualStack({ protocol, hostPort });
     if (fd === undefined) return false;
-    this.#record(owner, fd, [four, six]);
+    this.#record(owner, fd, [v4, v6]);
     return true;
   }
 
@@ -339,17 +339,17 @@ export class HostPorts {
       if (binding === undefined) continue;
       const reservation = { binding, owner, socket };
       socket.reservations.add(reservation);
-      this.#book.add(binding, reservation);
+      this.#table.add(binding, reservation);
     }
   }
 
   /** Rebinds the remaining ports of a shared socket individually, which frees the released port. */
   #splitSocket(shared: number, remaining: readonly Reservation[]): void {
-    for (const { binding } of remaining) this.#book.delete(binding);
+    for (const { binding } of remaining) this.#table.delete(binding);
     this.#sockets.close(shared);
     for (const { binding, owner } of remaining) {
-      const refusal = this.#take({ owner, isSetAside: noneSetAside, early: true }, binding);
-      if (refusal !== undefined) throw refusalError(refusal); // another process took the port in between
+      const failure = this.#take({ owner, isSetAside: noneSetAside, early: true }, binding);
+      if (failure !== undefined) throw bindError(failure); // another process took the port in between
     }
   }
 }

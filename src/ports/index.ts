@@ -10,12 +10,12 @@ export { MemoryPortProxies } from "./memory-port-proxies.ts";
 export { MemoryPortSockets } from "./memory-port-sockets.ts";
 export { ObservedPortSockets } from "./observed-port-sockets.ts";
 export {
+  bindError,
   formatHostPort,
   formatSocketAddress,
   type HostPort,
   isUnspecified,
   type PublishedPort,
-  refusalError,
 } from "./port-binding.ts";
 export { hostPortsConflict } from "./port-book.ts";
 export type { PortProtocol } from "./port-protocol.ts";

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { addressToBytes, type IpAddress, isIpv4 } from "../core/index.ts";
 import { inNetns, isKernelError, openNetns, socketAddress, sys } from "../kernel/index.ts";
 import { formatHostPort, type HostPort } from "./port-binding.ts";
-import type { BothFamilies, OpenedPort, PortSockets } from "./port-sockets.ts";
+import type { DualStackPort, OpenedPort, PortSockets } from "./port-sockets.ts";
 
 /** The listen(2) backlog. The kernel caps it at net.core.somaxconn. */
 const backlog = 4096;
@@ -16,8 +16,8 @@ const manyPorts = 64;
 export class LinuxPortSockets implements PortSockets {
   readonly #netnsPath: string;
   /** The default IPV6_V6ONLY value for new sockets (net.ipv6.bindv6only). Read once per batch. */
-  #usuallyOnlyIpv6: boolean | undefined;
-  #isThere = false;
+  #defaultV6Only: boolean | undefined;
+  #isInNetns = false;
 
   constructor(netnsPath: string) {
     this.#netnsPath = netnsPath;
@@ -25,18 +25,18 @@ export class LinuxPortSockets implements PortSockets {
 
   /** Runs `work` in the network namespace. Reentrant. Throws KernelError if the namespace is missing. */
   batch<T>(count: number, work: () => T): T {
-    if (this.#isThere) return work();
+    if (this.#isInNetns) return work();
     const netns = openNetns(this.#netnsPath);
-    this.#usuallyOnlyIpv6 = undefined;
+    this.#defaultV6Only = undefined;
     try {
       // `netns` took the lowest free descriptor number, so the sockets will be numbered after it.
       if (count >= manyPorts) sys.growDescriptorTable(netns + count);
       return inNetns(netns, () => {
-        this.#isThere = true;
+        this.#isInNetns = true;
         return work();
       });
     } finally {
-      this.#isThere = false;
+      this.#isInNetns = false;
       sys.close(netns);
     }
   }
@@ -53,7 +53,7 @@ export class LinuxPortSockets implements PortSockets {
       throw error;
     }
     try {
-      if (!isIpv4(hostPort.hostAddress)) this.#serveIpv4Too(fd, false);
+      if (!isIpv4(hostPort.hostAddress)) this.#setDualStack(fd, false);
       if (early) sys.setsockopt(fd, sys.IPPROTO_IP, sys.IP_FREEBIND, 1);
       reserve(fd, hostPort);
       return { kind: "open", fd };
@@ -68,12 +68,12 @@ export class LinuxPortSockets implements PortSockets {
     }
   }
 
-  openBoth({ protocol, hostPort }: BothFamilies): number | undefined {
+  openDualStack({ protocol, hostPort }: DualStackPort): number | undefined {
     const all = { protocol, hostAddress: unspecified6, hostPort };
     let fd: number | undefined;
     try {
       fd = openSocket(all);
-      this.#serveIpv4Too(fd, true);
+      this.#setDualStack(fd, true);
       // This option is on by default for IPv4 sockets, but not for IPv6 sockets.
       if (protocol === "udp") sys.setsockopt(fd, sys.IPPROTO_IP, sys.IP_MULTICAST_ALL, 1);
       reserve(fd, all);
@@ -90,9 +90,9 @@ export class LinuxPortSockets implements PortSockets {
   }
 
   /** Sets whether an IPv6 socket is dual-stack. Skips the system call if the default already matches. */
-  #serveIpv4Too(fd: number, too: boolean): void {
-    this.#usuallyOnlyIpv6 ??= sys.getsockoptNumber(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY) !== 0;
-    if (this.#usuallyOnlyIpv6 === too) sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, too ? 0 : 1);
+  #setDualStack(fd: number, dual: boolean): void {
+    this.#defaultV6Only ??= sys.getsockoptNumber(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY) !== 0;
+    if (this.#defaultV6Only === dual) sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, dual ? 0 : 1);
   }
 }
 

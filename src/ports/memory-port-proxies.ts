@@ -5,7 +5,7 @@ import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } f
 export class MemoryPortProxies implements PortProxies {
   readonly failures = new Events<WeftError>();
   readonly #served = new Map<string, PortProxy>();
-  #over: WeftError | undefined;
+  #closeReason: WeftError | undefined;
 
   /** The active proxies, keyed by ID. */
   get served(): ReadonlyMap<string, PortProxy> {
@@ -14,16 +14,16 @@ export class MemoryPortProxies implements PortProxies {
 
   async serve(proxies: readonly PortProxy[]): Promise<void> {
     this.#requireOpen();
-    const begun = new Map<string, PortProxy>();
+    const started = new Map<string, PortProxy>();
     for (const proxy of proxies) {
-      if (this.#served.has(proxy.id) || begun.has(proxy.id))
+      if (this.#served.has(proxy.id) || started.has(proxy.id))
         throw new WeftError(
           "OBJECT_CONFLICT",
           `the port proxy ${proxy.id} is already running: stop it first`,
         );
-      begun.set(proxy.id, proxy);
+      started.set(proxy.id, proxy);
     }
-    for (const [id, proxy] of begun) this.#served.set(id, proxy);
+    for (const [id, proxy] of started) this.#served.set(id, proxy);
   }
 
   async stop(ids: readonly string[]): Promise<void> {
@@ -37,19 +37,19 @@ export class MemoryPortProxies implements PortProxies {
   }
 
   async close(): Promise<void> {
-    this.#over ??= new WeftError("CONTROLLER_CLOSED", "the proxy service is closed");
+    this.#closeReason ??= new WeftError("CONTROLLER_CLOSED", "the proxy service is closed");
     this.#served.clear();
   }
 
   /** Simulates a crash of the worker thread. */
   crash(): void {
     const error = new WeftError("INTERNAL", "the proxies crashed, as the test requested");
-    this.#over = error;
+    this.#closeReason = error;
     this.#served.clear();
     this.failures.emit(error);
   }
 
   #requireOpen(): void {
-    if (this.#over !== undefined) throw this.#over;
+    if (this.#closeReason !== undefined) throw this.#closeReason;
   }
 }

@@ -1,14 +1,14 @@
 import type { IpAddress } from "../core/index.ts";
 import { formatHostPort, type HostPort, isUnspecified } from "./port-binding.ts";
-import { PortBook } from "./port-book.ts";
-import type { BothFamilies, OpenedPort, PortSockets } from "./port-sockets.ts";
+import { PortTable } from "./port-book.ts";
+import type { DualStackPort, OpenedPort, PortSockets } from "./port-sockets.ts";
 
-const addressesOfBoth = ["0.0.0.0" as IpAddress, "::" as IpAddress]; // valid literals
+const wildcards = ["0.0.0.0" as IpAddress, "::" as IpAddress]; // valid literals
 
 /** In-memory host ports for tests. Can simulate port conflicts and missing host addresses. */
 export class MemoryPortSockets implements PortSockets {
-  readonly #others = new PortBook<undefined>();
-  readonly #own = new PortBook<number>();
+  readonly #others = new PortTable<undefined>();
+  readonly #own = new PortTable<number>();
   readonly #open = new Map<number, readonly HostPort[]>();
   readonly #missing = new Set<IpAddress>();
   // Higher than any real descriptor, so that real system calls on these numbers fail.
@@ -58,8 +58,8 @@ export class MemoryPortSockets implements PortSockets {
     return { kind: "open", fd: this.#openAll([hostPort]) };
   }
 
-  openBoth(port: BothFamilies): number | undefined {
-    const both = addressesOfBoth.map((hostAddress) => ({ ...port, hostAddress }));
+  openDualStack(port: DualStackPort): number | undefined {
+    const both = wildcards.map((hostAddress) => ({ ...port, hostAddress }));
     return both.some((one) => this.#isTaken(one)) ? undefined : this.#openAll(both);
   }
 

@@ -9,13 +9,13 @@ interface Watch {
   readonly onReady: OnReady;
 }
 
-const eventsAtOnce = 256;
+const maxEvents = 256;
 
 /** A level-triggered epoll(7) wrapper. {@link wait} blocks the thread. */
 export class Poller {
   readonly fd = sys.epollCreate();
   readonly #watched = new Map<number, Watch>();
-  readonly #events = Buffer.alloc(eventsAtOnce * sys.epollEventBytes);
+  readonly #events = Buffer.alloc(maxEvents * sys.epollEventBytes);
   readonly #event = Buffer.alloc(sys.epollEventBytes);
   #serial = 0;
 

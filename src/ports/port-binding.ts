@@ -29,7 +29,7 @@ export function formatHostPort({ protocol, hostAddress, hostPort }: HostPort): s
 }
 
 /** Why a host port could not be reserved. */
-export interface Refusal {
+export interface BindFailure {
   readonly hostPort: HostPort;
   readonly why: "published" | "taken" | "no-address";
 }
@@ -39,7 +39,7 @@ export interface Refusal {
  * search for it (moby: daemon/libnetwork/portallocator/portallocator.go, alreadyAllocatedErr;
  * osallocator_linux.go, bindTCPOrUDP).
  */
-export function refusalError({ hostPort, why }: Refusal): WeftError {
+export function bindError({ hostPort, why }: BindFailure): WeftError {
   const details = { ...hostPort };
   if (why === "published") {
     const where = formatSocketAddress(hostPort.hostAddress, hostPort.hostPort);

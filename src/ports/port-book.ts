@@ -11,9 +11,9 @@ interface Entry<T> {
  * A table of reserved host ports. Conflicts follow the kernel's rule: an address conflicts with itself and
  * with its family's wildcard address (0.0.0.0 or ::). IPv4 and IPv6 never conflict.
  */
-export class PortBook<T> {
+export class PortTable<T> {
   /** Keyed by protocol, family and port. Most lists contain a single address. */
-  readonly #entries = new Map<Place, Entry<T>[]>();
+  readonly #entries = new Map<PortKey, Entry<T>[]>();
   #size = 0;
 
   /** Number of reserved host ports. */
@@ -23,34 +23,33 @@ export class PortBook<T> {
 
   /** Whether `wanted` conflicts with a reserved host port. */
   conflicts(wanted: HostPort): boolean {
-    const entries = this.#entries.get(placeOf(wanted));
+    const entries = this.#entries.get(keyOf(wanted));
     return entries?.some((one) => overlap(one.hostAddress, wanted.hostAddress)) === true;
   }
 
   /** Returns the value stored for an exact address and port match. */
   get(hostPort: HostPort): T | undefined {
-    return this.#entries.get(placeOf(hostPort))?.find((one) => one.hostAddress === hostPort.hostAddress)
-      ?.value;
+    return this.#entries.get(keyOf(hostPort))?.find((one) => one.hostAddress === hostPort.hostAddress)?.value;
   }
 
   /** Adds a host port. The caller must check for conflicts first. */
   add(hostPort: HostPort, value: T): void {
-    const place = placeOf(hostPort);
+    const key = keyOf(hostPort);
     const entry = { hostAddress: hostPort.hostAddress, value };
-    const entries = this.#entries.get(place);
-    if (entries === undefined) this.#entries.set(place, [entry]);
+    const entries = this.#entries.get(key);
+    if (entries === undefined) this.#entries.set(key, [entry]);
     else entries.push(entry);
     this.#size++;
   }
 
   /** Removes a host port. Does nothing if it is not recorded. */
   delete(hostPort: HostPort): void {
-    const place = placeOf(hostPort);
-    const entries = this.#entries.get(place);
+    const key = keyOf(hostPort);
+    const entries = this.#entries.get(key);
     const index = entries?.findIndex((one) => one.hostAddress === hostPort.hostAddress) ?? -1;
     if (entries === undefined || index < 0) return;
     entries.splice(index, 1);
-    if (entries.length === 0) this.#entries.delete(place);
+    if (entries.length === 0) this.#entries.delete(key);
     this.#size--;
   }
 
@@ -60,7 +59,7 @@ export class PortBook<T> {
 }
 
 export function hostPortsConflict(a: HostPort, b: HostPort): boolean {
-  return placeOf(a) === placeOf(b) && overlap(a.hostAddress, b.hostAddress);
+  return keyOf(a) === keyOf(b) && overlap(a.hostAddress, b.hostAddress);
 }
 
 /** Assumes that both addresses are in the same family. */
@@ -69,11 +68,11 @@ function overlap(a: IpAddress, b: IpAddress): boolean {
 }
 
 /** Protocol, family and port packed into a number, which is a faster Map key than a string. */
-type Place = number;
+type PortKey = number;
 
-const protocolPlaces: Readonly<Record<PortProtocol, number>> = { tcp: 0, udp: 1, sctp: 2 };
+const protocolIndex: Readonly<Record<PortProtocol, number>> = { tcp: 0, udp: 1, sctp: 2 };
 
-function placeOf({ protocol, hostAddress, hostPort }: HostPort): Place {
+function keyOf({ protocol, hostAddress, hostPort }: HostPort): PortKey {
   const family = familyOf(hostAddress) === 4 ? 0 : 1;
-  return (protocolPlaces[protocol] * 2 + family) * (maxPort + 1) + hostPort;
+  return (protocolIndex[protocol] * 2 + family) * (maxPort + 1) + hostPort;
 }

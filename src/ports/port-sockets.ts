@@ -10,7 +10,7 @@ export type OpenedPort =
   | { readonly kind: "no-address" };
 
 /** The same port on 0.0.0.0 and ::. */
-export interface BothFamilies {
+export interface DualStackPort {
   readonly protocol: "tcp" | "udp";
   readonly hostPort: number;
 }
@@ -29,7 +29,7 @@ export interface PortSockets {
    * Returns undefined on failure; call {@link open} per family to find out why. Throws KernelError for
    * failures not specific to this port.
    */
-  openBoth(port: BothFamilies): number | undefined;
+  openDualStack(port: DualStackPort): number | undefined;
   /** Releases a port. */
   close(fd: number): void;
 }

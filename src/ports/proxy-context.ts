@@ -51,4 +51,4 @@ export interface ProxyContext {
 }
 
 /** Transient socket(2) and accept(2) errors caused by running out of descriptors or memory. */
-export const shortages = ["EMFILE", "ENFILE", "ENOBUFS", "ENOMEM"] as const;
+export const resourceErrors = ["EMFILE", "ENFILE", "ENOBUFS", "ENOMEM"] as const;

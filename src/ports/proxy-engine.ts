@@ -6,7 +6,7 @@ import { Poller } from "./poller.ts";
 import { newProxyCounters, type PortProxy, type ProxyStats } from "./port-proxies.ts";
 import type { ProxyContext, ProxyLimits } from "./proxy-context.ts";
 import { TcpProxy, type TcpProxyShared } from "./tcp-proxy.ts";
-import { endIdleSessions, UdpProxy, type UdpProxyShared } from "./udp-proxy.ts";
+import { expireSessions, UdpProxy, type UdpProxyShared } from "./udp-proxy.ts";
 
 /** Interval between timeout checks, which run only while something can time out. */
 const sweepMs = 1000;
@@ -34,18 +34,18 @@ export class ProxyEngine {
     init.descriptors.own(poller.fd);
     const context = { ...init, poller, counters: newProxyCounters() };
     this.#context = context;
-    this.#tcp = { context, connections: new Set(), connecting: new Set(), heldBack: new Set() };
+    this.#tcp = { context, connections: new Set(), connecting: new Set(), paused: new Set() };
     this.#udp = { context, sessions: new Set(), datagram: new Datagram() };
   }
 
   /** Calls `onWake` whenever `fd` is readable. */
-  wakeBy(fd: number, onWake: () => void): void {
+  wakeOn(fd: number, onWake: () => void): void {
     this.#context.poller.add(fd, sys.EPOLLIN, onWake);
   }
 
   /** Starts the proxies, rolling back if any of them fails. Throws OBJECT_CONFLICT or KERNEL. */
   serve(proxies: readonly PortProxy[]): void {
-    const begun: string[] = [];
+    const started: string[] = [];
     try {
       for (const proxy of proxies) {
         if (this.#proxies.has(proxy.id))
@@ -57,10 +57,10 @@ export class ProxyEngine {
           proxy.id,
           proxy.protocol === "tcp" ? new TcpProxy(proxy, this.#tcp) : new UdpProxy(proxy, this.#udp),
         );
-        begun.push(proxy.id);
+        started.push(proxy.id);
       }
     } catch (error) {
-      this.stop(begun);
+      this.stop(started);
       throw error;
     }
   }
@@ -76,7 +76,7 @@ export class ProxyEngine {
   /** Waits up to `timeoutMs` (-1 for no limit) for events, handles them, and returns the event count. */
   step(timeoutMs: number): number {
     const ready = this.#context.poller.wait(this.#waitMs(timeoutMs));
-    if (this.#isWaiting() && this.#context.now() >= this.#nextSweep) this.#sweep();
+    if (this.#needsSweep() && this.#context.now() >= this.#nextSweep) this.#sweep();
     return ready;
   }
 
@@ -96,12 +96,12 @@ export class ProxyEngine {
     this.#context.descriptors.close(this.#context.poller.fd);
   }
 
-  #isWaiting(): boolean {
-    return this.#tcp.connecting.size + this.#tcp.heldBack.size + this.#udp.sessions.size > 0;
+  #needsSweep(): boolean {
+    return this.#tcp.connecting.size + this.#tcp.paused.size + this.#udp.sessions.size > 0;
   }
 
   #waitMs(timeoutMs: number): number {
-    if (!this.#isWaiting()) return timeoutMs;
+    if (!this.#needsSweep()) return timeoutMs;
     const untilSweep = Math.max(0, Math.ceil(this.#nextSweep - this.#context.now()));
     return timeoutMs < 0 ? untilSweep : Math.min(timeoutMs, untilSweep);
   }
@@ -116,7 +116,7 @@ export class ProxyEngine {
     }
     // Retry paused ports, since descriptors or memory may have been freed even if no proxied connection has
     // closed.
-    for (const proxy of [...this.#tcp.heldBack]) proxy.resume();
-    endIdleSessions(this.#udp);
+    for (const proxy of [...this.#tcp.paused]) proxy.resume();
+    expireSessions(this.#udp);
   }
 }

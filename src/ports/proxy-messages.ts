@@ -17,10 +17,10 @@ export interface ProxyWorkerStart {
   /** Path of the network namespace from which the proxies connect to targets. */
   readonly netnsPath: string;
   readonly limits: ProxyLimits;
-  /** An eventfd(2) used to wake the worker after posting a message or setting {@link ending}. */
+  /** An eventfd(2) used to wake the worker after posting a message or setting {@link exiting}. */
   readonly wakeFd: number;
   /** A shared flag, set to 1 to make the thread exit immediately because the process is exiting. */
-  readonly ending: Int32Array;
+  readonly exiting: Int32Array;
   /** Memory for the `DescriptorLedger`, which lets the service close a crashed worker's descriptors. */
   readonly ledger: SharedArrayBuffer;
 }

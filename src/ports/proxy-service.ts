@@ -38,8 +38,8 @@ export class ProxyService implements PortProxies {
   private constructor(program: URL, start: ProxyWorkerStart) {
     const wake = () => void writeSync(start.wakeFd, one64);
     // process.exit() waits for all threads but cannot interrupt one that is blocked in epoll_wait(2).
-    const endThread = () => {
-      Atomics.store(start.ending, 0, 1);
+    const stopThread = () => {
+      Atomics.store(start.exiting, 0, 1);
       wake();
     };
     this.#thread = new WorkerThread(program, {
@@ -47,13 +47,13 @@ export class ProxyService implements PortProxies {
       workerData: start,
       wake,
       onExit: (crash) => {
-        process.removeListener("exit", endThread);
+        process.removeListener("exit", stopThread);
         new DescriptorLedger(start.ledger).closeAll();
         sys.close(start.wakeFd);
         if (crash !== undefined) this.failures.emit(crash);
       },
     });
-    process.once("exit", endThread);
+    process.once("exit", stopThread);
   }
 
   /**
@@ -65,7 +65,7 @@ export class ProxyService implements PortProxies {
       netnsPath: hostNetnsPath,
       limits: init.limits ?? proxyLimits(descriptorLimit()),
       wakeFd: sys.eventfd(),
-      ending: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
+      exiting: new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT)),
       ledger: newLedgerMemory(),
     };
     let service: ProxyService;

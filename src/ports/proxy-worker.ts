@@ -13,16 +13,16 @@ import type { ProxyRequest, ProxyWorkerStart, ToProxyWorker } from "./proxy-mess
 
 const port = parentPort;
 if (port === null) throw new WeftError("INTERNAL", "proxy-worker runs in a worker thread only");
-const { netnsPath, limits, wakeFd, ending, ledger }: ProxyWorkerStart = workerData; // ProxyService always sets it
+const { netnsPath, limits, wakeFd, exiting, ledger }: ProxyWorkerStart = workerData; // ProxyService always sets it
 const counter = Buffer.alloc(8);
 let closed = false;
 
 enterNamespace(netnsPath);
 const descriptors = new DescriptorLedger(ledger);
 const engine = new ProxyEngine({ descriptors, limits, now: () => performance.now() });
-engine.wakeBy(wakeFd, handleMessages);
+engine.wakeOn(wakeFd, handleMessages);
 post({ kind: "ready" });
-while (!closed && Atomics.load(ending, 0) === 0) engine.step(-1);
+while (!closed && Atomics.load(exiting, 0) === 0) engine.step(-1);
 port.close();
 
 function enterNamespace(path: string): void {
@@ -43,11 +43,11 @@ function handleMessages(): void {
   while (port !== null && !closed) {
     const received: { message: readonly ToProxyWorker[] } | undefined = receiveMessageOnPort(port);
     if (received === undefined) return;
-    for (const request of received.message) answer(request);
+    for (const request of received.message) respond(request);
   }
 }
 
-function answer(request: ToProxyWorker): void {
+function respond(request: ToProxyWorker): void {
   const { call } = request;
   try {
     post({ kind: "done", call, result: perform(request) });

@@ -4,7 +4,7 @@ import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } f
 /** An in-flight request and the service that it was sent to. */
 interface SentRequest {
   readonly service: PortProxies;
-  readonly answer: Promise<void>;
+  readonly response: Promise<void>;
 }
 
 /**
@@ -27,12 +27,12 @@ export class RestartingProxies implements PortProxies {
 
   /** If the service crashes before responding, retries once with its replacement. */
   async serve(proxies: readonly PortProxy[]): Promise<void> {
-    const { service, answer } = await this.#send(proxies);
+    const { service, response } = await this.#send(proxies);
     try {
-      await answer;
+      await response;
     } catch (error) {
       if (this.#closed || this.#service === service) throw error;
-      await (await this.#send(proxies)).answer;
+      await (await this.#send(proxies)).response;
     }
   }
 
@@ -42,14 +42,14 @@ export class RestartingProxies implements PortProxies {
    */
   #send(proxies: readonly PortProxy[]): Promise<SentRequest> {
     return this.#exclusively(async () => {
-      const service = await this.#startedService();
-      const former = proxies.map(({ id }) => this.#served.get(id));
+      const service = await this.#ensureService();
+      const previous = proxies.map(({ id }) => this.#served.get(id));
       for (const proxy of proxies) this.#served.set(proxy.id, proxy);
-      const answer = service.serve(proxies).catch((error: unknown) => {
-        for (const [i, proxy] of proxies.entries()) this.#restoreEntry(proxy, former[i]);
+      const response = service.serve(proxies).catch((error: unknown) => {
+        for (const [i, proxy] of proxies.entries()) this.#restoreEntry(proxy, previous[i]);
         throw error;
       });
-      return { service, answer };
+      return { service, response };
     });
   }
 
@@ -60,7 +60,7 @@ export class RestartingProxies implements PortProxies {
   prestart(): void {
     if (this.#service !== undefined || this.#prestarting || this.#closed) return;
     this.#prestarting = true;
-    this.#exclusively(() => this.#startedService())
+    this.#exclusively(() => this.#ensureService())
       .catch(() => {}) // serve() retries and reports the error
       .finally(() => {
         this.#prestarting = false;
@@ -95,14 +95,14 @@ export class RestartingProxies implements PortProxies {
   }
 
   /** Rolls back the entry for a proxy that the service rejected, unless it has changed again since. */
-  #restoreEntry(refused: PortProxy, former: PortProxy | undefined): void {
-    if (this.#served.get(refused.id) !== refused) return;
-    if (former === undefined) this.#served.delete(refused.id);
-    else this.#served.set(refused.id, former);
+  #restoreEntry(rejected: PortProxy, previous: PortProxy | undefined): void {
+    if (this.#served.get(rejected.id) !== rejected) return;
+    if (previous === undefined) this.#served.delete(rejected.id);
+    else this.#served.set(rejected.id, previous);
   }
 
   /** Returns the running service, or starts a new one and restores all ports on it. */
-  async #startedService(): Promise<PortProxies> {
+  async #ensureService(): Promise<PortProxies> {
     if (this.#service !== undefined) return this.#service;
     const service = await this.#start();
     service.failures.subscribe((error) => this.#handleCrash(service, error));
@@ -122,7 +122,7 @@ export class RestartingProxies implements PortProxies {
     this.#service = undefined;
     this.failures.emit(crash);
     this.#exclusively(async () => {
-      if (this.#served.size > 0) await this.#startedService();
+      if (this.#served.size > 0) await this.#ensureService();
     }).catch((error: unknown) => {
       if (error instanceof WeftError && !this.#closed) this.failures.emit(error);
     });

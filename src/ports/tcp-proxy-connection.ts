@@ -4,7 +4,7 @@ import { prepareTcp, resetWhenClosed, TcpSocket } from "./tcp-socket.ts";
 
 /** Bytes per copy, and the number of copies before yielding to other sockets. */
 const chunkBytes = 65_536;
-const chunksInTurn = 4;
+const maxChunks = 4;
 
 /** Scratch buffer shared by all connections. Unsent bytes stay in the source socket's receive queue. */
 const chunk = Buffer.alloc(chunkBytes);
@@ -37,7 +37,7 @@ export class TcpProxyConnection {
   readonly #out: Direction;
   readonly #onEnd: (connection: TcpProxyConnection) => void;
   #connecting = true;
-  #over = false;
+  #closed = false;
 
   /**
    * Connects the accepted socket `clientFd` to `targetAddress`, a struct sockaddr. Takes ownership of
@@ -71,12 +71,12 @@ export class TcpProxyConnection {
 
   /** Whether the connection to the target is still in progress. */
   get connecting(): boolean {
-    return this.#connecting && !this.#over;
+    return this.#connecting && !this.#closed;
   }
 
   /** Closes both sockets with a reset. */
   abort(): void {
-    if (this.#over) return;
+    if (this.#closed) return;
     resetWhenClosed(this.#client.fd);
     resetWhenClosed(this.#target.fd);
     this.#close();
@@ -114,7 +114,7 @@ export class TcpProxyConnection {
   #pump(socket: TcpSocket, events: number): void {
     const [reads, writes] = socket === this.#client ? [this.#in, this.#out] : [this.#out, this.#in];
     if (events & sys.EPOLLOUT) this.#copy(writes);
-    if (this.#over) return;
+    if (this.#closed) return;
     if (reads.ended || reads.blocked) {
       // We cannot read from this socket right now, so epoll would keep reporting the error or hangup in a
       // busy loop.
@@ -124,10 +124,10 @@ export class TcpProxyConnection {
     this.#updateEvents();
   }
 
-  /** Copies up to `chunksInTurn` chunks in one direction. Throws KernelError if either side fails. */
+  /** Copies up to `maxChunks` chunks in one direction. Throws KernelError if either side fails. */
   #copy(direction: Direction): void {
     direction.blocked = false;
-    for (let chunks = 0; chunks < chunksInTurn && !direction.ended && !direction.blocked; chunks++) {
+    for (let chunks = 0; chunks < maxChunks && !direction.ended && !direction.blocked; chunks++) {
       const length = sys.recvNow(direction.from.fd, chunk, "a proxied connection", sys.MSG_PEEK);
       if (length === undefined) return;
       if (length === 0) {
@@ -143,7 +143,7 @@ export class TcpProxyConnection {
   }
 
   #updateEvents(): void {
-    if (this.#over) return;
+    if (this.#closed) return;
     if (this.#in.ended && this.#out.ended) {
       this.#close();
       return;
@@ -153,7 +153,7 @@ export class TcpProxyConnection {
   }
 
   #close(): void {
-    this.#over = true;
+    this.#closed = true;
     for (const { fd } of [this.#client, this.#target]) {
       this.#context.poller.forget(fd);
       this.#context.descriptors.close(fd);

@@ -1,12 +1,12 @@
 import { WeftError } from "../core/index.ts";
 import { isKernelError, isMappedIpv4, sockaddrIn6Bytes, socketAddress, sys } from "../kernel/index.ts";
 import type { PortProxy } from "./port-proxies.ts";
-import { type ProxyContext, shortages } from "./proxy-context.ts";
+import { type ProxyContext, resourceErrors } from "./proxy-context.ts";
 import { TcpProxyConnection } from "./tcp-proxy-connection.ts";
 import { prepareTcp } from "./tcp-socket.ts";
 
 /** Maximum connections to accept before yielding to other sockets. */
-const acceptsInTurn = 64;
+const maxAccepts = 64;
 
 /** State shared by all TCP ports in an engine. */
 export interface TcpProxyShared {
@@ -15,7 +15,7 @@ export interface TcpProxyShared {
   /** Connections waiting for the target to accept, oldest first. Completed ones are removed lazily. */
   readonly connecting: Set<TcpProxyConnection>;
   /** Ports that stopped accepting because of a connection limit or descriptor or memory exhaustion. */
-  readonly heldBack: Set<TcpProxy>;
+  readonly paused: Set<TcpProxy>;
 }
 
 /** The address of the last accepted client. */
@@ -45,13 +45,13 @@ export class TcpProxy {
 
   /** Resumes accepting connections if the port was paused. */
   resume(): void {
-    if (this.#shared.heldBack.delete(this)) this.#shared.context.poller.change(this.#fd, sys.EPOLLIN);
+    if (this.#shared.paused.delete(this)) this.#shared.context.poller.change(this.#fd, sys.EPOLLIN);
   }
 
   /** Stops the proxy and, unless `keepsConnections` is set, closes its connections. */
   close(): void {
     this.#shared.context.poller.remove(this.#fd);
-    this.#shared.heldBack.delete(this);
+    this.#shared.paused.delete(this);
     if (this.#keepsConnections) return;
     for (const connection of [...this.#connections]) connection.abort();
   }
@@ -59,9 +59,9 @@ export class TcpProxy {
   #accept(): void {
     // Deferred until the first connection, because most ports never receive one through the proxy.
     if (!this.#prepared) prepareTcp(this.#fd);
-    for (let accepted = 0; accepted < acceptsInTurn; accepted++) {
-      if (!this.#hasRoom()) {
-        this.#holdBack();
+    for (let accepted = 0; accepted < maxAccepts; accepted++) {
+      if (!this.#canAccept()) {
+        this.#pause();
         return;
       }
       try {
@@ -72,8 +72,8 @@ export class TcpProxy {
         }
         this.#open(this.#shared.context.descriptors.own(fd));
       } catch (error) {
-        if (isKernelError(error, ...shortages)) {
-          this.#holdBack();
+        if (isKernelError(error, ...resourceErrors)) {
+          this.#pause();
           return;
         }
         // Safe to ignore: either the client disconnected before accept(2), or connecting to the target failed
@@ -99,11 +99,11 @@ export class TcpProxy {
     this.#shared.connections.delete(connection);
     this.#shared.connecting.delete(connection);
     this.resume();
-    const [next] = this.#shared.heldBack;
+    const [next] = this.#shared.paused;
     next?.resume(); // it may have been paused by the global limit
   }
 
-  #hasRoom(): boolean {
+  #canAccept(): boolean {
     const { limits } = this.#shared.context;
     return (
       this.#connections.size < limits.maxConnectionsPerPort &&
@@ -111,9 +111,9 @@ export class TcpProxy {
     );
   }
 
-  #holdBack(): void {
+  #pause(): void {
     this.#shared.context.counters.heldBack++;
-    this.#shared.heldBack.add(this);
+    this.#shared.paused.add(this);
     this.#shared.context.poller.change(this.#fd, 0);
   }
 }

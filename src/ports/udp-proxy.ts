@@ -1,11 +1,11 @@
 import { WeftError } from "../core/index.ts";
 import { isKernelError, isMappedIpv4, socketAddress, sys } from "../kernel/index.ts";
-import type { Datagram, Origin } from "./datagram.ts";
+import type { Datagram, DatagramOrigin } from "./datagram.ts";
 import type { PortProxy } from "./port-proxies.ts";
 import type { ProxyContext } from "./proxy-context.ts";
 
 /** Maximum datagrams to forward before yielding to other sockets. */
-const datagramsInTurn = 32;
+const maxDatagrams = 32;
 
 /** Minimum interval between LRU updates for a session, so its position can be stale by this much. */
 const reorderMs = 1000;
@@ -13,7 +13,7 @@ const reorderMs = 1000;
 /** One client of a UDP port, with a dedicated socket to the target. */
 export interface UdpSession {
   readonly fd: number;
-  readonly origin: Origin;
+  readonly origin: DatagramOrigin;
   readonly port: UdpProxy;
   /** Time of the last datagram in either direction. */
   lastSeen: number;
@@ -40,7 +40,7 @@ export class UdpProxy {
   readonly #target: Uint8Array;
   readonly #ipv4Target: Uint8Array | undefined;
   readonly #shared: UdpProxyShared;
-  /** Keyed by {@link Origin.key}, least recently used first. */
+  /** Keyed by {@link DatagramOrigin.key}, least recently used first. */
   readonly #sessions = new Map<string, UdpSession>();
 
   /** Throws KERNEL if the descriptor is not a UDP socket. */
@@ -56,10 +56,10 @@ export class UdpProxy {
   /** Stops the proxy and closes its sessions. */
   close(): void {
     this.#shared.context.poller.remove(this.#fd);
-    for (const session of [...this.#sessions.values()]) this.end(session);
+    for (const session of [...this.#sessions.values()]) this.closeSession(session);
   }
 
-  end(session: UdpSession): void {
+  closeSession(session: UdpSession): void {
     const { context, sessions } = this.#shared;
     if (!sessions.delete(session)) return;
     this.#sessions.delete(session.origin.key);
@@ -69,7 +69,7 @@ export class UdpProxy {
 
   #receive(): void {
     const { context, datagram } = this.#shared;
-    for (let turn = 0; turn < datagramsInTurn; turn++) {
+    for (let i = 0; i < maxDatagrams; i++) {
       try {
         const length = datagram.receive(this.#fd);
         if (length === undefined) return;
@@ -99,25 +99,25 @@ export class UdpProxy {
     }
   }
 
-  #receiveAnswers(session: UdpSession): void {
+  #receiveReplies(session: UdpSession): void {
     const { datagram } = this.#shared;
     try {
-      for (let turn = 0; turn < datagramsInTurn; turn++) {
+      for (let i = 0; i < maxDatagrams; i++) {
         const length = sys.recvNow(session.fd, datagram.payload, "a port's target");
         if (length === undefined) return;
         session.answered = true;
         this.#markUsed(session);
-        this.#sendAnswer(session.origin, length);
+        this.#sendReply(session.origin, length);
       }
     } catch (error) {
       this.#handleError(session, error);
     }
   }
 
-  #sendAnswer(origin: Origin, length: number): void {
+  #sendReply(origin: DatagramOrigin, length: number): void {
     const { counters } = this.#shared.context;
     try {
-      if (this.#shared.datagram.answer(this.#fd, origin, length)) counters.bytesOut += length;
+      if (this.#shared.datagram.reply(this.#fd, origin, length)) counters.bytesOut += length;
       else counters.datagramsDropped++;
     } catch (error) {
       if (!isKernelError(error)) throw error;
@@ -130,19 +130,19 @@ export class UdpProxy {
     if (!isKernelError(error)) throw error;
     if (isKernelError(error, "EMSGSIZE", "EPERM", "ENOBUFS")) return; // affects only this datagram
     this.#shared.context.counters.sessionFailures++;
-    this.end(session);
+    this.closeSession(session);
   }
 
   /** Starts a session. If the target is unreachable, counts a failure and returns undefined. */
-  #startSession(origin: Origin): UdpSession | undefined {
+  #startSession(origin: DatagramOrigin): UdpSession | undefined {
     const { context, sessions } = this.#shared;
-    this.#makeRoom();
+    this.#evictIfFull();
     let fd: number | undefined;
     try {
       fd = this.#openSocket(this.#ipv4Target && isMappedIpv4(origin.name) ? this.#ipv4Target : this.#target);
       const now = context.now();
       const session: UdpSession = { fd, origin, port: this, lastSeen: now, orderedAt: now, answered: false };
-      context.poller.add(fd, sys.EPOLLIN, () => this.#receiveAnswers(session));
+      context.poller.add(fd, sys.EPOLLIN, () => this.#receiveReplies(session));
       this.#sessions.set(origin.key, session);
       sessions.add(session);
       context.counters.sessions++;
@@ -169,13 +169,13 @@ export class UdpProxy {
     }
   }
 
-  #makeRoom(): void {
+  #evictIfFull(): void {
     const { context, sessions } = this.#shared;
     const full = this.#sessions.size >= context.limits.maxSessionsPerPort;
     const [oldest] = full ? this.#sessions.values() : sessions;
     if (oldest === undefined || (!full && sessions.size < context.limits.maxSessions)) return;
     context.counters.sessionsEvicted++;
-    oldest.port.end(oldest);
+    oldest.port.closeSession(oldest);
   }
 
   #markUsed(session: UdpSession): void {
@@ -192,14 +192,14 @@ export class UdpProxy {
 }
 
 /** Closes the sessions that have been idle for too long. */
-export function endIdleSessions({ context, sessions }: UdpProxyShared): void {
+export function expireSessions({ context, sessions }: UdpProxyShared): void {
   const { unansweredSessionIdleMs, answeredSessionIdleMs } = context.limits;
   const now = context.now();
   for (const session of sessions) {
     // The remaining sessions were used more recently.
     if (now - session.orderedAt < unansweredSessionIdleMs) return;
     const maxIdleMs = session.answered ? answeredSessionIdleMs : unansweredSessionIdleMs;
-    if (now - session.lastSeen >= maxIdleMs) session.port.end(session);
+    if (now - session.lastSeen >= maxIdleMs) session.port.closeSession(session);
   }
 }
 

@@ -7,7 +7,7 @@ const nothing: ReadonlySet<Identity> = new Set();
  * The reconciler's cache of existing objects: the last kernel read plus every change applied since. A kernel
  * object is dropped along with its parent, whereas a held object stays until it is released.
  */
-export class Belief {
+export class StateCache {
   readonly #objects = new Map<Identity, PlannedObject>();
   /** Maps the identity of a veth peer to that of the link it was created with. */
   readonly #providers = new Map<Identity, Identity>();
@@ -33,9 +33,9 @@ export class Belief {
     this.#removeOne(identity);
     this.#objects.set(identity, object);
     for (const provided of providesOf(object)) this.#providers.set(provided, identity);
-    for (const container of containersOfPlanned(object)) {
-      const children = this.#children.get(container);
-      if (children === undefined) this.#children.set(container, new Set([identity]));
+    for (const parent of containersOfPlanned(object)) {
+      const children = this.#children.get(parent);
+      if (children === undefined) this.#children.set(parent, new Set([identity]));
       else children.add(identity);
     }
   }
@@ -44,7 +44,7 @@ export class Belief {
   remove(identity: Identity): void {
     const object = this.#objects.get(identity);
     if (object === undefined || object.kind === "held" || removesContents(object))
-      for (const inside of this.inside(identity))
+      for (const inside of this.descendants(identity))
         if (this.#objects.get(inside)?.kind !== "held") this.#removeOne(inside);
     this.#removeOne(identity);
   }
@@ -55,12 +55,12 @@ export class Belief {
     isReplaced: (object: PlannedObject) => boolean = () => true,
   ): void {
     // Update incrementally: a host can have 100,000 objects, and nearly all are already cached.
-    const news = new Set(objects);
+    const added = new Set(objects);
     for (const [identity, object] of this.#objects) {
-      const isKnown = news.delete(object);
+      const isKnown = added.delete(object);
       if (!isKnown && object.kind !== "held" && isReplaced(object)) this.#removeOne(identity);
     }
-    for (const object of news) this.add(object);
+    for (const object of added) this.add(object);
   }
 
   #removeOne(identity: Identity): void {
@@ -69,15 +69,15 @@ export class Belief {
     this.#objects.delete(identity);
     for (const provided of providesOf(object))
       if (this.#providers.get(provided) === identity) this.#providers.delete(provided);
-    for (const container of containersOfPlanned(object)) {
-      const children = this.#children.get(container);
+    for (const parent of containersOfPlanned(object)) {
+      const children = this.#children.get(parent);
       children?.delete(identity);
-      if (children?.size === 0) this.#children.delete(container);
+      if (children?.size === 0) this.#children.delete(parent);
     }
   }
 
   /** Returns the identities of all direct and indirect children of an object. */
-  inside(identity: Identity): ReadonlySet<Identity> {
+  descendants(identity: Identity): ReadonlySet<Identity> {
     if (!this.#objects.has(identity) && !this.#children.has(identity)) return nothing;
     const found = new Set<Identity>();
     const visit = (one: Identity) => {

@@ -12,7 +12,7 @@ type Owners = ReadonlyMap<OwnerId, OwnerEffects>;
 
 const noEffects: OwnerEffects = { effects: [], effectsWhenGone: [] };
 
-const nobody: Owners = new Map();
+const noOwners: Owners = new Map();
 
 /**
  * A pending change to one object's set of owners. It is stored as a delta rather than a copy, because
@@ -52,13 +52,13 @@ class Draft {
   }
 
   remove(owner: OwnerId): void {
-    if (!this.#added.delete(owner) && this.#base.has(owner)) this.#removeFormer(owner);
+    if (!this.#added.delete(owner) && this.#base.has(owner)) this.#removePrevious(owner);
   }
 
   add(owner: OwnerId, { effects = [], effectsWhenGone = [] }: Omit<Wanted, "object">): void {
-    const former = this.#removed?.has(owner) ? undefined : this.#base.get(owner);
-    const own = this.#added.get(owner) ?? former ?? noEffects;
-    if (this.#base.has(owner)) this.#removeFormer(owner);
+    const previous = this.#removed?.has(owner) ? undefined : this.#base.get(owner);
+    const own = this.#added.get(owner) ?? previous ?? noEffects;
+    if (this.#base.has(owner)) this.#removePrevious(owner);
     const hasEffects = effects.length + effectsWhenGone.length > 0;
     this.#added.set(
       owner,
@@ -86,16 +86,16 @@ class Draft {
     return before;
   }
 
-  #removeFormer(owner: OwnerId): void {
+  #removePrevious(owner: OwnerId): void {
     this.#removed ??= new Set();
     this.#removed.add(owner);
   }
 }
 
 /** Collects and deduplicates one kind of effect across all owners. */
-function effectsOf(draft: Draft, sort: keyof OwnerEffects): readonly Effect[] {
-  let all: readonly Effect[] = noEffects[sort];
-  draft.forEachOwner(({ [sort]: effects }) => {
+function effectsOf(draft: Draft, kind: keyof OwnerEffects): readonly Effect[] {
+  let all: readonly Effect[] = noEffects[kind];
+  draft.forEachOwner(({ [kind]: effects }) => {
     if (effects.length > 0) all = all.length === 0 ? effects : [...all, ...effects];
   });
   return withoutDuplicates(all);
@@ -167,18 +167,18 @@ export class Desired {
   /** Previews `changes`. Throws OBJECT_CONFLICT if two owners would disagree on an object's value. */
   propose(changes: Changes): Proposal {
     const drafts = new Map<Identity, Draft | undefined>();
-    const former: Identity[] = [];
+    const previous: Identity[] = [];
     for (const owner of changes.keys()) {
       for (const { object } of this.wantedBy(owner)) {
         const identity = identityOfPlanned(object);
         this.#draft(drafts, identity)?.remove(owner);
-        former.push(identity);
+        previous.push(identity);
       }
     }
     for (const [owner, wanted] of changes) {
       for (const one of wanted) this.#add(drafts, owner, one);
     }
-    for (const identity of former) if (drafts.get(identity)?.size === 0) drafts.set(identity, undefined);
+    for (const identity of previous) if (drafts.get(identity)?.size === 0) drafts.set(identity, undefined);
     return { changes, entries: drafts, version: this.#version };
   }
 
@@ -209,8 +209,8 @@ export class Desired {
 
   /** Gets or creates the draft for an object. Returns undefined if the object is not desired. */
   #draft(drafts: Map<Identity, Draft | undefined>, identity: Identity): Draft | undefined {
-    const begun = drafts.get(identity);
-    if (begun !== undefined) return begun;
+    const existing = drafts.get(identity);
+    if (existing !== undefined) return existing;
     const entry = this.#entries.get(identity);
     const draft = entry === undefined ? undefined : new Draft(entry.object, entry.owners);
     if (draft !== undefined) drafts.set(identity, draft);
@@ -222,7 +222,7 @@ export class Desired {
     const identity = identityOfPlanned(object);
     let draft = this.#draft(drafts, identity);
     if (draft === undefined) {
-      draft = new Draft(object, nobody);
+      draft = new Draft(object, noOwners);
       drafts.set(identity, draft);
     } else if (!deepEqual(draft.object, object)) {
       if (draft.size > 0) throw conflict(identity, owner, object, draft);

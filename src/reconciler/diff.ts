@@ -1,5 +1,5 @@
 import {
-  closingSets,
+  blockingSets,
   type Effect,
   type Identity,
   isOwnTable,
@@ -10,7 +10,7 @@ import {
   removedWith,
   removesContents,
 } from "../kernel/index.ts";
-import type { Belief } from "./belief.ts";
+import type { StateCache } from "./belief.ts";
 import {
   comparePlanned,
   containersOfPlanned,
@@ -20,7 +20,7 @@ import {
 } from "./object.ts";
 
 /** A single create, change or delete that moves the host toward the desired state. */
-export type Step =
+export type ReconcileStep =
   | {
       readonly step: "create";
       readonly identity: Identity;
@@ -31,7 +31,7 @@ export type Step =
       readonly step: "change";
       readonly identity: Identity;
       readonly object: PlannedObject;
-      readonly former: PlannedObject;
+      readonly previous: PlannedObject;
       readonly effects: readonly Effect[];
       /** Set if the step restores the host's original value. It is a no-op if the object is gone. */
       readonly restores?: true;
@@ -41,11 +41,11 @@ export type Step =
 /** The steps that take a set of objects from the current state to the desired state. */
 export interface StepList {
   /** Deletions, from the highest rank to the lowest. */
-  readonly deletions: readonly Step[];
+  readonly deletions: readonly ReconcileStep[];
   /** Objects that need no delete step, because deleting or rebuilding their parent removes them. */
   readonly implied: ReadonlySet<Identity>;
   /** Creations and changes, from the lowest rank to the highest. */
-  readonly creations: readonly Step[];
+  readonly creations: readonly ReconcileStep[];
 }
 
 /** A desired object and the effects to run after creating or changing it. */
@@ -64,10 +64,10 @@ export type WantedOf = (identity: Identity) => WantedObject | undefined;
 export function diff(
   identities: Iterable<Identity>,
   wantedOf: WantedOf,
-  belief: Belief,
+  cache: StateCache,
   ranks: Ranks,
 ): StepList {
-  const comparison = new Comparison(wantedOf, belief);
+  const comparison = new Comparison(wantedOf, cache);
   comparison.run(identities);
   const { deletions, creations } = comparison;
   const implied = comparison.implied();
@@ -82,23 +82,26 @@ export function diff(
 }
 
 /** Stable sort by rank. There are few ranks, so bucketing is faster than sorting all the steps. */
-function byRank(steps: readonly Step[], rankOf: (object: PlannedObject) => number): readonly Step[] {
-  const ranked = new Map<number, Step[]>();
+function byRank(
+  steps: readonly ReconcileStep[],
+  rankOf: (object: PlannedObject) => number,
+): readonly ReconcileStep[] {
+  const ranked = new Map<number, ReconcileStep[]>();
   for (const step of steps) {
     const rank = rankOf(step.object);
-    const same = ranked.get(rank);
-    if (same === undefined) ranked.set(rank, [step]);
-    else same.push(step);
+    const bucket = ranked.get(rank);
+    if (bucket === undefined) ranked.set(rank, [step]);
+    else bucket.push(step);
   }
-  return [...ranked].sort(([a], [b]) => a - b).flatMap(([, same]) => same);
+  return [...ranked].sort(([a], [b]) => a - b).flatMap(([, bucket]) => bucket);
 }
 
 /** Accumulates the steps for one {@link diff} call. */
 class Comparison {
-  readonly deletions = new Map<Identity, Step>();
-  readonly creations = new Map<Identity, Step>();
+  readonly deletions = new Map<Identity, ReconcileStep>();
+  readonly creations = new Map<Identity, ReconcileStep>();
   readonly #wantedOf: WantedOf;
-  readonly #belief: Belief;
+  readonly #cache: StateCache;
   /** Objects that will disappear with their parent, or must be released when it is removed. */
   readonly #lost = new Set<Identity>();
   /** Tables being rebuilt, which clears all their elements. */
@@ -106,9 +109,9 @@ class Comparison {
   /** Objects to re-evaluate because their parent is being removed. */
   readonly #queue: Identity[] = [];
 
-  constructor(wantedOf: WantedOf, belief: Belief) {
+  constructor(wantedOf: WantedOf, cache: StateCache) {
     this.#wantedOf = wantedOf;
-    this.#belief = belief;
+    this.#cache = cache;
   }
 
   run(identities: Iterable<Identity>): void {
@@ -130,10 +133,10 @@ class Comparison {
 
   /** Whether the steps so far remove `container`, and `object` with it. */
   #isRemovedWith(object: KernelObject, container: Identity): boolean {
-    const identity = this.#belief.providerOf(container);
+    const identity = this.#cache.providerOf(container);
     if (this.#rebuilt.has(identity)) return true;
     if (!this.deletions.has(identity) && !this.#lost.has(identity)) return false;
-    const found = this.#belief.get(identity);
+    const found = this.#cache.get(identity);
     return found === undefined || found.kind === "held" || removesContents(found, object);
   }
 
@@ -143,13 +146,13 @@ class Comparison {
    */
   #isForeignPort(object: KernelObject): boolean {
     if (object.kind !== "port") return false;
-    const link = this.#belief.get(this.#belief.providerOf(linkIdentity(object.netns, object.link)));
+    const link = this.#cache.get(this.#cache.providerOf(linkIdentity(object.netns, object.link)));
     return link?.kind !== "link" || link.spec.type === "adopted";
   }
 
   #decide(identity: Identity): void {
     const wanted = this.#wantedOf(identity);
-    const found = this.#belief.get(identity);
+    const found = this.#cache.get(identity);
     if (wanted === undefined) {
       if (found === undefined) return;
       this.deletions.set(identity, { step: "delete", identity, object: found });
@@ -167,7 +170,7 @@ class Comparison {
   #change(identity: Identity, wanted: WantedObject, found: PlannedObject): void {
     const difference = comparePlanned(wanted.object, found);
     if (difference === "none") return;
-    if (difference === "recreate" && this.#lacksForeignParent(wanted.object)) return;
+    if (difference === "recreate" && this.#isParentMissing(wanted.object)) return;
     if (difference !== "in-place") this.#loseContents(identity);
     if (difference === "rebuild") this.#rebuilt.add(identity);
     if (difference === "recreate") {
@@ -176,7 +179,7 @@ class Comparison {
       return;
     }
     const { object, effects } = wanted;
-    this.creations.set(identity, { step: "change", identity, object, former: found, effects });
+    this.creations.set(identity, { step: "change", identity, object, previous: found, effects });
   }
 
   /**
@@ -184,10 +187,10 @@ class Comparison {
    * have been renamed, with weft's link still attached. The link could not be recreated without it, so it is
    * left alone and reported as drift.
    */
-  #lacksForeignParent(wanted: PlannedObject): boolean {
+  #isParentMissing(wanted: PlannedObject): boolean {
     if (wanted.kind !== "link") return false;
     return containersOfPlanned(wanted).some((container) => {
-      if (this.#belief.get(this.#belief.providerOf(container)) !== undefined) return false;
+      if (this.#cache.get(this.#cache.providerOf(container)) !== undefined) return false;
       const parent = this.#wantedOf(container)?.object;
       return parent?.kind === "link" && parent.spec.type === "adopted";
     });
@@ -199,13 +202,13 @@ class Comparison {
 
   /** Queues all of an object's descendants for re-evaluation. */
   #loseContents(identity: Identity): void {
-    for (const child of this.#belief.inside(identity)) this.#markLost(child);
+    for (const child of this.#cache.descendants(identity)) this.#markLost(child);
   }
 
   /** Queues held objects for re-evaluation after their parent was removed externally. */
   #loseHeldContents(identity: Identity): void {
-    for (const child of this.#belief.inside(identity))
-      if (this.#belief.get(child)?.kind === "held") this.#markLost(child);
+    for (const child of this.#cache.descendants(identity))
+      if (this.#cache.get(child)?.kind === "held") this.#markLost(child);
   }
 
   #markLost(identity: Identity): void {
@@ -285,7 +288,7 @@ export function deletionRankOfObject(object: KernelObject): number {
   if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
   const closes =
     object.kind === "ipsec-policy" ||
-    (object.kind === "nft-element" && isOwnTable(object.table) && closingSets.has(object.set));
+    (object.kind === "nft-element" && isOwnTable(object.table) && blockingSets.has(object.set));
   if (closes) return closingRank;
   return object.kind === "nft-element" ? rankOfKind[object.kind] : rankOfObject(object);
 }

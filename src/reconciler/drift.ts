@@ -1,13 +1,13 @@
 import { inSlices } from "../core/index.ts";
 import {
-  containersOf,
-  type Found,
+  type FoundObject,
   hostNetns,
   type Identity,
   identityOf,
   type KernelObject,
   type KernelQuery,
   type NetnsRef,
+  parentsOf,
   tableIdentity,
 } from "../kernel/index.ts";
 import { comparePlanned, identityOfPlanned, type PlannedObject } from "./object.ts";
@@ -36,26 +36,32 @@ interface WantedEntry {
    * Set for an object left by an interrupted removal. It matches an unmarked kernel object only if their
    * values are equal.
    */
-  readonly givenUp?: true;
+  readonly abandoned?: true;
 }
 
 /**
  * Adds desired links that a container engine has moved out of the host namespace, since they exist but do not
  * show up in a kernel read. Veth pairs are excluded, because their host end can still be checked.
  */
-export function withHandedOver(desired: WantedObjects, found: readonly Found[]): readonly Found[] {
-  const away = new Map<Identity, Found>();
+export function withHandedOver(
+  desired: WantedObjects,
+  found: readonly FoundObject[],
+): readonly FoundObject[] {
+  const moved = new Map<Identity, FoundObject>();
   for (const { identity, object } of kernelObjects(desired))
     if (object.kind === "link" && object.handedOver === true && object.spec.type !== "veth")
-      away.set(identity, { object, marked: true });
-  return away.size === 0
+      moved.set(identity, { object, marked: true });
+  return moved.size === 0
     ? found
-    : [...found.filter(({ object }) => !away.has(identityOf(object))), ...away.values()];
+    : [...found.filter(({ object }) => !moved.has(identityOf(object))), ...moved.values()];
 }
 
 /** Compares the observed objects with the desired state. No removal may run during the kernel read. */
-export async function driftOf(desired: WantedObjects, found: readonly Found[]): Promise<readonly Drift[]> {
-  const existing = new Map<Identity, Found>();
+export async function driftOf(
+  desired: WantedObjects,
+  found: readonly FoundObject[],
+): Promise<readonly Drift[]> {
+  const existing = new Map<Identity, FoundObject>();
   for await (const slice of inSlices(found))
     for (const one of slice) existing.set(identityOfPlanned(one.object), one);
   const drifts: Drift[] = [];
@@ -79,19 +85,19 @@ export async function driftOf(desired: WantedObjects, found: readonly Found[]): 
  */
 export async function manageableObjects(
   desired: Pick<WantedObjects, "get">,
-  found: readonly Found[],
+  found: readonly FoundObject[],
 ): Promise<readonly KernelObject[]> {
   const foreign = foreignLinks(desired, found);
-  const ifManageable = ({ object, marked }: Found): readonly KernelObject[] => {
+  const ifManageable = ({ object, marked }: FoundObject): readonly KernelObject[] => {
     // An address on a foreign link is not weft's, even if the same address is desired on weft's link.
-    if (foreign.size > 0 && !marked && containersOf(object).some((one) => foreign.has(one))) return [];
+    if (foreign.size > 0 && !marked && parentsOf(object).some((one) => foreign.has(one))) return [];
     const identity = identityOf(object);
-    const { object: wanted, givenUp = false } = desired.get(identity) ?? {};
+    const { object: wanted, abandoned = false } = desired.get(identity) ?? {};
     if (wanted === undefined || wanted.kind === "held")
       return marked && !isElementOfForeignSet(desired, object) ? [object] : [];
     if (foreign.has(identity)) return [];
     if (comparePlanned(wanted, object) === "none") return [wanted];
-    return givenUp && !marked ? [] : [object];
+    return abandoned && !marked ? [] : [object];
   };
   const objects: KernelObject[] = [];
   for await (const slice of inSlices(found)) objects.push(...slice.flatMap(ifManageable));
@@ -109,7 +115,10 @@ function isElementOfForeignSet(desired: Pick<WantedObjects, "get">, object: Kern
  * Returns links created by other software whose names collide with links that weft needs to create. weft
  * leaves them untouched, and creating its own link fails with a conflict error.
  */
-function foreignLinks(desired: Pick<WantedObjects, "get">, found: readonly Found[]): ReadonlySet<Identity> {
+function foreignLinks(
+  desired: Pick<WantedObjects, "get">,
+  found: readonly FoundObject[],
+): ReadonlySet<Identity> {
   const foreign = new Set<Identity>();
   for (const { object, marked } of found) {
     if (marked || object.kind !== "link") continue;
@@ -125,12 +134,12 @@ function foreignLinks(desired: Pick<WantedObjects, "get">, found: readonly Found
 export function queryFor(
   wants: WantedObjects,
   desired: WantedObjects = wants,
-): Pick<KernelQuery, "namespaces" | "lookUp" | "givenUp"> {
+): Pick<KernelQuery, "namespaces" | "lookUp" | "abandoned"> {
   const namespaces = namespacesOf(wants);
   const query = { namespaces, lookUp: objectsToLookUp(wants) };
   if (wants === desired) return query;
   const wanted = new Set(namespacesOf(desired));
-  return { ...query, givenUp: new Set(namespaces.filter((netns) => !wanted.has(netns))) };
+  return { ...query, abandoned: new Set(namespaces.filter((netns) => !wanted.has(netns))) };
 }
 
 /** Returns the namespaces to read: the host namespace and any that contain desired objects. */

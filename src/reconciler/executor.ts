@@ -7,10 +7,10 @@ import {
   type KernelError,
   type KernelObject,
   type Operation,
-  type Outcome,
+  type OpResult,
 } from "../kernel/index.ts";
-import type { Belief } from "./belief.ts";
-import type { Step } from "./diff.ts";
+import type { StateCache } from "./belief.ts";
+import type { ReconcileStep } from "./diff.ts";
 import {
   containersOfPlanned,
   type HeldHandlers,
@@ -20,14 +20,14 @@ import {
   providesOf,
 } from "./object.ts";
 
-export interface Failure {
-  readonly step: Step;
+export interface StepFailure {
+  readonly step: ReconcileStep;
   readonly error: unknown;
 }
 
 export interface RunResult {
   /** Failures in step order. Omits steps that failed only because their parent could not be created. */
-  readonly failures: readonly Failure[];
+  readonly failures: readonly StepFailure[];
   /** Effects of the steps that succeeded. */
   readonly effects: readonly Effect[];
   /** Whether a whole kernel request failed, making it unknown which of its steps were applied. */
@@ -38,10 +38,10 @@ export interface RunResult {
 export type OnFailure = "stop" | "continue";
 
 interface BatchResult {
-  readonly done: readonly Step[];
-  readonly failed: readonly Failure[];
+  readonly done: readonly ReconcileStep[];
+  readonly failed: readonly StepFailure[];
   /** Steps that were not attempted, or were rolled back because the kernel rejected another step. */
-  readonly skipped: readonly Step[];
+  readonly skipped: readonly ReconcileStep[];
   readonly outcomeUnknown?: boolean;
 }
 
@@ -51,20 +51,20 @@ const nothingDone: BatchResult = { done: [], failed: [], skipped: [] };
 export class Executor {
   readonly #kernel: Kernel;
   readonly #handlers: HeldHandlers;
-  readonly #belief: Belief;
+  readonly #cache: StateCache;
 
-  constructor(kernel: Kernel, handlers: HeldHandlers, belief: Belief) {
+  constructor(kernel: Kernel, handlers: HeldHandlers, cache: StateCache) {
     this.#kernel = kernel;
     this.#handlers = handlers;
-    this.#belief = belief;
+    this.#cache = cache;
   }
 
   /**
-   * Runs `steps`, batching consecutive kernel operations. {@link HeldHandler.alongside} controls which held
+   * Runs `steps`, batching consecutive kernel operations. {@link HeldHandler.concurrent} controls which held
    * objects are acquired concurrently.
    */
-  async run(steps: readonly Step[], onFailure: OnFailure): Promise<RunResult> {
-    const failures: Failure[] = [];
+  async run(steps: readonly ReconcileStep[], onFailure: OnFailure): Promise<RunResult> {
+    const failures: StepFailure[] = [];
     const effects: Effect[] = [];
     const missing = new Set<Identity>();
     let outcomeUnknown = false;
@@ -80,9 +80,9 @@ export class Executor {
       singleSteps = Math.max(0, singleSteps - batch.length);
       if (onFailure === "continue" && result.outcomeUnknown && batch.length > 1) {
         // We cannot tell which step caused the failure, so retry the steps one at a time.
-        const again = batch.filter((step) => !result.done.includes(step));
-        singleSteps = again.length;
-        rest = [...again, ...rest.slice(at)];
+        const retries = batch.filter((step) => !result.done.includes(step));
+        singleSteps = retries.length;
+        rest = [...retries, ...rest.slice(at)];
         at = 0;
         continue;
       }
@@ -99,29 +99,29 @@ export class Executor {
    * Returns the end index of the batch starting at `at`. A batch extends up to the next held object. It may
    * start with one held object, or several of the same rank that can be acquired concurrently.
    */
-  #batchEnd(steps: readonly Step[], at: number): number {
+  #batchEnd(steps: readonly ReconcileStep[], at: number): number {
     let end = at;
-    const rank = this.#rankAlongside(steps[at]);
-    if (rank !== undefined) while (this.#rankAlongside(steps[end]) === rank) end++;
+    const rank = this.#concurrentRank(steps[at]);
+    if (rank !== undefined) while (this.#concurrentRank(steps[end]) === rank) end++;
     for (let step = steps[end]; step !== undefined && step.object.kind !== "held"; step = steps[end]) end++;
     return Math.max(at + 1, end);
   }
 
   /** Returns the step's rank if it acquires a held object concurrently, otherwise undefined. */
-  #rankAlongside(step: Step | undefined): number | undefined {
+  #concurrentRank(step: ReconcileStep | undefined): number | undefined {
     if (step?.step !== "create" || step.object.kind !== "held") return undefined;
     const handler = this.#handlers.get(step.object.type);
-    return handler?.alongside === true ? handler.rank : undefined;
+    return handler?.concurrent === true ? handler.rank : undefined;
   }
 
-  async #batch(batch: readonly Step[]): Promise<BatchResult> {
+  async #batch(batch: readonly ReconcileStep[]): Promise<BatchResult> {
     const forKernel = batch.filter(({ object }) => object.kind !== "held");
     if (forKernel.length === batch.length) return this.#kernelBatch(batch);
-    const holding = batch.flatMap((step) =>
+    const acquiring = batch.flatMap((step) =>
       step.object.kind === "held" ? [this.#held(step, step.object)] : [],
     );
-    const kernel = forKernel.length === 0 ? nothingDone : await this.#afterFirstWait(holding, forKernel);
-    const held = await Promise.all(holding);
+    const kernel = forKernel.length === 0 ? nothingDone : await this.#afterFirstWait(acquiring, forKernel);
+    const held = await Promise.all(acquiring);
     return {
       done: [...held.flatMap(({ done }) => done), ...kernel.done],
       failed: [...held.flatMap(({ failed }) => failed), ...kernel.failed],
@@ -132,23 +132,23 @@ export class Executor {
 
   /** Sends a kernel batch once the concurrent acquisitions have started, unless one has already failed. */
   async #afterFirstWait(
-    holding: readonly Promise<BatchResult>[],
-    batch: readonly Step[],
+    acquiring: readonly Promise<BatchResult>[],
+    batch: readonly ReconcileStep[],
   ): Promise<BatchResult> {
     let failed = false;
-    for (const one of holding) void one.then((result) => (failed ||= result.failed.length > 0));
+    for (const one of acquiring) void one.then((result) => (failed ||= result.failed.length > 0));
     // Netlink requests block this thread, so yield to the event loop once to let the acquisitions send their
     // requests first.
     await new Promise<void>((resolve) => setImmediate(resolve));
     return failed ? { ...nothingDone, skipped: batch } : this.#kernelBatch(batch);
   }
 
-  async #held(step: Step, object: HeldObject): Promise<BatchResult> {
+  async #held(step: ReconcileStep, object: HeldObject): Promise<BatchResult> {
     try {
       const handler = handlerOf(this.#handlers, object);
       if (step.step === "delete") await handler.release(object);
       else if (step.step === "create") await handler.acquire(object);
-      else await this.#changeHeld(object, step.former);
+      else await this.#changeHeld(object, step.previous);
     } catch (error) {
       return { done: [], failed: [{ step, error }], skipped: [] };
     }
@@ -156,16 +156,16 @@ export class Executor {
     return { done: [step], failed: [], skipped: [] };
   }
 
-  async #changeHeld(object: HeldObject, former: Step["object"]): Promise<void> {
+  async #changeHeld(object: HeldObject, previous: ReconcileStep["object"]): Promise<void> {
     const handler = handlerOf(this.#handlers, object);
-    if (former.kind !== "held") return;
-    if (handler.change !== undefined) return handler.change(object, former);
-    await handler.release(former);
-    this.#belief.remove(identityOfPlanned(former)); // if acquire() fails, nothing is held
+    if (previous.kind !== "held") return;
+    if (handler.change !== undefined) return handler.change(object, previous);
+    await handler.release(previous);
+    this.#cache.remove(identityOfPlanned(previous)); // if acquire() fails, nothing is held
     await handler.acquire(object);
   }
 
-  async #kernelBatch(batch: readonly Step[]): Promise<BatchResult> {
+  async #kernelBatch(batch: readonly ReconcileStep[]): Promise<BatchResult> {
     const [first] = batch;
     if (first === undefined) return nothingDone;
     let outcomes: Awaited<ReturnType<Kernel["apply"]>>;
@@ -178,17 +178,17 @@ export class Executor {
       for (const step of batch) this.#recordResult(step);
       return { ...nothingDone, done: batch };
     }
-    const done: Step[] = [];
-    const failed: Failure[] = [];
-    const skipped: Step[] = [];
-    const refused = new Set(
-      batch.filter((_step, i) => isRefusal(outcomes[i])).map(({ identity }) => identity),
+    const done: ReconcileStep[] = [];
+    const failed: StepFailure[] = [];
+    const skipped: ReconcileStep[] = [];
+    const rejected = new Set(
+      batch.filter((_step, i) => isRejected(outcomes[i])).map(({ identity }) => identity),
     );
     for (const [i, step] of batch.entries()) {
       const outcome = outcomes[i];
       // If the step's parent was rejected in the same batch, the step may succeed on retry.
-      const depends = containersOfPlanned(step.object).some((one) => refused.has(one));
-      if (outcome === "skipped" || (isRefusal(outcome) && depends)) {
+      const depends = containersOfPlanned(step.object).some((one) => rejected.has(one));
+      if (outcome === "skipped" || (isRejected(outcome) && depends)) {
         skipped.push(step);
       } else if (outcome === undefined || isNothingToRestore(step, outcome)) {
         this.#recordResult(step);
@@ -202,23 +202,23 @@ export class Executor {
     return { done, failed: [{ step: first, error }], skipped: skipped.slice(1) };
   }
 
-  #recordResult(step: Step): void {
+  #recordResult(step: ReconcileStep): void {
     if (step.step === "delete") {
-      this.#belief.remove(step.identity);
+      this.#cache.remove(step.identity);
       return;
     }
     // Changing a table clears its elements.
-    if (step.object.kind === "nft-table") this.#belief.remove(step.identity);
-    this.#belief.add(step.object);
+    if (step.object.kind === "nft-table") this.#cache.remove(step.identity);
+    this.#cache.add(step.object);
   }
 
   /** Filters out creations and changes whose parent could not be created, since they would also fail. */
   #withoutDependents(
-    rest: readonly Step[],
-    failed: readonly Failure[],
+    rest: readonly ReconcileStep[],
+    failed: readonly StepFailure[],
     missing: Set<Identity>,
-  ): readonly Step[] {
-    const markMissing = (step: Step) => {
+  ): readonly ReconcileStep[] {
+    const markMissing = (step: ReconcileStep) => {
       if (step.step === "create")
         for (const one of [step.identity, ...providesOf(step.object)]) missing.add(one);
     };
@@ -231,18 +231,18 @@ export class Executor {
   }
 }
 
-function isRefusal(outcome: Outcome): outcome is KernelError {
+function isRejected(outcome: OpResult): outcome is KernelError {
   return outcome !== undefined && outcome !== "skipped";
 }
 
-function isNothingToRestore(step: Step, refusal: unknown): boolean {
-  return step.step === "change" && step.restores === true && isKernelError(refusal, "ENOENT", "ENODEV");
+function isNothingToRestore(step: ReconcileStep, error: unknown): boolean {
+  return step.step === "change" && step.restores === true && isKernelError(error, "ENOENT", "ENODEV");
 }
 
-function operationOf(step: Step): Operation {
+function operationOf(step: ReconcileStep): Operation {
   const object = step.object as KernelObject; // steps on held objects never reach this function
   return step.step === "change"
-    ? { op: "change", object, former: step.former as KernelObject } // the previous value is also a kernel object
+    ? { op: "change", object, previous: step.previous as KernelObject } // the previous value is also a kernel object
     : { op: step.step, object };
 }
 

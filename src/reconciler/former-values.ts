@@ -1,5 +1,5 @@
 import {
-  type Found,
+  type FoundObject,
   hostNetns,
   type Identity,
   identityOf,
@@ -7,9 +7,9 @@ import {
   type KernelObject,
   linkIdentity,
 } from "../kernel/index.ts";
-import type { Belief } from "./belief.ts";
+import type { StateCache } from "./belief.ts";
 import type { Desired } from "./desired.ts";
-import type { Step } from "./diff.ts";
+import type { ReconcileStep } from "./diff.ts";
 import { isJournalKind, type Journal, type JournalEntry, type JournalObject } from "./journal.ts";
 import { identityOfPlanned, type PlannedObject } from "./object.ts";
 
@@ -25,32 +25,32 @@ export function needsJournal(
   return object.link === undefined || !isOwnLink(object.link);
 }
 
-interface FormerValuesInit {
+interface PreviousValuesInit {
   readonly kernel: Kernel;
   readonly journal: Journal;
   readonly desired: Desired;
-  readonly belief: Belief;
+  readonly cache: StateCache;
 }
 
 /**
  * Manages objects that cannot be marked as weft's, such as host sysctls. Their original values are journaled
  * before weft changes them and restored when the last owner releases them.
  */
-export class FormerValues {
+export class PreviousValues {
   readonly #kernel: Kernel;
   readonly #journal: Journal;
   readonly #desired: Desired;
-  readonly #belief: Belief;
+  readonly #cache: StateCache;
 
-  constructor({ kernel, journal, desired, belief }: FormerValuesInit) {
+  constructor({ kernel, journal, desired, cache }: PreviousValuesInit) {
     this.#kernel = kernel;
     this.#journal = journal;
     this.#desired = desired;
-    this.#belief = belief;
+    this.#cache = cache;
   }
 
   /** Journals the current values of the objects about to change. Existing entries are not overwritten. */
-  async record(creations: readonly Step[]): Promise<void> {
+  async record(creations: readonly ReconcileStep[]): Promise<void> {
     // Links created by these same steps count as weft's, even though they do not exist yet.
     const newLinks = new Set<string>();
     for (const { object } of creations) {
@@ -66,10 +66,10 @@ export class FormerValues {
     if (unrecorded.length === 0) return;
     const found = await this.#kernel.read({ namespaces: [], lookUp: unrecorded });
     const values = found.map(({ object }) => object).filter(isJournalKind);
-    const former = new Map(values.map((object) => [identityOf(object), object]));
+    const previous = new Map(values.map((object) => [identityOf(object), object]));
     await this.#journal.record(
       unrecorded.map(
-        (object): JournalEntry => ({ object, former: former.get(identityOfPlanned(object)) ?? null }),
+        (object): JournalEntry => ({ object, previous: previous.get(identityOfPlanned(object)) ?? null }),
       ),
     );
   }
@@ -84,14 +84,14 @@ export class FormerValues {
    * membership with no journal entry is left unchanged: weft always journals first, so it cannot have set
    * that state.
    */
-  restoreInstead(deletion: Step): Step {
+  restoreInstead(deletion: ReconcileStep): ReconcileStep {
     const { object, identity } = deletion;
     if (!this.#needsJournal(object)) return deletion;
     const entry = this.#journal.get(identity);
     const isState = object.kind === "up" || object.kind === "port";
-    const former = entry === undefined && isState ? object : (entry?.former ?? null);
-    if (former === null) return deletion;
-    return { step: "change", identity, object: former, former: object, effects: [], restores: true };
+    const previous = entry === undefined && isState ? object : (entry?.previous ?? null);
+    if (previous === null) return deletion;
+    return { step: "change", identity, object: previous, previous: object, effects: [], restores: true };
   }
 
   /**
@@ -99,15 +99,15 @@ export class FormerValues {
    * exist are cached again so that their original values get restored. The rest are dropped from the journal,
    * so that weft never overwrites a later object with the same name.
    */
-  async refresh(givenUp: readonly Identity[]): Promise<void> {
-    const entries = givenUp.flatMap((identity) => {
-      const entry = this.#belief.get(identity) === undefined ? this.#journal.get(identity) : undefined;
+  async refresh(released: readonly Identity[]): Promise<void> {
+    const entries = released.flatMap((identity) => {
+      const entry = this.#cache.get(identity) === undefined ? this.#journal.get(identity) : undefined;
       return entry === undefined ? [] : [{ identity, object: entry.object }];
     });
     if (entries.length === 0) return;
     const found = await this.#kernel.read({ namespaces: [], lookUp: entries.map(({ object }) => object) });
     const existing = new Set(found.map(({ object }) => identityOfPlanned(object)));
-    for (const { identity, object } of entries) if (existing.has(identity)) this.#belief.add(object);
+    for (const { identity, object } of entries) if (existing.has(identity)) this.#cache.add(object);
     const gone = entries.filter(({ identity }) => !existing.has(identity));
     if (gone.length > 0) await this.#journal.forget(gone.map(({ identity }) => identity));
   }
@@ -116,7 +116,7 @@ export class FormerValues {
    * Drops journal entries for host links that no longer exist, so that their saved values are never applied
    * to a new link with the same name.
    */
-  async forgetGoneLinks(found: readonly Found[]): Promise<void> {
+  async forgetGoneLinks(found: readonly FoundObject[]): Promise<void> {
     const entries = [...this.#journal.entries()];
     if (entries.length === 0) return;
     const links = new Set<string>();
@@ -138,13 +138,13 @@ export class FormerValues {
   /** Drops the journal entries of restored objects that are no longer desired. */
   async forget(identities: readonly Identity[]): Promise<void> {
     const done = identities.filter((one) => this.#desired.get(one) === undefined && this.has(one));
-    for (const identity of done) this.#belief.remove(identity);
+    for (const identity of done) this.#cache.remove(identity);
     if (done.length > 0) await this.#journal.forget(done);
   }
 
   /** Drops the journal entries of failed writes, so that the next attempt rereads the current values. */
   async forgetUnwritten(creations: readonly Identity[]): Promise<void> {
-    const unwritten = creations.filter((one) => this.#belief.get(one) === undefined && this.has(one));
+    const unwritten = creations.filter((one) => this.#cache.get(one) === undefined && this.has(one));
     if (unwritten.length > 0) await this.#journal.forget(unwritten);
   }
 
@@ -154,8 +154,8 @@ export class FormerValues {
 
   /** Whether weft created the link of this name in the host's namespace. */
   #isOwnLink(link: string): boolean {
-    const identity = this.#belief.providerOf(linkIdentity(hostNetns, link));
-    const object = this.#belief.get(identity) ?? this.#desired.get(identity)?.object;
+    const identity = this.#cache.providerOf(linkIdentity(hostNetns, link));
+    const object = this.#cache.get(identity) ?? this.#desired.get(identity)?.object;
     return object !== undefined && isOwnHostLink(object);
   }
 }

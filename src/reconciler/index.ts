@@ -3,7 +3,7 @@
 // May import: kernel, store, core.
 
 export type { Changes } from "./desired.ts";
-export { heldRanks, type Step } from "./diff.ts";
+export { heldRanks, type ReconcileStep } from "./diff.ts";
 export type { Drift } from "./drift.ts";
 export { type Journal, StoreJournal } from "./journal.ts";
 export {

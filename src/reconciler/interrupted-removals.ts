@@ -1,6 +1,12 @@
 import { deepEqual } from "../core/index.ts";
-import { type Effect, type Found, type Identity, identityOf, type KernelObject } from "../kernel/index.ts";
-import type { Belief } from "./belief.ts";
+import {
+  type Effect,
+  type FoundObject,
+  type Identity,
+  identityOf,
+  type KernelObject,
+} from "../kernel/index.ts";
+import type { StateCache } from "./belief.ts";
 import type { Changes, Desired } from "./desired.ts";
 import type { WantedObjects } from "./drift.ts";
 import { identityOfPlanned, type PlannedObject, type Wanted } from "./object.ts";
@@ -8,10 +14,10 @@ import { identityOfPlanned, type PlannedObject, type Wanted } from "./object.ts"
 /** Extends the desired state with objects from interrupted removals, so one kernel read covers both. */
 export function withInterrupted(desired: WantedObjects, interrupted: readonly Changes[]): WantedObjects {
   if (interrupted.length === 0) return desired;
-  const remains = new Map<Identity, { readonly object: PlannedObject; readonly givenUp: true }>();
+  const remains = new Map<Identity, { readonly object: PlannedObject; readonly abandoned: true }>();
   for (const { object } of wantedIn(interrupted)) {
     const identity = identityOfPlanned(object);
-    if (desired.get(identity) === undefined) remains.set(identity, { object, givenUp: true });
+    if (desired.get(identity) === undefined) remains.set(identity, { object, abandoned: true });
   }
   return {
     get: (identity) => desired.get(identity) ?? remains.get(identity),
@@ -24,11 +30,11 @@ export function withInterrupted(desired: WantedObjects, interrupted: readonly Ch
  * Puts the surviving objects of interrupted removals back in the desired state so that the normal teardown
  * removes them. Returns the removal effects of objects that are already gone.
  */
-export function wantRemainingObjects(
+export function adoptRemainingObjects(
   desired: Desired,
-  belief: Belief,
+  cache: StateCache,
   interrupted: readonly Changes[],
-  found: readonly Found[],
+  found: readonly FoundObject[],
 ): readonly Effect[] {
   const effects: Effect[] = [];
   const nothing = interrupted.flatMap((changes) => [...changes.keys()].map((owner) => [owner, []] as const));
@@ -39,8 +45,8 @@ export function wantRemainingObjects(
       const identity = identityOfPlanned(one.object);
       const successor = desired.get(identity)?.object;
       const isReplaced = successor !== undefined && !deepEqual(successor, one.object);
-      if (isReplaced && isMovedLink(one.object, successor, found)) belief.add(one.object);
-      if (isReplaced || belief.get(identity) === undefined) effects.push(...(one.effectsWhenGone ?? []));
+      if (isReplaced && isMovedLink(one.object, successor, found)) cache.add(one.object);
+      if (isReplaced || cache.get(identity) === undefined) effects.push(...(one.effectsWhenGone ?? []));
       else remaining.push(one);
     }
     desired.accept(desired.propose(new Map([[owner, remaining]])));
@@ -52,7 +58,11 @@ export function wantRemainingObjects(
  * Whether `object` is a link that weft moved into a sandbox and that still occupies the name now claimed by
  * `successor`. Moved links have no ownership mark, so they are told apart by MAC address.
  */
-function isMovedLink(object: PlannedObject, successor: PlannedObject, found: readonly Found[]): boolean {
+function isMovedLink(
+  object: PlannedObject,
+  successor: PlannedObject,
+  found: readonly FoundObject[],
+): boolean {
   if (object.kind !== "link" || object.spec.type !== "moved" || successor.kind !== "link") return false;
   const link = found.find((one) => identityOf(one.object) === identityOf(object))?.object;
   return (

@@ -41,7 +41,7 @@ export function isJournalKind(object: PlannedObject): object is JournalObject {
 const JournalEntry = recordOf({
   object: JournalObject,
   /** The original value, or null if the object did not exist. */
-  former: JournalObject.nullable(),
+  previous: JournalObject.nullable(),
 });
 export type JournalEntry = z.infer<typeof JournalEntry>;
 
@@ -102,8 +102,8 @@ export class StoreJournal implements Journal {
   }
 }
 
-function withoutHost({ object, former }: JournalEntry): JournalEntry {
-  return { object, former };
+function withoutHost({ object, previous }: JournalEntry): JournalEntry {
+  return { object, previous };
 }
 
 /** Returns the store key for an identity, which is URL-encoded because it can contain slashes. */

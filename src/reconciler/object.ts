@@ -2,12 +2,12 @@ import { deepEqual, WeftError } from "../core/index.ts";
 import {
   alsoProvides,
   compare,
-  containersOf,
   type Difference,
   type Effect,
   type Identity,
   identityOf,
   type KernelObject,
+  parentsOf,
 } from "../kernel/index.ts";
 
 /**
@@ -59,7 +59,7 @@ export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
 
 /** Returns the identities of the parents that must exist before `object`, such as its namespace. */
 export function containersOfPlanned(object: PlannedObject): readonly Identity[] {
-  return object.kind === "held" ? object.within : containersOf(object);
+  return object.kind === "held" ? object.within : parentsOf(object);
 }
 
 /** Compares two objects that have the same identity. */
@@ -77,14 +77,14 @@ export interface HeldHandler {
    * Whether {@link acquire} may run concurrently with other acquisitions of the same rank and the kernel
    * steps that follow. If so, it must claim everything that those steps depend on before its first `await`.
    */
-  readonly alongside?: boolean;
+  readonly concurrent?: boolean;
   /** Acquires the object. Must hold nothing if it rejects. */
   acquire(object: HeldObject): Promise<void>;
   /**
    * Updates a held object in place, keeping the previous one on failure. If this method is omitted, the
    * previous object is released and the new one acquired.
    */
-  change?(object: HeldObject, former: HeldObject): Promise<void>;
+  change?(object: HeldObject, previous: HeldObject): Promise<void>;
   release(object: HeldObject): Promise<void>;
 }
 

@@ -7,21 +7,21 @@ import {
   type Kernel,
   type KernelQuery,
 } from "../kernel/index.ts";
-import { Belief } from "./belief.ts";
+import { StateCache } from "./belief.ts";
 import { type Changes, Desired, type Proposal } from "./desired.ts";
 import {
   diff,
   type Ranks,
+  type ReconcileStep,
   ranksWith,
-  type Step,
   type StepList,
   type WantedOf,
   withdrawnFromRank,
 } from "./diff.ts";
 import { type Drift, driftOf, manageableObjects, queryFor, withHandedOver } from "./drift.ts";
-import { Executor, type Failure, type OnFailure, type RunResult } from "./executor.ts";
-import { FormerValues } from "./former-values.ts";
-import { wantRemainingObjects, withInterrupted } from "./interrupted-removals.ts";
+import { Executor, type OnFailure, type RunResult, type StepFailure } from "./executor.ts";
+import { PreviousValues } from "./former-values.ts";
+import { adoptRemainingObjects, withInterrupted } from "./interrupted-removals.ts";
 import type { Journal } from "./journal.ts";
 import {
   allIdentitiesOf,
@@ -42,9 +42,9 @@ export interface ReconcilerInit {
   /** One handler per type of held object. See object.ts. */
   readonly held: readonly HeldHandler[];
   /** Directory for the namespaces that weft creates. weft owns everything in it. */
-  readonly netnsFolder?: string;
+  readonly netnsDir?: string;
   /** Directory for sandbox files. weft owns everything in it. */
-  readonly fileFolder?: string;
+  readonly fileDir?: string;
   /**
    * Returns additional changes to objects that are derived from all records rather than from a single one.
    * Called for each change after all earlier changes have finished.
@@ -57,25 +57,25 @@ export interface SyncOptions {
   readonly repeatEffectsOf?: ReadonlySet<OwnerId>;
   /**
    * Removals interrupted by a crash or error, given as each deleted owner's last objects. Any that still
-   * exist are removed as in {@link Reconciler.takeDown}, and none are recreated.
+   * exist are removed as in {@link Reconciler.tearDown}, and none are recreated.
    */
   readonly interrupted?: readonly Changes[];
 }
 
-export interface Synced extends Applied {
-  readonly failures: readonly Failure[];
+export interface SyncResult extends Applied {
+  readonly failures: readonly StepFailure[];
   /**
    * Desired objects that are still missing or incorrect, including those omitted from `failures` because
    * their parent failed. If any leftover could not be removed, all leftovers are listed too.
    */
   readonly unrepaired: readonly Identity[];
   /** The results of the interrupted removals, in the order of {@link SyncOptions.interrupted}. */
-  readonly takenDown: readonly Applied[];
+  readonly tornDown: readonly Applied[];
 }
 
 /** The result of a run, plus the deletions deferred to the background. */
 interface Run extends RunResult {
-  readonly background: readonly Step[];
+  readonly background: readonly ReconcileStep[];
 }
 
 /**
@@ -88,24 +88,29 @@ export class Reconciler {
   readonly #kernel: Kernel;
   readonly #handlers: HeldHandlers;
   readonly #ranks: Ranks;
-  readonly #folders: Pick<KernelQuery, "netnsFolder" | "fileFolder">;
+  readonly #dirs: Pick<KernelQuery, "netnsDir" | "fileDir">;
   readonly #consequences: ReconcilerInit["consequences"];
   readonly #desired = new Desired();
-  readonly #belief = new Belief();
-  readonly #formerValues: FormerValues;
+  readonly #cache = new StateCache();
+  readonly #previousValues: PreviousValues;
   readonly #executor: Executor;
   readonly #removals: Removals;
   readonly #lock = new KeyedLock();
 
-  constructor({ kernel, journal, held, netnsFolder, fileFolder, consequences }: ReconcilerInit) {
+  constructor({ kernel, journal, held, netnsDir, fileDir, consequences }: ReconcilerInit) {
     this.#consequences = consequences;
     this.#kernel = kernel;
     this.#handlers = new Map(held.map((handler) => [handler.type, handler]));
     this.#ranks = ranksWith(this.#handlers);
-    this.#folders = { netnsFolder, fileFolder };
-    this.#formerValues = new FormerValues({ kernel, journal, desired: this.#desired, belief: this.#belief });
-    this.#executor = new Executor(kernel, this.#handlers, this.#belief);
-    this.#removals = new Removals(kernel, this.#belief, this.events);
+    this.#dirs = { netnsDir, fileDir };
+    this.#previousValues = new PreviousValues({
+      kernel,
+      journal,
+      desired: this.#desired,
+      cache: this.#cache,
+    });
+    this.#executor = new Executor(kernel, this.#handlers, this.#cache);
+    this.#removals = new Removals(kernel, this.#cache, this.events);
   }
 
   /** A read-only view of the desired state. */
@@ -114,8 +119,8 @@ export class Reconciler {
   }
 
   /** A read-only view of the cached current state: weft's kernel objects and all held objects. */
-  get belief(): Pick<Belief, "get" | "identities"> {
-    return this.#belief;
+  get cache(): Pick<StateCache, "get" | "identities"> {
+    return this.#cache;
   }
 
   /**
@@ -126,8 +131,8 @@ export class Reconciler {
   change(changes: Changes): Promise<Applied> {
     return this.#locked(async () => {
       const proposal = this.#propose(changes);
-      await this.#formerValues.refresh(givenUpBy(proposal));
-      const after = effectsAfterRemoval(proposal, this.#desired, this.#belief);
+      await this.#previousValues.refresh(releasedBy(proposal));
+      const after = effectsAfterRemoval(proposal, this.#desired, this.#cache);
       const steps = await this.#prepare(this.#diffOf(proposal));
       const undo = this.#desired.accept(proposal);
       const run = await this.#run(steps, "stop");
@@ -144,15 +149,15 @@ export class Reconciler {
    * Like {@link change}, but for removals. It continues past failures instead of rolling back, because the
    * owners are already deleted. {@link Applied.removed} reports all failures.
    */
-  takeDown(changes: Changes): Promise<Applied> {
-    return this.#locked(() => this.#takeDown(changes));
+  tearDown(changes: Changes): Promise<Applied> {
+    return this.#locked(() => this.#tearDown(changes));
   }
 
   /** Returns the steps that {@link change} would run now, without running them. */
-  plan(changes: Changes): Promise<readonly Step[]> {
+  plan(changes: Changes): Promise<readonly ReconcileStep[]> {
     return this.#locked(async () => {
       const { deletions, creations } = this.#diffOf(this.#desired.propose(changes));
-      return [...deletions.map((step) => this.#formerValues.restoreInstead(step)), ...creations];
+      return [...deletions.map((step) => this.#previousValues.restoreInstead(step)), ...creations];
     });
   }
 
@@ -174,22 +179,22 @@ export class Reconciler {
    * marked as weft's. Continues past failures and returns them. `removed` rejects if a leftover could not be
    * removed.
    */
-  sync({ repeatEffectsOf = new Set(), interrupted = [] }: SyncOptions = {}): Promise<Synced> {
+  sync({ repeatEffectsOf = new Set(), interrupted = [] }: SyncOptions = {}): Promise<SyncResult> {
     return this.#locked(async () => {
       await this.#removals.runEffects(await this.#observe(interrupted));
-      const takenDown: Applied[] = [];
+      const tornDown: Applied[] = [];
       // Leftovers are removed first, because they may block new objects.
       for (const changes of interrupted) {
         const nothing = new Map([...changes.keys()].map((owner) => [owner, []]));
-        takenDown.push(await this.#takeDown(nothing).catch(failedTakeDown));
+        tornDown.push(await this.#tearDown(nothing).catch(failedTeardown));
       }
-      for (const object of this.#formerValues.unwanted()) this.#belief.add(object);
+      for (const object of this.#previousValues.unwanted()) this.#cache.add(object);
       const wantedOf = (one: Identity) => this.#desired.get(one);
-      const unwanted = [...this.#belief.identities()].filter((one) => wantedOf(one) === undefined);
+      const unwanted = [...this.#cache.identities()].filter((one) => wantedOf(one) === undefined);
       const identities = [...this.#desired.identities(), ...unwanted];
       const steps = await this.#prepare(this.#diff(identities, wantedOf));
       const { failures, effects, background, outcomeUnknown } = await this.#run(steps, "continue");
-      if (!outcomeUnknown) await this.#formerValues.forgetUnwritten(identitiesOfSteps(steps.creations));
+      if (!outcomeUnknown) await this.#previousValues.forgetUnwritten(identitiesOfSteps(steps.creations));
       const repeated = [...repeatEffectsOf].flatMap((owner) => this.#desired.wantedBy(owner));
       const { removed } = await this.#removals.start(background, new Map(), {
         effects: [...new Set([...effects, ...repeated.flatMap((one) => one.effects ?? [])])],
@@ -199,7 +204,7 @@ export class Reconciler {
         () => [],
         () => [...identitiesOfSteps(background), ...steps.implied].filter((one) => !wantedOf(one)),
       );
-      return { failures, unrepaired: [...this.#unrepaired(), ...leftovers], removed, takenDown };
+      return { failures, unrepaired: [...this.#unrepaired(), ...leftovers], removed, tornDown };
     });
   }
 
@@ -207,19 +212,19 @@ export class Reconciler {
    * Like {@link sync}, but limited to the nftables rules in the host namespace, so its cost is independent of
    * the number of sandboxes. Returns the drift it repaired. Throws KernelError if the rules cannot be read.
    */
-  syncRules(): Promise<{ readonly repaired: readonly Drift[]; readonly failures: readonly Failure[] }> {
+  syncRules(): Promise<{ readonly repaired: readonly Drift[]; readonly failures: readonly StepFailure[] }> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
       const found = await this.#kernel.read({ namespaces: [hostNetns], lookUp: [], only: "rules" });
-      this.#belief.replaceKernelObjects(await manageableObjects(this.#desired, found), isHostRule);
-      const all = new Set([...this.#desired.identities(), ...this.#belief.identities()]);
+      this.#cache.replaceKernelObjects(await manageableObjects(this.#desired, found), isHostRule);
+      const all = new Set([...this.#desired.identities(), ...this.#cache.identities()]);
       const identities = [...all].filter((one) => {
-        const object = this.#desired.get(one)?.object ?? this.#belief.get(one);
+        const object = this.#desired.get(one)?.object ?? this.#cache.get(one);
         return object !== undefined && isHostRule(object);
       });
       const wantedOf = (one: Identity) => this.#desired.get(one);
       const drifts = await driftOf({ get: wantedOf, identities: () => identities }, found);
-      const { deletions, creations } = diff(identities, wantedOf, this.#belief, this.#ranks);
+      const { deletions, creations } = diff(identities, wantedOf, this.#cache, this.#ranks);
       const { failures, effects } = await this.#executor.run([...deletions, ...creations], "continue");
       await this.#removals.runEffects(effects);
       const left = new Set([...failures.map(({ step }) => step.identity), ...this.#unrepaired()]);
@@ -231,7 +236,7 @@ export class Reconciler {
   drift(): Promise<readonly Drift[]> {
     return this.#locked(async () => {
       await this.#removals.allDeleted();
-      const found = await this.#kernel.read({ ...this.#folders, ...queryFor(this.#desired) });
+      const found = await this.#kernel.read({ ...this.#dirs, ...queryFor(this.#desired) });
       return driftOf(this.#desired, withHandedOver(this.#desired, found));
     });
   }
@@ -250,14 +255,14 @@ export class Reconciler {
   async close(): Promise<void> {
     await this.#locked(async () => {
       await this.idle();
-      const objects = [...this.#belief.identities()].map((one) => this.#belief.get(one));
+      const objects = [...this.#cache.identities()].map((one) => this.#cache.get(one));
       const held = objects.filter((one) => one?.kind === "held");
       const errors: unknown[] = [];
       for (const object of held.sort((a, b) => this.#ranks.deletion(b) - this.#ranks.deletion(a))) {
         await handlerOf(this.#handlers, object)
           .release(object)
           .catch((error: unknown) => errors.push(error));
-        this.#belief.remove(identityOfPlanned(object));
+        this.#cache.remove(identityOfPlanned(object));
       }
       this.#kernel.close();
       throwAll("close", errors);
@@ -284,8 +289,8 @@ export class Reconciler {
    * desired, and never recreated. See {@link IpsecStateObject.sends}.
    */
   #diff(identities: Iterable<Identity>, wantedOf: WantedOf): StepList {
-    const steps = diff(identities, wantedOf, this.#belief, this.#ranks);
-    const isLost = ({ step, object, identity }: Step) =>
+    const steps = diff(identities, wantedOf, this.#cache, this.#ranks);
+    const isLost = ({ step, object, identity }: ReconcileStep) =>
       step === "create" &&
       object.kind === "ipsec-state" &&
       object.sends === true &&
@@ -293,10 +298,10 @@ export class Reconciler {
     return { ...steps, creations: steps.creations.filter((one) => !isLost(one)) };
   }
 
-  async #takeDown(changes: Changes): Promise<Applied> {
+  async #tearDown(changes: Changes): Promise<Applied> {
     const proposal = this.#propose(changes);
-    await this.#formerValues.refresh(givenUpBy(proposal));
-    const after = effectsAfterRemoval(proposal, this.#desired, this.#belief);
+    await this.#previousValues.refresh(releasedBy(proposal));
+    const after = effectsAfterRemoval(proposal, this.#desired, this.#cache);
     const steps = await this.#prepare(this.#diffOf(proposal));
     this.#desired.accept(proposal);
     const run = await this.#run(steps, "continue");
@@ -313,8 +318,8 @@ export class Reconciler {
    */
   async #prepare(steps: StepList): Promise<StepList> {
     await this.#removals.waitFor(identitiesNeeded(steps.creations));
-    await this.#formerValues.record(steps.creations);
-    return { ...steps, deletions: steps.deletions.map((step) => this.#formerValues.restoreInstead(step)) };
+    await this.#previousValues.record(steps.creations);
+    return { ...steps, deletions: steps.deletions.map((step) => this.#previousValues.restoreInstead(step)) };
   }
 
   /** Runs the urgent deletions, then the creations. Returns the deletions left for the background. */
@@ -323,20 +328,21 @@ export class Reconciler {
     if (deletions.length > 0)
       for (const { object } of creations)
         for (const one of allIdentitiesOf(object)) createdIdentities.add(one);
-    const mayWait = ({ step, object, identity }: Step) =>
+    const canDefer = ({ step, object, identity }: ReconcileStep) =>
       step === "delete" &&
       object.kind !== "held" &&
       this.#ranks.deletion(object) < withdrawnFromRank &&
-      !this.#formerValues.has(identity) &&
+      !this.#previousValues.has(identity) &&
       !allIdentitiesOf(object).some((one) => createdIdentities.has(one));
-    // Computed once, because mayWait() reads the journal and the code below removes entries from it.
-    const background = new Set(deletions.filter(mayWait));
+    // Computed once, because canDefer() reads the journal and the code below removes entries from it.
+    const background = new Set(deletions.filter(canDefer));
     const now = deletions.filter((step) => !background.has(step));
     const result = await this.#executor.run([...now, ...creations], onFailure);
     const failed = new Set(result.failures.map(({ step }) => step));
     const stopped = onFailure === "stop" && failed.size > 0;
     // If the run stopped on a failure, `#rollBack` clears the journal entries instead.
-    if (!stopped) await this.#formerValues.forget(identitiesOfSteps(now.filter((step) => !failed.has(step))));
+    if (!stopped)
+      await this.#previousValues.forget(identitiesOfSteps(now.filter((step) => !failed.has(step))));
     return { ...result, background: [...background] };
   }
 
@@ -344,7 +350,7 @@ export class Reconciler {
   async #rollBack(undo: Changes, steps: StepList, outcomeUnknown: boolean): Promise<readonly unknown[]> {
     if (outcomeUnknown) await this.#rereadHost();
     const proposal = this.#desired.propose(undo);
-    const after = effectsAfterRemoval(proposal, this.#desired, this.#belief);
+    const after = effectsAfterRemoval(proposal, this.#desired, this.#cache);
     this.#desired.accept(proposal);
     const { failures, background } = await this.#run(await this.#prepare(this.#diffOf(proposal)), "continue");
     const { removed } = await this.#removals.start(background, after, { errors: errorsOf(failures) });
@@ -354,7 +360,7 @@ export class Reconciler {
     );
     // Drop the journal entries of objects that were never written or have been restored.
     const journaled = identitiesOfSteps(steps.creations);
-    await this.#formerValues.forget(journaled.filter((one) => this.#belief.get(one) === undefined));
+    await this.#previousValues.forget(journaled.filter((one) => this.#cache.get(one) === undefined));
     return errors;
   }
 
@@ -366,17 +372,17 @@ export class Reconciler {
   async #observe(interrupted: readonly Changes[] = []): Promise<readonly Effect[]> {
     await this.#removals.allDeleted();
     const wants = withInterrupted(this.#desired, interrupted);
-    const found = await this.#kernel.read({ ...this.#folders, ...queryFor(wants, this.#desired) });
-    this.#belief.replaceKernelObjects(await manageableObjects(wants, withHandedOver(wants, found)));
-    await this.#formerValues.forgetGoneLinks(found);
-    return wantRemainingObjects(this.#desired, this.#belief, interrupted, found);
+    const found = await this.#kernel.read({ ...this.#dirs, ...queryFor(wants, this.#desired) });
+    this.#cache.replaceKernelObjects(await manageableObjects(wants, withHandedOver(wants, found)));
+    await this.#previousValues.forgetGoneLinks(found);
+    return adoptRemainingObjects(this.#desired, this.#cache, interrupted, found);
   }
 
   /** Returns the desired objects that are missing or incorrect according to the cache. */
   #unrepaired(): readonly Identity[] {
     return [...this.#desired.identities()].filter((identity) => {
       const wanted = this.#desired.get(identity)?.object;
-      const existing = this.#belief.get(identity);
+      const existing = this.#cache.get(identity);
       if (wanted === undefined || wanted === existing) return false;
       return existing === undefined || comparePlanned(wanted, existing) !== "none";
     });
@@ -389,12 +395,12 @@ export class Reconciler {
 }
 
 /** Returns the objects that the proposal would leave without an owner. */
-function givenUpBy({ entries }: Proposal): readonly Identity[] {
+function releasedBy({ entries }: Proposal): readonly Identity[] {
   return [...entries].flatMap(([identity, wanted]) => (wanted === undefined ? [identity] : []));
 }
 
 /** Returns the identities that a background removal must not be deleting while the steps run. */
-function* identitiesNeeded(creations: readonly Step[]): Iterable<Identity> {
+function* identitiesNeeded(creations: readonly ReconcileStep[]): Iterable<Identity> {
   for (const { identity, object } of creations) {
     yield identity;
     yield* providesOf(object);
@@ -402,16 +408,16 @@ function* identitiesNeeded(creations: readonly Step[]): Iterable<Identity> {
   }
 }
 
-function errorsOf(failures: readonly Failure[]): readonly unknown[] {
+function errorsOf(failures: readonly StepFailure[]): readonly unknown[] {
   return failures.map(({ error }) => error);
 }
 
-function identitiesOfSteps(steps: readonly Step[]): readonly Identity[] {
+function identitiesOfSteps(steps: readonly ReconcileStep[]): readonly Identity[] {
   return steps.map(({ identity }) => identity);
 }
 
 /** The result of a teardown that failed before its first step. */
-function failedTakeDown(error: unknown): Applied {
+function failedTeardown(error: unknown): Applied {
   const removed = Promise.reject(error);
   removed.catch(() => {}); // avoids an unhandled rejection if never awaited
   return { removed };

@@ -1,6 +1,5 @@
 import { deepEqual, type Events, messageOf, throwAll, WeftError } from "../core/index.ts";
 import {
-  containersOf,
   type Effect,
   type Identity,
   identityOf,
@@ -8,11 +7,12 @@ import {
   type KernelObject,
   netnsIdentityOf,
   type Operation,
-  type Outcome,
+  type OpResult,
+  parentsOf,
 } from "../kernel/index.ts";
-import type { Belief } from "./belief.ts";
+import type { StateCache } from "./belief.ts";
 import type { Desired, Proposal } from "./desired.ts";
-import { deletionRankOfObject, type Step } from "./diff.ts";
+import { deletionRankOfObject, type ReconcileStep } from "./diff.ts";
 import { runEffects } from "./executor.ts";
 import { allIdentitiesOf, type PlannedObject } from "./object.ts";
 
@@ -40,15 +40,15 @@ type EffectsAfterRemoval = ReadonlyMap<
 export function effectsAfterRemoval(
   { entries }: Proposal,
   desired: Desired,
-  belief: Belief,
+  cache: StateCache,
 ): EffectsAfterRemoval {
   const after = new Map<Identity, { object: PlannedObject; effects: readonly Effect[] }>();
   for (const [identity, next] of entries) {
-    const former = desired.get(identity);
-    const object = belief.get(identity);
+    const previous = desired.get(identity);
+    const object = cache.get(identity);
     // Do the cheap checks first, since `effectsWhenGone` iterates over all owners of a shared table.
-    if (former === undefined || object === undefined || next?.object === former.object) continue;
-    const effects = former.effectsWhenGone;
+    if (previous === undefined || object === undefined || next?.object === previous.object) continue;
+    const effects = previous.effectsWhenGone;
     if (effects.length > 0) after.set(identity, { object, effects });
   }
   return after;
@@ -69,7 +69,7 @@ interface Removal {
  */
 export class Removals {
   readonly #kernel: Kernel;
-  readonly #belief: Belief;
+  readonly #cache: StateCache;
   readonly #events: Events<ReconcilerEvent>;
   /** Removals whose deletions or effects are still in progress. */
   readonly #running = new Set<Promise<unknown>>();
@@ -78,9 +78,9 @@ export class Removals {
   #queue: Removal[] = [];
   #round: Promise<void> | undefined;
 
-  constructor(kernel: Kernel, belief: Belief, events: Events<ReconcilerEvent>) {
+  constructor(kernel: Kernel, cache: StateCache, events: Events<ReconcilerEvent>) {
     this.#kernel = kernel;
-    this.#belief = belief;
+    this.#cache = cache;
     this.#events = events;
   }
 
@@ -90,15 +90,15 @@ export class Removals {
    * `errors` are earlier failures of the same change, to be reported through `removed`.
    */
   async start(
-    deletions: readonly Step[],
+    deletions: readonly ReconcileStep[],
     after: EffectsAfterRemoval,
     { effects = [], errors = [] }: { effects?: readonly Effect[]; errors?: readonly unknown[] } = {},
   ): Promise<Applied> {
     const isGone = ([identity, { object }]: [Identity, { readonly object: PlannedObject }]) =>
-      !deepEqual(this.#belief.get(identity), object);
+      !deepEqual(this.#cache.get(identity), object);
     await this.runEffects([...effects, ...[...after].filter(isGone).flatMap(([, one]) => one.effects)]);
     const waiting = [...after].filter((one) => !isGone(one));
-    for (const { identity } of deletions) this.#belief.remove(identity);
+    for (const { identity } of deletions) this.#cache.remove(identity);
     const removed = this.#remove(
       deletions,
       errors,
@@ -140,7 +140,7 @@ export class Removals {
   }
 
   async #remove(
-    deletions: readonly Step[],
+    deletions: readonly ReconcileStep[],
     earlier: readonly unknown[],
     effects: readonly Effect[],
   ): Promise<void> {
@@ -194,12 +194,12 @@ export class Removals {
     while (rest.length > 0) {
       const operations = rest.map(({ object }): Operation => ({ op: "delete", object }));
       const outcomes = await this.#apply(operations);
-      const refused = rest.filter((_removal, i) => outcomes[i] !== "skipped" && outcomes[i] !== undefined);
+      const failed = rest.filter((_removal, i) => outcomes[i] !== "skipped" && outcomes[i] !== undefined);
       const next: Removal[] = [];
       for (const [i, removal] of rest.entries()) {
-        const kept = refused.find(({ object }) => keeps(object, removal.object));
+        const kept = failed.find(({ object }) => blocks(object, removal.object));
         if (outcomes[i] !== "skipped") removal.done(outcomes[i]);
-        else if (kept !== undefined) removal.done(stays(removal, kept));
+        else if (kept !== undefined) removal.done(blockedError(removal, kept));
         else next.push(removal);
       }
       if (next.length === rest.length) {
@@ -210,7 +210,7 @@ export class Removals {
     }
   }
 
-  async #apply(operations: readonly Operation[]): Promise<readonly (Outcome | Error)[]> {
+  async #apply(operations: readonly Operation[]): Promise<readonly (OpResult | Error)[]> {
     try {
       return await this.#kernel.apply(operations);
     } catch (error) {
@@ -221,17 +221,17 @@ export class Removals {
 }
 
 /**
- * Whether a namespace must be kept because `refused` could not be removed from it. Deleting the namespace
+ * Whether a namespace must be kept because `failed` could not be removed from it. Deleting the namespace
  * would destroy a link that was moved into it. If a container runtime created the namespace, weft would lose
  * track of the object.
  */
-function keeps(refused: KernelObject, namespace: KernelObject): boolean {
-  if (namespace.kind !== "netns" || refused.kind === "file") return false;
-  const isMoved = refused.kind === "link" && refused.spec.type === "moved";
-  const isInside = containersOf(refused).includes(netnsIdentityOf(namespace.netns));
+function blocks(failed: KernelObject, namespace: KernelObject): boolean {
+  if (namespace.kind !== "netns" || failed.kind === "file") return false;
+  const isMoved = failed.kind === "link" && failed.spec.type === "moved";
+  const isInside = parentsOf(failed).includes(netnsIdentityOf(namespace.netns));
   return isInside && (isMoved || namespace.from !== undefined);
 }
 
-function stays({ identity }: Removal, kept: Removal): WeftError {
+function blockedError({ identity }: Removal, kept: Removal): WeftError {
   return new WeftError("TEARDOWN", `${identity} is kept because ${kept.identity} in it could not be removed`);
 }

@@ -2,7 +2,7 @@
 // features stay blocked until they are added here. Keyrings, io_uring and userfaultfd are deliberately
 // omitted. The OCI runtime ignores names that do not exist on the architecture.
 
-const bySubject = {
+const byCategory = {
   files: `open openat openat2 creat close close_range dup dup2 dup3 fcntl flock ioctl lseek read readv pread64
     preadv preadv2 write writev pwrite64 pwritev pwritev2 sendfile splice tee vmsplice copy_file_range pipe
     pipe2 truncate ftruncate fallocate fadvise64 readahead cachestat sync syncfs fsync fdatasync
@@ -72,6 +72,6 @@ const byCapability: Readonly<Record<string, string>> = {
 
 /** Returns the system calls allowed with any arguments. Capability names omit the `CAP_` prefix. */
 export function allowedSyscalls(capabilities: readonly string[]): readonly string[] {
-  const lists = [...Object.values(bySubject), ...capabilities.flatMap((name) => byCapability[name] ?? [])];
+  const lists = [...Object.values(byCategory), ...capabilities.flatMap((name) => byCapability[name] ?? [])];
   return [...new Set(lists.flatMap((list) => list.split(/\s+/)))];
 }

@@ -15,7 +15,7 @@ import {
 } from "../core/index.ts";
 import { closeFd, openPseudoTerminal, setTerminalSize } from "../kernel/index.ts";
 import type { ExecCall } from "./exec-process.ts";
-import { groupsBelow, hangUp, signalGroups } from "./hang-up.ts";
+import { childGroups, hangUp, signalGroups } from "./hang-up.ts";
 import { PolledFile, writerOf } from "./open-file.ts";
 
 /** An exec process in a local container. */
@@ -47,25 +47,25 @@ export function execAttached(
   const consoleSize = terminal && { height: terminal.rows, width: terminal.columns };
   const processFile = new UnnamedFile(JSON.stringify({ ...process, consoleSize }));
   const log = new UnnamedFile("");
-  const folder = mkdtempSync(join(tmpdir(), "weft-exec-")); // the runtime renames its file into place
-  const pidFile = join(folder, "pid");
+  const dir = mkdtempSync(join(tmpdir(), "weft-exec-")); // the runtime renames its file into place
+  const pidFile = join(dir, "pid");
   const closeFiles = () => {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
     processFile.close();
     log.close();
   };
-  const words = ["--log", log.path, ...args, "--pid-file", pidFile, "--process", processFile.path, id];
+  const argv = ["--log", log.path, ...args, "--pid-file", pidFile, "--process", processFile.path, id];
   let runtime: Runtime;
   try {
     runtime =
-      terminal === undefined ? withPipes(program, words) : withTerminal(program, words, terminal, clock);
+      terminal === undefined ? withPipes(program, argv) : withTerminal(program, argv, terminal, clock);
   } catch (error) {
     closeFiles();
     throw error;
   }
   const { child, ...streams } = runtime;
   const groups = () => groupsOf(child, pidFile);
-  const status = statusOf(child)
+  const status = exitCodeOf(child)
     .then((number) => startFailureIn(log.text()) ?? number)
     .finally(closeFiles);
   status.catch(() => {}); // a disconnected client never awaits this
@@ -73,29 +73,29 @@ export function execAttached(
     ...streams,
     exitStatus: () => status,
     kill: (signal) => void (signalGroups(groups(), signal) || child.kill(signal)), // the runtime queues it until startup
-    leave: () => endProgram(child, groups, clock).finally(() => streams.input.destroy()),
+    detach: () => stopProcess(child, groups, clock).finally(() => streams.input.destroy()),
     pid: async () => pidIn(pidFile),
     async close() {
-      await endProgram(child, groups, clock);
+      await stopProcess(child, groups, clock);
       for (const pipe of child.stdio) pipe?.destroy();
     },
   };
 }
 
-function withPipes(program: string, words: readonly string[]): Runtime {
-  const child = spawn(program, words, { cwd: "/", detached: true });
+function withPipes(program: string, argv: readonly string[]): Runtime {
+  const child = spawn(program, argv, { cwd: "/", detached: true });
   // Start reading immediately, because Node discards unread output when a child exits.
   const output = mergedOutput(child.stdout, child.stderr);
   return { child, input: child.stdin, output: () => output, resize: () => {} };
 }
 
 /** The runtime allocates a TTY inside the container and relays between it and the PTY opened here. */
-function withTerminal(program: string, words: readonly string[], size: TerminalSize, clock: Clock): Runtime {
+function withTerminal(program: string, argv: readonly string[], size: TerminalSize, clock: Clock): Runtime {
   const { master, slave } = openPseudoTerminal(size);
   const file = new PolledFile(master, clock);
   let child: ChildProcess;
   try {
-    child = spawn(program, words, { cwd: "/", detached: true, stdio: [slave, slave, slave] });
+    child = spawn(program, argv, { cwd: "/", detached: true, stdio: [slave, slave, slave] });
   } catch (error) {
     file.close();
     throw error;
@@ -125,7 +125,7 @@ function withTerminal(program: string, words: readonly string[], size: TerminalS
   };
 }
 
-async function statusOf(child: ChildProcess): Promise<number> {
+async function exitCodeOf(child: ChildProcess): Promise<number> {
   await once(child, "exit");
   return child.exitCode ?? 128 + constants.signals[child.signalCode ?? "SIGKILL"];
 }
@@ -135,7 +135,7 @@ async function statusOf(child: ChildProcess): Promise<number> {
  * process that holds the output open.
  */
 function groupsOf(runtime: ChildProcess, pidFile: string): readonly number[] {
-  const led = groupsBelow(runtime.pid);
+  const led = childGroups(runtime.pid);
   const pid = pidIn(pidFile);
   if (led.length > 0 || pid === undefined) return led;
   return existsSync(`/proc/${pid}`) ? [] : [pid]; // the PID may have been reused
@@ -146,18 +146,18 @@ function pidIn(file: string): number | undefined {
 }
 
 /** Stops the exec process, then the runtime. Killing only the runtime would leave the process running. */
-async function endProgram(
+async function stopProcess(
   runtime: ChildProcess,
   groups: () => readonly number[],
   clock: Clock,
 ): Promise<void> {
-  const hasEnded = () =>
+  const hasExited = () =>
     runtime.pid === undefined || runtime.exitCode !== null || runtime.signalCode !== null;
-  await waitUntil(clock, { withinMs: startMs, everyMs: 100 }, () => hasEnded() || groups().length > 0);
-  if (hasEnded()) return;
+  await waitUntil(clock, { timeoutMs: startMs, intervalMs: 100 }, () => hasExited() || groups().length > 0);
+  if (hasExited()) return;
   await hangUp(groups(), clock);
   // Give the runtime time to reap the process, but not indefinitely: it also waits for any other process that
   // holds the output open.
-  await waitUntil(clock, { withinMs: 1000, everyMs: 50 }, hasEnded);
+  await waitUntil(clock, { timeoutMs: 1000, intervalMs: 50 }, hasExited);
   runtime.kill("SIGKILL");
 }

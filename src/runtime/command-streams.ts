@@ -1,19 +1,19 @@
 import { writeFileSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import type { Writable } from "node:stream";
-import type { Clock, OutputPiece } from "../core/index.ts";
+import type { Clock, OutputChunk } from "../core/index.ts";
 import { sys } from "../kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "./open-file.ts";
 
 /** Prefix byte of a conmon message that carries stderr (conmon: src/utils.h, STDERR_PIPE). */
 const stderrMark = 3;
 /** Maximum stdin message size. conmon truncates at 32 KiB (src/config.h, CONN_SOCK_BUF_SIZE). */
-const longestInput = 8192;
+const maxInputBytes = 8192;
 /** Fits a conmon message: a prefix byte plus up to 8 KiB of output (src/config.h, STDIO_BUF_SIZE). */
-const longestMessage = 2 * longestInput;
+const maxMessageBytes = 2 * maxInputBytes;
 
 /** A running container's stdio, via conmon's attach socket. Earlier output is not replayed. */
-export class CommandStreams {
+export class ContainerStreams {
   readonly #fd: number;
   readonly #file: OpenFile;
   #isClosed = false;
@@ -27,15 +27,15 @@ export class CommandStreams {
   constructor(socketPath: string, clock?: Clock) {
     this.#fd = connectTo(socketPath, clock === undefined ? 0 : sys.SOCK_NONBLOCK);
     this.#file = clock === undefined ? blockingFile(this.#fd) : new PolledFile(this.#fd, clock);
-    this.input = writerOf(this.#file, longestInput, () => this.#shutDown(sys.SHUT_WR));
+    this.input = writerOf(this.#file, maxInputBytes, () => this.#shutDown(sys.SHUT_WR));
   }
 
   /** Yields output until the container exits or {@link leave} is called. Can be iterated only once. */
-  async *output(): AsyncGenerator<OutputPiece> {
+  async *output(): AsyncGenerator<OutputChunk> {
     try {
       for (;;) {
         // A Node stream would concatenate queued messages, but each one has its own prefix byte.
-        const message = Buffer.allocUnsafe(longestMessage);
+        const message = Buffer.allocUnsafe(maxMessageBytes);
         const bytesRead = await this.#file.read(message);
         if (bytesRead === 0) return;
         yield {
@@ -67,7 +67,7 @@ export class CommandStreams {
 }
 
 /** Closes the stdin of a container with no attached client, via conmon's socket. Throws KernelError. */
-export function endInput(socketPath: string): void {
+export function closeStdin(socketPath: string): void {
   sys.close(connectTo(socketPath));
 }
 
@@ -79,18 +79,18 @@ export function resizeTerminal(controlPath: string, columns: number, rows: numbe
 
 /** Connects via a directory descriptor, because Unix socket paths are limited to 107 bytes. */
 function connectTo(path: string, flags = 0): number {
-  const folder = sys.open(dirname(path), sys.O_PATH);
+  const dir = sys.open(dirname(path), sys.O_PATH);
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_SEQPACKET | flags, 0);
   try {
     const address = Buffer.alloc(110); // struct sockaddr_un
     address.writeUInt16LE(sys.AF_UNIX, 0);
-    address.write(`/proc/self/fd/${folder}/${basename(path)}`, 2);
+    address.write(`/proc/self/fd/${dir}/${basename(path)}`, 2);
     sys.connect(fd, address, path);
     return fd;
   } catch (error) {
     sys.close(fd);
     throw error;
   } finally {
-    sys.close(folder);
+    sys.close(dir);
   }
 }

@@ -3,7 +3,7 @@ import { WeftError } from "../core/index.ts";
 import { readUntrustedFile } from "./untrusted-file.ts";
 
 /** A user and its groups, resolved from /etc/passwd and /etc/group. */
-export interface FoundUser {
+export interface ResolvedUser {
   readonly uid: number;
   readonly gid: number;
   /** Supplementary groups. Starts with `gid` so a setgid binary cannot drop that group (CVE-2022-36109). */
@@ -35,7 +35,7 @@ export function readUserFiles(root: string): UserFiles {
 }
 
 /** The highest UID or GID that Docker accepts (moby/sys: user/user.go, maxID). */
-const highestId = 2 ** 31 - 1;
+const maxId = 2 ** 31 - 1;
 /** Capped because runc compares each group against every line of /etc/group. */
 const maxGroups = 256;
 
@@ -43,7 +43,7 @@ const maxGroups = 256;
  * Resolves `NAME|UID[:GROUP|GID]` using Docker's rules (moby/sys: user/user.go, GetExecUser). A numeric user
  * without a passwd entry gets GID 0. An explicit group replaces all other groups. Throws INVALID_COMMAND.
  */
-export function findUser(text: string, files: UserFiles): FoundUser {
+export function findUser(text: string, files: UserFiles): ResolvedUser {
   const [userText = "", groupText = ""] = text.split(":");
   const wanted = userText === "" ? "0" : userText;
   // Fields of passwd(5): name, password, uid, gid, comment, home, shell.
@@ -63,7 +63,7 @@ export function findUser(text: string, files: UserFiles): FoundUser {
 }
 
 /** Throws INVALID_COMMAND if the runtime's own parsing of /etc/group granted an unexpected group. */
-export function checkGroups({ groups }: FoundUser, pid: number): void {
+export function checkGroups({ groups }: ResolvedUser, pid: number): void {
   let status: string;
   try {
     status = readFileSync(`/proc/${pid}/status`, "utf8");
@@ -115,8 +115,8 @@ function entriesOf(text: string): string[][] {
 function idOf(text: string): number | undefined {
   if (!/^\d+$/.test(text)) return undefined;
   const id = Number(text);
-  if (id <= highestId) return id;
-  throw new WeftError("INVALID_COMMAND", `uids and gids must be in range 0-${highestId}: ${text} is not`);
+  if (id <= maxId) return id;
+  throw new WeftError("INVALID_COMMAND", `uids and gids must be in range 0-${maxId}: ${text} is not`);
 }
 
 function unknown(what: string, name: string, file: string): WeftError {

@@ -1,9 +1,9 @@
 import { type Clock, type Id, unlessAborted } from "../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
-import { harmless, wouldEnd } from "./signal-effect.ts";
+import { isFatalSignal, nonFatal } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
 
-export interface EndOptions {
+export interface StopOptions {
   /** Grace period between the stop signal and SIGKILL. Pass Infinity to never send SIGKILL. */
   readonly graceMs: number;
   /** The stop signal, by name or number. Default: SIGTERM. */
@@ -33,22 +33,22 @@ export interface Container {
    */
   kill(signal: string): Promise<void>;
   /** Sends `signal`, followed by SIGKILL after `graceMs` if needed. Resolves with the exit code. */
-  end(options: EndOptions): Promise<number | null>;
+  stop(options: StopOptions): Promise<number | null>;
 }
 
-interface ContainerParts {
+interface OciContainerInit {
   readonly id: Id;
   readonly process: ProcessIdentity;
   readonly exited: Promise<number | null>;
   /** Starts the container's process. Undefined if it is already running. */
-  readonly begin: (() => Promise<void>) | undefined;
+  readonly start: (() => Promise<void>) | undefined;
   readonly clock: Pick<Clock, "sleep">;
 }
 
 const SIGKILL = parseSignal("KILL");
 
 /** Node's maximum timer delay. Longer timers fire immediately. */
-const longestMs = 2 ** 31 - 1;
+const maxTimerMs = 2 ** 31 - 1;
 
 /** A container managed by the OCI runtime. */
 export class OciContainer implements Container {
@@ -62,11 +62,11 @@ export class OciContainer implements Container {
   /** The requested signal that was replaced by SIGKILL. */
   #requested: number | undefined;
 
-  constructor({ id, process, exited, begin, clock }: ContainerParts) {
+  constructor({ id, process, exited, start, clock }: OciContainerInit) {
     this.id = id;
     this.process = process;
-    this.#startCommand = begin ?? (async () => {});
-    if (begin === undefined) this.#started = Promise.resolve();
+    this.#startCommand = start ?? (async () => {});
+    if (start === undefined) this.#started = Promise.resolve();
     this.#clock = clock;
     this.exited = exited.then((status) =>
       status === 128 + SIGKILL && this.#requested !== undefined ? 128 + this.#requested : status,
@@ -80,25 +80,25 @@ export class OciContainer implements Container {
 
   async kill(signal: string): Promise<void> {
     const number = parseSignal(signal);
-    const ends = number !== SIGKILL && (await this.#wouldEnd(number));
+    const isFatal = number !== SIGKILL && (await this.#isFatal(number));
     if (processState(this.process).state !== "running") return;
-    if (ends) this.#requested = number;
+    if (isFatal) this.#requested = number;
     try {
-      process.kill(this.process.pid, ends ? SIGKILL : number);
+      process.kill(this.process.pid, isFatal ? SIGKILL : number);
     } catch (error) {
       if (!(error instanceof Error && "code" in error && error.code === "ESRCH")) throw error;
     }
   }
 
   /** Whether `signal` would terminate the container's process if it were not PID 1. */
-  async #wouldEnd(signal: number): Promise<boolean> {
+  async #isFatal(signal: number): Promise<boolean> {
     // Until it is started, the process is still the runtime's init, which catches every signal.
-    if (this.#started === undefined) return !harmless.has(signal);
+    if (this.#started === undefined) return !nonFatal.has(signal);
     await this.#started.catch(() => {}); // the caller of start() gets the error
-    return wouldEnd(this.process.pid, signal);
+    return isFatalSignal(this.process.pid, signal);
   }
 
-  async end({ graceMs, signal = "SIGTERM", abort }: EndOptions): Promise<number | null> {
+  async stop({ graceMs, signal = "SIGTERM", abort }: StopOptions): Promise<number | null> {
     abort?.throwIfAborted();
     await this.kill(signal);
     const ended = new AbortController();
@@ -112,7 +112,7 @@ export class OciContainer implements Container {
   }
 
   async #killAfter(graceMs: number, signal: AbortSignal): Promise<void> {
-    const ended = await this.#clock.sleep(Math.min(graceMs, longestMs), signal).then(
+    const ended = await this.#clock.sleep(Math.min(graceMs, maxTimerMs), signal).then(
       () => false,
       () => true, // the container exited or the caller aborted
     );

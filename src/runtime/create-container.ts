@@ -1,31 +1,31 @@
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { defaultLabFolder, type KeyedLock, messageOf, WeftError } from "../core/index.ts";
+import { defaultLabDir, type KeyedLock, messageOf, WeftError } from "../core/index.ts";
 import { closeFd, openOwnerOfNetns } from "../kernel/index.ts";
 import { prepareAppArmor } from "./apparmor.ts";
-import { endInput } from "./command-streams.ts";
+import { closeStdin } from "./command-streams.ts";
 import type { MountInit } from "./container-init.ts";
 import { checkGroups, findUser, readUserFiles } from "./container-user.ts";
 import { findDevices } from "./devices.ts";
-import { endFilling, fillVolume } from "./fill-volume.ts";
-import { mountFurtherLayers, mountRoot, prepareLayers, unmountFurtherLayers, unmountRoot } from "./layers.ts";
+import { markPopulated, populateVolume } from "./fill-volume.ts";
+import { mountExtraLayers, mountRoot, prepareLayers, unmountExtraLayers, unmountRoot } from "./layers.ts";
 import { type MonitorInit, startMonitor } from "./monitor.ts";
 import { guardRoot, resolveMounts } from "./mount-targets.ts";
 import { type ContainerFacts, mountsOf, ociConfig } from "./oci-config.ts";
-import { findProgram } from "./programs.ts";
+import { findBinary } from "./programs.ts";
 import { entersUserNamespace } from "./user-namespace.ts";
 
 type BindInit = Extract<MountInit, { readonly type: "bind" }>;
 type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
 
 /** Host directories masked in containers: other engines' data and secrets, and registry credentials. */
-const secretFolders = [
+const secretDirs = [
   "/var/lib/docker",
   "/var/lib/containerd",
   "/var/lib/containers",
   "/var/lib/kubelet",
-  defaultLabFolder,
+  defaultLabDir,
   "/root/.config/weft",
 ];
 
@@ -42,8 +42,8 @@ interface Shared {
  * starting it. Returns the host PID of its init process. The overlay is unmounted from the host afterward.
  */
 export async function createContainer(monitor: MonitorInit, { root, volumeLock }: Shared): Promise<number> {
-  const { id, init, folder } = monitor;
-  const rootPath = join(folder, "root");
+  const { id, init, dir } = monitor;
+  const rootPath = join(dir, "root");
   const initProgram = init.init === true ? findInit() : undefined;
   if (
     typeof init.rootfs === "string" &&
@@ -52,10 +52,10 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
     throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
   for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
   const appArmorProfile = await prepareAppArmor(init);
-  const layers = prepareLayers(folder, {
+  const layers = prepareLayers(dir, {
     rootfs: init.rootfs,
     cwd: init.cwd ?? "/",
-    hidden: [root, ...secretFolders],
+    hidden: [root, ...secretDirs],
   });
   mountRoot(layers, rootPath);
   try {
@@ -65,7 +65,7 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
     await resolveMounts(rootPath, mountsOf(init, facts)); // rejects malicious symlinks before populating volumes
     const mounts: MountInit[] = [];
     for (const mount of init.mounts ?? [])
-      mounts.push(mount.type === "volume" ? await prepareVolume(mount, folder, volumeLock) : mount);
+      mounts.push(mount.type === "volume" ? await prepareVolume(mount, dir, volumeLock) : mount);
     const prepared = { ...monitor, init: { ...init, mounts } };
     return await (entersUserNamespace(init, init.sandbox.info())
       ? launchInUserNamespace(prepared, facts)
@@ -76,19 +76,14 @@ export async function createContainer(monitor: MonitorInit, { root, volumeLock }
 }
 
 /** Resolves a volume's host directory and, if it is empty, populates it from the image. */
-async function prepareVolume(mount: VolumeInit, folder: string, lock: KeyedLock): Promise<VolumeInit> {
+async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): Promise<VolumeInit> {
   const { target, noCopy = false } = mount;
-  const own = join(
-    folder,
-    "volumes",
-    createHash("sha256").update(target).digest("hex").slice(0, 16),
-    "_data",
-  );
+  const own = join(dir, "volumes", createHash("sha256").update(target).digest("hex").slice(0, 16), "_data");
   const source = mount.source ?? own;
   if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
   try {
     await lock.run(source, async () =>
-      noCopy ? endFilling(source) : fillVolume(join(folder, "root"), target, source),
+      noCopy ? markPopulated(source) : populateVolume(join(dir, "root"), target, source),
     );
   } catch (cause) {
     const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // strip unhelpful /proc/self/fd paths
@@ -105,7 +100,7 @@ async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<numb
   const config = ociConfig(monitor.init, facts);
   const resolved = await resolveMounts(facts.rootPath, config.mounts);
   const pid = await guardRoot(facts.rootPath, resolved, (mounts) => {
-    writeFileSync(join(monitor.folder, "config.json"), JSON.stringify({ ...config, mounts }), {
+    writeFileSync(join(monitor.dir, "config.json"), JSON.stringify({ ...config, mounts }), {
       mode: 0o600,
     });
     return startMonitor(monitor);
@@ -115,22 +110,22 @@ async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<numb
 }
 
 async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
-  const { init, folder } = monitor;
+  const { init, dir } = monitor;
   // Use a closed pipe as the empty stdin. Given a descriptor for the host's /dev/null, the container could
   // modify that file.
   const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
   const owner = openOwnerOfNetns(init.sandbox.key);
   try {
-    mountFurtherLayers(facts.layers);
+    mountExtraLayers(facts.layers);
     const pid = await launch(hasNoInput ? { ...monitor, init: { ...init, input: "attached" } } : monitor, {
       ...facts,
       userNamespace: `/proc/${process.pid}/fd/${owner}`,
     });
-    if (hasNoInput) endInput(join(folder, "attach"));
+    if (hasNoInput) closeStdin(join(dir, "attach"));
     return pid;
   } finally {
     closeFd(owner);
-    unmountFurtherLayers(folder);
+    unmountExtraLayers(dir);
   }
 }
 
@@ -145,7 +140,7 @@ function ensureSource({ source, createSource = false }: BindInit): void {
 /** Finds an init binary. All candidates are static, so they run in any image. Throws RUNTIME_MISSING. */
 function findInit(): string {
   const found = ["tini-static", "catatonit", "docker-init"]
-    .map(findProgram)
+    .map(findBinary)
     .find((path) => path !== undefined);
   if (found !== undefined) return found;
   throw new WeftError(

@@ -17,8 +17,8 @@ export interface FoundDevice {
 
 /** Finds a host device, or all devices in a directory like /dev/dri. Throws INVALID_OPTION if none. */
 export function findDevices({ source, target, access }: DeviceInit): readonly FoundDevice[] {
-  const isFolder = statSync(source, { throwIfNoEntry: false })?.isDirectory() === true;
-  const names = isFolder ? readdirSync(source, { recursive: true, encoding: "utf8" }) : [""];
+  const isDir = statSync(source, { throwIfNoEntry: false })?.isDirectory() === true;
+  const names = isDir ? readdirSync(source, { recursive: true, encoding: "utf8" }) : [""];
   const devices = names.flatMap((name): FoundDevice[] => {
     const found = statSync(join(source, name), { throwIfNoEntry: false, bigint: true });
     if (found === undefined || !(found.isCharacterDevice() || found.isBlockDevice())) return [];

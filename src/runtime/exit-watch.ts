@@ -11,10 +11,10 @@ const checkPerProcessMs = 2;
 interface Waiting {
   readonly process: ProcessIdentity;
   /** Kills the container's conmon. Called if it fails to report the exit. */
-  readonly endMonitor: () => void;
+  readonly killMonitor: () => void;
   readonly resolve: (status: number | null) => void;
   /** Whether the process had already exited at the previous poll. */
-  hadEnded: boolean;
+  hadExited: boolean;
 }
 
 /**
@@ -23,53 +23,53 @@ interface Waiting {
  * conmon writes no file if it was killed or is blocked by a stalled client, so the processes are also polled.
  */
 export class ExitWatch {
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #clock: Pick<Clock, "sleep">;
   readonly #waiting = new Map<string, Waiting>();
   readonly #closing = new AbortController();
   #watcher: FSWatcher | undefined;
 
-  constructor(folder: string, clock: Pick<Clock, "sleep">) {
-    this.#folder = folder;
+  constructor(dir: string, clock: Pick<Clock, "sleep">) {
+    this.#dir = dir;
     this.#clock = clock;
   }
 
   /** Resolves with a container's exit code, or null if unknown. Never resolves after {@link close}. */
-  ended(id: string, process: ProcessIdentity, endMonitor: () => void): Promise<number | null> {
-    this.#begin();
+  exited(id: string, process: ProcessIdentity, killMonitor: () => void): Promise<number | null> {
+    this.#start();
     return new Promise((resolve) => {
-      this.#waiting.set(id, { process, endMonitor, resolve, hadEnded: false });
+      this.#waiting.set(id, { process, killMonitor, resolve, hadExited: false });
       this.#read(id); // it may have exited already
     });
   }
 
   /** Reads a container's exit code. Returns undefined if the exit file has not been written. */
-  statusOf(id: string): number | undefined {
+  exitCodeOf(id: string): number | undefined {
     try {
-      const text = readFileSync(join(this.#folder, id), "utf8");
+      const text = readFileSync(join(this.#dir, id), "utf8");
       return text === "" ? undefined : Number(text);
     } catch {
       return undefined; // conmon has not written the file yet
     }
   }
 
-  /** Stops watching. Pending {@link ended} promises never settle. */
+  /** Stops watching. Pending {@link exited} promises never settle. */
   close(): void {
     this.#closing.abort();
     this.#watcher?.close();
     this.#waiting.clear();
   }
 
-  #begin(): void {
+  #start(): void {
     if (this.#watcher !== undefined) return;
-    this.#watcher = watch(this.#folder, (_event, name) => {
+    this.#watcher = watch(this.#dir, (_event, name) => {
       if (name !== null) this.#read(name);
     });
-    void this.#checkRegularly();
+    void this.#poll();
   }
 
   #read(id: string): void {
-    const status = this.#waiting.has(id) ? this.statusOf(id) : undefined;
+    const status = this.#waiting.has(id) ? this.exitCodeOf(id) : undefined;
     if (status !== undefined) this.#report(id, status);
   }
 
@@ -79,7 +79,7 @@ export class ExitWatch {
     waiting?.resolve(status);
   }
 
-  async #checkRegularly(): Promise<void> {
+  async #poll(): Promise<void> {
     const { signal } = this.#closing;
     while (!signal.aborted) {
       const pause = Math.max(checkIntervalMs, this.#waiting.size * checkPerProcessMs);
@@ -91,20 +91,20 @@ export class ExitWatch {
   #check(id: string, waiting: Waiting): void {
     const found = processState(waiting.process);
     if (found.state === "running") return;
-    if (!waiting.hadEnded) {
-      waiting.hadEnded = true; // give conmon until the next poll to write the exit file
+    if (!waiting.hadExited) {
+      waiting.hadExited = true; // give conmon until the next poll to write the exit file
       return;
     }
-    const status = this.statusOf(id) ?? (found.state === "zombie" ? statusOfWait(found.waitStatus) : null);
-    waiting.endMonitor();
+    const status = this.exitCodeOf(id) ?? (found.state === "zombie" ? toExitCode(found.waitStatus) : null);
+    waiting.killMonitor();
     // Attached clients wait for this file too.
-    if (status !== null) writeFileSync(join(this.#folder, id), String(status), { mode: 0o600 });
+    if (status !== null) writeFileSync(join(this.#dir, id), String(status), { mode: 0o600 });
     this.#report(id, status);
   }
 }
 
 /** Converts a wait(2) status to a shell-style exit code, which is 128 + n for signal n. */
-export function statusOfWait(waitStatus: number): number {
+export function toExitCode(waitStatus: number): number {
   const signal = waitStatus & 0x7f;
   return signal === 0 ? (waitStatus >> 8) & 0xff : 128 + signal;
 }

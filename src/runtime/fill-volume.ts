@@ -8,7 +8,7 @@ import { dirname, join } from "node:path";
 import { isKernelError, sys } from "../kernel/index.ts";
 
 const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
-const asFolder = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
+const asDir = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
 
 /** Files are copied under this temporary name and renamed once complete. */
 const partialName = "/.weft-partial";
@@ -18,33 +18,33 @@ const partialName = "/.weft-partial";
  * file next to the volume lets the next call resume a failed copy. Never overwrites files, and skips devices,
  * sockets and FIFOs. Throws file system errors.
  */
-export async function fillVolume(root: string, target: string, volume: string): Promise<void> {
-  if (!existsSync(markOf(volume)) && !(await isEmpty(volume))) return;
-  const source = openFolderIn(root, target);
+export async function populateVolume(root: string, target: string, volume: string): Promise<void> {
+  if (!existsSync(markerOf(volume)) && !(await isEmpty(volume))) return;
+  const source = openDirIn(root, target);
   try {
-    writeFileSync(markOf(volume), "");
-    if (source !== undefined) await copyFolder(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
-    endFilling(volume);
+    writeFileSync(markerOf(volume), "");
+    if (source !== undefined) await copyDir(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
+    markPopulated(volume);
   } finally {
     if (source !== undefined) sys.close(source);
   }
 }
 
 /** Removes the marker so that a failed copy is not resumed. The contents now belong to the user. */
-export function endFilling(volume: string): void {
-  rmSync(markOf(volume), { force: true });
+export function markPopulated(volume: string): void {
+  rmSync(markerOf(volume), { force: true });
 }
 
-function markOf(volume: string): string {
+function markerOf(volume: string): string {
   return join(dirname(volume), "filling");
 }
 
-async function isEmpty(folder: string): Promise<boolean> {
-  for await (const _ of await fs.opendir(folder)) return false;
+async function isEmpty(dir: string): Promise<boolean> {
+  for await (const _ of await fs.opendir(dir)) return false;
   return true;
 }
 
-function openFolderIn(root: string, path: string): number | undefined {
+function openDirIn(root: string, path: string): number | undefined {
   const top = sys.open(root, sys.O_PATH);
   try {
     return sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY);
@@ -56,8 +56,8 @@ function openFolderIn(root: string, path: string): number | undefined {
   }
 }
 
-function copyFolder(from: Buffer, to: Buffer): Promise<void> {
-  return copyOpened(from, asFolder, to, asFolder, async (source, copy) => {
+function copyDir(from: Buffer, to: Buffer): Promise<void> {
+  return copyOpened(from, asDir, to, asDir, async (source, copy) => {
     const partial = pathOf(copy, partialName);
     await fs.rm(partial, { force: true });
     for (const name of await fs.readdir(pathOf(source), { encoding: "buffer" }))
@@ -71,12 +71,12 @@ function copyFolder(from: Buffer, to: Buffer): Promise<void> {
 
 async function copyEntry(from: Buffer, to: Buffer, partial: Buffer): Promise<void> {
   const found = await fs.lstat(from);
-  const former = await fs.lstat(to).catch(() => undefined); // from an interrupted copy or the user
-  if (found.isDirectory() && former?.isDirectory() !== false) {
-    if (former === undefined) await fs.mkdir(to, 0o700);
-    return copyFolder(from, to);
+  const existing = await fs.lstat(to).catch(() => undefined); // from an interrupted copy or the user
+  if (found.isDirectory() && existing?.isDirectory() !== false) {
+    if (existing === undefined) await fs.mkdir(to, 0o700);
+    return copyDir(from, to);
   }
-  if (former !== undefined) return;
+  if (existing !== undefined) return;
   if (found.isSymbolicLink()) {
     await fs.symlink(await fs.readlink(from, { encoding: "buffer" }), to);
     await fs.lchown(to, found.uid, found.gid);

@@ -10,8 +10,8 @@ const hangUpGraceMs = 2000;
  */
 export async function hangUp(groups: readonly number[], clock: Clock): Promise<void> {
   signalGroups(groups, "SIGHUP");
-  const haveEnded = () => !signalGroups(groups, 0);
-  if (!(await waitUntil(clock, { withinMs: hangUpGraceMs, everyMs: 50 }, haveEnded)))
+  const haveExited = () => !signalGroups(groups, 0);
+  if (!(await waitUntil(clock, { timeoutMs: hangUpGraceMs, intervalMs: 50 }, haveExited)))
     signalGroups(groups, "SIGKILL");
 }
 
@@ -31,7 +31,7 @@ export function sendSignal(pid: number, signal: NodeJS.Signals | 0): boolean {
 }
 
 /** Returns the process groups led by `parent`'s children. The OCI runtime creates one per exec. */
-export function groupsBelow(parent: number | undefined): readonly number[] {
+export function childGroups(parent: number | undefined): readonly number[] {
   return readdirSync("/proc").flatMap((name) => {
     try {
       const stat = readFileSync(`/proc/${name}/stat`, "latin1");

@@ -6,9 +6,9 @@ export { appArmorState } from "./apparmor.ts";
 export { type ExecProcess, execAttached } from "./attached-exec.ts";
 export { defaultCapabilities } from "./capabilities.ts";
 export { cgroupProblem } from "./cgroups.ts";
-export { CommandStreams, resizeTerminal } from "./command-streams.ts";
+export { ContainerStreams, resizeTerminal } from "./command-streams.ts";
 export { ConfinedProcess, confinedInput } from "./confined-process.ts";
-export type { Container, EndOptions } from "./container.ts";
+export type { Container, StopOptions } from "./container.ts";
 export type {
   CapabilityInit,
   ContainerInit,
@@ -24,7 +24,7 @@ export { type LogOptions, readLog } from "./log-reader.ts";
 export { isReservedPath } from "./mount-targets.ts";
 export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
-export { findExecutable, findProgram, findPrograms, type Programs } from "./programs.ts";
+export { findBinaries, findBinary, findExecutable, type RuntimeBinaries } from "./programs.ts";
 export { removeTree } from "./remove-tree.ts";
 export { runCheck } from "./run-check.ts";
 export { parseSignal } from "./signals.ts";
@@ -32,7 +32,7 @@ export { loggedMessage } from "./start-error.ts";
 export { readUntrustedFile } from "./untrusted-file.ts";
 export {
   entersUserNamespace,
-  idleCapabilities,
+  ineffectiveCapabilities,
   needsUserNamespace,
   type Privileges,
 } from "./user-namespace.ts";

@@ -15,17 +15,17 @@ import {
   systemRandom,
   WeftError,
 } from "../core/index.ts";
-import { CommandStreams } from "./command-streams.ts";
+import { ContainerStreams } from "./command-streams.ts";
 import { type Container, OciContainer } from "./container.ts";
 import type { ContainerInit } from "./container-init.ts";
 import { createContainer } from "./create-container.ts";
 import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
 import { ExitWatch } from "./exit-watch.ts";
-import { unmountFurtherLayers, unmountRoot } from "./layers.ts";
+import { unmountExtraLayers, unmountRoot } from "./layers.ts";
 import { prepareLog, watchLog } from "./log-rotation.ts";
-import { createTimeoutMs, endMonitor, hasMonitor } from "./monitor.ts";
+import { createTimeoutMs, hasMonitor, killMonitor } from "./monitor.ts";
 import { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
-import { findPrograms, type Programs } from "./programs.ts";
+import { findBinaries, type RuntimeBinaries } from "./programs.ts";
 import { removeTree } from "./remove-tree.ts";
 import { startCommand } from "./start-command.ts";
 import { startError } from "./start-error.ts";
@@ -76,7 +76,7 @@ export class Launcher {
   /** Functions that stop log rotation, keyed by container ID. */
   readonly #logWatches = new Map<Id, () => void>();
   readonly #onLogError: (error: unknown) => void;
-  #programs: Programs | undefined;
+  #programs: RuntimeBinaries | undefined;
 
   constructor({ root, clock = systemClock, onLogError = console.error }: LauncherOptions) {
     this.#onLogError = onLogError;
@@ -112,7 +112,7 @@ export class Launcher {
     await this.clear(id);
     try {
       const pid = await this.#runtimeCalls.run(() => this.#createContainer(id, init, programs));
-      return this.#follow(id, identityOfCreated(pid), false);
+      return this.#watch(id, identityOfCreated(pid), false);
     } catch (error) {
       await (init.id === undefined ? this.remove(id) : this.clear(id));
       throw error;
@@ -124,24 +124,24 @@ export class Launcher {
    * started. `process` is the recorded identity of its init process.
    */
   async find(id: Id, process: ProcessIdentity): Promise<FoundContainer> {
-    const hasBegun = this.#hasBegun(id) ?? true;
+    const hasStarted = this.#hasStarted(id) ?? true;
     // Check the exit file too, because an exited process remains a zombie until conmon exits.
-    if (processState(process).state === "gone" || this.#exits.statusOf(id) !== undefined) {
+    if (processState(process).state === "gone" || this.#exits.exitCodeOf(id) !== undefined) {
       await this.clear(id);
-      const status = this.#exits.statusOf(id);
+      const status = this.#exits.exitCodeOf(id);
       // weft may have crashed between starting the container and writing the marker.
-      return hasBegun || status !== undefined
+      return hasStarted || status !== undefined
         ? { state: "ended", status: status ?? null }
         : { state: "never started" };
     }
-    if (hasBegun) return { state: "running", container: this.#follow(id, process, true) };
+    if (hasStarted) return { state: "running", container: this.#watch(id, process, true) };
     try {
       // The OCI runtime spec defines this format.
       const { status } = JSON.parse(await this.#call("state", id)) as { readonly status: string };
       const isWaiting = status === "created";
-      const container = this.#follow(id, process, !isWaiting);
+      const container = this.#watch(id, process, !isWaiting);
       if (isWaiting) await container.start();
-      else writeFileSync(this.#mark(id), "begun");
+      else writeFileSync(this.#marker(id), "begun");
       return { state: "running", container };
     } catch {
       // Creation was interrupted. Treat the container as never started; the next start will report any
@@ -155,7 +155,7 @@ export class Launcher {
   async remove(id: Id): Promise<void> {
     await this.clear(id);
     rmSync(this.exitFile(id), { force: true });
-    await removeTree(this.folderOf(id));
+    await removeTree(this.dirOf(id));
   }
 
   /** Removes containers that fail `isKnown`, such as those orphaned by a crash before being recorded. */
@@ -165,8 +165,8 @@ export class Launcher {
   }
 
   /** Attaches to a container's stdio. Attach before starting it to receive all of its output. */
-  attach(id: Id): CommandStreams {
-    return new CommandStreams(join(this.folderOf(id), "attach"));
+  attach(id: Id): ContainerStreams {
+    return new ContainerStreams(join(this.dirOf(id), "attach"));
   }
 
   /**
@@ -179,7 +179,7 @@ export class Launcher {
       program: runtime,
       args: [...this.#runtimeOptions(), "exec"],
       id,
-      process: execProcess(readFileSync(join(this.folderOf(id), "config.json"), "utf8"), pid, init),
+      process: execProcess(readFileSync(join(this.dirOf(id), "config.json"), "utf8"), pid, init),
     };
   }
 
@@ -191,11 +191,11 @@ export class Launcher {
 
   /** Returns the path of a container's log, which uses the Kubernetes CRI log format. */
   logPath(id: Id): string {
-    return join(this.folderOf(id), "log");
+    return join(this.dirOf(id), "log");
   }
 
   /** Returns a container's directory, where conmon creates the `attach` socket and the `ctl` FIFO. */
-  folderOf(id: Id): string {
+  dirOf(id: Id): string {
     return join(this.#containers, id);
   }
 
@@ -206,7 +206,7 @@ export class Launcher {
 
   /** Whether conmon saw an out-of-memory event in the container's cgroup during its latest run. */
   wasOomKilled(id: Id): boolean {
-    return existsSync(join(this.folderOf(id), "oom"));
+    return existsSync(join(this.dirOf(id), "oom"));
   }
 
   /** Stops watching the containers, which keep running. */
@@ -216,23 +216,23 @@ export class Launcher {
     await Promise.all(this.#clearing.values());
   }
 
-  async #createContainer(id: Id, init: ContainerInit, programs: Programs): Promise<number> {
-    const folder = this.folderOf(id);
+  async #createContainer(id: Id, init: ContainerInit, programs: RuntimeBinaries): Promise<number> {
+    const dir = this.dirOf(id);
     for (const one of ["exits", "begun"]) mkdirSync(join(this.#run, one), { recursive: true, mode: 0o700 });
-    mkdirSync(folder, { recursive: true, mode: 0o700 });
+    mkdirSync(dir, { recursive: true, mode: 0o700 });
     rmSync(this.exitFile(id), { force: true });
-    rmSync(join(folder, "oom"), { force: true });
-    rmSync(join(folder, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
+    rmSync(join(dir, "oom"), { force: true });
+    rmSync(join(dir, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
     prepareLog(this.logPath(id), init);
-    writeFileSync(this.#mark(id), "");
+    writeFileSync(this.#marker(id), "");
     return createContainer(
       {
         id,
         init,
         programs,
-        folder,
+        dir,
         runtimeOptions: this.#runtimeOptions(),
-        exitFolder: join(this.#run, "exits"),
+        exitDir: join(this.#run, "exits"),
         clock: this.#clock,
       },
       { root: this.#root, volumeLock: this.#volumes },
@@ -244,14 +244,14 @@ export class Launcher {
     this.#logWatches.delete(id);
   }
 
-  #follow(id: Id, process: ProcessIdentity, hasBegun: boolean): Container {
+  #watch(id: Id, process: ProcessIdentity, hasStarted: boolean): Container {
     if (!this.#logWatches.has(id)) this.#logWatches.set(id, watchLog(this.logPath(id), this.#onLogError));
-    const exited = this.#exits.ended(id, process, () => endMonitor(this.folderOf(id)));
+    const exited = this.#exits.exited(id, process, () => killMonitor(this.dirOf(id)));
     void exited.then(() => this.clear(id)).catch(() => {}); // create and remove retry and report the error
     const begin = async () => {
       const start = async () => {
         await this.#call("start", id);
-        writeFileSync(this.#mark(id), "begun");
+        writeFileSync(this.#marker(id), "begun");
       };
       try {
         await startCommand(process, start, this.#clock);
@@ -260,7 +260,13 @@ export class Launcher {
         throw error;
       }
     };
-    return new OciContainer({ id, process, exited, begin: hasBegun ? undefined : begin, clock: this.#clock });
+    return new OciContainer({
+      id,
+      process,
+      exited,
+      start: hasStarted ? undefined : begin,
+      clock: this.#clock,
+    });
   }
 
   /** Deletes a container from the OCI runtime, killing it if necessary. Its files are kept. */
@@ -272,28 +278,28 @@ export class Launcher {
 
   async #clearNow(id: Id): Promise<void> {
     this.#unwatchLog(id);
-    const hasBegun = this.#hasBegun(id);
-    if (hasBegun === undefined) return;
-    const folder = this.folderOf(id);
+    const hasStarted = this.#hasStarted(id);
+    if (hasStarted === undefined) return;
+    const dir = this.dirOf(id);
     // conmon can outlive the weft process that started it and may still be creating the container.
     for (
       let waited = 0;
-      !hasBegun && hasMonitor(folder) && !(await this.#isKnown(id));
+      !hasStarted && hasMonitor(dir) && !(await this.#isKnown(id));
       waited += checkIntervalMs
     ) {
-      if (waited >= createTimeoutMs) endMonitor(folder);
+      if (waited >= createTimeoutMs) killMonitor(dir);
       await this.#clock.sleep(checkIntervalMs);
     }
     await this.#call("delete", "--force", id).catch((error: unknown) => {
       if (!/does not exist/.test(messageOf(error))) throw error;
     });
-    for (let waited = 0; hasMonitor(folder); waited += checkIntervalMs) {
-      if (waited >= monitorTimeoutMs) endMonitor(folder);
+    for (let waited = 0; hasMonitor(dir); waited += checkIntervalMs) {
+      if (waited >= monitorTimeoutMs) killMonitor(dir);
       await this.#clock.sleep(checkIntervalMs);
     }
-    unmountRoot(join(folder, "root"));
-    unmountFurtherLayers(folder);
-    rmSync(this.#mark(id), { force: true });
+    unmountRoot(join(dir, "root"));
+    unmountExtraLayers(dir);
+    rmSync(this.#marker(id), { force: true });
   }
 
   async #isKnown(id: Id): Promise<boolean> {
@@ -304,17 +310,17 @@ export class Launcher {
   }
 
   /** Path of the marker file that exists while the runtime may have the container. Empty until started. */
-  #mark(id: Id): string {
+  #marker(id: Id): string {
     return join(this.#run, "begun", id);
   }
 
   /** Whether the container has started. Undefined if it does not exist in the runtime. */
-  #hasBegun(id: Id): boolean | undefined {
-    return existsSync(this.#mark(id)) ? readFileSync(this.#mark(id), "utf8") !== "" : undefined;
+  #hasStarted(id: Id): boolean | undefined {
+    return existsSync(this.#marker(id)) ? readFileSync(this.#marker(id), "utf8") !== "" : undefined;
   }
 
-  #findPrograms(): Programs {
-    this.#programs ??= findPrograms();
+  #findPrograms(): RuntimeBinaries {
+    this.#programs ??= findBinaries();
     return this.#programs;
   }
 
@@ -326,16 +332,16 @@ export class Launcher {
   async #call(...args: readonly string[]): Promise<string> {
     const { runtime } = this.#findPrograms();
     try {
-      const words = [...this.#runtimeOptions(), ...args];
-      return (await this.#runtimeCalls.run(() => run(runtime, words, { cwd: "/" }))).stdout;
+      const argv = [...this.#runtimeOptions(), ...args];
+      return (await this.#runtimeCalls.run(() => run(runtime, argv, { cwd: "/" }))).stdout;
     } catch (error) {
       throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));
     }
   }
 }
 
-function entriesOf(folder: string): readonly string[] {
-  return existsSync(folder) ? readdirSync(folder) : [];
+function entriesOf(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
 }
 
 /** Returns the identity of a new container's init process. Throws LAUNCH if it has already exited. */

@@ -49,25 +49,25 @@ const diskFileSystems: ReadonlySet<string> = new Set([
 ]);
 
 /** Mount points of kernel file systems. Each container gets fresh instances. */
-export const kernelFolders = ["/dev", "/proc", "/sys"] as const;
+export const kernelDirs = ["/dev", "/proc", "/sys"] as const;
 
 /** Directories that are private to the container and hide the host's files. */
-const ownFolders = ["/tmp", "/run", ...kernelFolders] as const;
+const privateDirs = ["/tmp", "/run", ...kernelDirs] as const;
 
 /** Files bind-mounted into the root. On the host they are often symlinks, which must not be followed. */
 const mountedFiles = ["etc/hosts", "etc/resolv.conf", "etc/hostname"] as const;
 
 /**
  * Returns the overlays that make up a container's file system, `/` first. Their directories are created under
- * `folder` on the first start and reused afterward, which preserves the container's writes.
+ * `dir` on the first start and reused afterward, which preserves the container's writes.
  *
  * Mount points are created as real directories in the root's upper layer. In the lower layer, another process
  * could replace them with symlinks during startup (CVE-2019-19921).
  */
-export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersInit): readonly Layer[] {
+export function prepareLayers(dir: string, { rootfs, cwd, hidden }: LayersInit): readonly Layer[] {
   const layerAt = (point: string, lower = point): Layer => {
     const name = point === "/" ? "root" : createHash("sha256").update(point).digest("hex").slice(0, 16);
-    const own = join(folder, "layers", name);
+    const own = join(dir, "layers", name);
     return { point, lower, upper: join(own, "upper"), work: join(own, "work") };
   };
   if (rootfs !== undefined) {
@@ -79,26 +79,25 @@ export function prepareLayers(folder: string, { rootfs, cwd, hidden }: LayersIni
     });
     return [root];
   }
-  const layers = ["/", ...furtherPoints(cwd, hidden)].map((point) => layerAt(point));
+  const layers = ["/", ...extraMounts(cwd, hidden)].map((point) => layerAt(point));
   for (const layer of layers) {
     makeLayer(layer, () => {
       if (layer.point === "/") makeMountPoints(layer);
-      const covered = [...ownFolders, ...hidden].filter((path) => path !== layer.point);
+      const covered = [...privateDirs, ...hidden].filter((path) => path !== layer.point);
       for (const path of covered) if (layerOf(path, layers) === layer) hide(layer, path);
-      if (layer.point === "/") copyRunFolders(layer);
+      if (layer.point === "/") copyRunDirs(layer);
     });
   }
   return layers;
 }
 
 /** Returns the mount points to expose besides `/`: disk file systems and the one containing `cwd`. */
-function furtherPoints(cwd: string, hidden: readonly string[]): readonly string[] {
+function extraMounts(cwd: string, hidden: readonly string[]): readonly string[] {
   const mounts = hostMounts().filter(({ point }) => point !== "/");
-  const isCovered = (path: string) => [...ownFolders, ...hidden].some((folder) => isWithin(path, folder));
+  const isCovered = (path: string) => [...privateDirs, ...hidden].some((dir) => isWithin(path, dir));
   const disks = mounts.filter(({ type, point }) => diskFileSystems.has(type) && !isCovered(point));
   const points = disks.map(({ point }) => point);
-  if (!existsSync(cwd) || [...kernelFolders, ...hidden].some((folder) => isWithin(cwd, folder)))
-    return points;
+  if (!existsSync(cwd) || [...kernelDirs, ...hidden].some((dir) => isWithin(cwd, dir))) return points;
   // Under /tmp and /run, expose only the top-level subdirectory that contains the working directory.
   const [top, name] = cwd.split("/").slice(1);
   const own =
@@ -122,19 +121,19 @@ export function mountRoot([root]: readonly Layer[], path: string): void {
  * runtime mounted them inside that namespace, overlayfs would ignore trusted.overlay.opaque and expose the
  * hidden directories. Throws the same errors as {@link mountRoot}.
  */
-export function mountFurtherLayers(layers: readonly Layer[]): void {
+export function mountExtraLayers(layers: readonly Layer[]): void {
   for (const layer of layers.slice(1)) mountLayer(layer, mergedPath(layer), sys.MS_NODEV);
 }
 
-/** Undoes {@link mountFurtherLayers} for the container in `folder`. */
-export function unmountFurtherLayers(folder: string): void {
-  const layers = join(folder, "layers");
+/** Undoes {@link mountExtraLayers} for the container in `dir`. */
+export function unmountExtraLayers(dir: string): void {
+  const layers = join(dir, "layers");
   if (existsSync(layers)) for (const name of readdirSync(layers)) unmountRoot(join(layers, name, merged));
 }
 
 const merged = "merged";
 
-/** Returns where {@link mountFurtherLayers} mounts a layer on the host. */
+/** Returns where {@link mountExtraLayers} mounts a layer on the host. */
 export function mergedPath({ upper }: Layer): string {
   return join(dirname(upper), merged);
 }
@@ -144,7 +143,7 @@ function mountLayer(layer: Layer, path: string, flags: number): void {
   // Mount options must fit in one page. Short /proc/self/fd paths keep any image within that limit.
   const descriptors: number[] = [];
   try {
-    for (const folder of layer.below ?? []) descriptors.push(sys.open(folder, sys.O_PATH));
+    for (const dir of layer.below ?? []) descriptors.push(sys.open(dir, sys.O_PATH));
     const below = descriptors.map((fd) => `/proc/self/fd/${fd}`);
     sys.mount("overlay", path, "overlay", flags, layerOptions({ ...layer, below }).join(","));
   } catch (error) {
@@ -200,32 +199,30 @@ function makeLayer({ lower, upper, work }: Layer, fill: () => void): void {
 }
 
 /** Copies a directory's owner and mode, since overlayfs shows those of the upper directory. */
-function copyOwnerAndMode(folder: string, other: string): void {
+function copyOwnerAndMode(dir: string, other: string): void {
   const found = lstatSync(other, { throwIfNoEntry: false });
   if (found?.isDirectory() !== true) return;
-  chownSync(folder, found.uid, found.gid);
-  chmodSync(folder, found.mode & 0o7777);
+  chownSync(dir, found.uid, found.gid);
+  chmodSync(dir, found.mode & 0o7777);
 }
 
 function makeMountPoints(root: Layer): void {
   for (const path of ["proc", "sys", "dev", ...mountedFiles.map((file) => dirname(file))])
-    makeCoveringFolder(root, path);
+    makeUpperDir(root, path);
   // Hide the image's own files here while the OCI runtime resolves mount targets (see mount-targets.ts).
-  for (const path of kernelFolders) makeOpaque(join(root.upper, path));
+  for (const path of kernelDirs) makeOpaque(join(root.upper, path));
   for (const file of mountedFiles) writeFileSync(join(root.upper, file), "");
 }
 
 /** Creates a directory and its parents in the upper layer, copying owner and mode from lower layers. */
-function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: string): string {
+function makeUpperDir({ point, lower, below = [], upper }: Layer, path: string): string {
   const relative = path.startsWith("/") ? path.slice(point === "/" ? 1 : point.length + 1) : path;
   let part = "";
   for (const name of relative.split("/")) {
     part = join(part, name);
     if (existsSync(join(upper, part))) continue;
     mkdirSync(join(upper, part));
-    const covered = [lower, ...below].find((folder) =>
-      lstatSync(join(folder, part), { throwIfNoEntry: false }),
-    );
+    const covered = [lower, ...below].find((dir) => lstatSync(join(dir, part), { throwIfNoEntry: false }));
     if (covered !== undefined) copyOwnerAndMode(join(upper, part), join(covered, part));
   }
   return join(upper, part);
@@ -234,18 +231,18 @@ function makeCoveringFolder({ point, lower, below = [], upper }: Layer, path: st
 /** Hides a host directory's contents from the container with an opaque overlay directory. */
 function hide(layer: Layer, path: string): void {
   if (lstatSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return;
-  makeOpaque(makeCoveringFolder(layer, path));
+  makeOpaque(makeUpperDir(layer, path));
 }
 
 /** Marks an upper directory as opaque, which hides the lower layers' contents. */
-function makeOpaque(folder: string): void {
-  sys.setxattr(folder, "trusted.overlay.opaque", "y");
+function makeOpaque(dir: string): void {
+  sys.setxattr(dir, "trusted.overlay.opaque", "y");
 }
 
 /** Recreates the host's /run subdirectories, empty. Services expect them to be created at boot. */
-function copyRunFolders(root: Layer): void {
+function copyRunDirs(root: Layer): void {
   for (const entry of readdirSync("/run", { withFileTypes: true }))
-    if (entry.isDirectory()) makeCoveringFolder(root, join("/run", entry.name));
+    if (entry.isDirectory()) makeUpperDir(root, join("/run", entry.name));
 }
 
 interface HostMount {
@@ -269,9 +266,9 @@ function hostMounts(): readonly HostMount[] {
     .sort((a, b) => a.point.length - b.point.length);
 }
 
-/** Whether a normalized path is equal to or inside `folder`. */
-export function isWithin(path: string, folder: string): boolean {
-  return path === folder || folder === "/" || path.startsWith(`${folder}/`);
+/** Whether a normalized path is equal to or inside `dir`. */
+export function isWithin(path: string, dir: string): boolean {
+  return path === dir || dir === "/" || path.startsWith(`${dir}/`);
 }
 
 function layerOf(path: string, layers: readonly Layer[]): Layer {

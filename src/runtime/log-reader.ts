@@ -33,16 +33,16 @@ const newline = 0x0a;
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
   const { tail, since, until, follow = false, signal } = options;
   const files: FileHandle[] = [];
-  let changes: Changes | undefined;
+  let changes: LogWatcher | undefined;
   try {
     let generation = await openNewer(path, 0, files);
-    if (follow) changes = new Changes(path, options);
+    if (follow) changes = new LogWatcher(path, options);
     let offset = tail === undefined ? 0 : await skipToTail(files, tail);
     for (let file = files[0]; file !== undefined; file = files[0]) {
       // Checked before the read, so the read below covers everything written up to this moment.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
-      const isReplaced = files.length > 1 || (await hasSuccessor(file, path));
+      const isReplaced = files.length > 1 || (await isRotated(file, path));
       for await (const { lines, end } of wholeLines(file, offset)) {
         if (signal?.aborted) return;
         offset = end;
@@ -79,9 +79,9 @@ async function openNewer(path: string, after: number, files: FileHandle[]): Prom
 }
 
 /** Whether `file` has been rotated out, meaning that conmon no longer writes to it. */
-async function hasSuccessor(file: FileHandle, path: string): Promise<boolean> {
-  const [own, there] = await Promise.all([file.stat(), stat(path).catch(() => undefined)]); // the log may be removed
-  return there !== undefined && there.ino !== own.ino;
+async function isRotated(file: FileHandle, path: string): Promise<boolean> {
+  const [own, current] = await Promise.all([file.stat(), stat(path).catch(() => undefined)]); // the log may be removed
+  return current !== undefined && current.ino !== own.ino;
 }
 
 /** Yields blocks of whole lines, starting at `offset`. `end` is the offset after the block. */
@@ -156,18 +156,18 @@ function isFull(line: Buffer): boolean {
 }
 
 /** Wakes the reader when the log may have changed or when it should stop following. */
-class Changes {
+class LogWatcher {
   readonly #watcher: FSWatcher;
   readonly #onEnd = () => this.#end();
   readonly #signal: AbortSignal | undefined;
-  #tell: () => void = () => {};
+  #notify: () => void = () => {};
   /** True once the container has exited or the reader was aborted. */
   ended = false;
 
   constructor(path: string, { ended, signal }: LogOptions) {
     // Watch the directory, because rotation replaces the file.
     this.#watcher = watch(dirname(path), (_event, name) => {
-      if (name === basename(path)) this.#tell();
+      if (name === basename(path)) this.#notify();
     });
     this.#watcher.on("error", this.#onEnd);
     this.#signal = signal;
@@ -179,7 +179,7 @@ class Changes {
   /** Resolves at the next change after this call. */
   next(): Promise<void> {
     return new Promise((resolve) => {
-      this.#tell = resolve;
+      this.#notify = resolve;
       if (this.ended) resolve();
     });
   }
@@ -191,6 +191,6 @@ class Changes {
 
   #end(): void {
     this.ended = true;
-    this.#tell();
+    this.#notify();
   }
 }

@@ -5,19 +5,19 @@ import type { Readable } from "node:stream";
 import { type Clock, WeftError } from "../core/index.ts";
 import { closeFd, isKernelError, lockFile } from "../kernel/index.ts";
 import type { ContainerInit } from "./container-init.ts";
-import type { Programs } from "./programs.ts";
+import type { RuntimeBinaries } from "./programs.ts";
 import { startError } from "./start-error.ts";
 
 export interface MonitorInit {
   readonly id: string;
   readonly init: ContainerInit;
-  readonly programs: Programs;
+  readonly programs: RuntimeBinaries;
   /** Global flags passed to every OCI runtime call. */
   readonly runtimeOptions: readonly string[];
   /** The container's bundle directory, which holds config.json and conmon's log and sockets. */
-  readonly folder: string;
+  readonly dir: string;
   /** The directory where conmon writes the exit code. */
-  readonly exitFolder: string;
+  readonly exitDir: string;
   readonly clock: Pick<Clock, "sleep">;
 }
 
@@ -29,33 +29,33 @@ export const createTimeoutMs = 60_000;
  * PID of the container's init process. Throws the same errors as `Launcher.create`.
  */
 export async function startMonitor(monitorInit: MonitorInit): Promise<number> {
-  const { init, programs, folder, exitFolder } = monitorInit;
+  const { init, programs, dir, exitDir } = monitorInit;
   // conmon inherits the lock, which shows that it is alive, and writable descriptors for the sandbox's files.
   // Keeping those files open stops the container from taking a lease on them (F_SETLEASE in fcntl(2)), which
   // would stall weft's own access.
-  const lock = lockFile(join(folder, "lock"));
+  const lock = lockFile(join(dir, "lock"));
   const files: number[] = [];
-  const over = new AbortController();
+  const done = new AbortController();
   try {
     for (const { source } of init.sandbox.files)
       files.push(openSync(source, constants.O_WRONLY | constants.O_NONBLOCK));
     const child = spawn(programs.monitor, argumentsOf(monitorInit), {
-      cwd: folder, // older versions of conmon create the `oom` marker here, newer ones in the bundle
+      cwd: dir, // older versions of conmon create the `oom` marker here, newer ones in the bundle
       stdio: ["ignore", "ignore", "ignore", "pipe", lock, ...files],
-      env: { PATH: process.env.PATH, TMPDIR: exitFolder, _OCI_SYNCPIPE: "3" },
+      env: { PATH: process.env.PATH, TMPDIR: exitDir, _OCI_SYNCPIPE: "3" },
     });
     const failed = new Promise<never>((_, reject) => child.once("error", reject));
-    const answer = firstLine(child.stdio[3] as Readable); // "pipe" in stdio above
-    return pidIn(await Promise.race([answer, failed, timeout(monitorInit, over.signal)]), init.command);
+    const reply = firstLine(child.stdio[3] as Readable); // "pipe" in stdio above
+    return pidIn(await Promise.race([reply, failed, timeout(monitorInit, done.signal)]), init.command);
   } finally {
-    over.abort();
+    done.abort();
     for (const fd of files) closeSync(fd);
     closeFd(lock);
   }
 }
 
 /** Builds the conmon(8) command line. */
-function argumentsOf({ id, init, programs, runtimeOptions, folder, exitFolder }: MonitorInit): string[] {
+function argumentsOf({ id, init, programs, runtimeOptions, dir, exitDir }: MonitorInit): string[] {
   const { terminal = false, input = "none", logBytes } = init;
   const options = {
     "--api-version": "1",
@@ -63,15 +63,15 @@ function argumentsOf({ id, init, programs, runtimeOptions, folder, exitFolder }:
     "--cuuid": id,
     "--name": id,
     "--runtime": programs.runtime,
-    "--bundle": folder,
-    "--container-pidfile": join(folder, "pid"),
-    "--conmon-pidfile": join(folder, "conmon.pid"),
-    "--exit-dir": exitFolder,
-    "--log-path": `k8s-file:${join(folder, "log")}`,
+    "--bundle": dir,
+    "--container-pidfile": join(dir, "pid"),
+    "--conmon-pidfile": join(dir, "conmon.pid"),
+    "--exit-dir": exitDir,
+    "--log-path": `k8s-file:${join(dir, "log")}`,
   };
   return [
     ...Object.entries(options).flat(),
-    ...runtimeOptions.flatMap((word) => ["--runtime-arg", word]),
+    ...runtimeOptions.flatMap((arg) => ["--runtime-arg", arg]),
     "--full-attach",
     ...(logBytes === undefined ? [] : ["--log-size-max", String(logBytes)]),
     ...(terminal ? ["--terminal"] : []),
@@ -80,18 +80,18 @@ function argumentsOf({ id, init, programs, runtimeOptions, folder, exitFolder }:
   ];
 }
 
-async function timeout({ clock, folder }: MonitorInit, signal: AbortSignal): Promise<never> {
+async function timeout({ clock, dir }: MonitorInit, signal: AbortSignal): Promise<never> {
   await clock.sleep(createTimeoutMs, signal);
-  endMonitor(folder); // also kills the OCI runtime
+  killMonitor(dir); // also kills the OCI runtime
   throw new WeftError("LAUNCH", `the container could not be created within ${createTimeoutMs / 1000} s`);
 }
 
 /** Parses the PID from conmon's response, or throws the error that conmon reported. */
 function pidIn(line: string, command: readonly string[]): number {
-  const answer =
+  const reply =
     line === "" ? {} : (JSON.parse(line) as { readonly data?: number; readonly message?: string }); // conmon's format
-  if (answer.data !== undefined && answer.data > 0) return answer.data;
-  throw startError(answer.message ?? "conmon ended before it created the container", command[0]);
+  if (reply.data !== undefined && reply.data > 0) return reply.data;
+  throw startError(reply.message ?? "conmon ended before it created the container", command[0]);
 }
 
 /** Reads the first line of a stream, or all of it if there is no newline. */
@@ -105,10 +105,10 @@ async function firstLine(stream: Readable): Promise<string> {
   return text;
 }
 
-/** Whether conmon is running for the container in `folder`. */
-export function hasMonitor(folder: string): boolean {
+/** Whether conmon is running for the container in `dir`. */
+export function hasMonitor(dir: string): boolean {
   try {
-    closeFd(lockFile(join(folder, "lock")));
+    closeFd(lockFile(join(dir, "lock")));
     return false;
   } catch (error) {
     if (isKernelError(error, "EAGAIN")) return true;
@@ -118,9 +118,9 @@ export function hasMonitor(folder: string): boolean {
 }
 
 /** Kills a container's conmon process if it is still running. */
-export function endMonitor(folder: string): void {
-  const file = join(folder, "conmon.pid");
-  if (!hasMonitor(folder) || !existsSync(file)) return;
+export function killMonitor(dir: string): void {
+  const file = join(dir, "conmon.pid");
+  if (!hasMonitor(dir) || !existsSync(file)) return;
   try {
     process.kill(Number(readFileSync(file, "utf8")), "SIGKILL");
   } catch {

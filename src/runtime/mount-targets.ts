@@ -13,7 +13,7 @@ import { mkdirSync, rmdirSync, statSync } from "node:fs";
 import { readlink } from "node:fs/promises";
 import { join, relative, resolve } from "node:path";
 import { WeftError } from "../core/index.ts";
-import { isWithin, kernelFolders } from "./layers.ts";
+import { isWithin, kernelDirs } from "./layers.ts";
 
 /** An entry of `mounts` in the OCI runtime specification. */
 export interface OciMount {
@@ -37,7 +37,7 @@ const maxComponents = 256;
 /** Whether a path is / or is under /dev, /proc or /sys. Only the operator may mount there. */
 export function isReservedPath(path: string): boolean {
   const normal = resolve("/", path);
-  return normal === "/" || kernelFolders.some((directory) => isWithin(normal, directory));
+  return normal === "/" || kernelDirs.some((directory) => isWithin(normal, directory));
 }
 
 /** Resolves symlinks in the targets, in mount order. Throws INVALID_OPTION if one hits a reserved path. */

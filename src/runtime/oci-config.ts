@@ -5,19 +5,19 @@ import { WeftError } from "../core/index.ts";
 import { mappedIds } from "../kernel/index.ts";
 import { capabilitiesOf, ownCapabilities } from "./capabilities.ts";
 import type { ContainerInit, LimitsInit, MountInit, UlimitInit } from "./container-init.ts";
-import type { FoundUser } from "./container-user.ts";
+import type { ResolvedUser } from "./container-user.ts";
 import type { FoundDevice } from "./devices.ts";
 import { type Layer, layerOptions, mergedPath } from "./layers.ts";
 import { lockedMountFlags } from "./mount-flags.ts";
 import { isReservedPath, type OciMount } from "./mount-targets.ts";
-import { defaultSeccomp, isKernelSince, parseSeccomp } from "./seccomp.ts";
+import { defaultSeccomp, isKernelAtLeast, parseSeccomp } from "./seccomp.ts";
 
 /** Host-dependent inputs to {@link ociConfig}. */
 export interface ContainerFacts {
   /** Host path where the container's root is mounted during creation. */
   readonly rootPath: string;
   readonly layers: readonly Layer[];
-  readonly user: FoundUser;
+  readonly user: ResolvedUser;
   /** Path of the container's cgroup. */
   readonly cgroup: string;
   /** Host path of the init binary, or undefined if the container runs without one. */
@@ -30,7 +30,7 @@ export interface ContainerFacts {
 }
 
 /** The default PATH, which matches Docker's (moby: daemon/pkg/oci/defaults.go). */
-const usualPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /** Path of the init binary inside the container. */
 const initTarget = "/run/init";
@@ -58,10 +58,10 @@ const maskedPaths = [
  * Returns the thermal throttle directories of the CPUs that have one. Their counters reveal when other
  * containers are busy, so Docker masks them (GHSA-6fw5-f8r9-fgfm).
  */
-export function thermalPaths(cpuFolder = "/sys/devices/system/cpu"): readonly string[] {
-  return readdirSync(cpuFolder)
+export function thermalPaths(cpuDir = "/sys/devices/system/cpu"): readonly string[] {
+  return readdirSync(cpuDir)
     .filter((name) => /^cpu\d+$/.test(name))
-    .map((name) => join(cpuFolder, name, "thermal_throttle"))
+    .map((name) => join(cpuDir, name, "thermal_throttle"))
     .filter((path) => existsSync(path));
 }
 
@@ -77,7 +77,7 @@ const hostDeviceFiles = ["null", "zero", "full", "random", "urandom", "tty"].map
 const identityMap = [{ containerID: 0, hostID: 0, size: mappedIds }];
 
 /** Major and minor numbers of the default devices: null, zero, full, random, urandom, tty, ptmx, pts. */
-const usualDevices = [
+const defaultDevices = [
   [1, 3],
   [1, 5],
   [1, 7],
@@ -165,12 +165,12 @@ function ociProcess(
     user,
     capabilities,
     hostname,
-  }: { readonly user: FoundUser; readonly capabilities: readonly string[]; readonly hostname: string },
+  }: { readonly user: ResolvedUser; readonly capabilities: readonly string[]; readonly hostname: string },
 ) {
   checkCommand(command, environment);
   const names = capabilities.map((name) => `CAP_${name}`);
   const variables = {
-    PATH: usualPath,
+    PATH: defaultPath,
     HOSTNAME: hostname,
     ...(terminal && { TERM: "xterm" }),
     HOME: user.home,
@@ -195,9 +195,9 @@ function ociProcess(
 function checkCommand(command: readonly string[], environment: Readonly<Record<string, string>>): void {
   if (command.length === 0 || command[0] === "")
     throw new WeftError("INVALID_COMMAND", "no command: it should be a program and its arguments");
-  const unfit = [...command, ...Object.entries(environment).flat()].find((word) => word.includes("\0"));
-  if (unfit !== undefined)
-    throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(unfit)}`);
+  const invalid = [...command, ...Object.entries(environment).flat()].find((arg) => arg.includes("\0"));
+  if (invalid !== undefined)
+    throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(invalid)}`);
 }
 
 /** Returns the container's mounts in the order the runtime should apply them. Throws INVALID_OPTION. */
@@ -238,10 +238,10 @@ function overlay(layer: Layer): OciMount {
 }
 
 function kernelMounts(privileged: boolean): readonly OciMount[] {
-  const closed = ["nosuid", "noexec", "nodev"];
+  const hardened = ["nosuid", "noexec", "nodev"];
   const access = privileged ? "rw" : "ro";
   return [
-    { destination: "/proc", type: "proc", source: "proc", options: closed },
+    { destination: "/proc", type: "proc", source: "proc", options: hardened },
     privileged ? bind("/dev", "/dev", ["nosuid"]) : tmpfs("/dev", ["nosuid", "mode=755", "size=64m"]),
     {
       destination: "/dev/pts",
@@ -249,10 +249,10 @@ function kernelMounts(privileged: boolean): readonly OciMount[] {
       source: "devpts",
       options: ["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
     },
-    tmpfs("/dev/shm", [...closed, "mode=1777", "size=64m"]),
-    { destination: "/dev/mqueue", type: "mqueue", source: "mqueue", options: closed },
-    { destination: "/sys", type: "sysfs", source: "sysfs", options: [...closed, access] },
-    { destination: "/sys/fs/cgroup", type: "cgroup", source: "cgroup", options: [...closed, access] },
+    tmpfs("/dev/shm", [...hardened, "mode=1777", "size=64m"]),
+    { destination: "/dev/mqueue", type: "mqueue", source: "mqueue", options: hardened },
+    { destination: "/sys", type: "sysfs", source: "sysfs", options: [...hardened, access] },
+    { destination: "/sys/fs/cgroup", type: "cgroup", source: "cgroup", options: [...hardened, access] },
   ];
 }
 
@@ -277,7 +277,7 @@ function ociMount(mount: MountInit): OciMount {
 /** Returns read-only bind mount options, which are recursive on Linux 5.12+ (mount_setattr(2)). */
 export function readOnlyOptions(source: string): readonly string[] {
   const isDirectory = existsSync(`${source}/.`); // crun 1.8 rejects rro for a file
-  return isDirectory && isKernelSince("5.12") ? ["ro", "rro"] : ["ro"];
+  return isDirectory && isKernelAtLeast("5.12") ? ["ro", "rro"] : ["ro"];
 }
 
 /** Returns a recursive bind mount. */
@@ -313,7 +313,7 @@ export function deviceRules(privileged: boolean, devices: readonly FoundDevice[]
     // Allow CAP_MKNOD to create device nodes, e.g. when unpacking an image. Opening them is still denied.
     { allow: true, type: "c", access: "m" },
     { allow: true, type: "b", access: "m" },
-    ...usualDevices.map(([major, minor]) => ({
+    ...defaultDevices.map(([major, minor]) => ({
       allow: true,
       type: "c",
       major,
@@ -339,24 +339,24 @@ const ulimitNames = [
 ];
 
 /** Default soft limit on open files, matching systemd's. Processes can raise it if they need more. */
-const usualOpenFiles = 1024;
+const defaultNofile = 1024;
 
-function rlimitsOf(asked: readonly UlimitInit[]) {
-  const unknown = asked.find(({ name }) => !ulimitNames.includes(name));
+function rlimitsOf(requested: readonly UlimitInit[]) {
+  const unknown = requested.find(({ name }) => !ulimitNames.includes(name));
   if (unknown !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",
       `invalid ulimit type: ${unknown.name}: it should be one of ${ulimitNames.join(", ")}`,
     );
   }
-  const hard = ownOpenFiles();
-  const openFiles = { name: "nofile", soft: Math.min(usualOpenFiles, hard), hard };
-  const ulimits = asked.some(({ name }) => name === "nofile") ? asked : [openFiles, ...asked];
+  const hard = hardNofile();
+  const openFiles = { name: "nofile", soft: Math.min(defaultNofile, hard), hard };
+  const ulimits = requested.some(({ name }) => name === "nofile") ? requested : [openFiles, ...requested];
   return ulimits.map(({ name, soft, hard }) => ({ type: `RLIMIT_${name.toUpperCase()}`, soft, hard }));
 }
 
 /** Returns this process's hard limit on open files, which containers can inherit. */
-function ownOpenFiles(): number {
+function hardNofile(): number {
   const hard = /^Max open files\s+\S+\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1];
-  return hard === undefined ? usualOpenFiles : Number(hard);
+  return hard === undefined ? defaultNofile : Number(hard);
 }

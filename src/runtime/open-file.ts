@@ -30,7 +30,7 @@ export function blockingFile(fd: number): OpenFile {
 }
 
 /** Maximum polling interval of a {@link PolledFile}, short enough to be imperceptible. */
-const longestPauseMs = 32;
+const maxPauseMs = 32;
 
 /** Polls a descriptor with exponential backoff. The descriptor must have O_NONBLOCK set. */
 export class PolledFile implements OpenFile {
@@ -74,17 +74,17 @@ export class PolledFile implements OpenFile {
       }
       if (this.#written.signal.aborted) this.#written = new AbortController();
       pauseMs = await this.#clock.sleep(pauseMs, this.#written.signal).then(
-        () => Math.min(2 * pauseMs, longestPauseMs),
+        () => Math.min(2 * pauseMs, maxPauseMs),
         () => 1,
       );
     }
   }
 }
 
-/** Returns a stream that writes in chunks of up to `mostBytes` and calls `onEnd` when finished. */
-export function writerOf(file: OpenFile, mostBytes: number, onEnd: () => void): Writable {
+/** Returns a stream that writes in chunks of up to `maxBytes` and calls `onEnd` when finished. */
+export function writerOf(file: OpenFile, maxBytes: number, onEnd: () => void): Writable {
   const writeAll = async (chunk: Buffer) => {
-    for (let at = 0; at < chunk.length; ) at += await file.write(chunk.subarray(at, at + mostBytes));
+    for (let at = 0; at < chunk.length; ) at += await file.write(chunk.subarray(at, at + maxBytes));
   };
   return new Writable({
     write: (chunk: Buffer, _encoding, done) => void writeAll(chunk).then(() => done(), done),

@@ -10,11 +10,11 @@ export interface ProcessIdentity {
   readonly bootId: string;
 }
 
-let ownBoot: string | undefined;
+let cachedBootId: string | undefined;
 
 function bootId(): string {
-  ownBoot ??= readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
-  return ownBoot;
+  cachedBootId ??= readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
+  return cachedBootId;
 }
 
 /** Returns the identity of a running or zombie process. Throws ENOENT or ESRCH if it does not exist. */

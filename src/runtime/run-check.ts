@@ -10,7 +10,7 @@ const drainTimeoutMs = 1000;
 /** A sweep can miss a process in the middle of execve(2), whose environment is briefly empty. */
 const maxSweeps = 3;
 /** Limits output to about 2.5 MB or 1,300 chunks per second. A faster writer blocks. */
-const throttle = { bytes: 256 * 1024, bytesPerChunk: 2048, pauseMs: 100 };
+const throttle = { bytes: 256 * 1024, bytesPerChunk: 2048, delayMs: 100 };
 
 /**
  * Runs a health check and returns its exit code, or null if that is unknown. `start` must add `marker` to the
@@ -43,7 +43,7 @@ export async function runCheck(
     }
     await waitUntil(
       clock,
-      { withinMs: startTimeoutMs, everyMs: pollMs },
+      { timeoutMs: startTimeoutMs, intervalMs: pollMs },
       async () => (await findLeader()) !== undefined,
     );
     throw signal.reason;
@@ -63,6 +63,6 @@ async function readOutput(
   for await (const { text } of check.output()) {
     onOutput(text);
     cost += text.length + throttle.bytesPerChunk;
-    for (; cost >= throttle.bytes; cost -= throttle.bytes) await clock.sleep(throttle.pauseMs);
+    for (; cost >= throttle.bytes; cost -= throttle.bytes) await clock.sleep(throttle.delayMs);
   }
 }

@@ -57,7 +57,7 @@ export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
   return {
     defaultAction: "SCMP_ACT_ERRNO",
     defaultErrnoRet: EPERM,
-    ...ownArchitectures(),
+    ...hostArchitectures(),
     syscalls: [
       { names: allowedSyscalls(capabilities), action },
       allowIf("socket", "LT", AF_ALG),
@@ -68,7 +68,7 @@ export function defaultSeccomp(capabilities: readonly string[]): SeccompFilter {
   };
 }
 
-function ownArchitectures(): Pick<SeccompFilter, "architectures"> {
+function hostArchitectures(): Pick<SeccompFilter, "architectures"> {
   const known = architectures[process.arch];
   return known === undefined ? {} : { architectures: known };
 }
@@ -102,7 +102,7 @@ export function parseSeccomp(text: string, capabilities: readonly string[]): Sec
       defaultAction,
       ...(defaultErrnoRet !== undefined && { defaultErrnoRet }),
       ...(profile.architectures === undefined
-        ? ownArchitectures()
+        ? hostArchitectures()
         : { architectures: profile.architectures }),
       syscalls: rules
         .filter(
@@ -129,7 +129,7 @@ function includedBy(condition: Condition = {}, capabilities: readonly string[]):
   return (
     caps.every((name) => capabilities.includes(withoutPrefix(name))) &&
     (arches.length === 0 || arches.includes(dockerArch())) &&
-    (minKernel === undefined || isKernelSince(minKernel))
+    (minKernel === undefined || isKernelAtLeast(minKernel))
   );
 }
 
@@ -139,7 +139,7 @@ function excludedBy(condition: Condition = {}, capabilities: readonly string[]):
   return (
     caps.some((name) => capabilities.includes(withoutPrefix(name))) ||
     arches.includes(dockerArch()) ||
-    (minKernel !== undefined && isKernelSince(minKernel))
+    (minKernel !== undefined && isKernelAtLeast(minKernel))
   );
 }
 
@@ -154,7 +154,7 @@ function dockerArch(): string {
 }
 
 /** Whether the running kernel is at least the given version, such as `5.12`. */
-export function isKernelSince(version: string): boolean {
+export function isKernelAtLeast(version: string): boolean {
   const [major = 0, minor = 0] = version.split(".").map(Number);
   const [ownMajor = 0, ownMinor = 0] = os.release().split(".").map(Number.parseFloat);
   return ownMajor > major || (ownMajor === major && ownMinor >= minor);

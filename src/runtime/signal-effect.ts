@@ -3,7 +3,7 @@ import os from "node:os";
 import { systemClock } from "../core/index.ts";
 
 /** Signals whose default action does not terminate the process (signal(7)). */
-export const harmless: ReadonlySet<number> = new Set(
+export const nonFatal: ReadonlySet<number> = new Set(
   (["SIGCHLD", "SIGCONT", "SIGSTOP", "SIGTSTP", "SIGTTIN", "SIGTTOU", "SIGURG", "SIGWINCH"] as const).map(
     (name) => os.constants.signals[name],
   ),
@@ -27,7 +27,7 @@ export type SignalEffect = "ends" | "reaches" | "blocked";
  * awaited signals from the blocked mask.
  */
 export function signalEffect(snapshot: ProcessSnapshot, signal: number): SignalEffect {
-  if (harmless.has(signal)) return "reaches";
+  if (nonFatal.has(signal)) return "reaches";
   const bit = 1n << BigInt(signal - 1);
   const isIn = (field: string) => (signalSet(snapshot.status, field) & bit) !== 0n;
   if (isIn("SigCgt") || isIn("SigIgn")) return "reaches";
@@ -39,7 +39,7 @@ const maxChecks = 10;
 const checkIntervalMs = 5;
 
 /** Whether a signal would terminate the process if it were not PID 1 in its namespace. */
-export async function wouldEnd(pid: number, signal: number): Promise<boolean> {
+export async function isFatalSignal(pid: number, signal: number): Promise<boolean> {
   for (let checks = 0; checks < maxChecks; checks++) {
     // Take two snapshots, because reading the files is not atomic.
     const effects = [signalEffect(snapshotOf(pid), signal), signalEffect(snapshotOf(pid), signal)];

@@ -12,8 +12,8 @@ const reasons: readonly (readonly [RegExp, ErrorCode])[] = [
 ];
 
 /** Converts the output of an OCI runtime that failed to start `program` into a WeftError. */
-export function startError(printed: string, program?: string): WeftError {
-  const message = loggedMessage(printed).replace(
+export function startError(output: string, program?: string): WeftError {
+  const message = loggedMessage(output).replace(
     /^(?:(?:runc|container|OCI runtime)[a-z ]*(?:failed|error)?: )+/i,
     "",
   );
@@ -25,8 +25,8 @@ export function startError(printed: string, program?: string): WeftError {
 }
 
 /** Extracts the message from the last runc or skopeo log line (`time="…" level=error msg="…"`). */
-export function loggedMessage(printed: string): string {
-  const line = printed.trim().split("\n").at(-1) ?? "";
+export function loggedMessage(output: string): string {
+  const line = output.trim().split("\n").at(-1) ?? "";
   const quoted = /msg="((?:[^"\\]|\\.)*)"/.exec(line)?.[1];
   return (quoted === undefined ? line : unquoted(quoted)).trim();
 }

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, readSync } from "node:fs";
 import { isKernelError, sys } from "../kernel/index.ts";
 
-const longestFile = 1024 * 1024;
+const maxFileBytes = 1024 * 1024;
 
 /**
  * Safely reads a file under an attacker-controlled `root`. Symlinks cannot escape it, the open never blocks,
@@ -11,17 +11,17 @@ const longestFile = 1024 * 1024;
  */
 export function readUntrustedFile(root: string, path: string): string | undefined {
   const opened: number[] = [];
-  const kept = (fd: number) => {
+  const track = (fd: number) => {
     opened.push(fd);
     return fd;
   };
-  const folder = kept(sys.open(root, sys.O_PATH));
+  const dir = track(sys.open(root, sys.O_PATH));
   try {
-    const place = kept(sys.openInRoot(folder, path, sys.O_PATH));
-    const found = fstatSync(place);
-    if (!found.isFile() || found.size > longestFile) return undefined;
+    const pathFd = track(sys.openInRoot(dir, path, sys.O_PATH));
+    const found = fstatSync(pathFd);
+    if (!found.isFile() || found.size > maxFileBytes) return undefined;
     // The container could grow the file concurrently, or hold a lease on it that would block a normal open.
-    const fd = kept(sys.open(`/proc/self/fd/${place}`, sys.O_RDONLY | sys.O_NONBLOCK));
+    const fd = track(sys.open(`/proc/self/fd/${pathFd}`, sys.O_RDONLY | sys.O_NONBLOCK));
     const bytes = Buffer.alloc(found.size);
     return bytes.toString("utf8", 0, readSync(fd, bytes, 0, found.size, 0));
   } catch (error) {

@@ -11,10 +11,10 @@ import type { ContainerInit, SandboxNamespaces } from "./container-init.ts";
 export type Privileges = Pick<ContainerInit, "capabilities" | "privileged">;
 
 /** Capabilities that already give control of the host and normally need the host user namespace. */
-const powerOverHost: readonly string[] = ["SYS_ADMIN", "SYS_MODULE", "SYS_RAWIO", "SYS_BOOT", "BPF"];
+const hostAdminCaps: readonly string[] = ["SYS_ADMIN", "SYS_MODULE", "SYS_RAWIO", "SYS_BOOT", "BPF"];
 
 /** Other capabilities that Linux honors only in the host user namespace (user_namespaces(7)). */
-const onlyOnHost: readonly string[] = [
+const hostOnlyCaps: readonly string[] = [
   ...["AUDIT_CONTROL", "AUDIT_READ", "AUDIT_WRITE", "BLOCK_SUSPEND", "IPC_LOCK", "LEASE", "LINUX_IMMUTABLE"],
   ...["MAC_ADMIN", "MAC_OVERRIDE", "MKNOD", "PERFMON", "SYS_NICE", "SYS_PACCT", "SYS_RESOURCE", "SYS_TIME"],
   ...["SYS_TTY_CONFIG", "SYSLOG", "WAKE_ALARM"],
@@ -22,7 +22,7 @@ const onlyOnHost: readonly string[] = [
 
 /** Whether a container needs its own user namespace. Throws INVALID_CAPABILITY. */
 export function needsUserNamespace(privileges: Privileges): boolean {
-  return !hasPowerOverHost(privileges) && askedFor(privileges).includes("NET_ADMIN");
+  return !isHostAdmin(privileges) && requested(privileges).includes("NET_ADMIN");
 }
 
 /**
@@ -34,8 +34,7 @@ export function needsUserNamespace(privileges: Privileges): boolean {
  */
 export function entersUserNamespace(privileges: Privileges, sandbox: SandboxNamespaces): boolean {
   // Never join an externally created user namespace, which may have arbitrary ID mappings.
-  if (sandbox.userNamespace === true && sandbox.externalNetns === undefined)
-    return !hasPowerOverHost(privileges);
+  if (sandbox.userNamespace === true && sandbox.externalNetns === undefined) return !isHostAdmin(privileges);
   if (sandbox.hostNetns === true || !needsUserNamespace(privileges)) return false;
   throw new WeftError(
     "INVALID_CAPABILITY",
@@ -44,16 +43,16 @@ export function entersUserNamespace(privileges: Privileges, sandbox: SandboxName
 }
 
 /** Returns the explicitly added capabilities that have no effect inside a user namespace. */
-export function idleCapabilities({ capabilities }: Privileges): readonly string[] {
-  const added = askedFor({ capabilities: { add: capabilities?.add ?? [], drop: ["ALL"] } });
-  return added.filter((name) => onlyOnHost.includes(name));
+export function ineffectiveCapabilities({ capabilities }: Privileges): readonly string[] {
+  const added = requested({ capabilities: { add: capabilities?.add ?? [], drop: ["ALL"] } });
+  return added.filter((name) => hostOnlyCaps.includes(name));
 }
 
-function hasPowerOverHost(privileges: Privileges): boolean {
-  return privileges.privileged === true || askedFor(privileges).some((name) => powerOverHost.includes(name));
+function isHostAdmin(privileges: Privileges): boolean {
+  return privileges.privileged === true || requested(privileges).some((name) => hostAdminCaps.includes(name));
 }
 
 /** Ignores the daemon's own capabilities, so that the result is the same across nodes and restarts. */
-function askedFor({ capabilities = {} }: Privileges): readonly string[] {
+function requested({ capabilities = {} }: Privileges): readonly string[] {
   return capabilitiesOf(capabilities, capabilityNames);
 }

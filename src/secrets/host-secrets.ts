@@ -9,7 +9,7 @@ import {
   type SecretOperations,
 } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
-import { newId, refuseShortId, timeText } from "../core/index.ts";
+import { newId, rejectShortId, timeText } from "../core/index.ts";
 import type { StoreReader } from "../store/index.ts";
 import { dataTable, type SecretKind, type SecretRecord } from "./records.ts";
 import { deleteSecret, findSecret, latestSecrets, putSecret } from "./secrets.ts";
@@ -31,8 +31,8 @@ export class HostSecrets implements SecretOperations {
 
   async create(request: SecretCreate): Promise<Created> {
     const { store, clock, random } = this.#node.manager;
-    const parts = { clock, newId: () => newId(random) };
-    const { id } = await store.transact((transaction) => putSecret(transaction, parts, this.#kind, request));
+    const deps = { clock, newId: () => newId(random) };
+    const { id } = await store.transact((transaction) => putSecret(transaction, deps, this.#kind, request));
     return { Id: id, Warnings: [] };
   }
 
@@ -57,7 +57,7 @@ export class HostSecrets implements SecretOperations {
   async remove(reference: string): Promise<void> {
     await this.#node.manager.store.transact((transaction) => {
       const secret = findSecret(transaction, this.#kind, reference);
-      refuseShortId(this.#kind, reference, secret.name);
+      rejectShortId(this.#kind, reference, secret.name);
       deleteSecret(transaction, secret, this.#usersOf(transaction, secret));
     });
   }

@@ -7,9 +7,9 @@ export { dataTable, loginTable, type SecretKind, secretFeature } from "./records
 export { SecretFile, SecretFiles } from "./secret-files.ts";
 export {
   deleteSecret,
-  forgetOldVersions,
   latestSecrets,
+  pruneOldVersions,
   putSecret,
   resolveReferences,
-  type SecretParts,
+  type SecretDeps,
 } from "./secrets.ts";

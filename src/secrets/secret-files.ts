@@ -22,16 +22,16 @@ export type SecretFile = z.infer<typeof SecretFile>;
  * The files survive a daemon restart but not a reboot.
  */
 export class SecretFiles {
-  readonly #folder: string;
+  readonly #dir: string;
 
   /** `root` is the controller's data directory. A purge unmounts everything under its `run` directory. */
   constructor(root: string) {
-    this.#folder = join(root, "run/secrets");
+    this.#dir = join(root, "run/secrets");
   }
 
   /** Returns the IDs of the tasks that have secret files. */
   tasks(): readonly string[] {
-    return existsSync(this.#folder) ? readdirSync(this.#folder) : [];
+    return existsSync(this.#dir) ? readdirSync(this.#dir) : [];
   }
 
   /** Replaces a task's files and returns their mounts. Throws KernelError or any error from `fetch`. */
@@ -41,15 +41,15 @@ export class SecretFiles {
     fetch: (secret: Id) => Promise<Uint8Array>,
   ): Promise<readonly Mount[]> {
     if (files.length === 0) return [];
-    mkdirSync(this.#folder, { recursive: true });
+    mkdirSync(this.#dir, { recursive: true });
     // Omit noexec, because a config may be a script.
-    if (!isMountPoint(this.#folder))
-      sys.mount("weft", this.#folder, "ramfs", sys.MS_NOSUID | sys.MS_NODEV, "mode=0700");
+    if (!isMountPoint(this.#dir))
+      sys.mount("weft", this.#dir, "ramfs", sys.MS_NOSUID | sys.MS_NODEV, "mode=0700");
     this.remove(task);
-    mkdirSync(join(this.#folder, task), { mode: 0o700 });
+    mkdirSync(join(this.#dir, task), { mode: 0o700 });
     const mounts: Mount[] = [];
     for (const { secret, target, uid, gid, mode } of files) {
-      const path = join(this.#folder, task, String(mounts.length));
+      const path = join(this.#dir, task, String(mounts.length));
       writeFileSync(path, await fetch(secret));
       chownSync(path, uid, gid);
       chmodSync(path, mode);
@@ -60,6 +60,6 @@ export class SecretFiles {
 
   /** Removes a task's files, if any. `task` is untrusted, since anyone can set a container's task label. */
   remove(task: string): void {
-    if (isId(task)) rmSync(join(this.#folder, task), { recursive: true, force: true });
+    if (isId(task)) rmSync(join(this.#dir, task), { recursive: true, force: true });
   }
 }

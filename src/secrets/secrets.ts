@@ -6,13 +6,13 @@ import type { StoreReader, Transaction } from "../store/index.ts";
 import { dataTable, type SecretKind, type SecretRecord, secretTable } from "./records.ts";
 
 /** Dependencies for creating a secret version. */
-export interface SecretParts {
+export interface SecretDeps {
   readonly clock: Pick<Clock, "now">;
   readonly newId: () => Id;
 }
 
 /** Maximum secret and config sizes, matching Docker's limits. */
-const mostBytes = { secret: 500 * 1024, config: 1000 * 1024 } as const;
+const maxBytes = { secret: 500 * 1024, config: 1000 * 1024 } as const;
 
 /** Returns the latest version of each secret or config, sorted by name. */
 export function latestSecrets(reader: StoreReader, kind: SecretKind): readonly SecretRecord[] {
@@ -47,7 +47,7 @@ function notFound(kind: SecretKind, name: string): WeftError {
  */
 export function putSecret(
   transaction: Transaction,
-  { clock, newId }: SecretParts,
+  { clock, newId }: SecretDeps,
   kind: SecretKind,
   { Name: name, Labels, Data }: SecretCreate,
   stack?: string,
@@ -85,10 +85,10 @@ function checkData(kind: SecretKind, base64: string): void {
   const data = Buffer.from(base64, "base64");
   if (data.toString("base64") !== base64)
     throw new WeftError("INVALID_REQUEST", `the data of a ${kind} should be in base64`);
-  if (data.length === 0 || data.length > mostBytes[kind])
+  if (data.length === 0 || data.length > maxBytes[kind])
     throw new WeftError(
       "INVALID_REQUEST",
-      `a ${kind} should have 1 to ${mostBytes[kind]} bytes, and this one has ${data.length}`,
+      `a ${kind} should have 1 to ${maxBytes[kind]} bytes, and this one has ${data.length}`,
     );
 }
 
@@ -107,7 +107,7 @@ export function deleteSecret(
 }
 
 /** Deletes superseded versions, except for the IDs returned by `needed`. */
-export function forgetOldVersions(
+export function pruneOldVersions(
   transaction: Transaction,
   needed: () => ReadonlySet<string | undefined>,
 ): void {
@@ -117,8 +117,8 @@ export function forgetOldVersions(
   deleteVersions(transaction, ({ id }) => !kept.has(id));
 }
 
-function deleteVersions(transaction: Transaction, goes: (secret: SecretRecord) => boolean): void {
-  for (const { id } of secretTable.list(transaction).filter(goes)) {
+function deleteVersions(transaction: Transaction, matches: (secret: SecretRecord) => boolean): void {
+  for (const { id } of secretTable.list(transaction).filter(matches)) {
     secretTable.delete(transaction, id);
     dataTable.delete(transaction, id);
   }

@@ -13,8 +13,8 @@ import { type Id, WeftError } from "../core/index.ts";
 import type { StoreReader } from "../store/index.ts";
 import { checkVolume, volumeFilter } from "../volumes/index.ts";
 import { Services } from "./manager/services.ts";
-import { checkVolumePlacement, refuseUncheckedNodes } from "./manager/volume-checks.ts";
-import { type NodeVolume, volumesQuestion } from "./protocol.ts";
+import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
+import { type NodeVolume, volumesRpc } from "./protocol.ts";
 import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./records.ts";
 import {
   type Binding,
@@ -49,7 +49,7 @@ async function survey(
   users: ReadonlyMap<string, ServiceSpec | undefined>,
 ): Promise<Claims> {
   const names = [...users.keys()];
-  const responses = names.length === 0 ? [] : await questions.collect(volumesQuestion, { names }, allNodes);
+  const responses = names.length === 0 ? [] : await questions.collect(volumesRpc, { names }, allNodes);
   const isUsable = ({ Name, Engine, RunsImages, Kind }: NodeVolume) => {
     const command = users.get(Name)?.Container.Command;
     return (
@@ -78,20 +78,20 @@ export async function listVolumes(
   filters: Filters,
 ): Promise<readonly NodeVolumes[]> {
   const passes = volumeFilter(filters);
-  const responses = await questions.collect(volumesQuestion, {}, allNodes);
+  const responses = await questions.collect(volumesRpc, {}, allNodes);
   const bindings = bindingTable.list(manager.store);
   const removed = new Map(
     bindings
       .filter(({ node }) => !nodeTable.has(manager.store, node.id))
       .map(({ node }) => [node.id, node.hostname]),
   );
-  const ofRemoved = Array.from(removed, ([node, hostname]) => ({
+  const removedNodes = Array.from(removed, ([node, hostname]) => ({
     node,
     hostname,
     items: [],
     failure: undefined,
   }));
-  return [...responses, ...ofRemoved].map(({ node, hostname, items, failure }) => {
+  return [...responses, ...removedNodes].map(({ node, hostname, items, failure }) => {
     const bound = bindings.filter((binding) => binding.node.id === node);
     const row = (Name: string, found?: NodeVolume): ClusterVolume => ({
       Name,
@@ -176,8 +176,7 @@ export async function releaseVolume(
             );
         }
       // A service's volumes are released one at a time, so only fail here if the copy is ambiguous.
-      if (copies.length === 0)
-        for (const service of affected) refuseUncheckedNodes(transaction, service, name);
+      if (copies.length === 0) for (const service of affected) assertNodesChecked(transaction, service, name);
       if (copies.length > 1) for (const service of affected) checkVolumePlacement(transaction, service);
     },
     { afterWatchers: true },

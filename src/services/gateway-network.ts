@@ -12,7 +12,7 @@ export function gatewayNetworkOf(
 ): ClusterNetwork | undefined {
   const ranks = Networks.flatMap(({ Network, GwPriority = 0 }) => {
     const network = networks.find(({ name }) => name === Network);
-    if (network === undefined || !hasWayOut(network)) return [];
+    if (network === undefined || !hasDefaultRoute(network)) return [];
     const families = network.subnets.length;
     return [{ network, priority: GwPriority, internal: false, families, networkName: Network }];
   });
@@ -20,6 +20,6 @@ export function gatewayNetworkOf(
 }
 
 /** Whether a network provides a default route. For macvlan, the user must specify a gateway. */
-export function hasWayOut({ internal, driver, subnets }: ClusterNetwork): boolean {
+export function hasDefaultRoute({ internal, driver, subnets }: ClusterNetwork): boolean {
   return !internal && (driver !== "macvlan" || subnets.some(({ gateway }) => gateway !== undefined));
 }

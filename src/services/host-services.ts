@@ -15,7 +15,7 @@ import type {
   VolumeMove,
   VolumeRelease,
 } from "../api/index.ts";
-import { filterBy, hasLabel, identityKeys, RegistryAccess, wordKey } from "../api/index.ts";
+import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
 import {
@@ -24,10 +24,10 @@ import {
   deepEqual,
   type Id,
   inSlices,
-  namingPart,
   parseTime,
   timeText,
   WeftError,
+  withErrorContext,
 } from "../core/index.ts";
 import { parseImageName } from "../images/index.ts";
 import { clusterPolicies, clusterRequest, type HostPolicies, networksOf } from "../networks/index.ts";
@@ -47,10 +47,10 @@ import { exampleContainer } from "./placeholders.ts";
 import { type ServiceRecord, serviceTable } from "./records.ts";
 import { prunePolicies, removeStack } from "./remove-stack.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
-import { tasksCalled } from "./task-names.ts";
+import { matchTasks } from "./task-names.ts";
 
 /** Roughly how many tasks a service listing processes per event-loop iteration. */
-const tasksPerTurn = 20_000;
+const tasksPerTick = 20_000;
 
 /** Implements the service and stack API operations. Only works on a manager. */
 export class HostServices implements ServiceOperations {
@@ -66,7 +66,7 @@ export class HostServices implements ServiceOperations {
     this.#digestOf = digestOf;
   }
 
-  async createService({ Registries = usualAccess, ...desired }: ServiceRequest): Promise<ServiceChange> {
+  async createService({ Registries = defaultAccess, ...desired }: ServiceRequest): Promise<ServiceChange> {
     const services = this.#services;
     const warnings = checkContainer(desired);
     const pinned = await pinImage(desired, undefined, Registries, this.#digestOf);
@@ -84,7 +84,7 @@ export class HostServices implements ServiceOperations {
     const passes = filterBy<ServiceRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ spec }, value) => hasLabel(spec.Labels, value),
-      mode: wordKey("mode", ["replicated", "global"], ({ spec }) => spec.Mode),
+      mode: enumFilter("mode", ["replicated", "global"], ({ spec }) => spec.Mode),
     });
     const found = services
       .all()
@@ -94,7 +94,7 @@ export class HostServices implements ServiceOperations {
     const views: Service[] = [];
     for await (const slice of inSlices(
       found,
-      Math.ceil(tasksPerTurn / Math.max(1, ...found.map(({ id }) => services.index.slotsOf(id).size))),
+      Math.ceil(tasksPerTick / Math.max(1, ...found.map(({ id }) => services.index.slotsOf(id).size))),
     ))
       views.push(...this.#views(slice));
     return views;
@@ -139,7 +139,7 @@ export class HostServices implements ServiceOperations {
   ): AsyncIterable<TaskOutput> {
     const services = this.#services;
     const isService = services.all().some(({ spec }) => spec.Name === reference);
-    const [task] = isService ? [] : tasksCalled(services.tasks(), reference);
+    const [task] = isService ? [] : matchTasks(services.tasks(), reference);
     const request = {
       service: task?.service ?? services.find(reference).id,
       follow,
@@ -156,7 +156,7 @@ export class HostServices implements ServiceOperations {
   }
 
   async updateService(reference: string, request: ServiceRequest, version: number): Promise<ServiceChange> {
-    const { Registries = usualAccess, ...desired } = request;
+    const { Registries = defaultAccess, ...desired } = request;
     const services = this.#services;
     const warnings = checkContainer(desired);
     const service = services.find(reference);
@@ -226,11 +226,11 @@ export class HostServices implements ServiceOperations {
       Configs,
       Policies: put,
       Services: specs,
-      Registries = usualAccess,
+      Registries = defaultAccess,
       Prune,
     } = stack;
     const services = this.#services;
-    const warnings = specs.map((spec) => namingPart("service", spec.Name, () => checkContainer(spec)));
+    const warnings = specs.map((spec) => withErrorContext("service", spec.Name, () => checkContainer(spec)));
     const deployed = new Map(services.all().map((service) => [service.spec.Name, service]));
     // Resolve each image once, so that services sharing it get the same digest even during a push.
     const digests = new Map<string, Promise<string>>();
@@ -263,7 +263,7 @@ export class HostServices implements ServiceOperations {
     const changes = await services.deploy(request, volumes.claims);
     const notices = specs.map(({ Name }) => volumes.warningsFor(Name));
     await prunePolicies(this.#node, name, changes, signal);
-    this.#policies.announce(changes.filter(({ Kind }) => Kind === "policy"));
+    this.#policies.emitChanges(changes.filter(({ Kind }) => Kind === "policy"));
     const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
     const unenforced = unreached.map(
       ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
@@ -354,7 +354,7 @@ export function checkContainer(spec: ServiceSpec): string[] {
   return checkCapabilities(config, config);
 }
 
-const usualAccess = RegistryAccess.parse({});
+const defaultAccess = RegistryAccess.parse({});
 
 function sharedLogins({ AuthConfigs, WithRegistryAuth }: RegistryAccess) {
   return WithRegistryAuth ? AuthConfigs : [];

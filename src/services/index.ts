@@ -4,11 +4,11 @@
 
 export { EngineExecutor } from "./agent/engine-executor.ts";
 export { type Executors, executorFor, volumesOfTasks } from "./agent/executor.ts";
-export { ownTask } from "./agent/own-tasks.ts";
+export { localTask } from "./agent/own-tasks.ts";
 export { RuntimeExecutor } from "./agent/runtime-executor.ts";
 export { TaskAgent } from "./agent/task-agent.ts";
 export { HostServices } from "./host-services.ts";
-export { refuseRemovalWithWriters } from "./manager/handover.ts";
+export { assertNoWriters } from "./manager/handover.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
 export type { DigestOf } from "./pin-image.ts";
@@ -26,4 +26,4 @@ export {
 } from "./records.ts";
 export { runningTask } from "./running-task.ts";
 export { serviceFeature } from "./service-feature.ts";
-export { tasksCalled, whereTasksRun } from "./task-names.ts";
+export { matchTasks, whereTasksRun } from "./task-names.ts";

@@ -27,24 +27,24 @@ export async function pinImage(
   const { tag, digest } = parseImageName(Image);
   if (digest !== undefined) return { spec, warnings: [] };
   const tagged = Image.endsWith(`:${tag}`) ? Image : `${Image}:${tag}`;
-  const former = previous?.Container.Command.Image;
-  const isSame = former === Image || former?.startsWith(`${tagged}@`) === true;
+  const prior = previous?.Container.Command.Image;
+  const isSame = prior === Image || prior?.startsWith(`${tagged}@`) === true;
   const withImage = (name = Image) => ({
     ...spec,
     Container: { ...spec.Container, Command: { ...spec.Container.Command, Image: name } },
   });
-  if (isSame && Resolve === "changed") return { spec: withImage(former), warnings: [] };
+  if (isSame && Resolve === "changed") return { spec: withImage(prior), warnings: [] };
   try {
     return {
       spec: withImage(`${tagged}@${await digestOf(Image, loginFor(spec.Container, AuthConfigs))}`),
       warnings: [],
     };
   } catch (error) {
-    const keepsDigest = isSame && former !== Image;
+    const keepsDigest = isSame && prior !== Image;
     const outcome = keepsDigest
       ? `service ${spec.Name} keeps the digest that it has`
       : `each node runs its own copy for service ${spec.Name}, or pulls one`;
     const warning = `cannot pin image ${Image} to a digest, so ${outcome}: ${messageOf(error)}`;
-    return { spec: keepsDigest ? withImage(former) : spec, warnings: [warning] };
+    return { spec: keepsDigest ? withImage(prior) : spec, warnings: [warning] };
   }
 }

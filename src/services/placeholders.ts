@@ -94,15 +94,15 @@ export function checkTaskHostname(spec: ServiceSpec, nodes: readonly Pick<NodeRe
 }
 
 /** Returns the service labels that placeholders reference, the only ones nodes need. */
-export function namedLabels({
+export function referencedLabels({
   Labels,
   Container: { Hostname, Command },
 }: ServiceSpec): Record<string, string> {
-  const ofMounts = Command.Mounts.flatMap(({ Source, Volume }) => [
+  const mountValues = Command.Mounts.flatMap(({ Source, Volume }) => [
     Source,
     ...Object.values(Volume?.Options ?? {}),
   ]);
-  const keys = [Hostname, ...Command.Env, ...ofMounts]
+  const keys = [Hostname, ...Command.Env, ...mountValues]
     .flatMap((text) => [...text.matchAll(placeholder)])
     .flatMap(([, expression = ""]) => labelPlaceholder.exec(expression.trim())?.slice(1) ?? []);
   return Object.fromEntries(Object.entries(Labels).filter(([key]) => keys.includes(key)));

@@ -2,11 +2,11 @@
 
 import { z } from "zod";
 import { AuthConfig, TaskOutput, TaskState } from "../api/index.ts";
-import { listOf, Message, question } from "../cluster/index.ts";
+import { listOf, question, StatusMessage } from "../cluster/index.ts";
 import { IdText } from "../store/index.ts";
 
 /** Maximum closed ports listed in one task report. */
-export const mostClosed = 32;
+export const maxClosed = 32;
 
 /** What backs a mount: a local or network volume, a bind-mounted directory, or disposable data. */
 export const StorageKind = z.enum(["local", "network", "directory", "disposable"]);
@@ -20,17 +20,17 @@ export const TaskReport = z.object({
   /** The task ID. */
   Task: IdText,
   State: TaskState,
-  Message: Message.default(""),
+  Message: StatusMessage.default(""),
   /** A digest of the published ports checked, and those with no listener, such as `80/tcp`. */
   Listeners: z
-    .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), mostClosed) })
+    .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), maxClosed) })
     .optional(),
   /** Set if the task did not start listening on its published ports in time. */
   IsUnreachable: z.literal(true).optional(),
   /** In state `ready`: the storage kind of each mount, in order. */
   Storage: listOf(StorageKind, maxMounts).optional(),
   /** In state `running`: the image's `VOLUME` paths with no persistent mount, comma-separated. */
-  UnmountedVolumes: Message.optional(),
+  UnmountedVolumes: StatusMessage.optional(),
   /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
   IsUnconfirmed: z.literal(true).optional(),
 });
@@ -39,29 +39,29 @@ export type TaskReport = z.infer<typeof TaskReport>;
 /** A routing mesh port that a node failed to open. `Service` is a VirtualService ID. */
 export const ClosedPort = z.object({
   Service: IdText,
-  Message,
+  Message: StatusMessage,
   /** The `HostAddress` that matched no local address. Only a problem if it matches on no node. */
   Lacks: z.string().max(64).optional(),
 });
 export type ClosedPort = z.infer<typeof ClosedPort>;
 
 /** Maximum tasks or ports per {@link TaskReports} message. */
-export const mostReports = 40;
+export const maxReports = 40;
 
 /** A batch of task status changes. `ClosedPorts`, if set, replaces the node's previous list. */
 export const TaskReports = z.object({
-  Tasks: listOf(TaskReport, mostReports),
-  ClosedPorts: listOf(ClosedPort, mostReports).optional(),
+  Tasks: listOf(TaskReport, maxReports),
+  ClosedPorts: listOf(ClosedPort, maxReports).optional(),
 });
 export type TaskReports = z.infer<typeof TaskReports>;
 
 /** A node's request for a task's secret or config. The response data is base64. */
 export const SecretRequest = z.object({ Task: IdText, Secret: IdText });
-export const SecretAnswer = z.object({ Data: z.string() });
+export const SecretResponse = z.object({ Data: z.string() });
 
 /** A node's request for the registry credentials to pull a task's image. */
 export const LoginRequest = z.object({ Task: IdText });
-export const LoginAnswer = z.object({ AuthConfig: AuthConfig.optional() });
+export const LoginResponse = z.object({ AuthConfig: AuthConfig.optional() });
 
 /** The request that `weft service logs` sends to nodes. */
 const LogRequest = z.object({
@@ -75,23 +75,23 @@ const LogRequest = z.object({
 export type LogRequest = z.infer<typeof LogRequest>;
 
 /** Maximum characters in one {@link LogLine}. */
-export const longestLine = 8192;
+export const maxLineLength = 8192;
 
 /** One line of a task's log. `Task` is the task ID. */
 const LogLine = z.object({
   Task: IdText,
   Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
   Stream: TaskOutput.shape.Stream,
-  Text: z.string().max(longestLine),
+  Text: z.string().max(maxLineLength),
 });
 export type LogLine = z.infer<typeof LogLine>;
 
 /** RPC that streams the logs of a service's tasks from a node. */
-export const logsQuestion = question({ name: "logs", body: LogRequest, item: LogLine });
+export const logsRpc = question({ name: "logs", body: LogRequest, item: LogLine });
 
 /** A volume as reported by its node. Options are omitted because they may contain a password. */
 const NodeVolume = z.object({
-  Name: Message,
+  Name: StatusMessage,
   Labels: z.record(z.string(), z.string()),
   Engine: z.enum(["weft", "docker", "podman"]),
   /** Whether this is the engine that runs image-based tasks on the node. */
@@ -100,12 +100,12 @@ const NodeVolume = z.object({
   IsEmpty: z.boolean(),
   /** When the volume's directory was created, in Unix ms, if known. */
   Created: z.number().optional(),
-  UsedBy: z.array(Message),
+  UsedBy: z.array(StatusMessage),
 });
 export type NodeVolume = z.infer<typeof NodeVolume>;
 
 /** RPC that lists a node's volumes, optionally by name. The total response size is limited. */
-export const volumesQuestion = question({
+export const volumesRpc = question({
   name: "volumes",
   body: z.object({ names: z.array(z.string()).optional() }),
   item: NodeVolume,

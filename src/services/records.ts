@@ -133,10 +133,10 @@ const TaskStatus = recordOf({
   /** When the task entered its current state. */
   changed: z.number(),
   /** The service version at which the task was blocked. Any later version invalidates the message. */
-  refusedVersion: z.number().optional(),
+  blockedVersion: z.number().optional(),
   /** When the start and stop timeouts began. They run only while the node is ready. */
-  startAsked: z.number().optional(),
-  stopAsked: z.number().optional(),
+  startRequested: z.number().optional(),
+  stopRequested: z.number().optional(),
   /** The result of the node's last check of the published ports. */
   listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
   /** Set while a task with `mustListen` is late opening its ports. */
@@ -222,7 +222,7 @@ export const closedPortTable = new ClusterTable({
   name: "closed-ports",
   schema: arrayOf(ClosedPort),
   audience: "managers",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 /** How many of a service's tasks on a node should be running, and how many are stopping. */
@@ -307,7 +307,7 @@ export function hasFailed({ status: { state } }: TaskRecord): boolean {
 }
 
 /** Caps same-state status updates per task, since each one is a cluster write. */
-const mostRemarks = 20;
+const maxRemarks = 20;
 
 /** Whether a same-state report should be stored. Clearing the message is always allowed. */
 export function isNewRemark(
@@ -319,7 +319,7 @@ export function isNewRemark(
   if (Message === "" && task.status.message !== "") return true;
   const isKnown =
     Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
-  return !isKnown && (task.status.remarks ?? 0) < mostRemarks;
+  return !isKnown && (task.status.remarks ?? 0) < maxRemarks;
 }
 
 const unchecked = { checked: "", closed: [] };
@@ -344,7 +344,7 @@ export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
 
 /** Whether the node has yet to report a listener check for the ports identified by `digest`. */
 export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
-  return listeners !== undefined && remarks < mostRemarks && listeners.checked !== digest;
+  return listeners !== undefined && remarks < maxRemarks && listeners.checked !== digest;
 }
 
 /** Whether a starting task failed to listen on its published ports in time. */

@@ -1,17 +1,17 @@
 import type { StackChange } from "../api/index.ts";
-import { answers, type ClusterNetwork, type ClusterNode } from "../cluster/index.ts";
+import { type ClusterNetwork, type ClusterNode, isResponsive } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
 import { type HostPolicies, writePolicies } from "../networks/index.ts";
 import { deleteSecret, latestSecrets } from "../secrets/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
-import { refuseUsedByServices } from "./manager/put-service.ts";
+import { assertNoServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
 import { serviceTable } from "./records.ts";
 
 /** Retry interval for removing a network. */
-const checkRemovalEveryMs = 100;
+const retryIntervalMs = 100;
 /** How long to wait for a stopped task's endpoints to be released. */
 const waitForEndpointsMs = 15_000;
 
@@ -38,7 +38,7 @@ export async function removeStack(
   if (changes.length + secrets.length + networks.length + policies.length === 0)
     throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
 
-  await untilTasksEnd(node, name, signal);
+  await untilTasksStop(node, name, signal);
 
   const removals = [
     ...secrets.map((secret) =>
@@ -83,7 +83,7 @@ export async function prunePolicies(
   const removed = (kind: StackChange["Kind"]) =>
     changes.filter(({ Kind, Action }) => Kind === kind && Action === "removed").map(({ Name }) => Name);
   if (removed("policy").length === 0) return;
-  await untilTasksEnd(node, stack, signal);
+  await untilTasksStop(node, stack, signal);
   await node.manager.store.transact((transaction) => {
     if (serviceTable.list(transaction).some(({ spec }) => removed("service").includes(spec.Name)))
       throw new WeftError(
@@ -95,18 +95,18 @@ export async function prunePolicies(
 }
 
 /** Waits for the tasks of a stack's removed services to stop. */
-async function untilTasksEnd(node: ClusterNode, name: string, signal: AbortSignal): Promise<void> {
+async function untilTasksStop(node: ClusterNode, name: string, signal: AbortSignal): Promise<void> {
   const services = Services.of(node.manager);
-  const hasEndingTasks = () => {
+  const hasStoppingTasks = () => {
     const existing = new Set(services.all().map(({ id }) => id)); // the stack may be redeployed concurrently
-    const isOfStack = (id: Id) =>
+    const isInStack = (id: Id) =>
       services.index.templatesOf(id).some(({ container }) => container.Labels[stackLabel] === name);
     return services.index.services
-      .filter((id) => !existing.has(id) && isOfStack(id))
+      .filter((id) => !existing.has(id) && isInStack(id))
       .flatMap((id) => services.index.tasksOf(id))
-      .some((task) => task.node === undefined || answers(node.manager.statusOf(task.node))); // the rest stop when their node returns
+      .some((task) => task.node === undefined || isResponsive(node.manager.statusOf(task.node))); // the rest stop when their node returns
   };
-  for await (const _ of followChanges(node.manager, signal)) if (!hasEndingTasks()) break;
+  for await (const _ of followChanges(node.manager, signal)) if (!hasStoppingTasks()) break;
 }
 
 async function removeNetwork(
@@ -115,14 +115,14 @@ async function removeNetwork(
   network: ClusterNetwork,
   signal: AbortSignal,
 ): Promise<void> {
-  refuseUsedByServices(node.manager.store, network);
-  const end = clock.monotonic() + waitForEndpointsMs;
+  assertNoServices(node.manager.store, network);
+  const deadline = clock.monotonic() + waitForEndpointsMs;
   for (;;) {
     try {
       return await node.networks.remove(network.id);
     } catch (error) {
-      if (!isWeftError(error, "NETWORK_HAS_ENDPOINTS") || clock.monotonic() > end) throw error;
+      if (!isWeftError(error, "NETWORK_HAS_ENDPOINTS") || clock.monotonic() > deadline) throw error;
     }
-    await clock.sleep(checkRemovalEveryMs, signal);
+    await clock.sleep(retryIntervalMs, signal);
   }
 }

@@ -3,7 +3,7 @@ import { nodeRoute } from "../cluster/index.ts";
 import { canonicalName } from "../images/index.ts";
 import { loginOfTask, secretOfTask } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
-import { LoginAnswer, LoginRequest, SecretAnswer, SecretRequest, TaskReports } from "./protocol.ts";
+import { LoginRequest, LoginResponse, SecretRequest, SecretResponse, TaskReports } from "./protocol.ts";
 import { serviceTable } from "./records.ts";
 
 /** Records a node's task status reports. */
@@ -24,7 +24,7 @@ export const fetchSecret = nodeRoute({
   method: "POST",
   path: "/v1/task-secrets",
   body: SecretRequest,
-  answer: SecretAnswer,
+  response: SecretResponse,
   run: ({ manager, node }, { Task, Secret }) =>
     manager.store.transact((transaction) => ({ Data: secretOfTask(transaction, node, Task, Secret) })),
 });
@@ -34,7 +34,7 @@ export const fetchLogin = nodeRoute({
   method: "POST",
   path: "/v1/task-logins",
   body: LoginRequest,
-  answer: LoginAnswer,
+  response: LoginResponse,
   run: ({ manager, node }, { Task }) =>
     manager.store.transact((transaction) => ({ AuthConfig: loginOfTask(transaction, node, Task) })),
 });
@@ -47,7 +47,7 @@ export const isImageRetained = nodeRoute({
   method: "POST",
   path: "/v1/task-images",
   body: z.object({ Name: z.string().max(512) }),
-  answer: z.object({ Retained: z.boolean() }),
+  response: z.object({ Retained: z.boolean() }),
   run: ({ manager }, { Name }) =>
     manager.store.transact((transaction) => {
       const specs = serviceTable.list(transaction).flatMap(({ spec, previous }) => [spec, previous?.spec]);

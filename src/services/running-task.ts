@@ -1,15 +1,15 @@
-import { answers, type ManagerParts, statusOf } from "../cluster/index.ts";
+import { isResponsive, type ManagerDeps, statusOf } from "../cluster/index.ts";
 import { type Id, shortId, WeftError } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { serviceNameOf, type TaskRecord } from "./records.ts";
-import { tasksCalled } from "./task-names.ts";
+import { matchTasks } from "./task-names.ts";
 
 /**
  * Resolves a task name or ID, a slot such as `web.1`, or a service to a task with a running container.
  * Prefers reachable nodes, then healthy tasks, then the lowest slot. Throws SERVICE_NOT_FOUND or
  * TASK_NOT_RUNNING.
  */
-export function runningTask(manager: ManagerParts, reference: string): TaskRecord & { readonly node: Id } {
+export function runningTask(manager: ManagerDeps, reference: string): TaskRecord & { readonly node: Id } {
   const services = Services.of(manager);
   const service = services
     .all()
@@ -17,13 +17,13 @@ export function runningTask(manager: ManagerParts, reference: string): TaskRecor
       ({ id, spec }) =>
         spec.Name === reference || (id.startsWith(reference) && reference.startsWith(shortId(id))),
     );
-  const called =
-    service === undefined ? tasksCalled(services.tasks(), reference) : services.index.tasksOf(service.id);
-  if (service === undefined && called.length === 0)
+  const matching =
+    service === undefined ? matchTasks(services.tasks(), reference) : services.index.tasksOf(service.id);
+  if (service === undefined && matching.length === 0)
     throw new WeftError("SERVICE_NOT_FOUND", `no such service or task: ${reference}`);
   const rank = ({ node, status }: TaskRecord & { readonly node: Id }) =>
-    (answers(statusOf(manager.store, node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
-  const [best] = called
+    (isResponsive(statusOf(manager.store, node)) ? 0 : 2) + (status.state === "running" ? 0 : 1);
+  const [best] = matching
     .filter(
       ({ spec, status }) =>
         spec.desiredState === "running" && (status.state === "running" || status.state === "starting"),
@@ -31,7 +31,7 @@ export function runningTask(manager: ManagerParts, reference: string): TaskRecor
     .flatMap(({ node, ...task }) => (node === undefined ? [] : [{ ...task, node }]))
     .sort((a, b) => rank(a) - rank(b) || a.slot - b.slot || a.name.localeCompare(b.name));
   if (best !== undefined) return best;
-  const [newest] = called.toSorted((a, b) => b.created - a.created);
+  const [newest] = matching.toSorted((a, b) => b.created - a.created);
   const state =
     newest?.spec.desiredState === "shutdown" && newest.status.state === "running"
       ? "stopping"

@@ -1,7 +1,7 @@
 import type { ClusterFeature } from "../cluster/index.ts";
 import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
-import { refuseUsedByServices } from "./manager/put-service.ts";
+import { assertNoServices } from "./manager/put-service.ts";
 import { Services } from "./manager/services.ts";
 import { templateFor } from "./manager/task-index.ts";
 import {
@@ -36,7 +36,7 @@ export const serviceFeature: ClusterFeature = {
   // Build the task index on every manager, so that leader failover doesn't have to wait for it.
   watchRecords: (manager) => void Services.of(manager),
   nodeJobs: (node) => [balancingJob(node)],
-  refuseNetworkRemoval: refuseUsedByServices,
+  checkNetworkRemoval: assertNoServices,
   addressesNeeded: (reader, node, { id }) =>
     taskTable
       .list(reader, `${node}/`)

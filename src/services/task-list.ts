@@ -1,4 +1,5 @@
 import {
+  enumFilter,
   type Filters,
   filterBy,
   hasLabel,
@@ -6,7 +7,6 @@ import {
   type ServiceProgress,
   type Task,
   TaskState,
-  wordKey,
 } from "../api/index.ts";
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
@@ -37,12 +37,12 @@ export async function findTasks(node: ClusterNode, filters: Filters): Promise<re
     },
     label: {
       read: (value) => {
-        const labelled = services.all().filter(({ spec }) => hasLabel(spec.Labels, value));
-        return ({ service }) => labelled.some(({ id }) => id === service);
+        const labeled = services.all().filter(({ spec }) => hasLabel(spec.Labels, value));
+        return ({ service }) => labeled.some(({ id }) => id === service);
       },
     },
-    "desired-state": wordKey("desired-state", ["running", "shutdown"], ({ spec }) => spec.desiredState),
-    state: wordKey("state", TaskState.options, ({ status }) => status.state),
+    "desired-state": enumFilter("desired-state", ["running", "shutdown"], ({ spec }) => spec.desiredState),
+    state: enumFilter("state", TaskState.options, ({ status }) => status.state),
   });
   const ids = filters.service?.length
     ? new Set(filters.service.map((one) => services.find(one).id))
@@ -83,12 +83,12 @@ export class SentTasks {
     const { manager } = this.#node;
     const nodes = new Set(tasks.map(({ node }) => node));
     const reasons = new Map(Array.from(nodes, (node) => [node, node ? manager.statusOf(node).reason : ""]));
-    const former = this.#sent;
+    const previous = this.#sent;
     this.#sent = new Map(tasks.map((task) => [task.id, { task, reason: reasons.get(task.node) ?? "" }]));
-    const changed = tasks.filter(({ id }) => !deepEqual(former.get(id), this.#sent.get(id)));
+    const changed = tasks.filter(({ id }) => !deepEqual(previous.get(id), this.#sent.get(id)));
     return {
       Tasks: [...taskViews(this.#node, changed)],
-      RemovedTasks: [...former.keys()].filter((id) => !this.#sent.has(id)),
+      RemovedTasks: [...previous.keys()].filter((id) => !this.#sent.has(id)),
     };
   }
 }
@@ -104,7 +104,7 @@ function taskViews(
     const record = nodeTable.get(manager.store, node);
     return record === undefined ? shortId(node) : uniqueNameOf(record);
   };
-  const hindrance = (task: TaskRecord) => {
+  const notReadyReason = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
     if (task.node === undefined)
       return task.spec.notBefore > manager.clock.now() ? "it waits for the restart delay" : "";
@@ -129,7 +129,7 @@ function taskViews(
       ...(ports.length > 0 && { Ports: [...ports] }),
       DesiredState: task.spec.desiredState,
       State: task.status.state,
-      Message: task.status.message || hindrance(task),
+      Message: task.status.message || notReadyReason(task),
       Created: timeText(task.created),
       Changed: timeText(task.status.changed),
       ...(task.spec.notBefore > 0 && { NotBefore: timeText(task.spec.notBefore) }),

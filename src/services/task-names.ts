@@ -4,10 +4,10 @@ import { Services } from "./manager/services.ts";
 import { hasEnded, serviceNameOf, type TaskRecord, taskTable, virtualTable } from "./records.ts";
 
 /** Maximum tasks listed in one message. */
-const mostNamed = 3;
+const maxListed = 3;
 
 /** Returns the tasks matching a task name or ID, a slot such as `web.1`, or a service name. */
-export function tasksCalled(tasks: readonly TaskRecord[], reference: string): readonly TaskRecord[] {
+export function matchTasks(tasks: readonly TaskRecord[], reference: string): readonly TaskRecord[] {
   return tasks.filter(
     ({ id, name }) =>
       `${name}.`.startsWith(`${reference}.`) ||
@@ -22,9 +22,9 @@ export function tasksCalled(tasks: readonly TaskRecord[], reference: string): re
 export function whereTasksRun(node: ClusterNode, reference: string): string | undefined {
   const { records } = node;
   const known = node.isManager ? Services.of(node.manager).tasks() : [...records.all(taskTable).values()];
-  const called = tasksCalled(known, reference);
-  const placed = called.filter((task) => task.node !== undefined && !hasEnded(task));
-  const [first] = called;
+  const matching = matchTasks(known, reference);
+  const placed = matching.filter((task) => task.node !== undefined && !hasEnded(task));
+  const [first] = matching;
   const [service = ""] = first === undefined ? reference.split(".") : [serviceNameOf(first)];
   const isService =
     first !== undefined ||
@@ -37,12 +37,12 @@ export function whereTasksRun(node: ClusterNode, reference: string): string | un
   const commands = `see weft service ps ${service} and weft service logs ${service}${node.isManager ? "" : " on a manager"}`;
   if (placed.length === 0)
     return `service ${service} runs no such task${node.isManager ? "" : " on this node"}: ${commands}`;
-  const isOwn = (task: TaskRecord) => task.node === records.member?.node;
-  const places = [...placed.filter(isOwn), ...placed.filter((task) => !isOwn(task))]
-    .slice(0, mostNamed)
+  const isLocal = (task: TaskRecord) => task.node === records.member?.node;
+  const places = [...placed.filter(isLocal), ...placed.filter((task) => !isLocal(task))]
+    .slice(0, maxListed)
     .map((task) => {
       const hostname = records.nodes.find(({ id }) => id === task.node)?.hostname;
-      return `task ${task.name} runs on ${isOwn(task) ? "this node" : hostname}`;
+      return `task ${task.name} runs on ${isLocal(task) ? "this node" : hostname}`;
     });
   return `${places.join(", ")}: use weft service exec, or a task's whole name on its node, or ${commands}`;
 }

@@ -3,28 +3,28 @@ import { dirname, join, resolve } from "node:path";
 import { WeftError } from "../core/index.ts";
 import type { LmdbDatabase } from "./lmdb-database.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
-import { dataFile, syncFile, syncFolder } from "./lmdb-files.ts";
+import { dataFile, syncDir, syncFile } from "./lmdb-files.ts";
 
 /** Implements {@link Store.backup}. Writes a temporary copy, then links it into place atomically. */
 export function writeBackup(database: LmdbDatabase, file: string): Promise<void> {
   const target = resolve(file);
   return withStoreErrorsAsync(database.path, `be backed up to ${target}`, async () => {
-    const folder = mkdtempSync(join(dirname(target), ".weft-backup-")); // mode 0700
-    const copy = join(folder, dataFile);
+    const dir = mkdtempSync(join(dirname(target), ".weft-backup-")); // mode 0700
+    const copy = join(dir, dataFile);
     try {
-      await database.copyTo(folder);
+      await database.copyTo(dir);
       chmodSync(copy, 0o600);
       syncFile(copy);
-      giveName(copy, target);
-      syncFolder(dirname(target));
+      linkIntoPlace(copy, target);
+      syncDir(dirname(target));
     } finally {
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
     }
   });
 }
 
 /** Uses a hard link rather than a rename, so that an existing file is never overwritten. */
-function giveName(copy: string, target: string): void {
+function linkIntoPlace(copy: string, target: string): void {
   try {
     linkSync(copy, target);
   } catch (error) {

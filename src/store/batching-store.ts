@@ -7,7 +7,7 @@ import type { Transaction, TransactionOptions } from "./store.ts";
 const batchLimits = { transactions: 200, writes: 500 };
 
 /** A transaction waiting to be committed. */
-interface Waiting {
+interface QueuedTransaction {
   /** Runs the transaction against `batch`. Returns a callback that settles it. Never throws. */
   readonly run: (batch: Overlay) => () => void;
   readonly reject: (error: unknown) => void;
@@ -22,7 +22,7 @@ interface Waiting {
  * share the next. This lets thousands of nodes write concurrently even though a commit takes milliseconds.
  */
 export abstract class BatchingStore extends MemoryStore {
-  readonly #queue: Waiting[] = [];
+  readonly #queue: QueuedTransaction[] = [];
   #isCommitting = false;
 
   /** Persists and applies writes. Returns false on a conflict, which reruns the transactions. */
@@ -74,18 +74,18 @@ export abstract class BatchingStore extends MemoryStore {
   /** Commits up to `count` queued transactions as one batch. */
   async #commitFirst(count: number): Promise<void> {
     const batch = this.overlay();
-    const members = new Map<Waiting, () => void>();
+    const members = new Map<QueuedTransaction, () => void>();
     for (const waiting of this.#queue.slice(0, count)) {
       if (batch.writes.size >= batchLimits.writes || (waiting.isFirst && members.size > 0)) break;
       this.#queue.shift();
-      const tell = waiting.run(batch);
+      const settle = waiting.run(batch);
       if (batch.writes.size === 0 && members.size === 0)
-        tell(); // its result does not depend on this commit
-      else members.set(waiting, tell);
+        settle(); // its result does not depend on this commit
+      else members.set(waiting, settle);
     }
     try {
       if (batch.writes.size === 0 || (await this.persist(batch.writes)))
-        for (const tell of members.values()) tell();
+        for (const settle of members.values()) settle();
       else this.#queue.unshift(...members.keys());
     } catch (error) {
       // Deletions can succeed on a full disk, so retry each transaction on its own.

@@ -1,16 +1,16 @@
-// Reads the entire store in the given directory and prints a `CheckAnswer` as one JSON line. Runs as a
+// Reads the entire store in the given directory and prints a `CheckResult` as one JSON line. Runs as a
 // separate process because LMDB can crash with SIGSEGV or SIGBUS on a corrupt file.
 import { writeSync } from "node:fs";
 import { open } from "lmdb";
 import { messageOf } from "../core/index.ts";
-import type { CheckAnswer, CheckedStore } from "./check-store.ts";
+import type { CheckedStore, CheckResult } from "./check-store.ts";
 import { checkKey } from "./key.ts";
-import { refuseDamaged } from "./lmdb-database.ts";
+import { checkIntegrity } from "./lmdb-database.ts";
 import { isVersion } from "./schema.ts";
 import { decodeValue } from "./value.ts";
 
-function check(folder: string): CheckedStore {
-  const root = open<string, string>(folder, {
+function check(dir: string): CheckedStore {
+  const root = open<string, string>(dir, {
     encoding: "string",
     noSubdir: false,
     maxDbs: 2,
@@ -21,7 +21,7 @@ function check(folder: string): CheckedStore {
   const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
   const data: typeof meta = root.openDB("data", options);
   if (meta === undefined || data === undefined) throw new Error("it has no tables of weft");
-  refuseDamaged(root, [data, meta]);
+  checkIntegrity(root, [data, meta]);
   const schema = Number(meta.get("schema"));
   const revision = Number(meta.get("revision") ?? "0");
   if (!isVersion(schema) || !Number.isSafeInteger(revision)) throw new Error("its metadata is damaged");
@@ -34,7 +34,7 @@ function check(folder: string): CheckedStore {
   return { schema, revision, entries };
 }
 
-function answer(): CheckAnswer {
+function result(): CheckResult {
   try {
     return check(process.argv[2] ?? "");
   } catch (error) {
@@ -43,4 +43,4 @@ function answer(): CheckAnswer {
   }
 }
 
-writeSync(1, `${JSON.stringify(answer())}\n`);
+writeSync(1, `${JSON.stringify(result())}\n`);

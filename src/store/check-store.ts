@@ -19,7 +19,7 @@ export interface CheckedStore {
 }
 
 /** The output of the check-program.ts subprocess. */
-export type CheckAnswer = CheckedStore | { readonly error: string };
+export type CheckResult = CheckedStore | { readonly error: string };
 
 /**
  * Verifies a store by reading every entry. `path` is a store directory, which may be in use, or a backup
@@ -32,33 +32,33 @@ export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<Ch
     checkDataFile(data);
     return resolve(data);
   });
-  const checked = await readApart(path, file);
+  const checked = await readIsolated(path, file);
   migrationsFrom(checked.schema, schema, path);
   return checked;
 }
 
 /** Reads the store in a subprocess, because LMDB can crash on a corrupt file. */
-async function readApart(path: string, file: string): Promise<CheckedStore> {
-  const folder = mkdtempSync(join(tmpdir(), "weft-check-"));
+async function readIsolated(path: string, file: string): Promise<CheckedStore> {
+  const dir = mkdtempSync(join(tmpdir(), "weft-check-"));
   try {
-    symlinkSync(file, join(folder, dataFile));
+    symlinkSync(file, join(dir, dataFile));
     // Share the lock file, where LMDB registers readers, so that writers don't reuse our pages.
     const lock = join(resolve(path), lockFile);
-    if (existsSync(lock)) symlinkSync(lock, join(folder, lockFile));
-    const answer = await ask(folder);
-    if (!("error" in answer)) return answer;
-    throw new WeftError("STORE", `the store at ${path} is damaged: ${answer.error}: restore a backup`, {
+    if (existsSync(lock)) symlinkSync(lock, join(dir, lockFile));
+    const result = await runCheck(dir);
+    if (!("error" in result)) return result;
+    throw new WeftError("STORE", `the store at ${path} is damaged: ${result.error}: restore a backup`, {
       details: { path },
     });
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
-async function ask(folder: string): Promise<CheckAnswer> {
+async function runCheck(dir: string): Promise<CheckResult> {
   // Use the compiled .js name, since tsc does not rewrite extensions in URLs.
   const program = fileURLToPath(new URL("./check-program.js", import.meta.url));
-  const child = spawn(process.execPath, [program, folder], { stdio: ["ignore", "pipe", "ignore"] });
+  const child = spawn(process.execPath, [program, dir], { stdio: ["ignore", "pipe", "ignore"] });
   let output = "";
   child.stdout.setEncoding("utf8").on("data", (text: string) => {
     output += text;

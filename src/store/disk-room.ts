@@ -1,12 +1,12 @@
 import type { Database, RootDatabase } from "lmdb";
-import { freeBytes, noRoom, storeError } from "./lmdb-errors.ts";
+import { diskFullBytes, freeBytes, storeError } from "./lmdb-errors.ts";
 
 /** With at least this much free space, transactions skip the size check. */
-const plentyOfRoom = 64 * 1024 * 1024;
+const ampleFreeBytes = 64 * 1024 * 1024;
 /** Growth up to this many bytes counts as an update, not an insert. Most are deletions. */
 const smallGrowth = 256;
 /** Pages a small update needs across both tables and LMDB's own, since LMDB is copy-on-write. */
-const pagesOfAChange = 6;
+const pagesPerUpdate = 6;
 /** LMDB stores values larger than half a page in overflow pages. */
 const pageSize = 4096;
 const largeValue = pageSize / 2;
@@ -25,7 +25,7 @@ interface PageStats {
  *
  * Inserts are rejected while some space remains, so that updates and deletions still work.
  */
-export function refuseIfDiskFull(
+export function checkDiskSpace(
   path: string,
   root: RootDatabase,
   { data, meta }: { readonly data: Database<string, string>; readonly meta: Database<string, string> },
@@ -33,16 +33,18 @@ export function refuseIfDiskFull(
   pendingBytes: number,
 ): number {
   const free = freeBytes(path) - pendingBytes;
-  if (free >= plentyOfRoom) return 0;
+  if (free >= ampleFreeBytes) return 0;
   let added = 0;
-  let pages = pagesOfAChange;
+  let pages = pagesPerUpdate;
   for (const [key, text = ""] of writes) {
     const bytes = Buffer.byteLength(text);
     added += bytes - Buffer.byteLength(data.get(key) ?? "");
     if (bytes > largeValue) pages += Math.ceil(bytes / pageSize) + 1;
   }
   const isFull =
-    added > smallGrowth ? free < added + noRoom : free < noRoom && unusedPages(root, [data, meta]) < pages;
+    added > smallGrowth
+      ? free < added + diskFullBytes
+      : free < diskFullBytes && unusedPages(root, [data, meta]) < pages;
   if (isFull) throw storeError(path, "be written", new Error("No space left on device"));
   return Math.max(added, 0);
 }

@@ -24,7 +24,7 @@ const EtcdMember = z.object({
 });
 export type EtcdMember = z.infer<typeof EtcdMember>;
 
-const answers = {
+const responses = {
   "kv/range": z.object({
     header: z.object({ revision: z.string() }),
     kvs: z.array(EtcdEntry).readonly().optional(),
@@ -46,11 +46,11 @@ const answers = {
 };
 
 /** The etcd endpoints that weft calls, and the response fields it reads. */
-export type EtcdAnswers = { readonly [Path in keyof typeof answers]: z.infer<(typeof answers)[Path]> };
-const schemas: { readonly [Path in keyof EtcdAnswers]: z.ZodType<EtcdAnswers[Path]> } = answers;
+export type EtcdResponses = { readonly [Path in keyof typeof responses]: z.infer<(typeof responses)[Path]> };
+const schemas: { readonly [Path in keyof EtcdResponses]: z.ZodType<EtcdResponses[Path]> } = responses;
 
 /** A watch response. One commit's events are never split. An entry with no value is a deletion. */
-const EtcdNews = z.object({
+const EtcdWatchResponse = z.object({
   events: z
     .array(z.object({ kv: EtcdEntry }))
     .readonly()
@@ -58,7 +58,7 @@ const EtcdNews = z.object({
   /** Set if the requested revisions have been compacted. */
   compact_revision: z.string().optional(),
 });
-export type EtcdNews = z.infer<typeof EtcdNews>;
+export type EtcdWatchResponse = z.infer<typeof EtcdWatchResponse>;
 
 /** Encodes a key or value as base64 for etcd's JSON API. */
 export function toEtcd(plain: string): string {
@@ -75,32 +75,32 @@ export class EtcdClient {
   }
 
   /** Throws STORE on an etcd error or after `timeoutMs`. The call may still have taken effect. */
-  async call<Path extends keyof EtcdAnswers>(
+  async call<Path extends keyof EtcdResponses>(
     path: Path,
     body: object = {},
     timeoutMs = 5000,
-  ): Promise<EtcdAnswers[Path]> {
+  ): Promise<EtcdResponses[Path]> {
     try {
-      const answer = JSON.parse(await text(await this.#send(path, body, AbortSignal.timeout(timeoutMs))));
-      const refusal = answer.message ?? answer.error?.message;
-      if (refusal !== undefined) throw new Error(refusal);
-      return schemas[path].parse(answer);
+      const response = JSON.parse(await text(await this.#send(path, body, AbortSignal.timeout(timeoutMs))));
+      const failure = response.message ?? response.error?.message;
+      if (failure !== undefined) throw new Error(failure);
+      return schemas[path].parse(response);
     } catch (cause) {
       throw new WeftError("STORE", `etcd failed at ${path}: ${messageOf(cause)}`, { cause });
     }
   }
 
   /** Yields changes. Returns or throws when `signal` aborts or the connection drops. */
-  async *watch(create_request: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
-    const answer = await this.#send("watch", { create_request }, signal);
+  async *watch(create_request: object, signal: AbortSignal): AsyncIterable<EtcdWatchResponse> {
+    const response = await this.#send("watch", { create_request }, signal);
     try {
-      for await (const line of createInterface(answer)) {
+      for await (const line of createInterface(response)) {
         const { result } = JSON.parse(line);
         if (result === undefined) return;
-        yield EtcdNews.parse(result);
+        yield EtcdWatchResponse.parse(result);
       }
     } finally {
-      answer.on("error", () => {}).destroy(); // the consumer has already seen any error
+      response.on("error", () => {}).destroy(); // the consumer has already seen any error
     }
   }
 
@@ -118,7 +118,7 @@ export class EtcdClient {
       signal,
     });
     outgoing.on("error", () => {}); // errors after the headers surface on the response body
-    const [answer] = await once(outgoing.end(JSON.stringify(body)), "response");
-    return answer;
+    const [response] = await once(outgoing.end(JSON.stringify(body)), "response");
+    return response;
   }
 }

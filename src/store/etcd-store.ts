@@ -14,15 +14,15 @@ export interface EtcdStoreInit {
   readonly giveUpAfterMs?: number;
 }
 
-const entryFolder = "store/entries/";
+const entryDir = "store/entries/";
 /** Every commit writes its ID to this key, so the key's etcd version is the store revision. */
 const commitKey = toEtcd("store/commit");
 const allKeys = { key: toEtcd("store/"), range_end: toEtcd("store0") }; // "0" follows "/"
 /** Maximum page size for reads. Large because etcd 3.4 scans all remaining keys for each page. */
-const entriesPerRead = 2500;
+const maxPageSize = 2500;
 /** etcd can't limit responses by size, so pages start small and grow while responses stay small. */
-const fewEntries = 20;
-const fewBytes = 2_000_000;
+const minPageSize = 20;
+const smallPageBytes = 2_000_000;
 /** Delay between retries. */
 const retryMs = 50;
 
@@ -37,7 +37,7 @@ export class EtcdStore extends BatchingStore {
   /** The cache's position, as an etcd revision and as a store revision. */
   #seen = { etcd: 0, commits: 0 };
   /** When etcd last responded to a transaction, in monotonic ms. */
-  #answered = 0;
+  #lastResponse = 0;
   /** The revision the in-flight commit is aiming for, and the ID of the commit that won it. */
   #pending: { readonly revision: number; winner?: string | undefined } | undefined;
   #onCommit = () => {};
@@ -71,7 +71,7 @@ export class EtcdStore extends BatchingStore {
   }
 
   protected override catchUp(since: number): Promise<void> {
-    return this.#patiently(since, "nothing has changed", async (timeoutMs) => {
+    return this.#withRetries(since, "nothing has changed", async (timeoutMs) => {
       const { kvs = [] } = await this.#init.client.call("kv/range", { key: commitKey }, timeoutMs);
       await this.#reach(Number(kvs[0]?.version ?? 0), timeoutMs);
     });
@@ -82,7 +82,7 @@ export class EtcdStore extends BatchingStore {
     const { client, clock, random } = this.#init;
     const id = toEtcd(newId(random));
     const changes = Array.from(writes, ([name, value]) => {
-      const key = toEtcd(entryFolder + name);
+      const key = toEtcd(entryDir + name);
       return value === undefined
         ? { request_delete_range: { key } }
         : { request_put: { key, value: toEtcd(JSON.stringify(value)) } };
@@ -95,7 +95,7 @@ export class EtcdStore extends BatchingStore {
     const pending = this.#pending;
     let attempts = 0;
     // At most one attempt can succeed. If its response is lost, the watch shows whose commit won.
-    return this.#patiently(clock.monotonic(), "the change may have been made or not", async (timeoutMs) => {
+    return this.#withRetries(clock.monotonic(), "the change may have been made or not", async (timeoutMs) => {
       attempts++;
       if ((await client.call("kv/txn", txn, timeoutMs)).succeeded) pending.winner = id;
       else if (attempts === 1) return false;
@@ -106,18 +106,18 @@ export class EtcdStore extends BatchingStore {
   }
 
   /** Retries until etcd responds. Early timeouts are short, as etcd drops requests in an election. */
-  async #patiently<T>(
+  async #withRetries<T>(
     since: number,
     outcome: string,
     attempt: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const { clock, giveUpAfterMs = 8000 } = this.#init;
-    const start = Math.max(since, this.#answered);
+    const start = Math.max(since, this.#lastResponse);
     let cause: unknown;
     for (let waited = clock.monotonic() - start; waited < giveUpAfterMs; waited = clock.monotonic() - start) {
       try {
         const result = await attempt(Math.ceil(Math.min(Math.max(700, waited), giveUpAfterMs - waited)));
-        this.#answered = clock.monotonic();
+        this.#lastResponse = clock.monotonic();
         return result;
       } catch (error) {
         cause = error;
@@ -143,12 +143,12 @@ export class EtcdStore extends BatchingStore {
   #follow(): Promise<void> {
     const { signal } = this.#closing;
     const job = this.#init.jobs.group(signal).add("copy of etcd's records");
-    return job.repeat({ pauseMs: retryMs, longestPauseMs: 10 * retryMs }, () => this.#watch(job, signal));
+    return job.repeat({ delayMs: retryMs, maxDelayMs: 10 * retryMs }, () => this.#watch(job, signal));
   }
 
   async #watch(job: Job, signal: AbortSignal): Promise<void> {
-    const news = this.#init.client.watch({ ...allKeys, start_revision: this.#seen.etcd + 1 }, signal);
-    for await (const { events = [], compact_revision } of news) {
+    const responses = this.#init.client.watch({ ...allKeys, start_revision: this.#seen.etcd + 1 }, signal);
+    for await (const { events = [], compact_revision } of responses) {
       job.succeed();
       if (compact_revision !== undefined) return this.#load();
       const commits = new Map<string, EtcdEntry[]>();
@@ -158,7 +158,7 @@ export class EtcdStore extends BatchingStore {
         commits.set(kv.mod_revision, entries);
       }
       for (const [revision, entries] of commits)
-        this.#take(revision, entries, new Map(entries.flatMap(writeOf)));
+        this.#applyRevision(revision, entries, new Map(entries.flatMap(writeOf)));
     }
   }
 
@@ -168,13 +168,13 @@ export class EtcdStore extends BatchingStore {
     const { header, kvs: commit = [] } = await client.call("kv/range", { key: commitKey });
     const deleted = new Set(Array.from(this.range(""), ({ key }) => key));
     const writes = new Map<StoreKey, StoreValue>();
-    for await (const piece of piecesAt(client, header.revision)) {
-      for (const entry of piece) deleted.delete(nameOf(entry));
-      const changed = piece.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
+    for await (const page of pagesAt(client, header.revision)) {
+      for (const entry of page) deleted.delete(nameOf(entry));
+      const changed = page.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd);
       for (const [name, value] of changed.flatMap(writeOf)) writes.set(name, value);
     }
     for (const key of deleted) writes.set(key, undefined);
-    this.#take(
+    this.#applyRevision(
       header.revision,
       commit.filter(({ mod_revision }) => Number(mod_revision) > this.#seen.etcd),
       writes,
@@ -182,7 +182,7 @@ export class EtcdStore extends BatchingStore {
   }
 
   /** Applies the writes of one etcd revision, if `entries` includes the commit key. */
-  #take(etcdRevision: string, entries: readonly EtcdEntry[], writes: Writes): void {
+  #applyRevision(etcdRevision: string, entries: readonly EtcdEntry[], writes: Writes): void {
     const commit = entries.find(({ key }) => key === commitKey);
     this.#seen = { etcd: Number(etcdRevision), commits: Number(commit?.version ?? this.#seen.commits) };
     if (commit === undefined) return;
@@ -193,20 +193,20 @@ export class EtcdStore extends BatchingStore {
 }
 
 /** Yields all entries at an etcd revision, one page at a time. Throws STORE. */
-async function* piecesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
-  let key = toEtcd(entryFolder);
-  let limit = fewEntries;
+async function* pagesAt(client: EtcdClient, revision: string): AsyncIterable<readonly EtcdEntry[]> {
+  let key = toEtcd(entryDir);
+  let limit = minPageSize;
   const read = () => client.call("kv/range", { ...allKeys, key, limit, revision });
   for (;;) {
     const { kvs = [], more } = await read().catch(() => {
-      limit = fewEntries; // retry once with a small page
+      limit = minPageSize; // retry once with a small page
       return read();
     });
     yield kvs;
     if (more !== true) return;
     key = toEtcd(`${fromEtcd(kvs.at(-1)?.key ?? "")}\0`);
     const bytes = kvs.reduce((sum, { value = "" }) => sum + value.length, 0);
-    if (bytes < fewBytes) limit = Math.min(entriesPerRead, 2 * limit);
+    if (bytes < smallPageBytes) limit = Math.min(maxPageSize, 2 * limit);
   }
 }
 
@@ -218,7 +218,7 @@ function writeOf(entry: EtcdEntry): readonly (readonly [StoreKey, StoreValue | u
 }
 
 function nameOf({ key }: EtcdEntry): StoreKey {
-  return fromEtcd(key).slice(entryFolder.length);
+  return fromEtcd(key).slice(entryDir.length);
 }
 
 function fromEtcd(base64: string): string {

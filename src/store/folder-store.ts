@@ -10,14 +10,14 @@ import type {
 } from "./store.ts";
 
 /** A view of a store under a key prefix. Keys are relative to it, and close() is a no-op. */
-export class FolderStore implements Store {
+export class DirStore implements Store {
   readonly #store: Store;
-  readonly #folder: string;
+  readonly #dir: string;
 
-  /** `folder` must end with a slash. */
-  constructor(store: Store, folder: string) {
+  /** `dir` must end with a slash. */
+  constructor(store: Store, dir: string) {
     this.#store = store;
-    this.#folder = folder;
+    this.#dir = dir;
   }
 
   /** The revision of the underlying store. */
@@ -26,28 +26,28 @@ export class FolderStore implements Store {
   }
 
   get(key: StoreKey): StoreValue | undefined {
-    return this.#store.get(this.#folder + key);
+    return this.#store.get(this.#dir + key);
   }
 
   range(prefix: string, limit?: number): Iterable<StoreEntry> {
-    return this.#relative(this.#store.range(this.#folder + prefix, limit));
+    return this.#relative(this.#store.range(this.#dir + prefix, limit));
   }
 
   transact<T>(work: (transaction: Transaction) => T, options?: TransactionOptions): Promise<T> {
     return this.#store.transact(
       (transaction) =>
         work({
-          get: (key) => transaction.get(this.#folder + key),
-          range: (prefix) => this.#relative(transaction.range(this.#folder + prefix)),
-          put: (key, value) => transaction.put(this.#folder + key, value),
-          delete: (key) => transaction.delete(this.#folder + key),
+          get: (key) => transaction.get(this.#dir + key),
+          range: (prefix) => this.#relative(transaction.range(this.#dir + prefix)),
+          put: (key, value) => transaction.put(this.#dir + key, value),
+          delete: (key) => transaction.delete(this.#dir + key),
         }),
       options,
     );
   }
 
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
-    return this.#store.watch(this.#folder + prefix, ({ revision, writes }) =>
+    return this.#store.watch(this.#dir + prefix, ({ revision, writes }) =>
       listener({ revision, writes: this.#relative(writes) }),
     );
   }
@@ -55,7 +55,7 @@ export class FolderStore implements Store {
   async close(): Promise<void> {}
 
   #relative<E extends { readonly key: StoreKey }>(entries: Iterable<E>): E[] {
-    const { length } = this.#folder;
+    const { length } = this.#dir;
     return Array.from(entries, (entry) => ({ ...entry, key: entry.key.slice(length) }));
   }
 }

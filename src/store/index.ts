@@ -6,15 +6,15 @@ export { CachedStore } from "./cached-store.ts";
 export { type CheckedStore, checkStore } from "./check-store.ts";
 export { EtcdClient, toEtcd } from "./etcd-client.ts";
 export { EtcdStore } from "./etcd-store.ts";
-export { FolderStore } from "./folder-store.ts";
+export { DirStore } from "./folder-store.ts";
 export { freeBytes } from "./lmdb-errors.ts";
 export { hasDatabase } from "./lmdb-files.ts";
 export { LmdbStore } from "./lmdb-store.ts";
 export { MemoryStore } from "./memory-store.ts";
 export { MovableStore } from "./movable-store.ts";
-export { deleteInPieces, piecesOf, writeInPieces } from "./pieces.ts";
+export { batchesOf, deleteBatched, writeBatched } from "./pieces.ts";
 export * from "./record-schema.ts";
-export { formerFile, restoreStore } from "./restore-store.ts";
+export { previousFile, restoreStore } from "./restore-store.ts";
 export type { Migration, Schema } from "./schema.ts";
 export type {
   Store,

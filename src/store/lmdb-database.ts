@@ -1,16 +1,16 @@
 import { type Database, open, type RootDatabase } from "lmdb";
 import { WeftError } from "../core/index.ts";
-import { refuseIfDiskFull } from "./disk-room.ts";
+import { checkDiskSpace } from "./disk-room.ts";
 import { endOfPrefix } from "./key.ts";
 import { causeOf, storeError, withStoreErrors } from "./lmdb-errors.ts";
-import { checkFiles, prepareFolder } from "./lmdb-files.ts";
+import { checkFiles, prepareDir } from "./lmdb-files.ts";
 import type { Writes } from "./overlay.ts";
 import { isVersion } from "./schema.ts";
 import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
 import { decodeValue } from "./value.ts";
 
 /** Store metadata, kept separately from the application data. */
-export interface StoreFacts {
+export interface StoreMeta {
   readonly schema: number;
   readonly revision: number;
 }
@@ -18,7 +18,7 @@ export interface StoreFacts {
 interface Tables {
   /** Application data. */
   readonly data: Database<string, string>;
-  /** The {@link StoreFacts} fields, stored as decimal strings. */
+  /** The {@link StoreMeta} fields, stored as decimal strings. */
   readonly meta: Database<string, string>;
 }
 
@@ -44,7 +44,7 @@ export class LmdbDatabase implements StoreReader {
   /** Opens or creates the database in the directory `path`. Does not write to an existing database. */
   static open(path: string): LmdbDatabase {
     return withStoreErrors(path, "be opened", () => {
-      prepareFolder(path);
+      prepareDir(path);
       checkFiles(path);
       const root = open<string, string>(path, {
         ...tableOptions,
@@ -64,15 +64,15 @@ export class LmdbDatabase implements StoreReader {
   }
 
   /** Returns the store's metadata, or undefined if it has not been initialized. */
-  facts(): StoreFacts | undefined {
+  meta(): StoreMeta | undefined {
     return withStoreErrors(this.path, "be read", () => {
       const schema = this.#tables?.meta.get("schema");
       if (this.#tables === undefined || schema === undefined) return undefined;
-      const facts = { schema: Number(schema), revision: Number(this.#tables.meta.get("revision") ?? "0") };
-      if (!isVersion(facts.schema) || !Number.isSafeInteger(facts.revision)) {
-        throw new Error(`its metadata is damaged: ${JSON.stringify(facts)}: restore a backup`);
+      const metadata = { schema: Number(schema), revision: Number(this.#tables.meta.get("revision") ?? "0") };
+      if (!isVersion(metadata.schema) || !Number.isSafeInteger(metadata.revision)) {
+        throw new Error(`its metadata is damaged: ${JSON.stringify(metadata)}: restore a backup`);
       }
-      return facts;
+      return metadata;
     });
   }
 
@@ -87,7 +87,7 @@ export class LmdbDatabase implements StoreReader {
         throw new Error(`it has entries, such as ${key}, but no schema version: restore a backup`);
       }
     });
-    await this.transact(() => this.writeFacts({ schema, revision: 0 }));
+    await this.transact(() => this.writeMeta({ schema, revision: 0 }));
   }
 
   get(key: StoreKey): StoreValue | undefined {
@@ -138,7 +138,7 @@ export class LmdbDatabase implements StoreReader {
     const texts = Array.from(writes, ([key, value]) => [key, JSON.stringify(value)] as const); // undefined stays undefined
     withStoreErrors(this.path, "be written", () => {
       const tables = this.#open();
-      this.#pendingBytes += refuseIfDiskFull(this.path, this.#root, tables, texts, this.#pendingBytes);
+      this.#pendingBytes += checkDiskSpace(this.path, this.#root, tables, texts, this.#pendingBytes);
       for (const [key, text] of texts) {
         if (text === undefined) tables.data.removeSync(key);
         else tables.data.putSync(key, text);
@@ -147,16 +147,16 @@ export class LmdbDatabase implements StoreReader {
   }
 
   /** Writes metadata. Must be called inside {@link transact}. */
-  writeFacts(facts: Partial<StoreFacts>): void {
+  writeMeta(metadata: Partial<StoreMeta>): void {
     withStoreErrors(this.path, "be written", () => {
       const { meta } = this.#open();
-      for (const [name, value] of Object.entries(facts)) meta.putSync(name, String(value));
+      for (const [name, value] of Object.entries(metadata)) meta.putSync(name, String(value));
     });
   }
 
-  /** Writes a snapshot to `folder` as a standalone LMDB database. */
-  copyTo(folder: string): Promise<void> {
-    return this.#root.backup(folder, true);
+  /** Writes a snapshot to `dir` as a standalone LMDB database. */
+  copyTo(dir: string): Promise<void> {
+    return this.#root.backup(dir, true);
   }
 
   async close(): Promise<void> {
@@ -176,7 +176,7 @@ function existingTables(root: RootDatabase<string, string>): Tables | undefined 
   const options: { encoding: "string"; create: boolean } = { ...tableOptions, create: false };
   const data: Database<string, string> | undefined = root.openDB<string, string>("data", options);
   const meta: Database<string, string> | undefined = root.openDB<string, string>("meta", options);
-  refuseDamaged(
+  checkIntegrity(
     root,
     [data, meta].filter((table) => table !== undefined),
   );
@@ -195,23 +195,23 @@ interface Stats {
  * missing records as deleted and remove their resources from the host. To detect this, every key is listed
  * and looked up.
  */
-export function refuseDamaged(
+export function checkIntegrity(
   root: RootDatabase<string, string>,
   tables: readonly Database<string, string>[],
 ): void {
-  const wantedTables = (root.getStats() as Stats).entryCount;
-  if (tables.length < wantedTables) throw damage("tables", tables.length, wantedTables);
+  const expectedTables = (root.getStats() as Stats).entryCount;
+  if (tables.length < expectedTables) throw corruption("tables", tables.length, expectedTables);
   for (const table of tables) {
-    const wanted = (table.getStats() as Stats).entryCount;
+    const expected = (table.getStats() as Stats).entryCount;
     const listed = table.getKeysCount();
-    if (listed !== wanted) throw damage("entries", listed, wanted);
+    if (listed !== expected) throw corruption("entries", listed, expected);
     let found = 0;
     for (const key of table.getKeys()) if (table.doesExist(key)) found++;
-    if (found !== wanted) throw damage("entries", found, wanted);
+    if (found !== expected) throw corruption("entries", found, expected);
   }
 }
 
-function damage(what: string, found: number, wanted: number): Error {
-  const cause = `${found} of its ${wanted} ${what} are found`;
+function corruption(what: string, found: number, expected: number): Error {
+  const cause = `${found} of its ${expected} ${what} are found`;
   return new Error(`it is damaged: ${cause}: restore a backup`, { cause });
 }

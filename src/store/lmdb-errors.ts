@@ -27,12 +27,12 @@ export function storeError(path: string, verb: string, cause: unknown): WeftErro
     return new WeftError("DISK_FULL", failed + advice, { cause, details: { path } });
   }
   const why = messageOf(cause);
-  const advice = damageWords.test(why) ? ": it is damaged: restore a backup" : "";
+  const advice = corruptionPattern.test(why) ? ": it is damaged: restore a backup" : "";
   return new WeftError("STORE", failed + why + advice, { cause, details: { path } });
 }
 
 /** Matches LMDB error messages that indicate corruption (mdb_strerror()). */
-const damageWords = /^MDB_(PAGE_NOTFOUND|CORRUPTED|PANIC|INVALID|BAD_TXN)\b/;
+const corruptionPattern = /^MDB_(PAGE_NOTFOUND|CORRUPTED|PANIC|INVALID|BAD_TXN)\b/;
 
 /** Unwraps a commit failure. lmdb exposes the real error only through a `commitError` promise. */
 export async function causeOf(error: unknown): Promise<unknown> {
@@ -50,14 +50,14 @@ const ENOSPC = 28;
 const EDQUOT = 122;
 
 /** Free space, in bytes, below which a short write is attributed to a full disk. */
-export const noRoom = 64 * 1024;
+export const diskFullBytes = 64 * 1024;
 
 function isDiskFull(path: string, cause: unknown): boolean {
   const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
   if (code === ENOSPC || code === EDQUOT || code === "ENOSPC" || code === "EDQUOT") return true;
   if (messageOf(cause).includes("No space left on device")) return true;
   // A nearly full disk causes a short write, which LMDB reports as EIO.
-  return code === EIO && freeBytes(path) < noRoom;
+  return code === EIO && freeBytes(path) < diskFullBytes;
 }
 
 /**

@@ -36,16 +36,16 @@ const header = {
  * Durably creates the database directory (mode 0700) and files (mode 0600) if they are missing. The files are
  * created here because LMDB would make them world-readable. It treats an empty file as a new database.
  */
-export function prepareFolder(path: string): void {
-  const folder = resolve(path);
-  const first = mkdirSync(folder, { recursive: true, mode: 0o700 });
-  const missing = [dataFile, lockFile].map((name) => join(folder, name)).filter((file) => !existsSync(file));
+export function prepareDir(path: string): void {
+  const dir = resolve(path);
+  const first = mkdirSync(dir, { recursive: true, mode: 0o700 });
+  const missing = [dataFile, lockFile].map((name) => join(dir, name)).filter((file) => !existsSync(file));
   for (const file of missing) closeSync(openSync(file, "a", 0o600));
-  if (missing.length > 0) syncFolder(folder);
+  if (missing.length > 0) syncDir(dir);
   if (first === undefined) return;
   // Each new directory is an entry in its parent, so sync every ancestor up to the first one that already
   // existed.
-  for (let made = folder; made.length >= first.length; made = dirname(made)) syncFolder(dirname(made));
+  for (let made = dir; made.length >= first.length; made = dirname(made)) syncDir(dirname(made));
 }
 
 /**
@@ -58,7 +58,7 @@ export function checkFiles(path: string): void {
   // process's POSIX locks on it, which LMDB relies on to detect other open handles.
   accessSync(join(path, lockFile), constants.R_OK | constants.W_OK);
   withFile(join(path, dataFile), "r+", (fd) => {
-    if (fstatSync(fd).size > 0 && !isWhole(fd, dataFile)) ftruncateSync(fd);
+    if (fstatSync(fd).size > 0 && !isComplete(fd, dataFile)) ftruncateSync(fd);
   });
 }
 
@@ -67,7 +67,7 @@ export function hasDatabase(path: string): boolean {
   const file = join(path, dataFile);
   if (!existsSync(file)) return false;
   try {
-    return withFile(file, "r", (fd) => fstatSync(fd).size > 0 && isWhole(fd, dataFile));
+    return withFile(file, "r", (fd) => fstatSync(fd).size > 0 && isComplete(fd, dataFile));
   } catch {
     return true; // opening it will report the error
   }
@@ -76,12 +76,12 @@ export function hasDatabase(path: string): boolean {
 /** Throws if the file at `path` is truncated or is not an LMDB database. */
 export function checkDataFile(path: string): void {
   withFile(path, "r", (fd) => {
-    if (!isWhole(fd, path)) throw new Error(`${path} is incomplete: its creation was interrupted`);
+    if (!isComplete(fd, path)) throw new Error(`${path} is incomplete: its creation was interrupted`);
   });
 }
 
 /** Returns false if the file was only partially created. Throws if it is truncated or not LMDB. */
-function isWhole(fd: number, name: string): boolean {
+function isComplete(fd: number, name: string): boolean {
   const first = metaAt(fd, 0, name);
   const { size } = fstatSync(fd);
   // Both meta pages are written together, before any commit.
@@ -120,7 +120,7 @@ function metaAt(fd: number, at: number, name: string) {
 }
 
 /** Fsyncs a directory so that its entries survive a power failure. */
-export function syncFolder(path: string): void {
+export function syncDir(path: string): void {
   withFile(path, "r", fsyncSync);
 }
 

@@ -2,7 +2,7 @@ import { isWeftError, type Unsubscribe } from "../core/index.ts";
 import { writeBackup } from "./backup.ts";
 import { checkKey, checkPrefix } from "./key.ts";
 import { Lifetime } from "./lifetime.ts";
-import { LmdbDatabase, type StoreFacts } from "./lmdb-database.ts";
+import { LmdbDatabase, type StoreMeta } from "./lmdb-database.ts";
 import { storeError } from "./lmdb-errors.ts";
 import { runWork } from "./overlay.ts";
 import { checkSchema, type Migration, migrationsFrom, type Schema } from "./schema.ts";
@@ -56,7 +56,7 @@ export class LmdbStore implements Store {
     checkSchema(schema);
     const store = new LmdbStore(LmdbDatabase.open(path));
     try {
-      await store.#bringTo(schema);
+      await store.#upgradeTo(schema);
       return store;
     } catch (error) {
       await store.close();
@@ -66,7 +66,7 @@ export class LmdbStore implements Store {
 
   get revision(): number {
     this.#lifetime.check();
-    return this.#facts().revision;
+    return this.#meta().revision;
   }
 
   get(key: StoreKey): StoreValue | undefined {
@@ -102,16 +102,16 @@ export class LmdbStore implements Store {
     return this.#lifetime.close(() => this.#database.close());
   }
 
-  #facts(): StoreFacts {
-    const facts = this.#database.facts();
-    if (facts === undefined) throw storeError(this.#database.path, "be read", "it has no schema version");
-    return facts;
+  #meta(): StoreMeta {
+    const meta = this.#database.meta();
+    if (meta === undefined) throw storeError(this.#database.path, "be read", "it has no schema version");
+    return meta;
   }
 
-  async #bringTo(schema: Schema): Promise<void> {
-    const facts = this.#database.facts();
-    if (facts === undefined) return this.#database.create(schema.version);
-    for (const step of migrationsFrom(facts.schema, schema, this.#database.path)) await this.#migrate(step);
+  async #upgradeTo(schema: Schema): Promise<void> {
+    const meta = this.#database.meta();
+    if (meta === undefined) return this.#database.create(schema.version);
+    for (const step of migrationsFrom(meta.schema, schema, this.#database.path)) await this.#migrate(step);
   }
 
   async #migrate(step: Migration): Promise<void> {
@@ -130,24 +130,24 @@ export class LmdbStore implements Store {
     let commit: Commit | undefined;
     try {
       await this.#database.transact(() => {
-        const facts = this.#facts();
-        if (step !== undefined && facts.schema !== step.from) {
+        const meta = this.#meta();
+        if (step !== undefined && meta.schema !== step.from) {
           throw new Error("another process has migrated it meanwhile: try again");
         }
         const { result, writes } = this.#lifetime.work(() => runWork(this.#database, work));
         outcome = { result };
-        if (step !== undefined) this.#database.writeFacts({ schema: step.from + 1 });
+        if (step !== undefined) this.#database.writeMeta({ schema: step.from + 1 });
         if (writes.size === 0) return;
-        commit = { revision: facts.revision + 1, writes };
+        commit = { revision: meta.revision + 1, writes };
         this.#database.write(writes);
-        this.#database.writeFacts({ revision: commit.revision });
-        this.#watchers.made(commit);
+        this.#database.writeMeta({ revision: commit.revision });
+        this.#watchers.add(commit);
       });
     } catch (error) {
-      if (commit !== undefined) this.#watchers.lost(commit);
+      if (commit !== undefined) this.#watchers.discard(commit);
       throw error;
     }
-    if (commit !== undefined) this.#watchers.durable(commit);
+    if (commit !== undefined) this.#watchers.markDurable(commit);
     if (outcome === undefined) throw storeError(this.#database.path, "commit", "the transaction never ran");
     return outcome.result;
   }

@@ -81,7 +81,7 @@ export class MemoryStore implements Store {
   protected apply(commit: Commit): void {
     for (const [key, value] of commit.writes) this.#entries.set(key, value);
     this.#revision = commit.revision;
-    this.#watchers.made(commit);
-    this.#watchers.durable(commit);
+    this.#watchers.add(commit);
+    this.#watchers.markDurable(commit);
   }
 }

@@ -1,5 +1,5 @@
 import { Events, type Unsubscribe } from "../core/index.ts";
-import { deleteInPieces, entriesPerPiece, writeInPieces } from "./pieces.ts";
+import { deleteBatched, entriesPerBatch, writeBatched } from "./pieces.ts";
 import type {
   Store,
   StoreChange,
@@ -11,7 +11,7 @@ import type {
 } from "./store.ts";
 
 /** Maximum catch-up rounds before a move pauses transactions for the final copy. */
-const mostRounds = 10;
+const maxRounds = 10;
 
 /** A store that supports live migration to another backend. `revision` is the current backend's. */
 export class MovableStore implements Store {
@@ -64,7 +64,7 @@ export class MovableStore implements Store {
     const copy = () => {
       const writes = [...uncopied.values()];
       uncopied.clear();
-      return writeInPieces(target, writes);
+      return writeBatched(target, writes);
     };
     const finish = async () => {
       await source.transact(() => {}, { afterWatchers: true }); // drain in-flight commits
@@ -74,9 +74,9 @@ export class MovableStore implements Store {
       this.#moved.emit();
     };
     try {
-      await deleteInPieces(target);
+      await deleteBatched(target);
       await copy();
-      for (let round = 0; round < mostRounds && uncopied.size > entriesPerPiece; round++) await copy();
+      for (let round = 0; round < maxRounds && uncopied.size > entriesPerBatch; round++) await copy();
       const finished = finish();
       const resume = () => {
         this.#moving = undefined;

@@ -103,9 +103,9 @@ class CheckedTransaction implements Transaction {
   }
 
   delete(key: StoreKey): boolean {
-    const there = this.get(key) !== undefined;
+    const existed = this.get(key) !== undefined;
     this.#overlay.set(key, undefined);
-    return there;
+    return existed;
   }
 
   #check(): void {

@@ -29,10 +29,10 @@ export function mapOf<Value extends z.ZodType>(value: Value) {
 
 /** Relaxes an API schema for use in stored records by ignoring size limits and unknown keys. */
 export function withoutLimits<T>(schema: z.ZodType<T>): z.ZodType<T> {
-  const harmless = ["too_small", "too_big", "unrecognized_keys"];
+  const ignored = ["too_small", "too_big", "unrecognized_keys"];
   return z.custom<T>((value) => {
     const issues = schema.safeParse(value).error?.issues ?? [];
-    return issues.every(({ code }) => harmless.includes(code));
+    return issues.every(({ code }) => ignored.includes(code));
   });
 }
 
@@ -61,9 +61,9 @@ export const MacText = textOf<MacAddress>("a MAC address", (text) =>
 );
 
 /** Validates a record before a write. Returns an error message that omits the value, or undefined. */
-export function faultOf(schema: z.ZodType, record: unknown): string | undefined {
-  const wrong = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
-  return wrong && `invalid value for ${wrong.path.join(".") || "the record"}: ${wrong.message}`;
+export function recordError(schema: z.ZodType, record: unknown): string | undefined {
+  const issue = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
+  return issue && `invalid value for ${issue.path.join(".") || "the record"}: ${issue.message}`;
 }
 
 /**
@@ -75,9 +75,9 @@ export function faultOf(schema: z.ZodType, record: unknown): string | undefined 
 export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
   const result = schema.safeParse(value);
   if (result.success) return result.data;
-  const wrong = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
-  if (wrong === undefined) return value as R; // all known fields have been validated
-  const part = wrong.path.length === 0 ? "it" : `its field ${wrong.path.join(".")}`;
+  const issue = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
+  if (issue === undefined) return value as R; // all known fields have been validated
+  const part = issue.path.length === 0 ? "it" : `its field ${issue.path.join(".")}`;
   const problem = `cannot read the record ${name}, because ${part} is invalid`;
   throw new WeftError("STORE", `${problem}: use the weft that wrote it, or restore a backup`, {
     details: { problem },

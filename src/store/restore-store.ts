@@ -2,15 +2,15 @@ import { chmodSync, copyFileSync, existsSync, linkSync, renameSync, rmSync, stat
 import { join } from "node:path";
 import { type CheckedStore, checkStore } from "./check-store.ts";
 import { withStoreErrorsAsync } from "./lmdb-errors.ts";
-import { dataFile, lockFile, prepareFolder, syncFile, syncFolder } from "./lmdb-files.ts";
+import { dataFile, lockFile, prepareDir, syncDir, syncFile } from "./lmdb-files.ts";
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
 
 /** The file in the store directory that holds the previous database after a restore. */
-export const formerFile = "data.mdb.former";
+export const previousFile = "data.mdb.former";
 
 /**
  * Atomically and durably replaces the store at `path` with the backup file `from`. The store must not be in
- * use. The old database is kept as {@link formerFile}, overwriting any earlier one. Throws DISK_FULL, or
+ * use. The old database is kept as {@link previousFile}, overwriting any earlier one. Throws DISK_FULL, or
  * STORE or SCHEMA_NEWER if the backup is unusable.
  */
 export async function restoreStore(from: string, { path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
@@ -19,22 +19,22 @@ export async function restoreStore(from: string, { path, schema }: LmdbStoreOpti
   });
   const checked = await checkStore({ path: from, schema });
   await withStoreErrorsAsync(path, "be restored", async () => {
-    prepareFolder(path);
+    prepareDir(path);
     const current = join(path, dataFile);
-    const former = join(path, formerFile);
+    const previous = join(path, previousFile);
     const copy = join(path, "data.mdb.restored");
     try {
       copyFileSync(from, copy);
       chmodSync(copy, 0o600);
       syncFile(copy);
-      rmSync(former, { force: true });
-      if (existsSync(current)) linkSync(current, former);
+      rmSync(previous, { force: true });
+      if (existsSync(current)) linkSync(current, previous);
       renameSync(copy, current);
     } finally {
       rmSync(copy, { force: true });
     }
     rmSync(join(path, lockFile), { force: true }); // it lists readers of the replaced database
-    syncFolder(path);
+    syncDir(path);
   });
   return checked;
 }

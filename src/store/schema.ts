@@ -19,11 +19,11 @@ export interface Schema {
 
 /** Throws INTERNAL if the schema definition is inconsistent. */
 export function checkSchema(schema: Schema): void {
-  if (!isVersion(schema.version)) throw defect(`its version ${schema.version} is not 1 or more`);
+  if (!isVersion(schema.version)) throw invalid(`its version ${schema.version} is not 1 or more`);
   const seen = new Set<number>();
   for (const { from } of schema.migrations) {
-    if (!isVersion(from) || from >= schema.version) throw defect(`it has a migration from version ${from}`);
-    if (seen.has(from)) throw defect(`it has two migrations from version ${from}`);
+    if (!isVersion(from) || from >= schema.version) throw invalid(`it has a migration from version ${from}`);
+    if (seen.has(from)) throw invalid(`it has two migrations from version ${from}`);
     seen.add(from);
   }
 }
@@ -60,6 +60,6 @@ export function isVersion(value: number): boolean {
   return Number.isSafeInteger(value) && value >= 1;
 }
 
-function defect(what: string): WeftError {
+function invalid(what: string): WeftError {
   return new WeftError("INTERNAL", `the store's schema is wrong: ${what}`);
 }

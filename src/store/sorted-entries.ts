@@ -1,7 +1,7 @@
 import type { StoreEntry, StoreKey, StoreReader, StoreValue } from "./store.ts";
 
 /** Pages are split above this size, which bounds the number of keys that an insert has to shift. */
-const mostKeysOfPage = 512;
+const maxPageKeys = 512;
 
 /** A map that supports range scans in key order. */
 export class SortedEntries implements StoreReader {
@@ -41,7 +41,7 @@ export class SortedEntries implements StoreReader {
     const at = this.#pageOf(key);
     const page = this.#pages[at] ?? [];
     page.splice(positionIn(page, key), 0, key);
-    if (page.length > mostKeysOfPage) this.#pages.splice(at + 1, 0, page.splice(mostKeysOfPage / 2));
+    if (page.length > maxPageKeys) this.#pages.splice(at + 1, 0, page.splice(maxPageKeys / 2));
   }
 
   #removeKey(key: StoreKey): void {
@@ -54,17 +54,17 @@ export class SortedEntries implements StoreReader {
   /** Returns the index of the page where `key` belongs. */
   #pageOf(key: string): number {
     const pages = this.#pages;
-    return firstOf(pages.length - 1, (at) => (pages[at]?.at(-1) ?? "") >= key);
+    return bisect(pages.length - 1, (at) => (pages[at]?.at(-1) ?? "") >= key);
   }
 }
 
 /** Returns the index of `key` in a page, or its insertion point. */
 function positionIn(page: readonly StoreKey[], key: string): number {
-  return firstOf(page.length, (at) => (page[at] ?? "") >= key);
+  return bisect(page.length, (at) => (page[at] ?? "") >= key);
 }
 
 /** Binary search for the first index below `end` that satisfies `holds`. Returns `end` if none does. */
-function firstOf(end: number, holds: (position: number) => boolean): number {
+function bisect(end: number, holds: (position: number) => boolean): number {
   let [low, high] = [0, end];
   while (low < high) {
     const middle = (low + high) >>> 1;

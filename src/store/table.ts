@@ -1,6 +1,6 @@
 import type { z } from "zod";
 import { deepEqual, type Unsubscribe, WeftError } from "../core/index.ts";
-import { faultOf, readRecord } from "./record-schema.ts";
+import { readRecord, recordError } from "./record-schema.ts";
 import type { Store, StoreReader, StoreValue, Transaction } from "./store.ts";
 
 /** Returns a record's index value, which must contain only valid key characters and no slash. */
@@ -13,7 +13,7 @@ type Indexer<R> = (record: R) => string;
  */
 export class Table<R, Index extends string = never> {
   /** The table name followed by a slash. */
-  readonly folder: string;
+  readonly keyPrefix: string;
   readonly schema: z.ZodType<R>;
   readonly #indexes: readonly (readonly [string, Indexer<R>])[];
   /** Caches validated records by identity. In-memory stores return the same object until it changes. */
@@ -21,26 +21,27 @@ export class Table<R, Index extends string = never> {
 
   /** Each secondary index stores one entry per record, maintained by {@link put} and {@link delete}. */
   constructor(name: string, schema: z.ZodType<R>, indexes?: Readonly<Record<Index, Indexer<R>>>) {
-    this.folder = `${name}/`;
+    this.keyPrefix = `${name}/`;
     this.schema = schema;
     this.#indexes = Object.entries<Indexer<R>>(indexes ?? {});
   }
 
   has(reader: StoreReader, key: string): boolean {
-    return reader.get(this.folder + key) !== undefined;
+    return reader.get(this.keyPrefix + key) !== undefined;
   }
 
   get(reader: StoreReader, key: string): R | undefined {
-    const value = reader.get(this.folder + key);
+    const value = reader.get(this.keyPrefix + key);
     return value === undefined ? undefined : this.read(key, value);
   }
 
   /** Parses a raw value from this table. The result is cached, so the value must not be mutated. */
   read(key: string, value: StoreValue): R {
-    if (typeof value !== "object" || value === null) return readRecord(this.schema, this.folder + key, value);
+    if (typeof value !== "object" || value === null)
+      return readRecord(this.schema, this.keyPrefix + key, value);
     const known = this.#records.get(value);
     if (known !== undefined) return known;
-    const parsed = readRecord(this.schema, this.folder + key, value);
+    const parsed = readRecord(this.schema, this.keyPrefix + key, value);
     const record = deepEqual(parsed, value) ? (value as R) : parsed; // reuse the stored object to save memory
     this.#records.set(value, record);
     return record;
@@ -48,16 +49,16 @@ export class Table<R, Index extends string = never> {
 
   /** Returns the records whose keys begin with `prefix`, in key order. */
   list(reader: StoreReader, prefix = ""): readonly R[] {
-    return Array.from(reader.range(this.folder + prefix), ({ key, value }) =>
-      this.read(key.slice(this.folder.length), value),
+    return Array.from(reader.range(this.keyPrefix + prefix), ({ key, value }) =>
+      this.read(key.slice(this.keyPrefix.length), value),
     );
   }
 
   /** Like {@link list}, but returns a map from key to record. */
   entries(reader: StoreReader, prefix = ""): ReadonlyMap<string, R> {
     const entries = new Map<string, R>();
-    for (const entry of reader.range(this.folder + prefix)) {
-      const key = entry.key.slice(this.folder.length);
+    for (const entry of reader.range(this.keyPrefix + prefix)) {
+      const key = entry.key.slice(this.keyPrefix.length);
       entries.set(key, this.read(key, entry.value));
     }
     return entries;
@@ -77,10 +78,10 @@ export class Table<R, Index extends string = never> {
    * the whole table unreadable.
    */
   put(transaction: Transaction, key: string, record: R): void {
-    const fault = faultOf(this.schema, record);
-    if (fault !== undefined) throw new WeftError("INVALID_OPTION", fault);
+    const error = recordError(this.schema, record);
+    if (error !== undefined) throw new WeftError("INVALID_OPTION", error);
     this.#index(transaction, key, record);
-    const storeKey = this.folder + key;
+    const storeKey = this.keyPrefix + key;
     transaction.put(storeKey, record);
     const stored = transaction.get(storeKey);
     if (typeof stored === "object" && stored !== null) this.#records.set(stored, stored as R); // it is a copy of `record`
@@ -89,13 +90,13 @@ export class Table<R, Index extends string = never> {
   /** Returns false if the record did not exist. */
   delete(transaction: Transaction, key: string): boolean {
     this.#index(transaction, key, undefined);
-    return transaction.delete(this.folder + key);
+    return transaction.delete(this.keyPrefix + key);
   }
 
   /** Deletes the records whose keys begin with `prefix`. */
   deleteAll(transaction: Transaction, prefix = ""): void {
-    for (const { key } of [...transaction.range(this.folder + prefix)])
-      this.delete(transaction, key.slice(this.folder.length));
+    for (const { key } of [...transaction.range(this.keyPrefix + prefix)])
+      this.delete(transaction, key.slice(this.keyPrefix.length));
   }
 
   /**
@@ -106,9 +107,9 @@ export class Table<R, Index extends string = never> {
     store: Pick<Store, "watch">,
     listener: (keys: readonly string[], values: readonly StoreValue[]) => void,
   ): Unsubscribe {
-    return store.watch(this.folder, ({ writes }) =>
+    return store.watch(this.keyPrefix, ({ writes }) =>
       listener(
-        writes.map(({ key }) => key.slice(this.folder.length)),
+        writes.map(({ key }) => key.slice(this.keyPrefix.length)),
         writes.map(({ value }) => value),
       ),
     );
@@ -127,6 +128,6 @@ export class Table<R, Index extends string = never> {
   }
 
   #indexKey(index: string, value: string, key: string): string {
-    return `indexes/${this.folder}${index}/${value}/${key}`;
+    return `indexes/${this.keyPrefix}${index}/${value}/${key}`;
   }
 }

@@ -4,7 +4,7 @@ import type { StoreKey, StoreValue } from "./store.ts";
 /** Maximum nesting depth. No valid record comes close, and the limit also catches cycles. */
 const maxDepth = 500;
 
-/** Sentinel returned by {@link copyOrRefuse} for a value that JSON cannot represent. */
+/** Sentinel returned by {@link tryCopy} for a value that JSON cannot represent. */
 const notJson = Symbol("not JSON");
 
 /**
@@ -13,19 +13,19 @@ const notJson = Symbol("not JSON");
  * undefined, NaN, infinities, bigints, functions, symbols, sparse arrays, class instances and cycles.
  */
 export function frozenCopy(key: StoreKey, value: StoreValue): StoreValue {
-  const copy = copyOrRefuse(value, 0);
+  const copy = tryCopy(value, 0);
   if (copy === notJson) checkJson(key, value, []); // slow path that locates the bad value for the error message
   return copy;
 }
 
-function copyOrRefuse(value: unknown, depth: number): unknown {
+function tryCopy(value: unknown, depth: number): unknown {
   if (typeof value === "string" || typeof value === "boolean" || value === null) return value;
   if (typeof value === "number") return Number.isFinite(value) ? value + 0 : notJson; // -0 + 0 is 0
   if (typeof value !== "object" || depth >= maxDepth) return notJson;
   if (Array.isArray(value)) {
     const items: unknown[] = [];
     for (const item of value) {
-      items.push(copyOrRefuse(item, depth + 1));
+      items.push(tryCopy(item, depth + 1));
       if (items.at(-1) === notJson) return notJson;
     }
     return Object.freeze(items);
@@ -36,7 +36,7 @@ function copyOrRefuse(value: unknown, depth: number): unknown {
   for (const name of Object.keys(value)) {
     const member: unknown = value[name as keyof typeof value]; // from Object.keys()
     if (member === undefined) continue;
-    const copy = copyOrRefuse(member, depth + 1);
+    const copy = tryCopy(member, depth + 1);
     if (copy === notJson) return notJson;
     if (name === "__proto__") Object.defineProperty(members, name, { value: copy, enumerable: true });
     else members[name] = copy;
@@ -63,15 +63,15 @@ function checkJson(key: StoreKey, value: unknown, path: (string | number)[]): vo
       return;
     case "number":
       if (Number.isFinite(value)) return;
-      throw refused(key, path, String(value));
+      throw invalid(key, path, String(value));
     case "object":
       if (value === null) return;
-      if (path.length >= maxDepth) throw refused(key, path.slice(0, 3), "a value nested too deep");
+      if (path.length >= maxDepth) throw invalid(key, path.slice(0, 3), "a value nested too deep");
       if (Array.isArray(value)) checkItems(key, value, path);
       else checkMembers(key, value, path);
       return;
     default:
-      throw refused(key, path, value === undefined ? "undefined" : `a ${typeof value}`);
+      throw invalid(key, path, value === undefined ? "undefined" : `a ${typeof value}`);
   }
 }
 
@@ -87,7 +87,7 @@ function checkItems(key: StoreKey, items: readonly unknown[], path: (string | nu
 function checkMembers(key: StoreKey, value: object, path: (string | number)[]): void {
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype !== Object.prototype && prototype !== null) {
-    throw refused(key, path, `an instance of ${value.constructor?.name || "a class"}`);
+    throw invalid(key, path, `an instance of ${value.constructor?.name || "a class"}`);
   }
   for (const [name, member] of Object.entries(value)) {
     if (member === undefined) continue;
@@ -97,7 +97,7 @@ function checkMembers(key: StoreKey, value: object, path: (string | number)[]): 
   }
 }
 
-function refused(key: StoreKey, path: readonly (string | number)[], what: string): WeftError {
-  const place = path.length === 0 ? "" : ` at ${path.join(".")}`;
-  return new WeftError("INTERNAL", `invalid value for ${key}${place}: JSON cannot represent ${what}`);
+function invalid(key: StoreKey, path: readonly (string | number)[], what: string): WeftError {
+  const where = path.length === 0 ? "" : ` at ${path.join(".")}`;
+  return new WeftError("INTERNAL", `invalid value for ${key}${where}: JSON cannot represent ${what}`);
 }

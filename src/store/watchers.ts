@@ -24,7 +24,7 @@ export class Watchers {
   watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
     checkPrefix(prefix);
     return this.#events.subscribe((commit) => {
-      const change = changeBelow(prefix, commit);
+      const change = changeUnder(prefix, commit);
       try {
         if (change.writes.length > 0) listener(change);
       } catch (error) {
@@ -36,24 +36,24 @@ export class Watchers {
   }
 
   /** Registers a commit that is not yet durable. Must be called in revision order. */
-  made(commit: Commit): void {
+  add(commit: Commit): void {
     this.#pending.push(commit);
   }
 
   /** Marks `commit` as durable, which implies that all earlier commits are too, and emits them. */
-  durable(commit: Commit): void {
+  markDurable(commit: Commit): void {
     const ready = this.#pending.filter((other) => other.revision <= commit.revision);
     this.#pending = this.#pending.filter((other) => other.revision > commit.revision);
     for (const each of ready) this.#events.emit(each);
   }
 
   /** Discards a failed commit. The next commit reuses its revision. */
-  lost(commit: Commit): void {
+  discard(commit: Commit): void {
     this.#pending = this.#pending.filter((other) => other !== commit);
   }
 }
 
-function changeBelow(prefix: string, commit: Commit): StoreChange {
+function changeUnder(prefix: string, commit: Commit): StoreChange {
   const writes: StoreWrite[] = [];
   for (const [key, value] of commit.writes) if (key.startsWith(prefix)) writes.push({ key, value });
   return { revision: commit.revision, writes };

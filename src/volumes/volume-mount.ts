@@ -10,7 +10,7 @@ import { messageOf, WeftError } from "../core/index.ts";
 import { isKernelError, sys } from "../kernel/index.ts";
 
 /** mount(8) options that map to mount(2) flags. All others are passed to the filesystem as data. */
-const flagsOfWords: ReadonlyMap<string, number> = new Map([
+const mountFlags: ReadonlyMap<string, number> = new Map([
   ["ro", sys.MS_RDONLY],
   ["nosuid", sys.MS_NOSUID],
   ["nodev", sys.MS_NODEV],
@@ -21,7 +21,7 @@ const flagsOfWords: ReadonlyMap<string, number> = new Map([
   ["bind", sys.MS_BIND],
   ["rbind", sys.MS_BIND | sys.MS_REC],
   ...["defaults", "rw", "suid", "dev", "exec", "async", "atime", "relatime"].map(
-    (word) => [word, 0] as const,
+    (option) => [option, 0] as const,
   ),
 ]);
 
@@ -45,16 +45,16 @@ export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Opti
 /** Mounts a volume. Throws VOLUME_UNAVAILABLE, omitting the `o` option, which may contain a password. */
 export async function mountVolume({ Name, Options }: VolumeCreate, point: string): Promise<void> {
   const { type = "", device = "", o = "" } = Options;
-  const words = o.split(",").filter((word) => word !== "");
-  const flags = words.reduce((all, word) => all | (flagsOfWords.get(word) ?? 0), 0);
+  const words = o.split(",").filter((option) => option !== "");
+  const flags = words.reduce((all, option) => all | (mountFlags.get(option) ?? 0), 0);
   mkdirSync(point, { recursive: true });
   try {
     const data = await withServerAddress(
       type,
       device,
-      words.filter((word) => !flagsOfWords.has(word)),
+      words.filter((option) => !mountFlags.has(option)),
     );
-    await sys.mountSlowly(device, point, type, flags, data.join());
+    await sys.mountAsync(device, point, type, flags, data.join());
     // Make the mount private, or unmounting it would propagate to submounts of a bind source.
     sys.mount(null, point, null, sys.MS_PRIVATE | sys.MS_REC, null);
     if ((flags & sys.MS_BIND) !== 0 && (flags & ~(sys.MS_BIND | sys.MS_REC)) !== 0)
@@ -76,9 +76,9 @@ async function withServerAddress(
   words: readonly string[],
 ): Promise<readonly string[]> {
   if (!/^(nfs4?|cifs|smb3)$/.test(type)) return words;
-  const given = words.find((word) => word.startsWith("addr="));
+  const given = words.find((option) => option.startsWith("addr="));
   const server = given?.slice("addr=".length) ?? /^(?:\/\/)?(\[.*\]|[^:/]+)/.exec(device)?.[1];
   if (server === undefined) return words;
   const { address } = await lookup(server.replace(/^\[(.*)\]$/, "$1"));
-  return [...words.filter((word) => word !== given), `addr=${address}`];
+  return [...words.filter((option) => option !== given), `addr=${address}`];
 }

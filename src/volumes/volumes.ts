@@ -44,13 +44,13 @@ const removedPrefix = ".removed-";
  */
 export class Volumes implements VolumeOperations {
   readonly #init: VolumesInit;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #mounts: string;
   readonly #lock = new KeyedLock();
 
   constructor(init: VolumesInit) {
     this.#init = init;
-    this.#folder = join(init.root, "volumes");
+    this.#dir = join(init.root, "volumes");
     this.#mounts = join(init.root, "run/volumes");
   }
 
@@ -59,9 +59,9 @@ export class Volumes implements VolumeOperations {
    * a purge.
    */
   async restore(): Promise<void> {
-    for (const name of namesIn(this.#folder))
-      if (name.startsWith(removedPrefix)) await removeTree(join(this.#folder, name));
-      else if (existsSync(join(this.#folder, name, "_data")))
+    for (const name of namesIn(this.#dir))
+      if (name.startsWith(removedPrefix)) await removeTree(join(this.#dir, name));
+      else if (existsSync(join(this.#dir, name, "_data")))
         await this.createVolume(VolumeCreate.parse({ Name: name }));
     for (const name of namesIn(this.#mounts)) await this.release(name);
   }
@@ -130,8 +130,8 @@ export class Volumes implements VolumeOperations {
       this.#unmount(name);
       // Rename the directory first, so that after a crash a new volume with this name can't see half-deleted
       // data.
-      const removed = join(this.#folder, removedPrefix + randomUUID());
-      if (existsSync(join(this.#folder, name))) renameSync(join(this.#folder, name), removed);
+      const removed = join(this.#dir, removedPrefix + randomUUID());
+      if (existsSync(join(this.#dir, name))) renameSync(join(this.#dir, name), removed);
       await removeTree(removed);
       await this.#init.records.transact((transaction) => volumeTable.delete(transaction, name));
     });
@@ -163,25 +163,25 @@ export class Volumes implements VolumeOperations {
     if (known === undefined)
       await records.transact((transaction) => volumeTable.put(transaction, volume.Name, volume));
     if (!isPlain(volume)) return volume;
-    mkdirSync(this.#folder, { recursive: true, mode: 0o700 }); // may contain setuid binaries
+    mkdirSync(this.#dir, { recursive: true, mode: 0o700 }); // may contain setuid binaries
     mkdirSync(this.#pathOf(volume), { recursive: true, mode: 0o755 });
     return volume;
   }
 
   #unmount(name: string): void {
-    const folder = join(this.#mounts, name);
-    if (!existsSync(folder)) return;
+    const dir = join(this.#mounts, name);
+    if (!existsSync(dir)) return;
     try {
-      sys.umount(join(folder, "_data"), sys.MNT_DETACH);
+      sys.umount(join(dir, "_data"), sys.MNT_DETACH);
     } catch (error) {
       if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // both mean not mounted
     }
-    if (existsSync(join(folder, "_data"))) rmdirSync(join(folder, "_data")); // fails safely if not empty
-    rmSync(folder, { recursive: true });
+    if (existsSync(join(dir, "_data"))) rmdirSync(join(dir, "_data")); // fails safely if not empty
+    rmSync(dir, { recursive: true });
   }
 
   #pathOf(volume: VolumeRecord): string {
-    return join(isPlain(volume) ? this.#folder : this.#mounts, volume.Name, "_data");
+    return join(isPlain(volume) ? this.#dir : this.#mounts, volume.Name, "_data");
   }
 
   #view(volume: VolumeRecord): Volume {
@@ -217,6 +217,6 @@ function isPlain({ Options }: VolumeCreate): boolean {
   return Object.keys(Options).length === 0;
 }
 
-function namesIn(folder: string): readonly string[] {
-  return existsSync(folder) ? readdirSync(folder) : [];
+function namesIn(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
 }

@@ -53,7 +53,7 @@ export type AllOperations = HostOperations &
   EngineOperations &
   ExplainOperations;
 
-const noNews = { Warnings: [], UnreachableNodes: [], DroppedFlows: [] };
+const emptyReport = { Warnings: [], UnreachableNodes: [], DroppedFlows: [] };
 
 const samplePolicy: PolicyInfo = {
   Name: "db",
@@ -328,8 +328,8 @@ export function sampleEvent(number: number): Event {
   };
 }
 
-/** Creates a service that returns canned data. `own` replaces individual methods. */
-export function fakeService(own: Partial<AllOperations> = {}): FakeService {
+/** Creates a service that returns canned data. `overrides` replaces individual methods. */
+export function fakeService(overrides: Partial<AllOperations> = {}): FakeService {
   const calls: Call[] = [];
   const samples: AllOperations = {
     version: () => ({
@@ -370,12 +370,12 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     restartContainer: async () => {},
     waitContainer: async () => ({ StatusCode: 137 }),
     logs: () =>
-      inTurn([Buffer.from(`${time} stdout F one\n${time} std`), Buffer.from("out P \xff\0\n", "latin1")]),
+      toAsync([Buffer.from(`${time} stdout F one\n${time} std`), Buffer.from("out P \xff\0\n", "latin1")]),
     attachContainer: async () => sampleConsole,
     containerProcesses: async () => [sampleProcess],
     images: () => [sampleImage],
     image: () => sampleImage,
-    pullImage: () => inTurn([{ Step: "done", Bytes: 0, Id: id }]),
+    pullImage: () => toAsync([{ Step: "done", Bytes: 0, Id: id }]),
     importImage: async () => sampleImage,
     loadImages: async () => [sampleImage],
     tagImage: async () => {},
@@ -402,8 +402,8 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       },
     ],
     plan: async () => ({ Status: 201, Response: {}, Steps: [{ Step: "create", Object: "link weft0" }] }),
-    events: () => inTurn([sampleEvent(1), sampleEvent(2)]),
-    capture: () => inTurn([Buffer.from("packets")]),
+    events: () => toAsync([sampleEvent(1), sampleEvent(2)]),
+    capture: () => toAsync([Buffer.from("packets")]),
     stats: async () => [sampleStats],
     pingNodes: async () => [
       { From: "one", To: "two", RoundTripMs: 0.42, MTU: 1500, Problems: [] },
@@ -429,7 +429,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     clusterStats: async () => onTwoNodes(sampleStats),
     clusterContainers: async () => onTwoNodes(sampleSummary),
     metrics: async () => "# TYPE up gauge\nup 1\n",
-    backup: () => inTurn([Buffer.from("store")]),
+    backup: () => toAsync([Buffer.from("store")]),
     init: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
     join: async () => ({ ClusterId: sampleCluster.Id, NodeId: id }),
     leave: async () => {},
@@ -508,13 +508,13 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
     removeAttachment: async () => {},
     trace: async () => sampleTrace,
     applyPolicies: async ({ Policies }) => ({
-      ...noNews,
+      ...emptyReport,
       Changes: Policies.map(({ name }) => ({ Name: name, Action: "created" })),
     }),
     policies: () => [samplePolicy],
     policy: () => samplePolicy,
     removePolicies: async (names) => ({
-      ...noNews,
+      ...emptyReport,
       Changes: names.map((Name) => ({ Name, Action: "removed" })),
     }),
     matrix: async () => ({
@@ -530,9 +530,9 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
       ],
       Warnings: [],
     }),
-    flows: () => inTurn([sampleFlow]),
+    flows: () => toAsync([sampleFlow]),
   };
-  const all = recorded({ ...samples, ...own }, calls);
+  const all = recorded({ ...samples, ...overrides }, calls);
   const service = {
     host: all,
     networks: all,
@@ -551,7 +551,7 @@ export function fakeService(own: Partial<AllOperations> = {}): FakeService {
   return { service, calls };
 }
 
-export async function* inTurn<T>(items: Iterable<T>): AsyncGenerator<T> {
+export async function* toAsync<T>(items: Iterable<T>): AsyncGenerator<T> {
   yield* items;
 }
 
@@ -559,9 +559,9 @@ function recorded(service: AllOperations, calls: Call[]): AllOperations {
   return new Proxy(service, {
     get(target, name: keyof AllOperations) {
       const method = target[name];
-      return (...given: unknown[]) => {
-        calls.push([name, ...given.filter((value) => !(value instanceof AbortSignal)).map(withoutSignal)]);
-        return Reflect.apply(method, target, given);
+      return (...args: unknown[]) => {
+        calls.push([name, ...args.filter((value) => !(value instanceof AbortSignal)).map(withoutSignal)]);
+        return Reflect.apply(method, target, args);
       };
     },
   });
@@ -575,7 +575,7 @@ function withoutSignal(value: unknown): unknown {
 }
 
 /** Collects an async iterable into an array. */
-export async function everythingOf<T>(stream: AsyncIterable<T>): Promise<T[]> {
+export async function collectAll<T>(stream: AsyncIterable<T>): Promise<T[]> {
   const items: T[] = [];
   for await (const item of stream) items.push(item);
   return items;

@@ -21,7 +21,7 @@ export interface TestServer {
   readonly log: LogLine[];
 }
 
-export interface RawAnswer {
+export interface RawResponse {
   readonly status: number;
   readonly headers: http.IncomingHttpHeaders;
   readonly text: string;
@@ -33,8 +33,8 @@ export async function withServer(
   test: (server: TestServer) => Promise<void>,
   options: Partial<HttpOptions> = {},
 ): Promise<void> {
-  await withFolder(async (folder) => {
-    const socketPath = path.join(folder, "weft.sock");
+  await withDir(async (dir) => {
+    const socketPath = path.join(dir, "weft.sock");
     const log: LogLine[] = [];
     const server = await serveHttp(service, { listen: { socketPath }, log: logTo(log), ...options });
     try {
@@ -46,12 +46,12 @@ export async function withServer(
 }
 
 /** Runs `test` with a temporary directory. */
-export async function withFolder(test: (folder: string) => Promise<void>): Promise<void> {
-  const folder = mkdtempSync(path.join(os.tmpdir(), "weft-api-"));
+export async function withDir(test: (dir: string) => Promise<void>): Promise<void> {
+  const dir = mkdtempSync(path.join(os.tmpdir(), "weft-api-"));
   try {
-    await test(folder);
+    await test(dir);
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
@@ -63,13 +63,13 @@ export function logTo(lines: LogLine[]): HttpOptions["log"] {
 }
 
 /** Sends a request with arbitrary headers and body using node:http. */
-export function ask(
+export function rawRequest(
   socketPath: string,
   method: string,
   target: string,
   body?: string | Buffer,
   headers: http.OutgoingHttpHeaders = {},
-): Promise<RawAnswer> {
+): Promise<RawResponse> {
   return new Promise((resolve, reject) => {
     const type =
       body === undefined
@@ -100,7 +100,7 @@ export function ask(
 }
 
 /** Reads from `socket` until the peer closes it. */
-export function allOf(socket: net.Socket): Promise<string> {
+export function readToEnd(socket: net.Socket): Promise<string> {
   return new Promise((resolve) => {
     let text = "";
     socket.on("data", (chunk) => {
@@ -122,7 +122,7 @@ export function connectTo(socketPath: string): Promise<net.Socket> {
 }
 
 /** Writes `chunk` until a response arrives or `bytes` are sent. Returns the bytes the kernel accepted. */
-export async function sendUntilRefused(
+export async function sendUntilRejected(
   socket: net.Socket,
   {
     chunk,
@@ -130,11 +130,11 @@ export async function sendUntilRefused(
     answer,
   }: { readonly chunk: Buffer; readonly bytes: number; readonly answer: Promise<string> },
 ): Promise<number> {
-  let refused = false;
+  let rejected = false;
   void answer.then(() => {
-    refused = true;
+    rejected = true;
   });
-  for (let sent = 0; !refused && sent < bytes; sent += chunk.length)
+  for (let sent = 0; !rejected && sent < bytes; sent += chunk.length)
     if (!socket.write(chunk)) await Promise.race([once(socket, "drain").catch(() => {}), answer]);
   return socket.bytesWritten - socket.writableLength;
 }

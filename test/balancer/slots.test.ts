@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import type { Target } from "../../src/balancer/index.ts";
-import { slotCountFor, slotsByKey, slotsInTurn } from "../../src/balancer/slots.ts";
+import type { BalancerTarget } from "../../src/balancer/index.ts";
+import { roundRobinSlots, slotCountFor, slotsByKey } from "../../src/balancer/slots.ts";
 import { addToAddress, type IpAddress, parseAddress } from "../../src/core/index.ts";
 
-const targetsWith = (weights: readonly number[]): Target[] =>
+const targetsWith = (weights: readonly number[]): BalancerTarget[] =>
   weights.map((weight, i) => ({ address: addToAddress(parseAddress("10.0.0.1"), i), weight }));
 const weights = fc.array(fc.integer({ min: 1, max: 100 }), { minLength: 1, maxLength: 20 });
 
 /** Returns each target's share of the slots relative to its weight, where 1 is exactly fair. */
-function shares(slots: readonly IpAddress[], targets: readonly Target[]): readonly number[] {
+function shares(slots: readonly IpAddress[], targets: readonly BalancerTarget[]): readonly number[] {
   const total = targets.reduce((sum, { weight }) => sum + weight, 0);
   return targets.map(
     ({ address, weight }) =>
@@ -27,7 +27,7 @@ test("uses the minimum number of slots for small services and interleaves weight
     [[4, 2], "121"],
   ] as const)
     assert.equal(
-      slotsInTurn(targetsWith(given))
+      roundRobinSlots(targetsWith(given))
         .map((address) => address.at(-1))
         .join(""),
       expected,
@@ -39,18 +39,18 @@ test("assigns slots in proportion to weight, regardless of backend order", () =>
   fc.assert(
     fc.property(fc.oneof(weights, equal), (given) => {
       const targets = targetsWith(given);
-      const slots = slotsInTurn(targets);
+      const slots = roundRobinSlots(targets);
       const count = slotCountFor(slots.length);
       assert.ok(slots.length > count / 2 && slots.length <= count);
       for (const share of shares(slots, targets)) assert.equal(share.toFixed(6), "1.000000");
-      assert.deepEqual(slotsInTurn(targets.toReversed()), slots);
+      assert.deepEqual(roundRobinSlots(targets.toReversed()), slots);
     }),
     { numRuns: 40 },
   );
 });
 
 test("picks the smallest slot table that fits the tasks, since every sandbox holds a copy", () => {
-  const filled = (length: number) => slotsInTurn(targetsWith(Array.from({ length }, () => 1))).length;
+  const filled = (length: number) => roundRobinSlots(targetsWith(Array.from({ length }, () => 1))).length;
   assert.deepEqual([6, 7, 31, 60, 61, 300, 421, 10_081].map(filled), [6, 56, 31, 60, 366, 300, 2105, 10_080]);
 });
 

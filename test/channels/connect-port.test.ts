@@ -14,8 +14,8 @@ import { runProgram } from "../peers/programs.ts";
 test("connects to a port on whichever address it is bound to, and explains failures", () =>
   withNetns(1, async ([{ path }]) => {
     await runProgram(path, "sh", ["-c", "ip link set lo up; ip address add 192.0.2.7/32 dev lo"]);
-    const places = { "127.0.0.1": 1, "::1": 2, "192.0.2.7": 3, "0.0.0.0": 4 };
-    const servers = Object.entries(places).map(([address, port]) =>
+    const listeners = { "127.0.0.1": 1, "::1": 2, "192.0.2.7": 3, "0.0.0.0": 4 };
+    const servers = Object.entries(listeners).map(([address, port]) =>
       createServer((socket) => socket.end(address)).listen({
         fd: inNetnsAt(path, () => listeningSocket(parseAddress(address), port, 10_000)),
       }),
@@ -27,7 +27,7 @@ test("connects to a port on whichever address it is bound to, and explains failu
       }),
     );
     try {
-      for (const [address, port] of Object.entries(places))
+      for (const [address, port] of Object.entries(listeners))
         assert.equal(await text((await connectPort(path, port, "task web")).end()), address);
       const halfOpen = await connectPort(path, 4, "task web");
       await once(halfOpen.resume(), "end");

@@ -6,18 +6,18 @@ import { type ContainerParts, containerTarget } from "../../src/channels/contain
 import type { ContainerRecord } from "../../src/containers/index.ts";
 import { systemClock } from "../../src/core/index.ts";
 import { sys } from "../../src/kernel/index.ts";
-import { withFolder } from "../api/http-fixture.ts";
+import { withDir } from "../api/http-fixture.ts";
 
 const record = { id: "1", name: "db" } as ContainerRecord; // no other fields are read
 
 /** Returns fake daemon dependencies where container `db` shares the network namespace of `owner`. */
-function partsWith(host: object = {}) {
+function depsWith(host: object = {}) {
   const namespaces = new Map([["owner", { key: "/no/namespace" }]]);
   const kills: unknown[] = [];
   const openSandboxes = { ownerOf: () => ({ id: "owner" }), get: (id: string) => namespaces.get(id) };
   const manager = { openSandboxes, killContainer: async (...request: unknown[]) => void kills.push(request) };
-  const parts: object = { registry: { require: () => record }, manager, host, clock: systemClock };
-  return { parts: parts as ContainerParts, namespaces, kills }; // no other members are used
+  const deps: object = { registry: { require: () => record }, manager, host, clock: systemClock };
+  return { deps: deps as ContainerParts, namespaces, kills }; // no other members are used
 }
 
 /** Listens on a SEQPACKET socket like conmon's attach socket. Returns the fd. */
@@ -32,13 +32,13 @@ function listenAt(path: string): number {
 }
 
 test("checks that the container is running when a stream opens and on every connection", async () => {
-  const { parts, namespaces } = partsWith();
-  const target = containerTarget(parts, record);
+  const { deps, namespaces } = depsWith();
+  const target = containerTarget(deps, record);
   await assert.rejects(target.connect(80), { message: /^sandbox db listens on no port/ });
   namespaces.clear();
   const stopped = { code: "CONTAINER_NOT_RUNNING", message: "sandbox db is not running" };
   await assert.rejects(target.connect(80), stopped);
-  assert.throws(() => containerTarget(parts, record), stopped);
+  assert.throws(() => containerTarget(deps, record), stopped);
 });
 
 for (const [Tty, Start, sizes] of [
@@ -46,13 +46,13 @@ for (const [Tty, Start, sizes] of [
   [false, false, ""],
 ] as const)
   test(`attaches to ${Start ? "a new container with" : "a running container without"} a TTY and detaches without stopping it`, (t) =>
-    withFolder(async (folder) => {
-      const [Socket, Control] = [join(folder, "attach"), join(folder, "ctl")];
+    withDir(async (dir) => {
+      const [Socket, Control] = [join(dir, "attach"), join(dir, "ctl")];
       const listener = listenAt(Socket);
       t.after(() => closeSync(listener));
       writeFileSync(Control, "");
       let waiting: { readonly start: boolean; readonly signal: AbortSignal } | undefined;
-      const { parts, kills } = partsWith({
+      const { deps, kills } = depsWith({
         attachContainer: async () => ({ Socket, Control, Tty }),
         async waitContainer(_id: string, options: typeof waiting) {
           waiting = options;
@@ -63,13 +63,13 @@ for (const [Tty, Start, sizes] of [
           return { StatusCode: 3 };
         },
       });
-      const command = await containerTarget(parts, record).attach({ Start, Size: { columns: 80, rows: 24 } });
+      const command = await containerTarget(deps, record).attach({ Start, Size: { columns: 80, rows: 24 } });
       assert.deepEqual([readFileSync(Control, "utf8"), waiting?.start], [sizes, Start]);
       assert.equal(await command.exitStatus(), 3);
       await command.kill("SIGINT");
       for await (const { text } of command.output()) {
         assert.equal(String(text), "out");
-        await command.leave(); // ends the output
+        await command.detach(); // ends the output
       }
       assert.deepEqual([kills, waiting?.signal.aborted], [[["1", { signal: "SIGINT" }]], true]);
     }));

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { PassThrough } from "node:stream";
 import type { TestContext } from "node:test";
-import type { Upgrade } from "../../src/api/index.ts";
+import type { UpgradeHandler } from "../../src/api/index.ts";
 import { type ChannelTarget, serveChannel } from "../../src/channels/serve-channel.ts";
 import { type AttachedProcess, mergedOutput, systemClock, type TerminalSize } from "../../src/core/index.ts";
 
@@ -20,7 +20,7 @@ export class FakeProcess implements AttachedProcess {
   exitStatus = () => this.#status;
   resize = ({ columns, rows }: TerminalSize) => void this.events.push(`${columns}x${rows}`);
   kill = (signal: string) => void this.events.push(signal);
-  leave = () => void this.events.push("leave");
+  detach = () => void this.events.push("leave");
 
   exit(status: number | null): this {
     this.stdout.end();
@@ -35,10 +35,10 @@ export function channelTo(
   target: Partial<ChannelTarget>,
   peer = "task web.1 on east",
   clock = systemClock,
-): Upgrade {
-  const refuse = () => Promise.reject(new Error("the test does not expect this request"));
-  const whole = { exec: refuse, attach: refuse, connect: refuse, ...target };
-  return { peer, take: (connection) => serveChannel(connection, whole, clock) };
+): UpgradeHandler {
+  const unexpected = () => Promise.reject(new Error("the test does not expect this request"));
+  const full = { exec: unexpected, attach: unexpected, connect: unexpected, ...target };
+  return { peer, take: (connection) => serveChannel(connection, full, clock) };
 }
 
 /** Starts a loopback server for the duration of a test. Returns a function that connects to it. */

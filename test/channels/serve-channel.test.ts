@@ -17,25 +17,25 @@ const Size = { columns: 80, rows: 24 };
 const shell = { Program: { Args: ["sh"] }, Size };
 
 function open(t: TestContext, target: Partial<ChannelTarget>) {
-  const [line, ofDaemon] = streamPair();
-  channelTo(target).take(ofDaemon);
-  const channel = new Channel(line, "task web.1 on east");
-  t.after(() => line.destroy());
-  return { channel, line };
+  const [conn, daemonSide] = streamPair();
+  channelTo(target).take(daemonSide);
+  const channel = new Channel(conn, "task web.1 on east");
+  t.after(() => conn.destroy());
+  return { channel, conn };
 }
 
 async function outputOf(process: AttachedProcess) {
-  const heard = { stdout: "", stderr: "" };
-  for await (const { stream, text } of process.output()) heard[stream] += Buffer.from(text).toString();
-  return heard;
+  const output = { stdout: "", stderr: "" };
+  for await (const { stream, text } of process.output()) output[stream] += Buffer.from(text).toString();
+  return output;
 }
 
 test("exec forwards stdin, signals and resizes, and returns the output and exit code", async (t) => {
   const fake = new FakeProcess();
-  const asked: unknown[] = [];
+  const requested: unknown[] = [];
   const { channel } = open(t, {
     async exec({ Args, Env }, terminal) {
-      asked.push(Args, Env, terminal);
+      requested.push(Args, Env, terminal);
       return fake;
     },
   });
@@ -50,7 +50,7 @@ test("exec forwards stdin, signals and resizes, and returns the output and exit 
   fake.exit(3);
   assert.deepEqual(await outputOf(process), { stdout: "out", stderr: "err" });
   assert.equal(await process.exitStatus(), 3);
-  assert.deepEqual(asked, [["sh"], ["A=ü"], Size]);
+  assert.deepEqual(requested, [["sh"], ["A=ü"], Size]);
   assert.deepEqual(fake.events, ["100x50", "SIGINT", "leave"]);
 });
 
@@ -59,7 +59,7 @@ test("delivers a stdin EOF sent before the process starts", async (t) => {
   const { channel } = open(t, {
     async exec(_request, terminal) {
       assert.equal(terminal, undefined);
-      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      for (let i = 0; i < 20; i++) await nextTurn();
       return fake;
     },
   });
@@ -69,23 +69,23 @@ test("delivers a stdin EOF sent before the process starts", async (t) => {
 
 test("detaches from the process without sending stdin EOF when the connection drops", async (t) => {
   const fake = new FakeProcess();
-  const { channel, line } = open(t, { exec: async () => fake });
+  const { channel, conn } = open(t, { exec: async () => fake });
   const process = channel.exec(shell);
   process.input.write("half");
   await once(fake.input, "data");
-  line.destroy();
-  const broke = { code: "RESPONSE_LOST", message: /the connection to task web.1 on east broke/ };
-  await assert.rejects(outputOf(process).then(process.exitStatus), broke);
+  conn.destroy();
+  const lost = { code: "RESPONSE_LOST", message: /the connection to task web.1 on east broke/ };
+  await assert.rejects(outputOf(process).then(process.exitStatus), lost);
   await until("the daemon detaches from the process", () => fake.events.includes("leave"));
   assert.equal(fake.input.writableEnded, false);
 });
 
 test("detaches immediately if the client disconnects before the process starts", async (t) => {
   const fake = new FakeProcess();
-  const { channel, line } = open(t, {
+  const { channel, conn } = open(t, {
     async exec() {
-      await once(line.destroy(), "close");
-      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      await once(conn.destroy(), "close");
+      for (let i = 0; i < 20; i++) await nextTurn();
       return fake;
     },
   });
@@ -97,7 +97,7 @@ test("applies backpressure to process output when the client stops reading", asy
   const fake = new FakeProcess();
   const process = open(t, { exec: async () => fake }).channel.exec(shell);
   for (let count = 0; count < 128; count++) fake.stdout.write(Buffer.alloc(65_536, "x"));
-  for (let turn = 0; turn < 1000; turn++) await nextTurn();
+  for (let i = 0; i < 1000; i++) await nextTurn();
   assert.ok(fake.stdout.writableLength > 4_000_000, `only ${fake.stdout.writableLength} bytes are buffered`);
   fake.exit(0);
   assert.equal((await outputOf(process)).stdout.length, 128 * 65_536);
@@ -142,9 +142,9 @@ test("continues after a control message fails, but rejects an invalid one", asyn
 });
 
 test("doesn't reuse stdio streams for a second exec", async (t) => {
-  const [line, ofDaemon] = streamPair();
-  channelTo({ exec: async () => new FakeProcess().exit(0) }).take(ofDaemon);
-  const session = connect("http://weft", { createConnection: () => line });
+  const [conn, daemonSide] = streamPair();
+  channelTo({ exec: async () => new FakeProcess().exit(0) }).take(daemonSide);
+  const session = connect("http://weft", { createConnection: () => conn });
   t.after(() => session.destroy());
   const post = (path: string) => session.request({ ":method": "POST", ":path": path });
   const exec = () => text(post("/exec").end(`${JSON.stringify(shell)}\n`));
@@ -166,7 +166,7 @@ test("forwards TCP data in both directions and supports half-close", async (t) =
 
 test("propagates a reset in either direction as an error rather than EOF", async (t) => {
   const accepted: Socket[] = [];
-  const { channel, line } = open(t, {
+  const { channel, conn } = open(t, {
     connect: await serverFor(t, (socket) => accepted.push(socket.resume())),
   });
   const first = await channel.connect(7);
@@ -174,7 +174,7 @@ test("propagates a reset in either direction as an error rather than EOF", async
   await until("both connections are accepted", () => accepted.length === 2);
   accepted[0]?.resetAndDestroy();
   await assert.rejects(buffer(first));
-  line.destroy();
+  conn.destroy();
   assert.equal((await once(accepted[1] ?? assert.fail(), "error"))[0].code, "ECONNRESET");
 });
 
@@ -182,28 +182,28 @@ test("closes a half-closed forwarded connection when the client disconnects", as
   const connect = await serverFor(t, (socket) => socket.resume().on("end", () => socket.write("late")));
   const socket = await connect();
   t.after(() => socket.destroy());
-  const { channel, line } = open(t, { connect: async () => socket });
+  const { channel, conn } = open(t, { connect: async () => socket });
   await once((await channel.connect(7)).end(), "data");
-  line.destroy();
+  conn.destroy();
   await until("the daemon has closed its socket", () => socket.destroyed);
 });
 
 test("lets the client read and close while its writes are blocked", async () => {
-  const [line, ofDaemon] = streamPair();
-  line.write(Buffer.alloc(100_000));
-  const channel = new Channel(line, "the task");
-  await until("the client's first write is queued", () => line.writableLength > 100_000);
+  const [conn, daemonSide] = streamPair();
+  conn.write(Buffer.alloc(100_000));
+  const channel = new Channel(conn, "the task");
+  await until("the client's first write is queued", () => conn.writableLength > 100_000);
   // An empty SETTINGS frame, then frames of an unknown type (RFC 9113 §4.1).
-  ofDaemon.write(Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]));
+  daemonSide.write(Buffer.from([0, 0, 0, 4, 0, 0, 0, 0, 0]));
   const frame = Buffer.concat([Buffer.from([0, 0x40, 0, 0xff, 0, 0, 0, 0, 0]), Buffer.alloc(0x4000)]);
-  for (let count = 0; count < 64; count++) ofDaemon.write(frame);
-  await until("the client has read every frame", () => ofDaemon.writableLength === 0);
+  for (let count = 0; count < 64; count++) daemonSide.write(frame);
+  await until("the client has read every frame", () => daemonSide.writableLength === 0);
   channel.close();
-  assert.equal(line.destroyed, true);
+  assert.equal(conn.destroyed, true);
 });
 
 test("pings an idle connection every 15 seconds until it closes", async () => {
-  const [line, ofDaemon] = streamPair();
+  const [conn, daemonSide] = streamPair();
   let pause: { readonly ms: number; readonly signal: AbortSignal | undefined } | undefined;
   const clock = {
     ...systemClock,
@@ -212,11 +212,11 @@ test("pings an idle connection every 15 seconds until it closes", async () => {
       return systemClock.sleep(1, signal);
     },
   };
-  channelTo({}, "", clock).take(ofDaemon);
-  const session = connect("http://weft", { createConnection: () => line });
+  channelTo({}, "", clock).take(daemonSide);
+  const session = connect("http://weft", { createConnection: () => conn });
   await once(session, "ping");
   session.destroy();
-  await once(ofDaemon, "close");
+  await once(daemonSide, "close");
   assert.deepEqual([pause?.ms, pause?.signal?.aborted], [15_000, true]);
 });
 
@@ -234,12 +234,12 @@ for (const [what, answer, expected] of [
   ["no exit code", (stream: ServerHttp2Stream) => stream.end(), /broke/],
 ] as const)
   test(`fails if a malicious node sends ${what}`, async () => {
-    const [line, ofNode] = streamPair();
-    performServerHandshake(ofNode).on("stream", (stream, headers) => {
+    const [conn, nodeSide] = streamPair();
+    performServerHandshake(nodeSide).on("stream", (stream, headers) => {
       stream.on("error", () => {}).respond();
       if (headers[":path"] === "/exec") answer(stream);
     });
-    const channel = new Channel(line, "the task");
+    const channel = new Channel(conn, "the task");
     await assert.rejects(channel.exec(shell).exitStatus(), expected);
     channel.close();
   });

@@ -3,12 +3,12 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])
   test(`${bundle} excludes zod, hono, age and the routes to keep startup fast`, () => {
-    const map = readFileSync(join(repositoryFolder(), "dist/bundle", `${bundle}.map`), "utf8");
+    const map = readFileSync(join(repositoryDir(), "dist/bundle", `${bundle}.map`), "utf8");
     const sources: readonly string[] = JSON.parse(map).sources; // a source map lists the bundled files
     assert.ok(sources.some((file) => file.endsWith("weft-client.ts")));
     assert.deepEqual(

@@ -10,12 +10,12 @@ import { type ErrorCode, WeftError } from "../../src/core/index.ts";
 import { sampleTask } from "../api/fake-service.ts";
 import { channelTo, FakeProcess, serverFor } from "../channels/fake-target.ts";
 import { until } from "../e2e/until.ts";
-import { type Use, weft } from "./cli-fixture.ts";
+import { type CliTestOptions, weft } from "./cli-fixture.ts";
 
-const refuse = (code: ErrorCode, message: string) => (): never => {
+const throwing = (code: ErrorCode, message: string) => (): never => {
   throw new WeftError(code, message);
 };
-const noContainer = refuse("CONTAINER_NOT_FOUND", "no such sandbox");
+const noContainer = throwing("CONTAINER_NOT_FOUND", "no such sandbox");
 
 /** Returns a fake process that echoes stdin and exits with `status`. */
 function cat(status: number): FakeProcess {
@@ -26,14 +26,14 @@ function cat(status: number): FakeProcess {
 
 test("service exec works without root, forwards stdin only with -i, and returns the exit code", async () => {
   const service = { taskStream: async () => channelTo({ exec: async () => cat(3) }) };
-  const use = { service, input: "in", isRoot: false };
-  const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], use);
+  const options = { service, input: "in", isRoot: false };
+  const outcome = await weft(["service", "exec", "-i", "web", "cat", "-n"], options);
   assert.deepEqual(outcome, { status: 3, stdout: "in", stderr: "", calls: [["taskStream", "web"]] });
-  assert.equal((await weft(["service", "exec", "web", "cat"], use)).stdout, "");
-  const refused = await weft(["service", "exec", "web", "cat"], {
-    service: { taskStream: refuse("NODE_UNREACHABLE", "silent") },
+  assert.equal((await weft(["service", "exec", "web", "cat"], options)).stdout, "");
+  const rejected = await weft(["service", "exec", "web", "cat"], {
+    service: { taskStream: throwing("NODE_UNREACHABLE", "silent") },
   });
-  assert.deepEqual([refused.status, refused.stderr], [125, "weft: silent\n"]);
+  assert.deepEqual([rejected.status, rejected.stderr], [125, "weft: silent\n"]);
 });
 
 test("service exec -t forwards terminal resizes and signals", async () => {
@@ -73,11 +73,11 @@ test("exec, run and attach stream over the API when the daemon is remote", async
       return new FakeProcess().exit(4);
     },
   });
-  const use = { service: { containerStream: () => channel }, isRoot: false, input: "in" };
+  const options = { service: { containerStream: () => channel }, isRoot: false, input: "in" };
   const outcomes = [
-    await weft(["exec", "-i", "db", "cat"], use),
-    await weft(["run", "--rootfs", "/", "true"], use),
-    await weft(["attach", "db"], use),
+    await weft(["exec", "-i", "db", "cat"], options),
+    await weft(["run", "--rootfs", "/", "true"], options),
+    await weft(["attach", "db"], options),
   ];
   assert.deepEqual(
     outcomes.map(({ status, stdout, stderr }) => `${status} ${stdout}${stderr}`),
@@ -109,13 +109,13 @@ test("exec and logs fall back to a remote task only when given a task name", asy
     "web.2.new",
   );
   assert.equal((await weft(["logs", "web"], { service })).stderr, "weft: no such sandbox\n");
-  const ofWorker = { ...service, serviceLogs: refuse("NOT_A_MANAGER", "a worker") };
-  assert.equal((await weft(["logs", "web.2"], { service: ofWorker })).stderr, "weft: no such sandbox\n");
+  const worker = { ...service, serviceLogs: throwing("NOT_A_MANAGER", "a worker") };
+  assert.equal((await weft(["logs", "web.2"], { service: worker })).stderr, "weft: no such sandbox\n");
 });
 
 /** Runs `weft port-forward` during `work`. `get` connects to the local port and reads until EOF. */
-async function forwarding(
-  service: NonNullable<Use["service"]>,
+async function withForward(
+  service: NonNullable<CliTestOptions["service"]>,
   work: (get: () => Promise<string>, port: number) => Promise<void>,
   operands = ["0:web:80"],
 ) {
@@ -137,19 +137,19 @@ async function forwarding(
   return outcome;
 }
 
-const saying = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
+const replyingWith = (t: TestContext, words: string) => serverFor(t, (socket) => socket.resume().end(words));
 
 test("port-forward stays on its task after a failed connection, and fails over when the task stops", async (t) => {
   const steps = [
-    await saying(t, "one"),
-    refuse("CONNECTION_FAILED", "it listens on no port"),
-    refuse("TASK_NOT_RUNNING", "it has stopped"),
-    await saying(t, "two"),
+    await replyingWith(t, "one"),
+    throwing("CONNECTION_FAILED", "it listens on no port"),
+    throwing("TASK_NOT_RUNNING", "it has stopped"),
+    await replyingWith(t, "two"),
   ];
   let opened = 0;
   const taskStream = async () =>
     channelTo({ connect: async () => (steps.shift() ?? assert.fail())() }, `task ${++opened}`);
-  const { status, stdout, stderr } = await forwarding({ taskStream }, async (get) => {
+  const { status, stdout, stderr } = await withForward({ taskStream }, async (get) => {
     assert.equal(await get(), "one");
     await assert.rejects(get(), { code: "ECONNRESET" });
     assert.equal(await get(), "two");
@@ -159,12 +159,12 @@ test("port-forward stays on its task after a failed connection, and fails over w
 });
 
 test("port-forward falls back to a container when no task matches", async (t) => {
-  const connect = await saying(t, "box");
+  const connect = await replyingWith(t, "box");
   const service = {
-    taskStream: refuse("NOT_IN_CLUSTER", "alone"),
+    taskStream: throwing("NOT_IN_CLUSTER", "alone"),
     containerStream: () => channelTo({ connect }),
   };
-  await forwarding(service, async (get) => assert.equal(await get(), "box"));
+  await withForward(service, async (get) => assert.equal(await get(), "box"));
 });
 
 for (const [code, message] of [
@@ -174,7 +174,7 @@ for (const [code, message] of [
   ["TASK_NOT_RUNNING", "why"],
 ] as const)
   test(`port-forward prints a helpful error for ${code}`, async () => {
-    const service = { taskStream: refuse(code, "why"), containerStream: noContainer };
+    const service = { taskStream: throwing(code, "why"), containerStream: noContainer };
     const { status, stderr } = await weft(["port-forward", "0:web:80"], { service });
     assert.deepEqual([status, stderr], [1, `weft: ${message}\n`]);
   });
@@ -208,7 +208,7 @@ for (const [one, other, overlap] of [
   ["[fe80::1%eth0]:80", "[fe80::1%eth1]:80", false],
 ] as const)
   test(`port-forward ${overlap ? "rejects" : "accepts"} local ports ${one} and ${other} together`, async () => {
-    const service = { taskStream: refuse("NODE_UNREACHABLE", "the operands have passed") };
+    const service = { taskStream: throwing("NODE_UNREACHABLE", "the operands have passed") };
     const operands = [`${one}:web:80`, `${other}:db:80`];
     for (const words of [operands, operands.toReversed()]) {
       const { status, stderr } = await weft(["port-forward", ...words], { service });
@@ -228,7 +228,7 @@ test("port-forward starts no forwards if any local port is in use", async (t) =>
 });
 
 test("port-forward doesn't treat a short name as a container ID prefix", async () => {
-  const service = { taskStream: refuse("SERVICE_NOT_FOUND", "none") };
+  const service = { taskStream: throwing("SERVICE_NOT_FOUND", "none") };
   const { status, stderr } = await weft(["port-forward", "0:ab:80"], { service });
   assert.deepEqual([status, stderr], [1, "weft: no such service, task or sandbox: ab\n"]);
 });
@@ -245,7 +245,7 @@ test("port-forward opens a new session after many resets without dropping open c
     await once(socket, "data");
     return socket;
   };
-  const { stdout } = await forwarding({ taskStream }, async (_get, port) => {
+  const { stdout } = await withForward({ taskStream }, async (_get, port) => {
     const open = () => echoed(connect(port, "127.0.0.1"));
     const bystander = await open();
     for (let round = 0; round < 11; round++)
@@ -267,7 +267,7 @@ test("port-forward uses one session per target, propagates half-close, and clean
       .end(); // reset when weft exits
     assert.equal(String((await once(client, "data"))[0]), "late");
   };
-  const { calls } = await forwarding(service, work, ["0:web:80/tcp", "0:web:81"]);
+  const { calls } = await withForward(service, work, ["0:web:80/tcp", "0:web:81"]);
   assert.equal(close.mock.callCount(), 1);
   assert.deepEqual([calls, process.listenerCount("SIGINT")], [[["taskStream", "web"]], handlers]);
 });
@@ -278,26 +278,26 @@ test("port-forward binds the same port on 127.0.0.1 and ::1, and works without I
   t.after(() => other.close());
   const taken = { host: "127.0.0.1", port: (other.address() as AddressInfo).port }; // TCP listener
   /** IPv4 stand-ins for the next IPv6 listen() calls, since the test machine may not have IPv6. */
-  const places: ListenOptions[] = [];
-  const asked: ListenOptions[] = [];
+  const standIns: ListenOptions[] = [];
+  const attempts: ListenOptions[] = [];
   const { listen } = Server.prototype;
   t.mock.method(Server.prototype, "listen", function (this: Server, options: ListenOptions, ...rest: []) {
     if (!options.host?.includes(":")) return Reflect.apply(listen, this, [options, ...rest]);
-    asked.push(options);
+    attempts.push(options);
     t.mock.method(this, "address", () => ({ address: options.host, family: "IPv6", port: options.port }));
-    return Reflect.apply(listen, this, [places.shift() ?? { host: "127.0.0.1", port: 0 }]);
+    return Reflect.apply(listen, this, [standIns.shift() ?? { host: "127.0.0.1", port: 0 }]);
   });
   const service = { taskStream: async () => channelTo({}) };
   const printed = async (...operands: string[]) =>
-    (await forwarding(service, async () => {}, operands)).stdout;
-  places.push(taken);
+    (await withForward(service, async () => {}, operands)).stdout;
+  standIns.push(taken);
   assert.match(await printed("localhost:0:web:80"), /^Forwarding 127\.0\.0\.1:(\d+) and \[::1\]:\1 to/);
-  assert.equal(asked.length, 2);
-  places.push(taken);
-  const refused = await weft(["port-forward", `${asked[1]?.port}:web:80`], { service });
-  assert.match(refused.stderr, /of ::1: another program uses it/);
-  places.push({ host: "192.0.2.1", port: 0 });
-  assert.match(await printed(`${asked[1]?.port}:web:80`), /^Forwarding 127\.0\.0\.1:\d+ to/);
+  assert.equal(attempts.length, 2);
+  standIns.push(taken);
+  const rejected = await weft(["port-forward", `${attempts[1]?.port}:web:80`], { service });
+  assert.match(rejected.stderr, /of ::1: another program uses it/);
+  standIns.push({ host: "192.0.2.1", port: 0 });
+  assert.match(await printed(`${attempts[1]?.port}:web:80`), /^Forwarding 127\.0\.0\.1:\d+ to/);
   await printed("[::]:0:web:80");
-  assert.deepEqual(asked.at(-1), { host: "::", port: 0, ipv6Only: true });
+  assert.deepEqual(attempts.at(-1), { host: "::", port: 0, ipv6Only: true });
 });

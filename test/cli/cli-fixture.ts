@@ -5,7 +5,7 @@ import { type AllOperations, type Call, fakeService } from "../api/fake-service.
 import { withServer } from "../api/http-fixture.ts";
 
 /** The result of a CLI invocation. */
-export interface Outcome {
+export interface CliResult {
   readonly status: number;
   readonly stdout: string;
   readonly stderr: string;
@@ -14,7 +14,7 @@ export interface Outcome {
 }
 
 /** Options for running the CLI in a test. */
-export interface Use {
+export interface CliTestOptions {
   /** The entry point to run. Defaults to the main CLI rather than the engine plugins. */
   readonly run?: typeof runCli;
   /** Overrides for the fake daemon's methods. */
@@ -38,41 +38,41 @@ export interface Use {
 const now = Date.parse("2026-11-21T19:07:06.123Z");
 
 /** Runs the CLI against a fake daemon on a real socket. */
-export async function weft(argv: readonly string[], use: Use = {}): Promise<Outcome> {
-  const { service, calls } = fakeService(use.service);
-  let outcome: Outcome | undefined;
+export async function weft(argv: readonly string[], options: CliTestOptions = {}): Promise<CliResult> {
+  const { service, calls } = fakeService(options.service);
+  let result: CliResult | undefined;
   await withServer(service, async ({ socketPath }) => {
-    outcome = { ...(await weftAt(socketPath, argv, use)), calls };
+    result = { ...(await weftAt(socketPath, argv, options)), calls };
   });
-  if (outcome === undefined) throw new Error("the server was not used");
-  return outcome;
+  if (result === undefined) throw new Error("the server was not used");
+  return result;
 }
 
 /** Runs the CLI against the daemon at `socketPath`. */
 export async function weftAt(
   socketPath: string,
   argv: readonly string[],
-  use: Use = {},
-): Promise<Omit<Outcome, "calls">> {
+  options: CliTestOptions = {},
+): Promise<Omit<CliResult, "calls">> {
   const stdout = new Collector();
   const stderr = new Collector();
-  use.onStdout?.(stdout);
+  options.onStdout?.(stdout);
   const environment: CliEnvironment = {
-    env: { WEFT_HOST: socketPath, ...use.env },
-    stdin: Readable.from(use.input === undefined ? [] : [Buffer.from(use.input)]),
+    env: { WEFT_HOST: socketPath, ...options.env },
+    stdin: Readable.from(options.input === undefined ? [] : [Buffer.from(options.input)]),
     stdout,
     stderr,
     terminals: () => ({
       stderr: false,
-      ...(use.terminal ?? { stdin: false, stdout: false }),
-      size: use.size?.() ?? { columns: 100, rows: 30 },
+      ...(options.terminal ?? { stdin: false, stdout: false }),
+      size: options.size?.() ?? { columns: 100, rows: 30 },
     }),
     cwd: () => "/home/me/here",
-    isRoot: () => use.isRoot ?? true,
+    isRoot: () => options.isRoot ?? true,
     now: () => now,
-    timeout: () => use.timeout ?? new AbortController().signal,
+    timeout: () => options.timeout ?? new AbortController().signal,
   };
-  const status = await (use.run ?? runCli)(argv, environment);
+  const status = await (options.run ?? runCli)(argv, environment);
   return { status, stdout: stdout.text, stderr: stderr.text };
 }
 

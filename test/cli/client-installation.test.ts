@@ -17,11 +17,11 @@ test("works as an SSH client without koffi and lmdb, while daemon commands repor
     },
   });
   return withServer(service, ({ socketPath }) =>
-    withFakeSsh("", async ({ env, folder }) => {
-      const program = installClient(path.join(folder, "client"));
+    withFakeSsh("", async ({ env, dir }) => {
+      const program = installClient(path.join(dir, "client"));
       const weft = (host: string, line: string) =>
-        new WeftProcess(host, line.split(" "), { cwd: folder, env, program }).end();
-      writeFileSync(path.join(folder, "box.tar"), "the laptop's file");
+        new WeftProcess(host, line.split(" "), { cwd: dir, env, program }).end();
+      writeFileSync(path.join(dir, "box.tar"), "the laptop's file");
       assert.equal(
         (await weft(`ssh://east${socketPath}`, "image import box.tar box")).stdout,
         `${sampleImage.Id}\n`,

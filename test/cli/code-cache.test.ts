@@ -18,9 +18,9 @@ test("V8 accepts the code caches produced by the build", () => {
 });
 
 test("loads a bundle and its dynamic imports when the code cache is missing or corrupt", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "weft-code-cache-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const bundle = join(folder, "bundle.cjs");
+  const dir = mkdtempSync(join(tmpdir(), "weft-code-cache-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const bundle = join(dir, "bundle.cjs");
   const source =
     'module.exports = [require("node:path").basename(__filename), loadIt("node:path")] // the end';
   writeFileSync(bundle, source);

@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { type CompletionShell, completionScripts } from "../../src/cli/commands/completion.ts";
 import { fakeService, sampleNetwork, sampleSummary } from "../api/fake-service.ts";
-import { withFolder, withServer } from "../api/http-fixture.ts";
+import { withDir, withServer } from "../api/http-fixture.ts";
 import { weftProgram } from "./weft-program.ts";
 
 const service = {
@@ -15,7 +15,7 @@ const service = {
 };
 
 /** For each shell, builds a command that prints the completions for the given lines. */
-const askers: Readonly<
+const drivers: Readonly<
   Record<CompletionShell, (script: string, lines: readonly string[]) => readonly string[]>
 > = {
   bash: (script, lines) => {
@@ -24,8 +24,8 @@ const askers: Readonly<
       _weft
       printf '%s|' "\${COMPREPLY[@]}"; echo
     }`;
-    const asked = lines.map((line) => `ask '${line}'`);
-    return ["bash", "--norc", "--noprofile", "-c", [`source ${script}`, ask, ...asked].join("\n")];
+    const calls = lines.map((line) => `ask '${line}'`);
+    return ["bash", "--norc", "--noprofile", "-c", [`source ${script}`, ask, ...calls].join("\n")];
   },
   // zsh doesn't complete without a terminal, so stub its completion functions to print the candidates.
   zsh: (script, lines) => {
@@ -38,14 +38,14 @@ const askers: Readonly<
       words=("\${(@s: :)1}") CURRENT=\${#words}
       _weft; echo
     }`;
-    const asked = lines.map((line) => `ask '${line}'`);
-    return ["zsh", "-f", "-c", [ask, `source ${script}`, ...asked].join("\n")];
+    const calls = lines.map((line) => `ask '${line}'`);
+    return ["zsh", "-f", "-c", [ask, `source ${script}`, ...calls].join("\n")];
   },
   fish: (script, lines) => {
-    const asked = lines.map(
+    const calls = lines.map(
       (line) => `complete -C '${line}' | string replace -r '\\t.*' '' | string join '|'; echo`,
     );
-    return ["fish", "--no-config", "-c", [`source ${script}`, ...asked].join("\n")];
+    return ["fish", "--no-config", "-c", [`source ${script}`, ...calls].join("\n")];
   },
 };
 
@@ -59,7 +59,7 @@ const lines = [
 ];
 
 /** Expected completions for each line. Bash replaces only the text after the last `=`. */
-const offered: Readonly<Record<CompletionShell, readonly string[]>> = {
+const expected: Readonly<Record<CompletionShell, readonly string[]>> = {
   bash: ["network|", "create|connect|", "web|back|", "web|", "db|dns|", "sub-folder|"],
   zsh: ["network|", "create|connect|", "web|back|", "--network=web|", "db|dns|", "files-/|"],
   fish: ["network", "connect|create", "back|web", "--network=web", "db|dns", "sub-folder/"],
@@ -68,31 +68,31 @@ const offered: Readonly<Record<CompletionShell, readonly string[]>> = {
 for (const shell of ["bash", "zsh", "fish"] as const) {
   test(`${shell} completes commands, options and names`, () =>
     withServer(fakeService(service).service, ({ socketPath }) =>
-      withFolder(async (folder) => {
-        const script = path.join(folder, "weft.script");
+      withDir(async (dir) => {
+        const script = path.join(dir, "weft.script");
         writeFileSync(script, completionScripts[shell]);
         const weft = `#!/bin/sh\nexec ${process.execPath} ${weftProgram} "$@"\n`;
-        writeFileSync(path.join(folder, "weft"), weft, { mode: 0o755 });
-        mkdirSync(path.join(folder, "sub-folder"));
-        const [program = "", ...args] = askers[shell](script, lines);
+        writeFileSync(path.join(dir, "weft"), weft, { mode: 0o755 });
+        mkdirSync(path.join(dir, "sub-folder"));
+        const [program = "", ...args] = drivers[shell](script, lines);
         const child = spawn(program, args, {
-          cwd: folder,
+          cwd: dir,
           env: {
-            PATH: `${folder}:${path.dirname(process.execPath)}:/usr/bin:/bin`,
-            HOME: folder,
+            PATH: `${dir}:${path.dirname(process.execPath)}:/usr/bin:/bin`,
+            HOME: dir,
             WEFT_HOST: socketPath,
           },
           stdio: ["ignore", "pipe", "pipe"],
         });
-        const [printed, complaints] = await Promise.all([text(child.stdout), text(child.stderr)]);
-        assert.equal(complaints, "");
+        const [printed, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
+        assert.equal(stderr, "");
         assert.deepEqual(
           printed
             .trimEnd()
             .split("\n")
             .map((line) => line.trim())
             .filter((line) => line !== ""),
-          offered[shell],
+          expected[shell],
         );
       }),
     ));

@@ -2,77 +2,77 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { withFolder } from "../api/http-fixture.ts";
+import { withDir } from "../api/http-fixture.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
-import { type Ended, runWeft } from "./weft-program.ts";
+import { type ProcessResult, runWeft } from "./weft-program.ts";
 
 /** A host network namespace, and a `weft` CLI pointed at its daemon. */
 interface Daemon {
   readonly host: TestNetns;
-  readonly folder: string;
+  readonly dir: string;
   /** The --root and --run flags for this daemon. */
-  readonly folders: readonly string[];
-  weft(...argv: string[]): Promise<Ended>;
+  readonly dirs: readonly string[];
+  weft(...argv: string[]): Promise<ProcessResult>;
 }
 
 async function withHost(work: (daemon: Daemon) => Promise<void>): Promise<void> {
   await withNetns(1, ([host]) =>
-    withFolder(async (folder) => {
-      const run = path.join(folder, "run");
-      const folders = ["--root", path.join(folder, "root"), "--run", run];
+    withDir(async (dir) => {
+      const run = path.join(dir, "run");
+      const dirs = ["--root", path.join(dir, "root"), "--run", run];
       const weft = (...argv: string[]) => runWeft(path.join(run, "weft.sock"), argv);
       try {
-        await work({ host, folder, folders, weft });
+        await work({ host, dir, dirs, weft });
       } finally {
-        await weft("down", "--purge", "-f", ...folders, "--netns", host.path);
+        await weft("down", "--purge", "-f", ...dirs, "--netns", host.path);
       }
     }),
   );
 }
 
-const nothing: Ended = { status: 0, stdout: "", stderr: "" };
+const silentOk: ProcessResult = { status: 0, stdout: "", stderr: "" };
 
 test("up --netns starts a daemon whose networks survive down and up", () =>
-  withHost(async ({ host, folders, weft }) => {
-    const up = ["up", ...folders, "--netns", host.path];
-    assert.deepEqual(await weft(...up), nothing);
+  withHost(async ({ host, dirs, weft }) => {
+    const up = ["up", ...dirs, "--netns", host.path];
+    assert.deepEqual(await weft(...up), silentOk);
     assert.equal((await weft("network", "create", "web")).status, 0);
     const listed = await weft("network", "ls", "--format", "{{.ID}} {{.Name}}");
     assert.match(host.exec("ip", "-br", "link"), /weft0/);
-    assert.deepEqual(await weft("down", ...folders), nothing);
+    assert.deepEqual(await weft("down", ...dirs), silentOk);
     assert.match((await weft("network", "ls")).stderr, /^weft: cannot reach the daemon at /);
-    assert.deepEqual(await weft(...up), nothing);
+    assert.deepEqual(await weft(...up), silentOk);
     assert.deepEqual(await weft("network", "ls", "--format", "{{.ID}} {{.Name}}"), listed);
   }));
 
 test("down --purge removes everything whether or not the daemon is running", () =>
-  withHost(async ({ host, folder, folders, weft }) => {
+  withHost(async ({ host, dir, dirs, weft }) => {
     for (const downFirst of [false, true]) {
-      assert.deepEqual(await weft("up", ...folders, "--netns", host.path), nothing);
+      assert.deepEqual(await weft("up", ...dirs, "--netns", host.path), silentOk);
       assert.equal(
         (await weft(..."run -d --name hello -p 8080:80 --rootfs / busybox sleep 600".split(" "))).status,
         0,
       );
-      if (downFirst) assert.deepEqual(await weft("down", ...folders), nothing);
-      assert.deepEqual(await weft("down", "--purge", "-f", ...folders, "--netns", host.path), nothing);
+      if (downFirst) assert.deepEqual(await weft("down", ...dirs), silentOk);
+      assert.deepEqual(await weft("down", "--purge", "-f", ...dirs, "--netns", host.path), silentOk);
       assert.doesNotMatch(host.exec("ip", "-br", "link"), /weft|veth|br-/);
       assert.equal(host.exec("nft", "list", "ruleset"), "");
-      for (const name of ["root", "run"]) assert.equal(existsSync(path.join(folder, name)), false, name);
+      for (const name of ["root", "run"]) assert.equal(existsSync(path.join(dir, name)), false, name);
     }
   }));
 
 test("up reports why the daemon failed to start", () =>
-  withHost(async ({ host, folder, folders, weft }) => {
-    const config = path.join(folder, "weft.json");
+  withHost(async ({ host, dir, dirs, weft }) => {
+    const config = path.join(dir, "weft.json");
     writeFileSync(config, '{"colour": 1}');
-    const up = ["up", ...folders, "--netns", host.path];
-    const refused = await weft(...up, "--config", config);
-    assert.deepEqual([refused.status, refused.stderr], [1, `weft: ${config}: unknown key "colour"\n`]);
-    const log = path.join(folder, "run/daemon.log");
+    const up = ["up", ...dirs, "--netns", host.path];
+    const rejected = await weft(...up, "--config", config);
+    assert.deepEqual([rejected.status, rejected.stderr], [1, `weft: ${config}: unknown key "colour"\n`]);
+    const log = path.join(dir, "run/daemon.log");
     assert.equal(statSync(log).mode & 0o777, 0o640);
     assert.match(readFileSync(log, "utf8"), /unknown key/);
-    assert.deepEqual(await weft("daemon", "--check-config", "--config", config), refused);
-    assert.deepEqual(await weft("up", ...folders, "--netns", "/not/there"), {
+    assert.deepEqual(await weft("daemon", "--check-config", "--config", config), rejected);
+    assert.deepEqual(await weft("up", ...dirs, "--netns", "/not/there"), {
       status: 1,
       stdout: "",
       stderr: "weft: open /not/there: ENOENT\n",
@@ -80,19 +80,19 @@ test("up reports why the daemon failed to start", () =>
   }));
 
 test("rejects a second daemon with the same socket or data directory", () =>
-  withHost(async ({ host, folder, folders, weft }) => {
-    const up = ["up", ...folders, "--netns", host.path];
-    assert.deepEqual(await weft(...up), nothing);
-    const socket = path.join(folder, "run/weft.sock");
+  withHost(async ({ host, dir, dirs, weft }) => {
+    const up = ["up", ...dirs, "--netns", host.path];
+    assert.deepEqual(await weft(...up), silentOk);
+    const socket = path.join(dir, "run/weft.sock");
     assert.match(
       (await weft(...up)).stderr,
       new RegExp(`^weft: a daemon runs already at ${socket}, as process \\d+\n$`),
     );
     const other = await weft(
       "up",
-      ...folders.slice(0, 2),
+      ...dirs.slice(0, 2),
       "--run",
-      path.join(folder, "other"),
+      path.join(dir, "other"),
       "--netns",
       host.path,
     );
@@ -101,19 +101,19 @@ test("rejects a second daemon with the same socket or data directory", () =>
   }));
 
 test("backs up, restores and checks the store", () =>
-  withHost(async ({ host, folder, folders, weft }) => {
-    const up = ["up", ...folders, "--netns", host.path];
-    const backup = path.join(folder, "store.bak");
+  withHost(async ({ host, dir, dirs, weft }) => {
+    const up = ["up", ...dirs, "--netns", host.path];
+    const backup = path.join(dir, "store.bak");
     await weft(...up);
     await weft("network", "create", "web");
-    assert.deepEqual(await weft("store", "backup", "--plaintext", backup), nothing);
+    assert.deepEqual(await weft("store", "backup", "--plaintext", backup), silentOk);
     await weft("network", "rm", "web");
-    const busy = await weft("store", "restore", ...folders, backup);
+    const busy = await weft("store", "restore", ...dirs, backup);
     assert.deepEqual([busy.status, busy.stderr.split("(")[0]], [1, "weft: another controller "]);
-    await weft("down", ...folders);
-    assert.deepEqual(await weft("store", "restore", ...folders, backup), nothing);
+    await weft("down", ...dirs);
+    assert.deepEqual(await weft("store", "restore", ...dirs, backup), silentOk);
     assert.match(
-      (await weft("store", "check", "-f", "json", ...folders)).stdout,
+      (await weft("store", "check", "-f", "json", ...dirs)).stdout,
       /^\{"schemaVersion":\d+,"revision":\d+,"entries":\d+\}\n$/,
     );
     await weft(...up);

@@ -9,7 +9,7 @@ import { withServer } from "../api/http-fixture.ts";
 import { weftProgram } from "./weft-program.ts";
 
 /** Resolves when the client disconnects. */
-const never = (signal: AbortSignal) =>
+const aborted = (signal: AbortSignal) =>
   new Promise<void>((resolve) => signal.addEventListener("abort", () => resolve(), { once: true }));
 
 const logLine = "2026-11-21T16:07:06.123Z stdout F one\n";
@@ -18,11 +18,11 @@ const logLine = "2026-11-21T16:07:06.123Z stdout F one\n";
 const streaming: Partial<AllOperations> = {
   async *events({ signal }) {
     yield sampleEvent(1);
-    await never(signal);
+    await aborted(signal);
   },
   async *logs(_container, { signal }) {
     yield Buffer.from(logLine);
-    await never(signal);
+    await aborted(signal);
   },
 };
 
@@ -38,10 +38,10 @@ suite("CLI exit behavior", () => {
         withServer(fakeService(streaming).service, async ({ socketPath }) => {
           const child = start(socketPath, line, ["ignore", "pipe", "pipe"]);
           const closed = once(child, "close");
-          const said = text(child.stderr ?? assert.fail());
+          const stderr = text(child.stderr ?? assert.fail());
           await once(child.stdout ?? assert.fail(), "data");
           child.kill(signal);
-          assert.deepEqual([await closed, await said], [[null, signal], ""]);
+          assert.deepEqual([await closed, await stderr], [[null, signal], ""]);
         }));
     }
 
@@ -59,10 +59,10 @@ suite("CLI exit behavior", () => {
         async ({ socketPath }) => {
           const child = start(socketPath, line, ["ignore", "pipe", "pipe"]);
           const closed = once(child, "close");
-          const said = text(child.stderr ?? assert.fail());
+          const stderr = text(child.stderr ?? assert.fail());
           await once(child.stdout ?? assert.fail(), "data");
           child.stdout?.destroy();
-          assert.deepEqual([await closed, await said], [[141, null], ""]);
+          assert.deepEqual([await closed, await stderr], [[141, null], ""]);
         },
       ));
   }
@@ -78,8 +78,14 @@ suite("CLI exit behavior", () => {
         const full = openSync("/dev/full", "w");
         const child = start(socketPath, line, ["ignore", full, "pipe"]);
         closeSync(full);
-        const [ended, said] = await Promise.all([once(child, "close"), text(child.stderr ?? assert.fail())]);
-        assert.equal(said, "weft: cannot write to standard output: ENOSPC: no space left on device, write\n");
+        const [ended, stderr] = await Promise.all([
+          once(child, "close"),
+          text(child.stderr ?? assert.fail()),
+        ]);
+        assert.equal(
+          stderr,
+          "weft: cannot write to standard output: ENOSPC: no space left on device, write\n",
+        );
         assert.deepEqual(ended, [status, null]);
       }));
   }

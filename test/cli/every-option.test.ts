@@ -12,12 +12,12 @@ interface Leaf {
   readonly command: Command;
 }
 
-const nowhere = new Writable({ write: (_chunk, _encoding, done) => done() });
+const discard = new Writable({ write: (_chunk, _encoding, done) => done() });
 const context = new CliContext({
   env: {},
   stdin: process.stdin,
-  stdout: nowhere,
-  stderr: nowhere,
+  stdout: discard,
+  stderr: discard,
   terminals: () => ({ stdin: false, stdout: false, stderr: false, size: { columns: 80, rows: 24 } }),
   isRoot: () => true,
   timeout: () => new AbortController().signal,
@@ -34,7 +34,7 @@ function leavesOf(command: Command, path: readonly string[]): readonly Leaf[] {
 }
 
 /** Returns the command's exit code for usage errors. */
-const wrongUsage = ({ path }: Leaf): number =>
+const usageExitCode = ({ path }: Leaf): number =>
   ["run", "exec", "container run", "container exec", "lab exec", "service exec"].includes(path.join(" "))
     ? 125
     : 2;
@@ -45,11 +45,11 @@ function operandsOf({ command }: Leaf): readonly string[] {
 }
 
 /** Asserts that the arguments cause a usage error without any request to the daemon. */
-async function assertRefused(leaf: Leaf, words: readonly string[], why: RegExp): Promise<void> {
-  const { status, stdout, stderr, calls } = await weft([...leaf.path, ...words]);
-  assert.match(stderr, why);
+async function assertRejected(leaf: Leaf, args: readonly string[], message: RegExp): Promise<void> {
+  const { status, stdout, stderr, calls } = await weft([...leaf.path, ...args]);
+  assert.match(stderr, message);
   assert.match(stderr, /^weft: [^\n]+\n$/);
-  assert.deepEqual({ status, stdout, calls }, { status: wrongUsage(leaf), stdout: "", calls: [] });
+  assert.deepEqual({ status, stdout, calls }, { status: usageExitCode(leaf), stdout: "", calls: [] });
 }
 
 function escaped(text: string): string {
@@ -62,7 +62,7 @@ for (const leaf of leaves)
     const see = `see \`weft ${escaped(path.join(" "))} --help\``;
 
     test("rejects an unknown option", () =>
-      assertRefused(
+      assertRejected(
         leaf,
         ["--no-such-option", ...operandsOf(leaf)],
         new RegExp(`unknown option '--no-such-option'; ${see}`),
@@ -71,7 +71,7 @@ for (const leaf of leaves)
     const required = command.registeredArguments.filter((one) => one.required);
     if (required.length > 0)
       test("rejects a missing argument", () =>
-        assertRefused(
+        assertRejected(
           leaf,
           required.slice(1).map(() => "web"),
           new RegExp(`missing required argument '${required.at(-1)?.name()}'; ${see}`),
@@ -79,7 +79,7 @@ for (const leaf of leaves)
 
     if (!command.registeredArguments.some(({ variadic }) => variadic))
       test("rejects too many arguments", () =>
-        assertRefused(
+        assertRejected(
           leaf,
           [...command.registeredArguments.map(({ argChoices }) => argChoices?.[0] ?? "web"), "more"],
           new RegExp(`too many arguments for '${path.at(-1)}'.*; ${see}`),
@@ -87,7 +87,7 @@ for (const leaf of leaves)
 
     for (const option of command.options.filter((one) => one.required))
       test(`rejects ${option.long} without a value`, () =>
-        assertRefused(
+        assertRejected(
           leaf,
           [nameOf(option)],
           new RegExp(`option '${escaped(option.flags)}' argument missing; ${see}`),

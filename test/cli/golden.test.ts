@@ -4,10 +4,10 @@ import path from "node:path";
 import { test } from "node:test";
 import type { ContainerSummary, Network, Node } from "../../src/api/index.ts";
 import { type AllOperations, sampleNetwork, sampleNode, sampleSummary } from "../api/fake-service.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { weft } from "./cli-fixture.ts";
 
-const folder = path.join(repositoryFolder(), "test/cli/golden");
+const dir = path.join(repositoryDir(), "test/cli/golden");
 const updating = process.env.WEFT_UPDATE_SCENARIOS !== undefined;
 
 const networks: readonly Network[] = [
@@ -196,18 +196,18 @@ for (const [name, lines] of Object.entries(files)) {
   test(`output matches golden/${name}.txt`, async () => {
     let text = "";
     for (const argv of lines) text += await transcript(argv);
-    const file = path.join(folder, `${name}.txt`);
+    const file = path.join(dir, `${name}.txt`);
     if (updating) writeFileSync(file, text);
     else assert.equal(text, readFileSync(file, "utf8"));
   });
 }
 
 async function transcript(argv: readonly string[]): Promise<string> {
-  const words = argv.map((word) => (/[^\w./-]/.test(word) ? `'${word}'` : word));
+  const quoted = argv.map((arg) => (/[^\w./-]/.test(arg) ? `'${arg}'` : arg));
   const { status, stdout, stderr } = await weft(argv, { service });
   const printed = stdout
     .replace(/(Node version: +)\S+/, "$1vN")
     .replace(/(Client:[\s\S]*?Arch: +)\S+/, "$1ARCH");
   const ending = status === 0 ? "" : `(exit status ${status})\n`;
-  return `$ ${["weft", ...words].join(" ")}\n${printed}${stderr}${ending}\n`;
+  return `$ ${["weft", ...quoted].join(" ")}\n${printed}${stderr}${ending}\n`;
 }

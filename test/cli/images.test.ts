@@ -6,12 +6,12 @@ import { type TestContext, test } from "node:test";
 import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fake-service.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
-import { type Use, weft } from "./cli-fixture.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
+import { type CliTestOptions, weft } from "./cli-fixture.ts";
 
 /** Environment for a user with no registry credentials. */
-const stranger = { HOME: "/not/there", XDG_RUNTIME_DIR: "/not/there" };
-const typed = (line: string, use: Use = {}) => weft(line.split(" "), { env: stranger, ...use });
+const anonymous = { HOME: "/not/there", XDG_RUNTIME_DIR: "/not/there" };
+const run = (line: string, use: CliTestOptions = {}) => weft(line.split(" "), { env: anonymous, ...use });
 const hello = btoa("hello");
 
 for (const [line, ...expected] of [
@@ -37,7 +37,7 @@ for (const [line, ...expected] of [
   ["config rm site", ["removeConfig", "site"]],
 ] satisfies (readonly [string, ...Call[]])[])
   test(`weft ${line} sends the expected requests`, async () => {
-    const { calls } = await typed(line, { input: "hello" });
+    const { calls } = await run(line, { input: "hello" });
     assert.deepEqual(
       calls.map((call) => call.filter((part) => !(part instanceof AbortSignal))),
       expected,
@@ -56,24 +56,24 @@ test("run honors --pull and skips the pull with --rootfs", async () => {
       pulls.push(IfMissing);
       yield { Step: "done", Bytes: 0, Id: sampleImage.Id };
     };
-    const { status } = await typed(`run -d ${options}`, { service: { pullImage } });
+    const { status } = await run(`run -d ${options}`, { service: { pullImage } });
     assert.deepEqual([status, pulls], [0, expected], options);
   }
 });
 
 test("reports a failed or interrupted pull, suggesting --rootfs only if the name is a host binary", async () => {
-  const failing = (...steps: readonly PullProgress[]): Use => ({
-    env: { ...stranger, PATH: "/bin" },
+  const failing = (...steps: readonly PullProgress[]): CliTestOptions => ({
+    env: { ...anonymous, PATH: "/bin" },
     service: {
       async *pullImage() {
         yield* steps;
       },
     },
   });
-  const refusal = failing({ Step: "failed", Bytes: 0, Error: "no such image" });
-  assert.match((await typed("pull a", failing())).stderr, /has not said how the pull of a has ended/);
-  assert.equal((await typed("run -d not-a-program", refusal)).stderr, "weft: no such image\n");
-  const { status, stderr, calls } = await typed("run -d -e A=b sh -c a;b", refusal);
+  const notFound = failing({ Step: "failed", Bytes: 0, Error: "no such image" });
+  assert.match((await run("pull a", failing())).stderr, /has not said how the pull of a has ended/);
+  assert.equal((await run("run -d not-a-program", notFound)).stderr, "weft: no such image\n");
+  const { status, stderr, calls } = await run("run -d -e A=b sh -c a;b", notFound);
   assert.deepEqual(
     [status, stderr, calls.length],
     [
@@ -90,8 +90,7 @@ test("image ls prints one row per tag and one per untagged image", async () => {
     { ...sampleImage, RepoTags: [] },
     { ...sampleImage, RepoTags: [], PulledAs: `nginx:2@sha256:${"1".repeat(64)}` },
   ];
-  const listed = async (options: string) =>
-    (await typed(`images ${options}`, { service: { images } })).stdout;
+  const listed = async (options: string) => (await run(`images ${options}`, { service: { images } })).stdout;
   assert.equal(
     await listed("--format {{.Repository}},{{.Tag}},{{.Size}}"),
     "nginx,1,192MB\nhost:5000/mine,2,192MB\nnginx,<none>,192MB\nnginx,<2>,192MB\n",
@@ -106,15 +105,15 @@ test("volume rm -f ignores a missing volume but not other errors", async () => {
     ["-f v", "VOLUME_IN_USE", 1],
   ] as const) {
     const removeVolume = () => Promise.reject(new WeftError(code, "no"));
-    assert.equal((await typed(`volume rm ${options}`, { service: { removeVolume } })).status, expected);
+    assert.equal((await run(`volume rm ${options}`, { service: { removeVolume } })).status, expected);
   }
 });
 
-const login = { Registry: "example.org", Username: "ann", Password: "secret" };
+const credentials = { Registry: "example.org", Username: "ann", Password: "secret" };
 
 async function loggedIn(t: TestContext) {
-  const env = { ...stranger, HOME: temporaryFolder(t) };
-  await typed("login -u ann --password-stdin https://example.org/", { env, input: "secret\n" });
+  const env = { ...anonymous, HOME: temporaryDir(t) };
+  await run("login -u ann --password-stdin https://example.org/", { env, input: "secret\n" });
   return env;
 }
 
@@ -122,20 +121,20 @@ test("login stores only valid credentials, with mode 0600, and sends them only t
   const env = await loggedIn(t);
   const file = join(env.HOME, ".config/weft/auth.json");
   const checkAuth = () => Promise.reject(new WeftError("LOGIN_FAILED", "no"));
-  assert.equal((await typed("login -u bob -p x example.org", { env, service: { checkAuth } })).status, 1);
+  assert.equal((await run("login -u bob -p x example.org", { env, service: { checkAuth } })).status, 1);
   assert.equal(statSync(file).mode & 0o777, 0o600);
-  const requestOf = async (image: string) => (await typed(`pull ${image}`, { env })).calls[0]?.[1];
+  const requestOf = async (image: string) => (await run(`pull ${image}`, { env })).calls[0]?.[1];
   assert.deepEqual(await requestOf("example.org/a"), {
     Name: "example.org/a",
     IfMissing: false,
-    AuthConfig: login,
+    AuthConfig: credentials,
   });
   assert.deepEqual(await requestOf("example.com/a"), { Name: "example.com/a", IfMissing: false });
-  await typed("logout example.org", { env });
+  await run("logout example.org", { env });
   assert.doesNotMatch(readFileSync(file, "utf8"), /example/);
 });
 
-for (const [line, why] of [
+for (const [line, message] of [
   ["run -v a/b:/data nginx", /for a path, write .\/a\/b/],
   ["service create --name a --secret source=a,mode=4755 nginx", /like source=NAME/],
   ["login --password-stdin", /needs --username/],
@@ -144,8 +143,8 @@ for (const [line, why] of [
   ["login -u a", /cannot prompt without a terminal/],
 ] as const)
   test(`rejects weft ${line}`, async () => {
-    const { stderr, calls } = await typed(line);
-    assert.match(stderr, why);
+    const { stderr, calls } = await run(line);
+    assert.match(stderr, message);
     assert.deepEqual(calls, []);
   });
 
@@ -156,8 +155,8 @@ const composeFile = `services:
 `;
 
 /** Runs `stack deploy` and returns the request that the daemon received. */
-async function deployed(options: string, env: NonNullable<Use["env"]>) {
-  const { calls, stderr } = await typed(`stack deploy -d -c - ${options}a`, { env, input: composeFile });
+async function deployed(options: string, env: NonNullable<CliTestOptions["env"]>) {
+  const { calls, stderr } = await run(`stack deploy -d -c - ${options}a`, { env, input: composeFile });
   const request = calls.find(([name]) => name === "deployStack")?.[2];
   return { stderr, ...(request as StackSpec & { readonly Registries: RegistryAccess }) }; // validated by the route
 }
@@ -169,24 +168,24 @@ test("stack deploy shares credentials only with --with-registry-auth", async (t)
     ["--with-registry-auth --resolve-image changed ", true, "changed"],
   ] as const)
     assert.deepEqual((await deployed(options, env)).Registries, {
-      AuthConfigs: [login],
+      AuthConfigs: [credentials],
       WithRegistryAuth,
       Resolve,
     });
-  assert.match((await deployed("--with-registry-auth ", stranger)).stderr, /no login at example.org/);
+  assert.match((await deployed("--with-registry-auth ", anonymous)).stderr, /no login at example.org/);
 });
 
 test("rewrites the Docker socket mount only with --discovery-socket, leaving other mounts alone", async () => {
   const sources = async (options: string) =>
-    (await deployed(options, stranger)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
+    (await deployed(options, anonymous)).Services[0]?.Container.Command.Mounts.map(({ Source }) => Source);
   assert.deepEqual(await sources(""), ["/var/run/docker.sock", "/srv"]);
   assert.deepEqual(await sources("--discovery-socket "), ["/run/weft/discovery/docker.sock", "/srv"]);
 });
 
 test("stack config prints the merged Compose files without contacting the daemon", async (t) => {
-  const file = join(temporaryFolder(t), "later.yaml");
+  const file = join(temporaryDir(t), "later.yaml");
   writeFileSync(file, "services: { door: { image: door:$TAG } }");
-  const { stdout, calls } = await typed(`stack config -c - -c ${file}`, {
+  const { stdout, calls } = await run(`stack config -c - -c ${file}`, {
     env: { TAG: "2" },
     input: composeFile,
   });
@@ -197,22 +196,22 @@ test("stack config prints the merged Compose files without contacting the daemon
 test("service update suggests --force when the image name is unchanged", async () => {
   const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image: "mine" } } });
   const service = { service: async () => ({ ...sampleWebService, Spec }) };
-  for (const [options, isTold] of [
+  for (const [options, showsHint] of [
     ["--image mine", true],
     ["--image mine --force", false],
     ["--image other", false],
   ] as const)
     assert.equal(
-      /add --force/.test((await typed(`service update -d ${options} web`, { service })).stderr),
-      isTold,
+      /add --force/.test((await run(`service update -d ${options} web`, { service })).stderr),
+      showsHint,
       options,
     );
 });
 
 test("service create suggests --rootfs only when the image is the problem", async () => {
-  const suggests = async (service: NonNullable<Use["service"]>, flag = "-q") => {
-    const use = { env: { ...stranger, PATH: "/bin" }, service };
-    return (await typed(`service create ${flag} --name web sh`, use)).stderr.includes("--rootfs / sh");
+  const suggests = async (service: NonNullable<CliTestOptions["service"]>, flag = "-q") => {
+    const use = { env: { ...anonymous, PATH: "/bin" }, service };
+    return (await run(`service create ${flag} --name web sh`, use)).stderr.includes("--rootfs / sh");
   };
   for (const details of [{ image: "sh" }, {}]) {
     const createService = () => Promise.reject(new WeftError("INVALID_NAME", "x", { details }));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Command } from "commander";
 import { CliContext, processEnvironment } from "../../src/cli/context.ts";
-import { adviceFor } from "../../src/cli/lacking-words.ts";
+import { dockerHintFor } from "../../src/cli/lacking-words.ts";
 import { weftProgram } from "../../src/cli/program.ts";
 import { commandPath } from "../../src/cli/weft-command.ts";
 import { readFixture } from "../fixture-file.ts";
@@ -12,7 +12,7 @@ const subcommand = (command: Command, word: string) =>
   command.commands.find((one) => one.name() === word || one.aliases().includes(word));
 
 /** Top-level Docker commands that weft rewrites to its own. Each is tested below. */
-const otherForms = ["images", "import", "load", "pull", "rmi", "tag"];
+const aliases = ["images", "import", "load", "pull", "rmi", "tag"];
 
 // Each fixture line has a Docker 28 CLI command, then the subcommands and options from its help.
 test("every Docker command and option is either supported or has a hint", () => {
@@ -21,11 +21,11 @@ test("every Docker command and option is either supported or has a hint", () => 
   for (const line of readFixture("docker-words.txt").trimEnd().split("\n")) {
     const [path = [], words = []] = line.split(": ").map((part) => part.split(" "));
     const command = path.slice(1).reduce((one, word) => subcommand(one, word) ?? assert.fail(line), program);
-    for (const word of words.filter((one) => path.length > 1 || !otherForms.includes(one))) {
+    for (const word of words.filter((one) => path.length > 1 || !aliases.includes(one))) {
       const isKnown =
         subcommand(command, word) !== undefined ||
         command.options.some(({ long, short }) => word === long || word === short);
-      if (isKnown === (adviceFor(commandPath(command), word) !== undefined))
+      if (isKnown === (dockerHintFor(commandPath(command), word) !== undefined))
         wrong.push(`${path.join(" ")} ${word}`);
     }
   }
@@ -56,7 +56,7 @@ for (const [line, message] of [
     assert.deepEqual([status, calls], [2, []]);
   });
 
-for (const [docker, own] of [
+for (const [docker, native] of [
   [
     "swarm init --default-addr-pool 10.1.0.0/16,fd00::/48",
     "cluster init --default-addr-pool 10.1.0.0/16 --default-addr-pool fd00::/48",
@@ -95,8 +95,8 @@ for (const [docker, own] of [
   ["stack ls -f name=shop", "stack ls --filter name=shop"],
   ["container stop --timeout 3 web", "stop -t 3 web"],
 ] as const)
-  test(`weft ${docker} is equivalent to weft ${own}`, async () => {
+  test(`weft ${docker} is equivalent to weft ${native}`, async () => {
     const outcome = await weft(docker.split(" "));
     assert.equal(outcome.status, 0, outcome.stderr);
-    assert.deepEqual(outcome, await weft(own.split(" ")));
+    assert.deepEqual(outcome, await weft(native.split(" ")));
   });

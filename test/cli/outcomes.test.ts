@@ -5,18 +5,18 @@ import { existsSync, readdirSync, readFileSync, statSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { WeftError } from "../../src/core/index.ts";
-import { inTurn, sampleNetwork, sampleToken } from "../api/fake-service.ts";
-import { withFolder } from "../api/http-fixture.ts";
+import { sampleNetwork, sampleToken, toAsync } from "../api/fake-service.ts";
+import { withDir } from "../api/http-fixture.ts";
 import { weft, weftAt } from "./cli-fixture.ts";
 
 const notFound = new WeftError("NETWORK_NOT_FOUND", "network db not found");
-const refuse = async () => {
+const fail = async () => {
   throw notFound;
 };
 
 test("prints a daemon error on one line and exits 1", async () => {
   const { status, stdout, stderr } = await weft(["network", "create", "web"], {
-    service: { createNetwork: refuse },
+    service: { createNetwork: fail },
   });
   assert.deepEqual(
     { status, stdout, stderr },
@@ -34,7 +34,7 @@ test("collapses a multi-line error message into one line", async () => {
 
 test("run exits 125 on a daemon error", async () => {
   const { status } = await weft(["run", "-d", "--rootfs", "/", "true"], {
-    service: { createContainer: refuse },
+    service: { createContainer: fail },
   });
   assert.equal(status, 125);
 });
@@ -56,12 +56,12 @@ for (const [code, expected] of [
 }
 
 test("suggests weft up when the daemon isn't running", async () => {
-  const words = "weft: cannot reach the daemon at /not/there: is it running? start it with `weft up`\n";
-  assert.deepEqual(await weftAt("/not/there", ["network", "ls"]), { status: 1, stdout: "", stderr: words });
+  const message = "weft: cannot reach the daemon at /not/there: is it running? start it with `weft up`\n";
+  assert.deepEqual(await weftAt("/not/there", ["network", "ls"]), { status: 1, stdout: "", stderr: message });
   assert.deepEqual(await weftAt("/not/there", ["run", "-d", "--rootfs", "/", "true"]), {
     status: 125,
     stdout: "",
-    stderr: words,
+    stderr: message,
   });
 });
 
@@ -118,7 +118,7 @@ test("lists the valid fields when --format uses an unknown one", async () => {
 });
 
 test("prune asks for confirmation", async () => {
-  for (const [input, status, asked] of [
+  for (const [input, status, requests] of [
     ["y\n", 0, 1],
     ["Yes\n", 0, 1],
     ["n\n", 1, 0],
@@ -126,7 +126,7 @@ test("prune asks for confirmation", async () => {
   ] as const) {
     const outcome = await weft(["network", "prune"], { input });
     assert.equal(outcome.status, status, input);
-    assert.equal(outcome.calls.length, asked, input);
+    assert.equal(outcome.calls.length, requests, input);
     assert.match(outcome.stdout, /^WARNING! .*\nAre you sure you want to continue\? \[y\/N\] /);
   }
 });
@@ -158,8 +158,8 @@ test("plan reports the error that the command would fail with", async () => {
 });
 
 test("drift exits 1 and lists differences, or exits 0 silently if there are none", async () => {
-  const sound = await weft(["drift"], { service: { drift: async () => [] } });
-  assert.deepEqual([sound.status, sound.stdout], [0, ""]);
+  const clean = await weft(["drift"], { service: { drift: async () => [] } });
+  assert.deepEqual([clean.status, clean.stdout], [0, ""]);
   const { status, stdout, stderr } = await weft(["drift"]);
   assert.equal(status, 1);
   assert.match(stdout, /^DRIFT +OBJECT +USED BY +DIFFERENCE\nmissing +link weft0 +network bridge\n$/);
@@ -238,7 +238,7 @@ test("logs prints container output unmodified", async () => {
     "out P two\n",
     `${time} stdout F  parts\n`,
   ];
-  const service = { logs: () => inTurn(log.map((text) => Buffer.from(text))) };
+  const service = { logs: () => toAsync(log.map((text) => Buffer.from(text))) };
   const { stdout, stderr } = await weft(["logs", "db"], { service });
   assert.deepEqual([stdout, stderr], ["a\u001b[1mb\ntwo parts\n", "bad\n"]);
   const timed = await weft(["logs", "-t", "db"], { service });
@@ -252,17 +252,17 @@ test("wait prints 'unknown' when the exit code isn't known", async () => {
 });
 
 test("writes a backup with mode 0600 and leaves no temporary file", () =>
-  withFolder(async (folder) => {
-    const file = path.join(folder, "store.bak");
+  withDir(async (dir) => {
+    const file = path.join(dir, "store.bak");
     assert.equal((await weft(["store", "backup", "--plaintext", file])).status, 0);
     assert.equal(readFileSync(file, "utf8"), "store");
     assert.equal(statSync(file).mode & 0o777, 0o600);
-    assert.deepEqual(readdirSync(folder), ["store.bak"]);
+    assert.deepEqual(readdirSync(dir), ["store.bak"]);
   }));
 
 test("a failed backup leaves no file", () =>
-  withFolder(async (folder) => {
-    const file = path.join(folder, "store.bak");
+  withDir(async (dir) => {
+    const file = path.join(dir, "store.bak");
     const backup = async function* () {
       yield Buffer.from("half");
       throw new WeftError("STORE", "the disk is gone");
@@ -270,7 +270,7 @@ test("a failed backup leaves no file", () =>
     const { status } = await weft(["store", "backup", "--plaintext", file], { service: { backup } });
     assert.equal(status, 1);
     assert.equal(existsSync(file), false);
-    assert.deepEqual(readdirSync(folder), []);
+    assert.deepEqual(readdirSync(dir), []);
   }));
 
 test("foreground run and attach check for root before sending any request", async () => {

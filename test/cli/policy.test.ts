@@ -4,16 +4,16 @@ import type { Flow, FlowEnd, FlowReport } from "../../src/api/index.ts";
 import { readPolicyFiles } from "../../src/cli/compose/index.ts";
 import { suggestPolicies } from "../../src/cli/text/suggestion.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { inTurn, sampleFlow, sampleNetwork } from "../api/fake-service.ts";
+import { sampleFlow, sampleNetwork, toAsync } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const input = "name: db\nnetwork: app\nselect: {}\ningress: []\ntests:\n  - { expect: deny }\n";
 const apply = ["policy", "apply", "-f", "-"];
 
 test("policy apply rejects an invalid file and maps daemon errors to line numbers", async () => {
-  const wrong = await weft(apply, { input: `${input}mode: on\nother: 1` });
+  const invalid = await weft(apply, { input: `${input}mode: on\nother: 1` });
   assert.deepEqual(
-    [wrong.status, wrong.calls, wrong.stderr.match(/stdin:\d+/g)],
+    [invalid.status, invalid.calls, invalid.stderr.match(/stdin:\d+/g)],
     [1, [], ["stdin:7", "stdin:8"]],
   );
   const problems = ["policy db: tests.0: the test fails", "policy other: tests.0: this too"];
@@ -30,14 +30,14 @@ test("policy apply warns about unreachable nodes, and --dry-run lists connection
     UnreachableNodes: [{ Node: "west", Reason: "it is down" }],
     DroppedFlows: [sampleFlow],
   };
-  const use = { input, service: { applyPolicies: async () => report } };
-  const real = await weft(apply, use);
+  const options = { input, service: { applyPolicies: async () => report } };
+  const real = await weft(apply, options);
   assert.equal(real.stdout, "policy db updated\n");
   assert.equal(
     real.stderr,
     "weft: warning: stdin:3: policy db: select: nobody\nweft: warning: west may still enforce the former policies: it is down\n",
   );
-  const dry = await weft([...apply, "--dry-run"], use);
+  const dry = await weft([...apply, "--dry-run"], options);
   assert.match(
     dry.stdout,
     /^policy db would be updated\n\nThese open connections would be cut:\n.*\n.* api\.1 +db +5432\/tcp/,
@@ -46,10 +46,10 @@ test("policy apply warns about unreachable nodes, and --dry-run lists connection
 });
 
 test("policy ls, policy matrix and flows print tables", async () => {
-  const words = async (...argv: string[]) =>
+  const rows = async (...argv: string[]) =>
     (await weft(argv)).stdout.replaceAll(/ +/g, " ").trim().split("\n");
-  assert.equal((await words("policy", "ls"))[1], "db app role=db enforce 1 rule - swarm");
-  assert.deepEqual(await words("policy", "matrix", "app"), [
+  assert.equal((await rows("policy", "ls"))[1], "db app role=db enforce 1 rule - swarm");
+  assert.deepEqual(await rows("policy", "matrix", "app"), [
     "FROM \\ TO api db outside",
     "api all 5432,53/udp all",
     "db all - all",
@@ -57,7 +57,7 @@ test("policy ls, policy matrix and flows print tables", async () => {
   ]);
   for (const follow of [[], ["--follow"]])
     assert.match(
-      (await words("flows", ...follow))[1] ?? "",
+      (await rows("flows", ...follow))[1] ?? "",
       /^\d\d:\d\d:06 api.1 db 5432.tcp allowed 2 2.* ingress allowed by db, rule 1$/,
     );
 });
@@ -68,7 +68,7 @@ test("flows warns about missing records and sanitizes control characters in name
     { Type: "lost", Node: "east", Source: "web", Count: 9 },
     { Type: "missing", Node: "west", Reason: "it is down" },
   ];
-  const { stdout, stderr } = await weft(["flows"], { service: { flows: () => inTurn(reports) } });
+  const { stdout, stderr } = await weft(["flows"], { service: { flows: () => toAsync(reports) } });
   assert.ok(!stdout.includes("\u001b") && stdout.split("\n").length === 3);
   assert.match(stderr, /east has left out 9 .* of web.*\n.*flows of west are missing: it is down/);
 });

@@ -290,10 +290,10 @@ const table: readonly (readonly [line: string, status: number, words: string])[]
   ["store backup", 2, "missing required argument 'file'; see `weft store backup --help`"],
 ];
 
-for (const [line, status, words] of table) {
+for (const [line, status, message] of table) {
   test(`weft ${line} exits ${status} with the expected message`, async () => {
     const outcome = await weft(line.split(" "));
-    assert.equal(outcome.stderr, words === "" ? "" : `weft: ${words}\n`);
+    assert.equal(outcome.stderr, message === "" ? "" : `weft: ${message}\n`);
     assert.equal(outcome.status, status);
     if (status !== 0) assert.equal(outcome.stdout, "");
     assert.deepEqual(outcome.calls, []);

@@ -11,8 +11,11 @@ const container = (request: object, start = true): Call => [
   { start },
 ];
 /** The expected request for a container that runs `true` in the current directory. */
-const command = (request: object, own: object = {}): Call =>
-  container({ ...request, Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...own } });
+const command = (request: object, overrides: object = {}): Call =>
+  container({
+    ...request,
+    Command: { Args: ["true"], Rootfs: "/", WorkingDir: "/home/me/here", ...overrides },
+  });
 
 const plan = async () => ({
   Status: 200,

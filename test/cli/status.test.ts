@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Finding } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { inTurn, sampleEvent, sampleNode, sampleSummary } from "../api/fake-service.ts";
+import { sampleEvent, sampleNode, sampleSummary, toAsync } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
 const finding = (
@@ -60,13 +60,13 @@ for (const [code, Scope] of [
 
 test("attributes a cluster finding to a worker if no manager also reports it", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
-  const says = (Node: string, Check: string) => ({
+  const report = (Node: string, Check: string) => ({
     Node,
     Items: [finding("problem", Check, "", "cluster-job")],
   });
   const clusterDoctor = async () => [
-    ...[says("east", "cluster: a"), says("west", "cluster: a")],
-    ...[says("west", "cluster: b"), says("west.1f1f1f1f1f1f", "service c")],
+    ...[report("east", "cluster: a"), report("west", "cluster: a")],
+    ...[report("west", "cluster: b"), report("west.1f1f1f1f1f1f", "service c")],
   ];
   const { stdout } = await weft(["status"], { service: { nodes, clusterDoctor } });
   assert.deepEqual(stdout.match(/(?<=^PROBLEM +)\S.*/gm), [
@@ -79,7 +79,10 @@ test("attributes a cluster finding to a worker if no manager also reports it", a
 test("text from a remote node can't inject lines or widen other rows", async () => {
   const Items = [{ ...sampleSummary, Id: "a\nb", Status: "x".repeat(5000) }, sampleSummary];
   const event = { ...sampleEvent(1), Action: "a\nb" };
-  const service = { clusterContainers: async () => [{ Node: "west", Items }], events: () => inTurn([event]) };
+  const service = {
+    clusterContainers: async () => [{ Node: "west", Items }],
+    events: () => toAsync([event]),
+  };
   const linesOf = async (...argv: string[]) => (await weft(argv, { service })).stdout.trimEnd().split("\n");
   assert.equal((await linesOf("ps", "--all-nodes", "-q")).length, 2);
   assert.deepEqual(await linesOf("events", "--format", "{{.Action}}"), ["a\\x0ab"]);

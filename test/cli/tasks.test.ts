@@ -11,10 +11,10 @@ import { weft } from "./cli-fixture.ts";
 
 test("every ls and ps command supports --filter", () => {
   const all = (command: Command): Command[] => [command, ...command.commands.flatMap(all)];
-  const lacking = all(weftProgram(new CliContext(processEnvironment)))
+  const missing = all(weftProgram(new CliContext(processEnvironment)))
     .filter((command) => ["ls", "ps", "services"].includes(command.name()))
     .filter(({ options }) => !options.some(({ long }) => long === "--filter"));
-  assert.deepEqual(lacking.map(commandPath), []);
+  assert.deepEqual(missing.map(commandPath), []);
 });
 
 for (const [line, filters] of [

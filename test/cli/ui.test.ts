@@ -36,9 +36,9 @@ test("serves the page and its assets without putting the token on the browser's 
       ["page.css", "text/css"],
       ["page.svg", "image/svg+xml"],
     ] as const) {
-      const answer = await fetch(url + file);
-      assert.equal(answer.headers.get("content-type"), `${type}; charset=utf-8`);
-      assert.doesNotMatch(await answer.text(), /(from|import) ?"node:/);
+      const response = await fetch(url + file);
+      assert.equal(response.headers.get("content-type"), `${type}; charset=utf-8`);
+      assert.doesNotMatch(await response.text(), /(from|import) ?"node:/);
     }
   }));
 
@@ -58,14 +58,14 @@ test("ui honors --listen and --no-open, and reports a port conflict", () =>
   }));
 
 test("rejects a non-loopback ui --listen address and an invalid graph --for duration", async () => {
-  const wrong = [
+  const invalid = [
     ..."0.0.0.0:80 [::]:80 192.0.2.1:80 127.example.org:80 :80 127.0.0.1 65536"
       .split(" ")
       .map((address) => ["ui", "--listen", address]),
     ["graph", "--for", "3m"],
     ["graph", "--for", "soon"],
   ];
-  for (const words of wrong) assert.equal((await weftAt("/not/there", words)).status, 2, words.join(" "));
+  for (const args of invalid) assert.equal((await weftAt("/not/there", args)).status, 2, args.join(" "));
 });
 
 test("ui and graph print only an error when the daemon is unreachable", async () => {
@@ -77,16 +77,16 @@ test("ui and graph print only an error when the daemon is unreachable", async ()
 
 test("graph prints the topology, warns about missing data, and prints no graph on error", async () => {
   const service = daemonOf(sampleCluster);
-  const refuse = () => Promise.reject(new WeftError("NODE_UNREACHABLE", "not now"));
+  const fail = () => Promise.reject(new WeftError("NODE_UNREACHABLE", "not now"));
   assert.match(
     (await weft(["graph", "--for", "0s"], { service })).stdout,
     /^digraph.*label="shop_back".*podman.*5432\/tcp denied/s,
   );
-  const lacking = await weft("graph --for 0s --format mermaid --by node".split(" "), {
-    service: { ...service, pingNodes: refuse },
+  const partial = await weft("graph --for 0s --format mermaid --by node".split(" "), {
+    service: { ...service, pingNodes: fail },
   });
-  assert.match(lacking.stdout, /^flowchart LR\n {2}subgraph g0 \["node1"\]/);
-  assert.equal(lacking.stderr, "weft: warning: cannot read the probes: not now\n");
-  const failed = await weft(["graph", "--for", "0s"], { service: { ...service, nodes: refuse } });
+  assert.match(partial.stdout, /^flowchart LR\n {2}subgraph g0 \["node1"\]/);
+  assert.equal(partial.stderr, "weft: warning: cannot read the probes: not now\n");
+  const failed = await weft(["graph", "--for", "0s"], { service: { ...service, nodes: fail } });
   assert.deepEqual([failed.status, failed.stdout, failed.stderr], [1, "", "weft: not now\n"]);
 });

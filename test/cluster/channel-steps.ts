@@ -36,9 +36,9 @@ export class RunningWeft {
       });
   }
 
-  prints(words: string): Promise<void> {
+  prints(text: string): Promise<void> {
     const all = () => this.stdout + this.stderr;
-    return until(`weft prints ${words}`, () => all().includes(words), all);
+    return until(`weft prints ${text}`, () => all().includes(text), all);
   }
 
   /** Returns the local ports that `weft port-forward` is listening on, in argument order. */
@@ -58,11 +58,11 @@ export function exchange(socket: Socket, bytes: Uint8Array | string = ""): Promi
   return buffer(socket.end(bytes));
 }
 
-/** Waits until no process in the task has `words` in its command line. */
-export function untilGone(manager: TestNode, task: string, words: string): Promise<void> {
+/** Waits until no process in the task has `text` in its command line. */
+export function untilGone(manager: TestNode, task: string, text: string): Promise<void> {
   return until(
-    `${words} has exited`,
-    async () => !(await manager.ok("service", "exec", task, "ps")).includes(words),
+    `${text} has exited`,
+    async () => !(await manager.ok("service", "exec", task, "ps")).includes(text),
   );
 }
 
@@ -103,7 +103,7 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
   trapping.child.kill("SIGINT");
   assert.deepEqual([await trapping.status, trapping.stdout], [9, "ready\ncaught\n"]);
 
-  const stubborn = new RunningWeft(
+  const ignoresHup = new RunningWeft(
     manager,
     ...exec,
     task,
@@ -111,8 +111,8 @@ export async function checkExec(manager: TestNode, task: string): Promise<void> 
     "-c",
     "trap '' HUP; echo ready; sleep 4321; :",
   );
-  await stubborn.prints("ready");
-  stubborn.child.kill("SIGKILL");
+  await ignoresHup.prints("ready");
+  ignoresHup.child.kill("SIGKILL");
   await untilGone(manager, task, "sleep 4321");
 
   await checkTerminal(manager, `weft service exec -it ${task} sh`);

@@ -13,7 +13,7 @@ import {
   untilGone,
 } from "./channel-steps.ts";
 import { clusterTests, type TestNode } from "./test-cluster.ts";
-import { byLeadership } from "./test-managers.ts";
+import { leaderFirst } from "./test-managers.ts";
 import { settled } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -31,7 +31,7 @@ async function serve(manager: TestNode, constraint: string): Promise<string> {
 }
 
 /** Returns the number of open file descriptors in a node's daemon. */
-async function descriptorsOf(node: TestNode): Promise<number> {
+async function fdCountOf(node: TestNode): Promise<number> {
   return readdirSync(`/proc/${node.pid}/root/proc/${(await node.client.info()).Pid}/fd`).length;
 }
 
@@ -44,27 +44,24 @@ test("exec, logs and port-forward reach a task on a worker without leaking file 
     assert.equal(await manager.ok("service", "exec", name, "hostname"), task);
   assert.equal(await manager.ok("exec", "box.1", "hostname"), task);
   assert.equal(await manager.ok("logs", "--tail", "1", task), "begun");
-  const before = await Promise.all([manager, worker].map(descriptorsOf));
+  const before = await Promise.all([manager, worker].map(fdCountOf));
   await checkExec(manager, "box");
   await checkForward(manager, "box");
   for (const [at, node] of [manager, worker].entries())
     await until(
       `${node.name} is back to its initial fd count`,
-      async () => (await descriptorsOf(node)) <= (before[at] ?? 0),
+      async () => (await fdCountOf(node)) <= (before[at] ?? 0),
     );
 
   assert.match(
-    await other.refusal("service", "exec", "box", "true"),
+    await other.fails("service", "exec", "box", "true"),
     /^weft: this node is a worker: run .* node1/,
   );
   assert.match(
-    await other.refusal("port-forward", "0:box:7"),
+    await other.fails("port-forward", "0:box:7"),
     /if it is a service or a task, this node is a worker/,
   );
-  assert.equal(
-    await manager.refusal("port-forward", "0:nix:7"),
-    "weft: no such service, task or sandbox: nix",
-  );
+  assert.equal(await manager.fails("port-forward", "0:nix:7"), "weft: no such service, task or sandbox: nix");
 });
 
 test("exec and port-forward reach a task on the manager, and port-forward a standalone container", async ({
@@ -122,17 +119,14 @@ test("port-forward fails over to the replacement task after an update or node fa
   await manager.ok("service", "update", "--force", "box");
   const [second] = await settled(manager, "box", ([task]) => task?.Name !== first);
   assert.equal(await hostname(), second?.Name);
-  assert.match(
-    await manager.refusal("service", "exec", first, "true"),
-    /does not run: its state is shutdown/,
-  );
+  assert.match(await manager.fails("service", "exec", first, "true"), /does not run: its state is shutdown/);
 
   const sleeper = new RunningWeft(manager, "service", "exec", "box", "sh", "-c", "echo ready; sleep 4321");
   await sleeper.prints("ready");
   for (const other of ["node1", "node2", "node3"])
     if (other !== second?.Node) await lab.ok("cut", second?.Node ?? "", other);
   assert.match(
-    await manager.refusal("service", "exec", second?.Name ?? "", "true"),
+    await manager.fails("service", "exec", second?.Name ?? "", "true"),
     /cannot reach node node\d: it /,
   );
   assert.equal(await sleeper.status, 125);
@@ -174,6 +168,6 @@ test("exec fails if either daemon dies, and its process is killed if the manager
 test("exec reaches a task from both the leader and a follower", async ({ nodes: [one, two] }) => {
   const task = await serve(one, "==node3");
   await one.ok("node", "promote", "node2");
-  for (const manager of await byLeadership([one, two]))
+  for (const manager of await leaderFirst([one, two]))
     assert.equal(await manager.ok("service", "exec", "box", "hostname"), task);
 });

@@ -2,7 +2,7 @@ import { until } from "../e2e/until.ts";
 import type { TestContainer, TestNode } from "./test-cluster.ts";
 
 /** Waits until every container can reach every other by name. */
-export async function allReached(containers: readonly TestContainer[]): Promise<void> {
+export async function untilAllReachable(containers: readonly TestContainer[]): Promise<void> {
   for (const { agent } of containers) await agent; // wait until listening
   for (const from of containers)
     for (const to of containers)

@@ -21,10 +21,10 @@ clusterTest(
     const [address = ""] = (await agent.name("web")).data;
     assert.equal(await agent.reach(address), client.address("ipv4"));
     const [network] = JSON.parse(await three.ok("network", "inspect", "-v", "app"));
-    const places = network.Endpoints.map(
+    const placements = network.Endpoints.map(
       ({ Name, Node }: Readonly<Record<string, string>>) => `${Name} on ${Node}`,
     );
-    assert.deepEqual(places.sort(), ["client on node3", "web on node1"]);
+    assert.deepEqual(placements.sort(), ["client on node3", "web on node1"]);
 
     // Reuse the lab for the service test, since starting one takes several seconds.
     await one.ok(

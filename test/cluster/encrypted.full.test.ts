@@ -15,7 +15,7 @@ const clusterTest = clusterTests();
 const pattern = "4b";
 
 /** Pings `to` while `work` runs, and fails on any packet loss. */
-async function losingNothing(
+async function assertNoLoss(
   from: TestContainer,
   to: TestContainer,
   work: () => Promise<void>,
@@ -38,7 +38,7 @@ async function losingNothing(
 }
 
 /** Waits until `from` can ping `to`. Early packets may arrive before the peer learns of the sender. */
-function reached(from: TestContainer, to: TestContainer): Promise<void> {
+function untilPingable(from: TestContainer, to: TestContainer): Promise<void> {
   const ping = ["busybox", "ping", "-c", "1", "-W", "1", to.address("ipv4")] as const;
   return until(`${from.name} reaches ${to.name}`, () =>
     from.exec(...ping).then(
@@ -50,19 +50,19 @@ function reached(from: TestContainer, to: TestContainer): Promise<void> {
 
 clusterTest(
   "encrypts overlay traffic and drops no packets during key rotation or a daemon restart",
-  async (scene) => {
-    const [one, two] = scene.nodes;
+  async (fixture) => {
+    const [one, two] = fixture.nodes;
     await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
     const near = await one.run("near", "--network", "secret");
     const far = await two.run("far", "--network", "secret");
     const wire = RawLink.open(two.netns, "eth0");
     try {
-      await reached(near, far);
-      await losingNothing(near, far, async () => {
+      await untilPingable(near, far);
+      await assertNoLoss(near, far, async () => {
         for (let i = 0; i < 9; i++) await rotateKeys(one);
         await two.client.repair();
-        await scene.lab.ok("kill", two.name);
-        await scene.lab.ok("start", two.name);
+        await fixture.lab.ok("kill", two.name);
+        await fixture.lab.ok("start", two.name);
         // Key rotation waits only 45 s for a down node, and an emulated daemon can take longer to restart.
         const isReady = async () =>
           (await one.ok("node", "ls", "--format", "{{.Status}}"))
@@ -71,7 +71,7 @@ clusterTest(
         await until("all nodes are ready again", isReady);
         await rotateKeys(one);
       });
-      assert.ok(!wire.heard().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
+      assert.ok(!wire.drain().some((frame) => frame.includes("KKKK")), "a ping was not encrypted");
     } finally {
       await wire.close();
     }
@@ -86,7 +86,7 @@ clusterTest(
     const far = await two.run("far", "--network", "secret");
     for (const name of ["first", "second"]) {
       const near = await one.run(name, "--network", "secret");
-      await reached(near, far);
+      await untilPingable(near, far);
       await near.remove();
     }
     await far.remove();
@@ -103,10 +103,10 @@ clusterTest("restores encrypted connectivity after a host reboots", async ({ lab
   await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
   const near = await one.run("near", "--network", "secret");
   const far = await two.run("far", "--network", "secret", "--restart", "always");
-  await reached(near, far);
+  await untilPingable(near, far);
   await lab.ok("reboot", two.name);
   // IPsec sequence numbers restart at 1, so without new keys, peers would drop the packets as replays.
-  await reached(near, await two.container("far"));
+  await untilPingable(near, await two.container("far"));
 });
 
 clusterTest("recreates IPsec states after they are flushed", async ({ nodes }) => {
@@ -114,10 +114,10 @@ clusterTest("recreates IPsec states after they are flushed", async ({ nodes }) =
   await one.ok("network", "create", "-d", "overlay", "-o", "encrypted", "secret");
   const near = await one.run("near", "--network", "secret");
   const far = await two.run("far", "--network", "secret");
-  await reached(near, far);
+  await untilPingable(near, far);
   await one.exec("ip", "xfrm", "state", "flush");
-  await reached(near, far);
-  await reached(far, near);
+  await untilPingable(near, far);
+  await untilPingable(far, near);
 });
 
 clusterTest("the routing mesh works on an encrypted network", async ({ nodes: [one, two], outside }) => {

@@ -16,7 +16,7 @@ export const startDocker = (
   > /run/dockerd.log 2>&1 &
 timeout 180 sh -c 'until docker version; do sleep 0.1; done' > /dev/null 2>&1 || { tail /run/dockerd.log >&2; false; }`;
 /** Returns a script that signals dockerd and waits for it to exit, so that a new one can start. */
-export const endDocker = (signal: "KILL" | "TERM") => `pid=$(cat /run/docker.pid); kill -s ${signal} $pid
+export const stopDocker = (signal: "KILL" | "TERM") => `pid=$(cat /run/docker.pid); kill -s ${signal} $pid
 timeout 60 sh -c "while [ -e /proc/$pid ]; do sleep 0.1; done"`;
 
 /** Runs a shell command on a node. */
@@ -29,7 +29,7 @@ export async function addDocker(
   node: TestNode,
   release: DockerRelease = newestDocker,
 ): Promise<void> {
-  await shell(lab, node, `echo '${release.folders().join(path.delimiter)}' > ${dockerPath}`);
+  await shell(lab, node, `echo '${release.dirs().join(path.delimiter)}' > ${dockerPath}`);
   await shell(lab, node, `${startDocker()}\ntar -C /var/lib/rootfs -c . | docker import - box`);
   await node.ok("engine", "add", "docker");
 }

@@ -10,7 +10,7 @@ export const noteTable = new ClusterTable({
   name: "notes",
   schema: recordOf({ text: z.string(), expires: z.number() }),
   audience: "all nodes",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 /** A node posts its note with `managers.call(postNote, { Text })`. */
@@ -32,7 +32,7 @@ export const noteFeature: ClusterFeature = {
   leaderJobs: ({ store, clock }) => [
     {
       name: "old notes",
-      pauseMs: 10_000,
+      delayMs: 10_000,
       run: () =>
         store.transact((transaction) => {
           for (const [node, { expires }] of noteTable.entries(transaction))

@@ -5,16 +5,16 @@ import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { WeftProcess } from "../cli/weft-program.ts";
 import { until } from "../e2e/until.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { nginxImage, postgresImage, redisImage, shopImage } from "../peers/debian-images.ts";
-import { registryLogin, TestRegistry } from "../peers/registry.ts";
-import { type ClusterScene, outsideAddresses } from "./test-cluster.ts";
-import { fetched, runningTasks, settled, startLoad } from "./test-services.ts";
+import { registryCreds, TestRegistry } from "../peers/registry.ts";
+import { type ClusterFixture, outsideAddresses } from "./test-cluster.ts";
+import { httpGet, runningTasks, settled, startLoad } from "./test-services.ts";
 
 /** A user logged in to a registry, working in a copy of an example directory. */
 export interface ExampleUser {
   readonly registry: TestRegistry;
-  readonly folder: string;
+  readonly dir: string;
   /** Runs `weft` on the manager and asserts success. Returns stdout followed by stderr. */
   weft(args: readonly string[], env?: NodeJS.ProcessEnv): Promise<string>;
   /** Writes the Compose override `test.yaml`, since tests can't pull the examples' Docker Hub images. */
@@ -24,7 +24,7 @@ export interface ExampleUser {
 /** Runs `work` with a registry that the nodes trust. */
 export async function withExample(
   name: string,
-  { nodes, outside }: ClusterScene,
+  { nodes, outside }: ClusterFixture,
   work: (user: ExampleUser) => Promise<void>,
 ): Promise<void> {
   const registry = new TestRegistry(outside.netns, outsideAddresses.ipv4);
@@ -32,23 +32,23 @@ export async function withExample(
     await outside.exec("ip", "link", "set", "lo", "up"); // images are pushed from the registry host
     await registry.start();
     for (const { pid } of nodes) registry.trustOn(`/proc/${pid}/root`);
-    const folder = join(registry.folder, name);
-    cpSync(join(repositoryFolder(), "examples", name), folder, { recursive: true });
+    const dir = join(registry.dir, name);
+    cpSync(join(repositoryDir(), "examples", name), dir, { recursive: true });
     const weft: ExampleUser["weft"] = async (args, env) => {
       const socket = `/proc/${nodes[0].pid}/root/run/weft/weft.sock`;
       const { status, stdout, stderr } = await new WeftProcess(socket, args, {
-        cwd: folder,
-        env: { HOME: folder, ...env },
+        cwd: dir,
+        env: { HOME: dir, ...env },
       }).end();
       assert.equal(status, 0, `weft ${args.join(" ")}: ${stderr}`);
       return stdout + stderr;
     };
-    await weft(["login", "-u", registryLogin.user, "-p", registryLogin.password, registry.host]);
+    await weft(["login", "-u", registryCreds.user, "-p", registryCreds.password, registry.host]);
     await work({
       registry,
-      folder,
+      dir,
       weft,
-      override: (file) => writeFileSync(join(folder, "test.yaml"), JSON.stringify(file)),
+      override: (file) => writeFileSync(join(dir, "test.yaml"), JSON.stringify(file)),
     });
   } finally {
     await registry.stop();
@@ -58,22 +58,22 @@ export async function withExample(
 /** Pushes the examples/shop images. Returns a function that deploys it with a given DB password. */
 export async function prepareShop({
   registry,
-  folder,
+  dir,
   weft,
   override,
 }: ExampleUser): Promise<(password: string) => Promise<string>> {
-  const quickly = { deploy: { update_config: { monitor: "0s" } } };
+  const noMonitor = { deploy: { update_config: { monitor: "0s" } } };
   override({
     services: {
       proxy: { image: await registry.push("nginx:1", nginxImage()) },
-      app: quickly,
-      db: { image: await registry.push("postgres:1", postgresImage()), ...quickly },
+      app: noMonitor,
+      db: { image: await registry.push("postgres:1", postgresImage()), ...noMonitor },
       cache: { image: await registry.push("redis:1", redisImage()) },
     },
   });
   const APP_IMAGE = await registry.push("shop:latest", shopImage(1));
   return (password: string) => {
-    writeFileSync(join(folder, "db_password"), `${password}\n`);
+    writeFileSync(join(dir, "db_password"), `${password}\n`);
     return weft(
       ["stack", "deploy", "-q", "--with-registry-auth", "-c", "compose.yaml", "-c", "test.yaml", "shop"],
       { APP_IMAGE },
@@ -82,20 +82,20 @@ export async function prepareShop({
 }
 
 /** Runs examples/shop under load through an update, a secret rotation, a rollback and a node drain. */
-export function liveWithShop(scene: ClusterScene): Promise<void> {
-  const { lab, nodes, outside } = scene;
+export function runShopScenario(fixture: ClusterFixture): Promise<void> {
+  const { lab, nodes, outside } = fixture;
   const [one, two, three] = nodes;
-  return withExample("shop", scene, async (user) => {
+  return withExample("shop", fixture, async (user) => {
     const { registry, weft } = user;
     const deploy = await prepareShop(user);
     const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
     const starts = async (version: number) => {
       let page = "";
-      const isWhole = async () => {
-        page = await fetched(outside, urls[0] ?? "");
+      const isReady = async () => {
+        page = await httpGet(outside, urls[0] ?? "");
         return new RegExp(`^shop ${version}: \\d+ starts, \\d+ visitors$`).test(page);
       };
-      await until(`version ${version} is connected to the database and cache`, isWhole, () => page);
+      await until(`version ${version} is connected to the database and cache`, isReady, () => page);
       return Number(page.split(" ")[2]);
     };
 
@@ -133,29 +133,29 @@ export function liveWithShop(scene: ClusterScene): Promise<void> {
       readFileSync(`/proc/${two.pid}/root/var/lib/weft/run/secrets/${database}/0`, "utf8"),
       "first-password\n",
     );
-    const traces = [
+    const sensitive = [
       "first-password",
       btoa("first-password\n").slice(0, 16),
       btoa("ann:secret"),
       '"Password"',
     ];
     for (const { name, pid } of [two, three]) {
-      const places = [join(lab.folder, "nodes", name, "weft"), `/proc/${pid}/root/run/weft/daemon.log`];
+      const paths = [join(lab.dir, "nodes", name, "weft"), `/proc/${pid}/root/run/weft/daemon.log`];
       const search = 'grep -rlF -D skip --exclude-dir=images "$@" || true';
       assert.equal(
-        execFileSync("sh", ["-c", search, "", ...traces.flatMap((text) => ["-e", text]), ...places], {
+        execFileSync("sh", ["-c", search, "", ...sensitive.flatMap((text) => ["-e", text]), ...paths], {
           encoding: "utf8",
         }),
         "",
       );
     }
-    const told = await Promise.all(
+    const outputs = await Promise.all(
       [
         ["service", "inspect", "shop_db"],
         ["secret", "inspect", "shop_db_password"],
       ].map((args) => weft(args)),
     );
-    for (const text of traces) assert.ok(!told.join().includes(text), text);
+    for (const text of sensitive) assert.ok(!outputs.join().includes(text), text);
 
     await weft(["stack", "rm", "shop"]);
     assert.equal(await weft(["secret", "ls", "-q"]), "");

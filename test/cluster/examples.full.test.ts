@@ -3,25 +3,28 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { until } from "../e2e/until.ts";
-import { condaFolder } from "../peers/conda.ts";
+import { condaDir } from "../peers/conda.ts";
 import { nginxImage, traefikImage } from "../peers/debian-images.ts";
 import { startServer } from "../peers/programs.ts";
 import { makeCertificate } from "../peers/registry.ts";
-import { liveWithShop, withExample } from "./example-stacks.ts";
-import { clusterTests, outsideAddresses, type TestPlace } from "./test-cluster.ts";
-import { fetched, runningTasks } from "./test-services.ts";
+import { runShopScenario, withExample } from "./example-stacks.ts";
+import { clusterTests, type LabNetns, outsideAddresses } from "./test-cluster.ts";
+import { httpGet, runningTasks } from "./test-services.ts";
 
 const clusterTest = clusterTests();
 
-clusterTest("the shop drops no requests during update, secret rotation, rollback or drain", async (scene) => {
-  await liveWithShop(scene);
-  assert.equal(await scene.nodes[1].ok("volume", "ls", "-q"), "shop_data");
-});
+clusterTest(
+  "the shop drops no requests during update, secret rotation, rollback or drain",
+  async (fixture) => {
+    await runShopScenario(fixture);
+    assert.equal(await fixture.nodes[1].ok("volume", "ls", "-q"), "shop_data");
+  },
+);
 
 /** Starts Pebble, Let's Encrypt's ACME test server, with DNS that resolves every name to `address`. */
-async function startAcme({ netns }: TestPlace, folder: string, address: string) {
-  const at = (name: string) => join(folder, name);
-  makeCertificate(folder, "acme", outsideAddresses.ipv4);
+async function startAcme({ netns }: LabNetns, dir: string, address: string) {
+  const at = (name: string) => join(dir, name);
+  makeCertificate(dir, "acme", outsideAddresses.ipv4);
   const pebble = {
     ...{
       listenAddress: `${outsideAddresses.ipv4}:14000`,
@@ -34,13 +37,13 @@ async function startAcme({ netns }: TestPlace, folder: string, address: string) 
   writeFileSync(at("pebble.json"), JSON.stringify({ pebble }));
   const onlyDns = ["-http01", "", "-https01", "", "-tlsalpn01", "", "-defaultIPv6", ""];
   // Disable the delays and random nonce rejections that Pebble injects by default.
-  const quickly = ["PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"];
+  const pebbleEnv = ["PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0"];
   const servers = [
     await startServer(netns, "pebble-challtestsrv", [...onlyDns, "-defaultIPv4", address], "Starting"),
     await startServer(
       netns,
       "env",
-      [...quickly, "pebble", "-config", at("pebble.json"), "-dnsserver", "127.0.0.1:8053"],
+      [...pebbleEnv, "pebble", "-config", at("pebble.json"), "-dnsserver", "127.0.0.1:8053"],
       "directory available",
     ),
   ];
@@ -49,11 +52,11 @@ async function startAcme({ netns }: TestPlace, folder: string, address: string) 
 
 clusterTest(
   "stock Traefik gets a certificate, drops no requests in an update, and survives a daemon restart",
-  async (scene) => {
-    const { lab, nodes, outside } = scene;
+  async (fixture) => {
+    const { lab, nodes, outside } = fixture;
     const [one, two] = nodes;
-    await withExample("front-door", scene, async ({ registry, folder, weft, override }) => {
-      const stopAcme = await startAcme(outside, folder, two.ipv4);
+    await withExample("front-door", fixture, async ({ registry, dir, weft, override }) => {
+      const stopAcme = await startAcme(outside, dir, two.ipv4);
       try {
         override({
           services: {
@@ -91,7 +94,7 @@ clusterTest(
           );
         assert.doesNotMatch(await deploy("shop.example.org"), /warning/);
 
-        const root = join(folder, "root.crt");
+        const root = join(dir, "root.crt");
         const curl = ["--silent", "--show-error", "--fail", "--noproxy", "*", "--max-time", "20"];
         writeFileSync(
           root,
@@ -185,7 +188,7 @@ clusterTest(
       ],
       ...[
         "-v",
-        `${join(condaFolder("prometheus"), "bin/prometheus")}:/prometheus`,
+        `${join(condaDir("prometheus"), "bin/prometheus")}:/prometheus`,
         ..."--rootfs / /prometheus --config.file=/prometheus.yml".split(" "),
       ],
     );
@@ -196,7 +199,7 @@ clusterTest(
     ] as const) {
       let answer = "";
       const isFound = async () => {
-        answer = await fetched(
+        answer = await httpGet(
           outside,
           `http://${one.ipv4}:9090/api/v1/query?query=${encodeURIComponent(`count(${query})`)}`,
         );

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { installNameServers, shellOn, startOn, startResolved } from "./node-programs.ts";
 import { clusterTests, type TestNode } from "./test-cluster.ts";
-import { fetched, settled, webServer } from "./test-services.ts";
+import { httpGet, settled, webServer } from "./test-services.ts";
 
 const clusterTest = clusterTests();
 
@@ -60,11 +60,11 @@ clusterTest(
     assert.deepEqual([stdout, stderr], ["app.weft.internal\n", ""]);
     const url = "http://shop_web.app.weft.internal/";
     for (const args of [`-4 ${url}`, `-6 ${url}`]) await untilFetched(worker, args, tasks);
-    const ask = (args: string) => shellOn(worker, `dig +short ${args}`);
-    assert.equal((await ask("tasks.shop_web.app.weft.internal")).split("\n").length, 2);
-    assert.equal(await ask("AAAA alias.app.weft.internal"), box.address("ipv6"));
-    assert.equal(await ask("+tcp @127.0.0.77 -p 153 box.app.weft.internal"), box.address("ipv4"));
-    assert.equal(await ask("db.other.weft.internal"), "");
+    const dig = (args: string) => shellOn(worker, `dig +short ${args}`);
+    assert.equal((await dig("tasks.shop_web.app.weft.internal")).split("\n").length, 2);
+    assert.equal(await dig("AAAA alias.app.weft.internal"), box.address("ipv6"));
+    assert.equal(await dig("+tcp @127.0.0.77 -p 153 box.app.weft.internal"), box.address("ipv4"));
+    assert.equal(await dig("db.other.weft.internal"), "");
     assert.match(await worker.ok("network", "ls"), / app +overlay +global +true/);
     assert.equal(await namesFinding(worker), "ok");
     assert.deepEqual(await worker.client.drift(), []);
@@ -73,7 +73,7 @@ clusterTest(
     assert.match(await lab.ok("exec", worker.name, ...onHost, "wget", "-qO-", url), /^shop_web\./);
 
     // An external host can't resolve the names or reach the VIP, even if it routes through the node.
-    const vip = await ask("shop_web.app.weft.internal");
+    const vip = await dig("shop_web.app.weft.internal");
     await outside.exec("ip", "route", "add", vip, "via", worker.ipv4);
     await assert.rejects(outside.exec("curl", "--noproxy", "*", "-s", "--max-time", "1", `http://${vip}/`));
     await assert.rejects(
@@ -140,9 +140,9 @@ clusterTest(
     await apply("");
     assert.equal(await curl(worker, `http://${vip}/`), "");
     const warning = (await worker.weft("network", "expose", "app")).stderr;
-    const [, own] = /the policies of network app .* (\S+)\n$/.exec(warning) ?? assert.fail(warning);
-    await apply(`{from: [{cidr: ${own}/32}]}`);
-    assert.equal(await fetched(worker, `http://${vip}/`), tasks[0]?.Name);
+    const [, hostIp] = /the policies of network app .* (\S+)\n$/.exec(warning) ?? assert.fail(warning);
+    await apply(`{from: [{cidr: ${hostIp}/32}]}`);
+    assert.equal(await httpGet(worker, `http://${vip}/`), tasks[0]?.Name);
     await manager.ok("policy", "rm", "closed");
 
     await worker.remove();

@@ -6,7 +6,7 @@ import { isWeftError } from "../../src/core/index.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { seededBelow } from "../seeded-random.ts";
-import { type ClusterScene, clusterTests, type TestContainer, type TestNode } from "./test-cluster.ts";
+import { type ClusterFixture, clusterTests, type TestContainer, type TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -15,18 +15,18 @@ const clusterTest = clusterTests();
 /** Maximum time for all nodes to converge after a fault. */
 const settledMs = 30_000;
 /** Maximum number of containers per node. */
-const containersOfNode = 17;
+const containersPerNode = 17;
 /** Number of container creations and removals during each fault. */
-const manyChanges = 50;
+const changesPerFault = 50;
 
 /** Errors that are expected while a daemon or the manager is down. */
 const expected = ["DAEMON_UNREACHABLE", "RESPONSE_LOST", "MANAGER_UNREACHABLE"] as const;
 
 const namesOn = (node: TestNode) =>
-  Array.from({ length: containersOfNode }, (_, number) => `box${number}-${node.name}`);
+  Array.from({ length: containersPerNode }, (_, number) => `box${number}-${node.name}`);
 
 /** Randomly creates and removes bare sandboxes on all nodes until {@link end} is called. */
-class Bustle {
+class Churn {
   readonly #stop = new AbortController();
   readonly #work: Promise<unknown>;
   #changes = 0;
@@ -36,9 +36,9 @@ class Bustle {
     this.#work.catch(() => {}); // end() rethrows
   }
 
-  /** Waits for {@link manyChanges} more changes. */
-  async goesOn(): Promise<void> {
-    const last = this.#changes + manyChanges;
+  /** Waits for {@link changesPerFault} more changes. */
+  async progress(): Promise<void> {
+    const last = this.#changes + changesPerFault;
     await Promise.race([
       this.#work,
       until("enough containers have been created and removed", () => this.#changes >= last),
@@ -55,7 +55,7 @@ class Bustle {
     const names = namesOn(node);
     while (!this.#stop.signal.aborted)
       try {
-        await change(node, names[below(names.length)] ?? "");
+        await toggle(node, names[below(names.length)] ?? "");
         this.#changes++;
       } catch (error) {
         if (!expected.some((code) => isWeftError(error, code))) throw error;
@@ -65,7 +65,7 @@ class Bustle {
 }
 
 /** Creates the container, or removes it if it exists. */
-async function change({ client }: TestNode, Name: string): Promise<void> {
+async function toggle({ client }: TestNode, Name: string): Promise<void> {
   try {
     await client.createContainer({ Name, Networks: [{ Network: "app" }] });
   } catch (error) {
@@ -75,7 +75,7 @@ async function change({ client }: TestNode, Name: string): Promise<void> {
 }
 
 /** Resolves every possible container name from `from`. Returns sorted `NAME ADDRESS` pairs. */
-async function found(from: TestContainer, nodes: readonly TestNode[]): Promise<readonly string[]> {
+async function resolved(from: TestContainer, nodes: readonly TestNode[]): Promise<readonly string[]> {
   const agent = await from.agent;
   const answers = nodes.flatMap(namesOn).map(async (name) => {
     const { data } = await agent.name(name);
@@ -84,7 +84,7 @@ async function found(from: TestContainer, nodes: readonly TestNode[]): Promise<r
   return (await Promise.all(answers)).flat().sort();
 }
 
-/** Returns the containers that actually exist, in the same format as {@link found}. */
+/** Returns the containers that actually exist, in the same format as {@link resolved}. */
 async function existing(nodes: readonly TestNode[]): Promise<readonly string[]> {
   const networks = await Promise.all(nodes.map(({ client }) => client.network("app")));
   return networks
@@ -95,7 +95,7 @@ async function existing(nodes: readonly TestNode[]): Promise<readonly string[]> 
 }
 
 /** Snapshots the node's links, static neighbors, nftables rules and network namespaces. */
-async function traces(node: TestNode): Promise<readonly string[]> {
+async function kernelState(node: TestNode): Promise<readonly string[]> {
   const commands = [
     ["ip", "-brief", "link"],
     ["ip", "neighbour", "show", "nud", "permanent"],
@@ -106,32 +106,32 @@ async function traces(node: TestNode): Promise<readonly string[]> {
 }
 
 /** Registers a test that the cluster converges despite `fault`, which may stay in effect throughout. */
-function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) => Promise<void>): void {
-  clusterTest(name, async (scene) => {
-    const { lab, nodes } = scene;
+function faultTest(name: string, fault: (fixture: ClusterFixture, churn: Churn) => Promise<void>): void {
+  clusterTest(name, async (fixture) => {
+    const { lab, nodes } = fixture;
     const [one, two, three] = nodes;
-    const before = await Promise.all(nodes.map(traces));
+    const before = await Promise.all(nodes.map(kernelState));
     await one.ok("network", "create", "-d", "overlay", "app");
-    const asking = [await one.run("asks1", "--network", "app"), await two.run("asks2", "--network", "app")];
-    const bustle = new Bustle(nodes);
+    const clients = [await one.run("asks1", "--network", "app"), await two.run("asks2", "--network", "app")];
+    const churn = new Churn(nodes);
     try {
-      await bustle.goesOn();
-      await fault(scene, bustle);
+      await churn.progress();
+      await fault(fixture, churn);
     } finally {
-      await bustle.end();
+      await churn.end();
     }
 
     const end = Date.now();
-    asking.push(await three.run("asks3", "--network", "app"));
+    clients.push(await three.run("asks3", "--network", "app"));
     const all = await existing(nodes);
     const addresses = all.map((one) => one.split(" ")[1]);
     assert.equal(new Set(addresses).size, addresses.length, `an address was allocated twice: ${all}`);
-    for (const from of asking) {
+    for (const from of clients) {
       let last: readonly string[] = [];
       await until(
         `${from.name} resolves exactly ${all}`,
         async () => {
-          last = await found(from, nodes);
+          last = await resolved(from, nodes);
           return last.join() === all.join();
         },
         () => last.join(),
@@ -146,51 +146,51 @@ function faultTest(name: string, fault: (scene: ClusterScene, bustle: Bustle) =>
     for (const { client } of nodes)
       for (const { Name } of await client.containers({ all: true })) await client.removeContainer(Name);
     // Retry: after packet loss, TCP backoff can exceed the manager's wait for a node to release addresses.
-    let refusal = "";
+    let stderr = "";
     await until(
       "the network is removed",
       async () => {
-        refusal = (await one.weft("network", "rm", "app")).stderr;
-        return refusal === "";
+        stderr = (await one.weft("network", "rm", "app")).stderr;
+        return stderr === "";
       },
-      () => refusal,
+      () => stderr,
     );
     for (const [i, node] of nodes.entries())
       await until(
         `the kernel state of ${node.name} is restored`,
-        async () => (await traces(node)).join() === before[i]?.join(),
+        async () => (await kernelState(node)).join() === before[i]?.join(),
       );
   });
 }
 
-faultTest("converges after each daemon is killed in turn", async ({ lab, nodes }, bustle) => {
+faultTest("converges after each daemon is killed in turn", async ({ lab, nodes }, churn) => {
   for (const { name } of nodes) {
     await lab.ok("kill", name);
     await lab.ok("start", name);
   }
-  await bustle.goesOn();
+  await churn.progress();
 });
 
 for (const percent of [10, 30])
-  faultTest(`converges with ${percent}% packet loss between two nodes`, async ({ lab, nodes }, bustle) => {
+  faultTest(`converges with ${percent}% packet loss between two nodes`, async ({ lab, nodes }, churn) => {
     await lab.ok("loss", nodes[0].name, nodes[2].name, `${percent}%`);
-    await bustle.goesOn();
+    await churn.progress();
   });
 
-faultTest("converges after a network partition", async ({ lab, nodes: [one, two, three] }, bustle) => {
+faultTest("converges after a network partition", async ({ lab, nodes: [one, two, three] }, churn) => {
   for (const { name } of [one, two]) await lab.ok("cut", name, three.name);
   await until(
     "the manager marks the node down",
     async () => (await one.client.node(three.name)).Status === "down",
   );
-  await bustle.goesOn();
+  await churn.progress();
   await lab.ok("heal");
 });
 
-faultTest("converges after all daemons restart", async ({ nodes, lab }, bustle) => {
+faultTest("converges after all daemons restart", async ({ nodes, lab }, churn) => {
   await Promise.all(nodes.map(({ name }) => lab.ok("exec", name, "weft", "down")));
   await Promise.all(nodes.map(({ name }) => lab.ok("start", name)));
-  await bustle.goesOn();
+  await churn.progress();
 });
 
 clusterTest(

@@ -7,7 +7,7 @@ import type { Audience } from "../../src/cluster/cluster-table.ts";
 import { type ClusterFeature, ClusterTable } from "../../src/cluster/index.ts";
 import { tablesWith } from "../../src/cluster/manager/tables.ts";
 import { RecordChanges } from "../../src/cluster/protocol.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { noteFeature, noteTable, postNote } from "./example-feature.ts";
 import { MemoryCluster } from "./node/memory-cluster.ts";
 import type { MemoryHost } from "./node/memory-host.ts";
@@ -48,19 +48,19 @@ test("the example feature replicates notes to all nodes and expires them on the 
 test("replicates a table only to its audience, triggers jobs on change, and reports failing jobs", async () => {
   const table = (name: string, audience: Audience) =>
     new ClusterTable({ name, schema: z.number(), audience });
-  const [secret, own] = [table("secret", "managers"), table("own", "one node")];
+  const [secret, perNode] = [table("secret", "managers"), table("own", "one node")];
   const feature: ClusterFeature = {
-    tables: [secret, own],
+    tables: [secret, perNode],
     leaderJobs: ({ store }) => [
       {
         name: "count",
-        pauseMs: 3_600_000,
+        delayMs: 3_600_000,
         watches: [secret],
         run: async () => assert.ok(secret.list(store).length === 0, "it is no secret"),
       },
     ],
     nodeJobs: ({ records }) => [
-      { name: "look", run: async () => assert.ok(records.all(own).size === 0, "it is mine") },
+      { name: "look", run: async () => assert.ok(records.all(perNode).size === 0, "it is mine") },
     ],
   };
   const { cluster, manager, one } = await clusterWith([feature]);
@@ -72,12 +72,12 @@ test("replicates a table only to its audience, triggers jobs on change, and repo
   });
   const { store } = manager.node.manager;
   await assert.rejects(
-    store.transact((transaction) => own.put(transaction, one.node.records.joined.node, 1)),
+    store.transact((transaction) => perNode.put(transaction, one.node.records.joined.node, 1)),
     /a node's id and a slash/,
   );
   const key = `${one.node.records.joined.node}/x`;
   await store.transact((transaction) => {
-    for (const each of [secret, own]) each.put(transaction, key, 1);
+    for (const each of [secret, perNode]) each.put(transaction, key, 1);
   });
   await cluster.time.run(100);
   assert.deepEqual([...sent], ["own to host2"]);
@@ -92,19 +92,19 @@ test("rejects duplicate table names", () => {
 });
 
 test("the example in CONTRIBUTING.md matches example-feature.ts", () => {
-  const read = (path: string) => readFileSync(join(repositoryFolder(), path), "utf8");
+  const read = (path: string) => readFileSync(join(repositoryDir(), path), "utf8");
   const example = read("test/cluster/example-feature.ts");
   assert.ok(read("CONTRIBUTING.md").includes(example.slice(example.indexOf("const lifetimeMs"))));
 });
 
 test("src/cluster contains no references to services", () => {
-  const folder = join(repositoryFolder(), "src/cluster");
-  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) =>
+  const dir = join(repositoryDir(), "src/cluster");
+  const files = readdirSync(dir, { recursive: true, encoding: "utf8" }).filter((file) =>
     file.endsWith(".ts"),
   );
   assert.ok(files.length > 0);
   assert.deepEqual(
-    files.filter((file) => /service/i.test(readFileSync(join(folder, file), "utf8"))),
+    files.filter((file) => /service/i.test(readFileSync(join(dir, file), "utf8"))),
     [],
   );
 });

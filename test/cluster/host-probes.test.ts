@@ -5,7 +5,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { test } from "node:test";
 import { HostProbes, type ProbeResult, probeHost } from "../../src/cluster/host-probes.ts";
 import { newId, parseAddress, systemRandom } from "../../src/core/index.ts";
-import { answersEcho } from "../../src/kernel/index.ts";
+import { canPing } from "../../src/kernel/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 
 const address = parseAddress("127.0.0.1");
@@ -37,10 +37,10 @@ test("treats a host with a full accept queue as alive, and one that drops all pa
       "nft",
       "add table inet t; add chain inet t in { type filter hook input priority 0; policy drop; }",
     );
-    const parts = { clock: { sleep: async () => {} }, random: systemRandom };
-    for (const own of ["127.0.0.1", "::1"].map(parseAddress))
+    const deps = { clock: { sleep: async () => {} }, random: systemRandom };
+    for (const loopback of ["127.0.0.1", "::1"].map(parseAddress))
       assert.deepEqual(
-        [await answersEcho(own, parts), await cut.run(() => answersEcho(own, parts))],
+        [await canPing(loopback, deps), await cut.run(() => canPing(loopback, deps))],
         [true, false],
       );
   });
@@ -66,7 +66,7 @@ test("resets the connection-refused timer on any other probe result", async () =
   ] as const;
   for (const [time, next, expected] of steps)
     assert.equal(await refusedSince(time, next), expected, `at ${time}`);
-  probes.forgetRefusals("host");
+  probes.clearRefused("host");
   assert.equal(await refusedSince(61_000, "refused"), 61_000);
 });
 

@@ -6,11 +6,11 @@ import { until } from "../e2e/until.ts";
 import { busyboxLayer, imageOf } from "../images/hand-made-image.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { type DockerRelease, versionOf } from "../peers/docker-releases.ts";
-import { registryLogin } from "../peers/registry.ts";
+import { registryCreds } from "../peers/registry.ts";
 import { checkExec, checkForward, echoTask } from "./channel-steps.ts";
 import { addDocker, addPodman, type PodmanRelease, shell, startPodmanApi } from "./engines.ts";
 import { withExample } from "./example-stacks.ts";
-import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
+import { type ClusterFixture, clusterTests, outsideAddresses, type TestNode } from "./test-cluster.ts";
 import { checkFailureReasons } from "./test-services.ts";
 
 /** A container engine installed on lab nodes. */
@@ -64,34 +64,37 @@ export function imageServiceTests(engine: TestEngine): void {
     "three replicas are reachable through the routing mesh and the VIP": threeReplicas,
     "a task is running only while its health check passes": healthChecks,
     "applies service options to tasks": options,
-    "supports IPv6 host ports, a hostname equal to the service name, and --host entries": ownNamesAndPorts,
+    "supports IPv6 host ports, a hostname equal to the service name, and --host entries": hostPortAndNames,
     "runs a digest-pinned private image with a secret and a volume": privateImage,
-    "runs an image that exists only in the engine": imageOfEngine,
+    "runs an image that exists only in the engine": engineOnlyImage,
     "reports why a task failed to start": failedStarts,
     "only unused images that weft pulled are garbage-collected": garbageCollection,
-    "a failed task reports the cause": ({ nodes }: ClusterScene) =>
+    "a failed task reports the cause": ({ nodes }: ClusterFixture) =>
       checkFailureReasons(nodes[0], ["box"], {
         reportsOom: engine.program !== "podman" || engine.version !== "4",
       }),
-    "exec and port-forward reach a task on another node": channels,
+    "exec and port-forward reach a task on another node": execAndForward,
   };
   for (const [name, work] of Object.entries(tests))
-    clusterTest(`${engine.program} ${engine.version}: ${name}`, async (scene) => {
-      added ??= Promise.all(scene.nodes.map((node) => engine.add(scene.lab, node)));
+    clusterTest(`${engine.program} ${engine.version}: ${name}`, async (fixture) => {
+      added ??= Promise.all(fixture.nodes.map((node) => engine.add(fixture.lab, node)));
       await added;
       // Tasks are only scheduled on ready nodes.
       await until("all nodes are ready", async () =>
-        (await scene.nodes[0].client.nodes()).every(({ Status }) => Status === "ready"),
+        (await fixture.nodes[0].client.nodes()).every(({ Status }) => Status === "ready"),
       );
       try {
-        await work(scene, engine);
+        await work(fixture, engine);
       } finally {
-        await removeServices(scene, engine);
+        await removeServices(fixture, engine);
       }
     });
 }
 
-async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }: TestEngine): Promise<void> {
+async function threeReplicas(
+  { lab, nodes, outside }: ClusterFixture,
+  { program }: TestEngine,
+): Promise<void> {
   const [one, two] = nodes;
   await one.ok("network", "create", "-d", "overlay", "mynet");
   const frontend = "--replicas 3 --name frontend --network mynet --publish 8080:80/tcp".split(" ");
@@ -129,11 +132,11 @@ async function threeReplicas({ lab, nodes, outside }: ClusterScene, { program }:
   assert.equal(stderr.match(/ \| warned$/gm)?.length, 3, stderr);
 }
 
-async function privateImage(scene: ClusterScene, { program }: TestEngine): Promise<void> {
-  const [one, two] = scene.nodes;
-  await withExample("shop", scene, async ({ registry, weft }) => {
-    const made = imageOf([busyboxLayer(), [{ name: "data/" }, { name: "data/seed" }]]);
-    const image = await registry.push("private:1", made);
+async function privateImage(fixture: ClusterFixture, { program }: TestEngine): Promise<void> {
+  const [one, two] = fixture.nodes;
+  await withExample("shop", fixture, async ({ registry, weft }) => {
+    const built = imageOf([busyboxLayer(), [{ name: "data/" }, { name: "data/seed" }]]);
+    const image = await registry.push("private:1", built);
     await one.client.createSecret({ Name: "key", Data: btoa("hush") });
     const settings = [
       ...["--name", "private", "--constraint", "node.hostname==node2", "--with-registry-auth"],
@@ -144,28 +147,29 @@ async function privateImage(scene: ClusterScene, { program }: TestEngine): Promi
         "type=volume,source=kept,target=/data,volume-label=a=b",
       ],
     ];
-    const tell = "echo $(stat -c %u:%a /run/secrets/key) $(cat /run/secrets/key) $(ls /data); exec sleep 999";
-    assert.doesNotMatch(await weft([...create, ...settings, image, "sh", "-c", tell]), /warning/);
+    const script =
+      "echo $(stat -c %u:%a /run/secrets/key) $(cat /run/secrets/key) $(ls /data); exec sleep 999";
+    assert.doesNotMatch(await weft([...create, ...settings, image, "sh", "-c", script]), /warning/);
     assert.equal(
       (await one.client.service("private")).Spec.Container.Command.Image,
-      `${image}@${made.digest}`,
+      `${image}@${built.digest}`,
     );
     assert.match(await one.ok("service", "logs", "private"), /\| 7:400 hush seed$/);
-    assert.equal(await shell(scene.lab, two, `${program} volume ls -q --filter label=a=b`), "kept");
+    assert.equal(await shell(fixture.lab, two, `${program} volume ls -q --filter label=a=b`), "kept");
   });
 }
 
 /** Calls the engine directly, because the daemon waits an hour before removing an image. */
-async function garbageCollection(scene: ClusterScene, { program }: TestEngine): Promise<void> {
-  const [one] = scene.nodes;
-  const run = (args: string) => shell(scene.lab, one, `${program} ${args}`);
+async function garbageCollection(fixture: ClusterFixture, { program }: TestEngine): Promise<void> {
+  const [one] = fixture.nodes;
+  const run = (args: string) => shell(fixture.lab, one, `${program} ${args}`);
   const api =
     program === "docker"
       ? new EngineApi(`/proc/${one.pid}/root/run/docker.sock`)
       : new EngineApi(`/proc/${one.pid}/root/run/podman/podman.sock`, "Podman");
   const images = new EngineTaskImages(api, new MemoryStore());
-  await withExample("shop", scene, async ({ registry }) => {
-    const login = { Registry: registry.host, Username: registryLogin.user, Password: registryLogin.password };
+  await withExample("shop", fixture, async ({ registry }) => {
+    const login = { Registry: registry.host, Username: registryCreds.user, Password: registryCreds.password };
     const pull = (name: string) => images.pull(name, login, new AbortController().signal);
     const contents = new Map<string, string>();
     const push = async (content: string, repository = "gc") => {
@@ -201,7 +205,10 @@ async function garbageCollection(scene: ClusterScene, { program }: TestEngine): 
 }
 
 /** Podman images have to be imported with `weft image load`. */
-async function imageOfEngine({ lab, nodes: [one] }: ClusterScene, { program }: TestEngine): Promise<void> {
+async function engineOnlyImage(
+  { lab, nodes: [one] }: ClusterFixture,
+  { program }: TestEngine,
+): Promise<void> {
   for (const word of ["first", "second"]) {
     await shell(
       lab,
@@ -213,7 +220,7 @@ async function imageOfEngine({ lab, nodes: [one] }: ClusterScene, { program }: T
   }
 }
 
-async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promise<void> {
+async function hostPortAndNames({ nodes: [one], outside }: ClusterFixture): Promise<void> {
   await one.ok("network", "create", "-d", "overlay", "named");
   const nextSubnet = async () => {
     await one.ok("network", "create", "-d", "overlay", "next");
@@ -223,9 +230,9 @@ async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promis
   };
   const free = await nextSubnet();
   assert.equal(await nextSubnet(), free);
-  const machines = ["--host", `far:${free.replace("0/24", "5")}`];
+  const extraHosts = ["--host", `far:${free.replace("0/24", "5")}`];
   const db = "--name db --hostname db --network named -p published=8086,target=80,mode=host".split(" ");
-  await one.ok(...create, ...db, ...machines, ...onFirstNode, "box", "sh", "-c", server);
+  await one.ok(...create, ...db, ...extraHosts, ...onFirstNode, "box", "sh", "-c", server);
   const page = outside.exec(
     "timeout",
     "10",
@@ -241,7 +248,7 @@ async function ownNamesAndPorts({ nodes: [one], outside }: ClusterScene): Promis
   assert.doesNotMatch((await one.weft("doctor")).stdout, /leads to service|lost its network/);
 }
 
-async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEngine): Promise<void> {
+async function healthChecks({ lab, nodes: [one] }: ClusterFixture, engine: TestEngine): Promise<void> {
   const file = "FROM box\nHEALTHCHECK --interval=500ms --start-period=10m --retries=1 CMD test -e /image";
   await shell(lab, one, `cd $(mktemp -d) && echo '${file}' > Dockerfile && ${engine.build} -t checked .`);
   const times = "--health-interval 500ms --health-start-period 10m --health-retries 1".split(" ");
@@ -263,15 +270,18 @@ async function healthChecks({ lab, nodes: [one] }: ClusterScene, engine: TestEng
   }
 }
 
-async function options({ lab, nodes: [one], outside }: ClusterScene, { program }: TestEngine): Promise<void> {
+async function options(
+  { lab, nodes: [one], outside }: ClusterFixture,
+  { program }: TestEngine,
+): Promise<void> {
   for (const name of ["front", "back"]) await one.ok("network", "create", "-d", "overlay", name);
-  const given = `--name web --network front --network back --env COLOR=red --workdir /tmp --entrypoint sh
+  const flags = `--name web --network front --network back --env COLOR=red --workdir /tmp --entrypoint sh
     -v data:/data -v /var/lib/rootfs/etc:/host:ro --tmpfs /scratch --add-host far:192.0.2.1
     -p published=8081,target=80,mode=host -p 8082:80 box`;
-  await one.ok(...create, ...onFirstNode, ...given.split(/\s+/), "-c", server);
+  await one.ok(...create, ...onFirstNode, ...flags.split(/\s+/), "-c", server);
   const [task] = await one.client.tasks("web");
-  const look = "echo $COLOR $PWD; cat /proc/mounts /etc/hosts";
-  const seen = await shell(lab, one, `${program} exec ${task?.Name} sh -c '${look}'`);
+  const script = "echo $COLOR $PWD; cat /proc/mounts /etc/hosts";
+  const seen = await shell(lab, one, `${program} exec ${task?.Name} sh -c '${script}'`);
   for (const part of [
     /^red \/tmp/,
     / \/data \S+ rw/,
@@ -289,18 +299,18 @@ async function options({ lab, nodes: [one], outside }: ClusterScene, { program }
     );
 }
 
-async function failedStarts({ nodes: [one] }: ClusterScene): Promise<void> {
+async function failedStarts({ nodes: [one] }: ClusterFixture): Promise<void> {
   const cases = [
     ["image", ["localhost:1/missing"], /cannot pull image localhost:1\/missing: .*refused/],
     ["program", ["box", "missing"], /missing.*not found/],
     ["status", ["-p", "80", "box", "sh", "-c", "exit 3"], /exited with code 3/],
   ] as const;
-  for (const [name, words, reason] of cases)
-    assert.match(await one.refusal(...create, "--name", name, ...onFirstNode, ...words), reason);
+  for (const [name, args, reason] of cases)
+    assert.match(await one.fails(...create, "--name", name, ...onFirstNode, ...args), reason);
 }
 
 /** Removes all services and checks that no containers are left behind. */
-async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEngine): Promise<void> {
+async function removeServices({ lab, nodes }: ClusterFixture, { program }: TestEngine): Promise<void> {
   const [{ client }] = nodes;
   for (const { Id } of await client.services()) await client.removeService(Id);
   for (const node of nodes)
@@ -315,7 +325,7 @@ async function removeServices({ lab, nodes }: ClusterScene, { program }: TestEng
     });
 }
 
-async function channels({ nodes: [manager] }: ClusterScene): Promise<void> {
+async function execAndForward({ nodes: [manager] }: ClusterFixture): Promise<void> {
   await manager.ok(...create, "--name", "box", "--constraint", "node.hostname==node2", "box", ...echoTask);
   await checkExec(manager, "box");
   await checkForward(manager, "box");

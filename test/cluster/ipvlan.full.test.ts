@@ -6,6 +6,6 @@ needsKernel("vxlan", "nftables bridge", "ipvlan");
 
 const clusterTest = clusterTests();
 
-clusterTest("each replica on an ipvlan network gets its own address, reachable from the LAN", (scene) =>
-  checkReplicas(scene, "ipvlan"),
+clusterTest("each replica on an ipvlan network gets its own address, reachable from the LAN", (fixture) =>
+  checkReplicas(fixture, "ipvlan"),
 );

@@ -73,9 +73,9 @@ clusterTest(
       "a pod": () => fromPod(`http://${serviceAddress}/`),
       "another host": () => three.exec("busybox", ...fetch, `http://${one.ipv4}:30080/`),
     };
-    for (const [client, ask] of Object.entries(service)) {
+    for (const [client, request] of Object.entries(service)) {
       answers.clear();
-      await until(`${client} has reached both pods`, async () => answers.add(await ask()).size === 2);
+      await until(`${client} has reached both pods`, async () => answers.add(await request()).size === 2);
     }
     assert.equal(await three.exec("busybox", ...fetch, `http://${two.ipv4}:8080/`), "web-2");
 

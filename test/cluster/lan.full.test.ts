@@ -10,11 +10,11 @@ import { needsKernel } from "../needs-kernel.ts";
 import { makeDebianRoot } from "../peers/debian-root.ts";
 import { findProgram } from "../peers/programs.ts";
 import {
-  type ClusterScene,
+  type ClusterFixture,
   clusterTests,
+  type LabNetns,
   type TestContainer,
   type TestNode,
-  type TestPlace,
 } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -48,8 +48,8 @@ const files = {
 };
 
 /** Creates the `ha` network and installs the Debian rootfs on each node. */
-async function prepare({ lab, nodes }: ClusterScene): Promise<void> {
-  const rootOf = ({ name }: TestNode) => join(lab.folder, "nodes", name, "debian");
+async function prepare({ lab, nodes }: ClusterFixture): Promise<void> {
+  const rootOf = ({ name }: TestNode) => join(lab.dir, "nodes", name, "debian");
   const [one, ...others] = nodes;
   if (!existsSync(rootOf(one))) {
     makeDebianRoot(rootOf(one), ["keepalived", "libperl5.36", "avahi-daemon", "avahi-utils"], files);
@@ -89,23 +89,23 @@ async function runDebian(
 }
 
 /** Whether an address replies to a single ping within 0.2 s. */
-function answers(from: TestPlace, address: string): Promise<boolean> {
+function canPing(from: LabNetns, address: string): Promise<boolean> {
   return from.exec("timeout", "0.2", findProgram("busybox"), "ping", "-c", "1", address).then(
     () => true,
     () => false, // a timeout is not an error
   );
 }
 
-async function untilReached(from: TestPlace, addresses: readonly string[]): Promise<void> {
-  await Promise.all(addresses.map((address) => until(`${address} answers`, () => answers(from, address))));
+async function untilReached(from: LabNetns, addresses: readonly string[]): Promise<void> {
+  await Promise.all(addresses.map((address) => until(`${address} answers`, () => canPing(from, address))));
 }
 
 clusterTest(
   "keepalived elects one master and fails over when the master's node is partitioned",
-  async (scene) => {
-    const { lab, nodes } = scene;
+  async (fixture) => {
+    const { lab, nodes } = fixture;
     const [one, two, three] = nodes;
-    await prepare(scene);
+    await prepare(fixture);
     const start = (node: TestNode, name: string) =>
       runDebian(
         node,
@@ -147,9 +147,9 @@ clusterTest(
   },
 );
 
-clusterTest("Avahi discovers a service on another node", async (scene) => {
-  const [one, two] = scene.nodes;
-  await prepare(scene);
+clusterTest("Avahi discovers a service on another node", async (fixture) => {
+  const [one, two] = fixture.nodes;
+  await prepare(fixture);
   const start = (node: TestNode, name: string, then: string) =>
     runDebian(
       node,
@@ -173,42 +173,45 @@ clusterTest("Avahi discovers a service on another node", async (scene) => {
     );
 });
 
-clusterTest("a node that joins the network only for the routing mesh can reach the tasks", async (scene) => {
-  const [one, , three] = scene.nodes;
-  await prepare(scene);
-  const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
-  await one.ok(
-    "service",
-    "create",
-    "--name",
-    "web",
-    "--network",
-    "ha",
-    "-p",
-    "8080:80",
-    "--constraint",
-    `node.hostname==${one.name}`,
-    ...server,
-  );
-  const [task] = Object.values((await one.client.network("ha")).Containers);
-  assert.ok(task !== undefined);
-  for (const [from, address] of [
-    [scene.outside, three.ipv4],
-    [three, "127.0.0.1"],
-  ] as const)
-    await until(
-      `${address} serves`,
-      () =>
-        from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
-          (text) => text.startsWith("root"),
-          () => false,
-        ), // until() retries
+clusterTest(
+  "a node that joins the network only for the routing mesh can reach the tasks",
+  async (fixture) => {
+    const [one, , three] = fixture.nodes;
+    await prepare(fixture);
+    const server = ["--rootfs", "/var/lib/rootfs", "httpd", "-f", "-h", "/etc"];
+    await one.ok(
+      "service",
+      "create",
+      "--name",
+      "web",
+      "--network",
+      "ha",
+      "-p",
+      "8080:80",
+      "--constraint",
+      `node.hostname==${one.name}`,
+      ...server,
     );
-  await untilReached(
-    three,
-    [task.IPv4Address, task.IPv6Address].map((address) => address.replace(/\/.*/, "")),
-  );
-});
+    const [task] = Object.values((await one.client.network("ha")).Containers);
+    assert.ok(task !== undefined);
+    for (const [from, address] of [
+      [fixture.outside, three.ipv4],
+      [three, "127.0.0.1"],
+    ] as const)
+      await until(
+        `${address} serves`,
+        () =>
+          from.exec("curl", "-s", "-m", "1", `http://${address}:8080/passwd`).then(
+            (text) => text.startsWith("root"),
+            () => false,
+          ), // until() retries
+      );
+    await untilReached(
+      three,
+      [task.IPv4Address, task.IPv6Address].map((address) => address.replace(/\/.*/, "")),
+    );
+  },
+);
 
 /** Sends broadcasts as fast as possible for 60 s, or until killed. */
 const floodProgram = `const socket = require("node:dgram").createSocket("udp4");
@@ -225,42 +228,46 @@ setTimeout(process.exit, 60_000);`;
  */
 const floodedFrames = 15_000;
 
-clusterTest("a broadcast flood does not starve control plane traffic or other containers", async (scene) => {
-  const { nodes } = scene;
-  const [one, two, three] = nodes;
-  await prepare(scene);
-  const [far, loud, calm] = [
-    await one.run("far", "--network", "ha"),
-    await two.run("loud", "--network", "ha"),
-    await two.run("calm", "--network", "ha"),
-  ];
-  await three.run("third", "--network", "ha");
-  const health = async () => ({
-    states: (await one.client.nodes()).map(({ Status }) => Status),
-    alive: await Promise.all(
-      nodes.map(async ({ client }) => {
-        const { Endpoints = [] } = await client.network("ha", { verbose: true });
-        return new Set(Endpoints.filter(({ NodeAlive }) => NodeAlive).map(({ Node }) => Node)).size;
-      }),
-    ),
-  });
-  const healthy = { states: ["ready", "ready", "ready"], alive: [3, 3, 3] };
-  await until("all nodes are healthy", async () => isDeepStrictEqual(await health(), healthy));
+clusterTest(
+  "a broadcast flood does not starve control plane traffic or other containers",
+  async (fixture) => {
+    const { nodes } = fixture;
+    const [one, two, three] = nodes;
+    await prepare(fixture);
+    const [far, loud, calm] = [
+      await one.run("far", "--network", "ha"),
+      await two.run("loud", "--network", "ha"),
+      await two.run("calm", "--network", "ha"),
+    ];
+    await three.run("third", "--network", "ha");
+    const health = async () => ({
+      states: (await one.client.nodes()).map(({ Status }) => Status),
+      alive: await Promise.all(
+        nodes.map(async ({ client }) => {
+          const { Endpoints = [] } = await client.network("ha", { verbose: true });
+          return new Set(Endpoints.filter(({ NodeAlive }) => NodeAlive).map(({ Node }) => Node)).size;
+        }),
+      ),
+    });
+    const healthy = { states: ["ready", "ready", "ready"], alive: [3, 3, 3] };
+    await until("all nodes are healthy", async () => isDeepStrictEqual(await health(), healthy));
 
-  loud.start(process.execPath, ["-e", floodProgram], { stdio: "inherit" });
-  const arrived = async () => Number(/eth0:\s*\d+\s+(\d+)/.exec(await far.exec("cat", "/proc/net/dev"))?.[1]);
-  await until("enough flood frames have arrived", async () => {
-    assert.deepEqual(await health(), healthy);
-    return (await arrived()) > floodedFrames;
-  });
-  // These containers have not communicated yet, so they need an ARP broadcast and an NDP multicast.
-  await untilReached(
-    calm,
-    families.map((family) => far.address(family)),
-  );
-  const { stdout } = await two.weft("doctor");
-  assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
-});
+    loud.start(process.execPath, ["-e", floodProgram], { stdio: "inherit" });
+    const arrived = async () =>
+      Number(/eth0:\s*\d+\s+(\d+)/.exec(await far.exec("cat", "/proc/net/dev"))?.[1]);
+    await until("enough flood frames have arrived", async () => {
+      assert.deepEqual(await health(), healthy);
+      return (await arrived()) > floodedFrames;
+    });
+    // These containers have not communicated yet, so they need an ARP broadcast and an NDP multicast.
+    await untilReached(
+      calm,
+      families.map((family) => far.address(family)),
+    );
+    const { stdout } = await two.weft("doctor");
+    assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
+  },
+);
 
 clusterTest(
   "overlay networks keep working after a node moves its address to a LAN bridge",

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { allReached, guardedNodes } from "./cluster-steps.ts";
+import { guardedNodes, untilAllReachable } from "./cluster-steps.ts";
 import { clusterTests, joinWorker, type TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -9,7 +9,7 @@ needsKernel("vxlan", "nftables bridge");
 const clusterTest = clusterTests();
 
 /** Waits until the manager marks the node down. */
-function isDown(manager: TestNode, { name }: TestNode): Promise<void> {
+function untilDown(manager: TestNode, { name }: TestNode): Promise<void> {
   return until(`${name} is down`, async () => (await manager.client.node(name)).Status === "down");
 }
 
@@ -19,18 +19,18 @@ clusterTest(
     const [one, two, three] = nodes;
     await one.ok("network", "create", "-d", "overlay", "app");
     const old = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
-    await allReached(old);
+    await untilAllReachable(old);
     await lab.ok("kill", one.name);
     for (const name of ["young", "younger"]) {
       const young = await Promise.all(
         [two, three].map((node) => node.run(`${name}-${node.name}`, "--network", "app")),
       );
-      await allReached([...young, ...old.slice(1)]);
+      await untilAllReachable([...young, ...old.slice(1)]);
       for (const container of young) await container.remove();
     }
     await lab.ok("start", one.name);
     const last = await two.run("last", "--network", "app");
-    await allReached([...old, last]);
+    await untilAllReachable([...old, last]);
     for (const container of [...old, last]) await container.remove();
     await one.ok("network", "rm", "app");
   },
@@ -40,10 +40,10 @@ clusterTest("restores connectivity after all daemons are killed simultaneously",
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
-  await allReached(containers);
+  await untilAllReachable(containers);
   await Promise.all(nodes.map(({ name }) => lab.ok("kill", name)));
   await Promise.all(nodes.map(({ name }) => lab.ok("start", name)));
-  await allReached(containers);
+  await untilAllReachable(containers);
 });
 
 clusterTest("a worker can leave and rejoin as a new node", async ({ nodes }) => {
@@ -51,8 +51,8 @@ clusterTest("a worker can leave and rejoin as a new node", async ({ nodes }) => 
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
   const lonely = await three.run("lonely", "--network", "app");
-  await allReached([stays, lonely]);
-  assert.match(await three.refusal("cluster", "leave"), /sandboxes on this host use its networks: app/);
+  await untilAllReachable([stays, lonely]);
+  assert.match(await three.fails("cluster", "leave"), /sandboxes on this host use its networks: app/);
   await three.ok("cluster", "leave", "-f");
   await until(
     "the container's DNS record is removed",
@@ -64,18 +64,18 @@ clusterTest("a worker can leave and rejoin as a new node", async ({ nodes }) => 
   await two.ok("cluster", "leave");
   for (const node of [two, three]) await joinWorker(one, node);
   const back = await three.run("back", "--network", "app");
-  await allReached([stays, back]);
+  await untilAllReachable([stays, back]);
 });
 
 clusterTest("restores connectivity after a node's IP address changes", async ({ nodes }) => {
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
-  await allReached(containers);
+  await untilAllReachable(containers);
   for (const node of [nodes[2], one]) {
     await node.exec("ip", "address", "del", `${node.ipv4}/24`, "dev", "eth0");
     await node.exec("ip", "address", "add", `${node.ipv4}0/24`, "dev", "eth0");
-    await allReached(containers);
+    await untilAllReachable(containers);
   }
   const addresses = [`${one.ipv4}0`, nodes[1].ipv4, `${nodes[2].ipv4}0`];
   for (const node of nodes) assert.deepEqual(await guardedNodes(node), addresses);
@@ -103,10 +103,10 @@ clusterTest("rejects a removed node when it comes back online", async ({ lab, no
   await one.ok("network", "create", "-d", "overlay", "app");
   const stays = await one.run("stays", "--network", "app");
   const removed = await two.run("removed", "--network", "app");
-  await allReached([stays, removed]);
-  assert.match(await one.refusal("node", "rm", two.name), /node node2 is ready/);
+  await untilAllReachable([stays, removed]);
+  assert.match(await one.fails("node", "rm", two.name), /node node2 is ready/);
   await lab.ok("kill", two.name);
-  await isDown(one, two);
+  await untilDown(one, two);
   await one.ok("node", "rm", two.name);
   await lab.ok("start", two.name);
   await until("node2 learns that it was removed", async () =>
@@ -115,7 +115,7 @@ clusterTest("rejects a removed node when it comes back online", async ({ lab, no
   const agent = await stays.agent;
   assert.deepEqual((await agent.name("removed")).data, []);
   assert.match(
-    await two.refusal("run", "-d", "--network", "app", "--rootfs", "/", "sleep", "9"),
+    await two.fails("run", "-d", "--network", "app", "--rootfs", "/", "sleep", "9"),
     /was removed from the cluster/,
   );
   assert.notEqual(await agent.unreached(removed.address("ipv4")), undefined);
@@ -131,6 +131,6 @@ clusterTest("withdraws a dead node's DNS records and allows removing it", async 
   await until("the container's name resolves", isFound);
   process.kill(three.pid, "SIGKILL"); // kills the whole node
   await until("the container's name no longer resolves", async () => !(await isFound()));
-  await isDown(one, three);
+  await untilDown(one, three);
   await one.ok("node", "rm", three.name);
 });

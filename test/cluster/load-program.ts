@@ -11,13 +11,12 @@ const start = performance.now();
 let sent = 0;
 process.stdin.resume();
 
-async function ask(url: string): Promise<void> {
+async function request(url: string): Promise<void> {
   try {
     const body = await new Promise<string>((resolve, reject) => {
-      get(url, { agent: false, signal: AbortSignal.timeout(20_000) }, (answer) => resolve(text(answer))).on(
-        "error",
-        reject,
-      );
+      get(url, { agent: false, signal: AbortSignal.timeout(20_000) }, (response) =>
+        resolve(text(response)),
+      ).on("error", reject);
     });
     answers[body.trim()] = (answers[body.trim()] ?? 0) + 1;
   } catch (error) {
@@ -29,7 +28,7 @@ async function client(): Promise<void> {
   while (sent < Number(count) && !process.stdin.readableEnded) {
     const number = sent++;
     await delay(Math.max(0, start + (number * 1000) / Number(perSecond) - performance.now()));
-    await ask(urls[number % urls.length] ?? "");
+    await request(urls[number % urls.length] ?? "");
   }
 }
 

@@ -14,15 +14,15 @@ import { TestLab } from "../lab/test-lab.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { findProgram } from "../peers/programs.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
-import { joinWorker, TestNode, TestPlace } from "./test-cluster.ts";
-import { allocate, byLeadership, etcdOf, killManager } from "./test-managers.ts";
+import { joinWorker, LabNetns, TestNode } from "./test-cluster.ts";
+import { allocate, etcdPid, killManager, leaderFirst } from "./test-managers.ts";
 import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const lab = new TestLab();
-const outside = new TestPlace(join(lab.folder, "run/netns/switch"));
-const backup = join(lab.folder, "backup");
+const outside = new LabNetns(join(lab.dir, "run/netns/switch"));
+const backup = join(lab.dir, "backup");
 const node = (number: number) => new TestNode(lab, lab.nodes[number - 1] ?? assert.fail());
 const nodes = (...numbers: readonly number[]) => numbers.map(node);
 const urls = () => nodes(4, 5).map(({ ipv4 }) => `http://${ipv4}:8080/`);
@@ -46,14 +46,14 @@ async function allocateOnWorkers(each: number, afterEach = () => {}): Promise<vo
 }
 
 /** Defines a test that also asserts no failed requests, `steady` task restarts or duplicate IPs. */
-function unnoticed(name: string, work: () => Promise<void>): void {
+function hitlessTest(name: string, work: () => Promise<void>): void {
   test(name, async () => {
     const tasks = await steadyTasks();
     const load = startLoad(outside, urls(), { perSecond: 20 });
     try {
       await work();
     } catch (error) {
-      for (const one of nodes(1, 2, 3, 4, 5)) console.error(one.lastWords());
+      for (const one of nodes(1, 2, 3, 4, 5)) console.error(one.logTail());
       throw error;
     }
     assert.deepEqual((await load.stop()).failures, []);
@@ -68,7 +68,7 @@ before(async () => {
   await one.ok("cluster", "init");
   for (const worker of nodes(3, 4, 5)) await joinWorker(one, worker);
   for (const { name } of nodes(4, 5)) {
-    makeBusyboxRoot(join(lab.folder, "nodes", name));
+    makeBusyboxRoot(join(lab.dir, "nodes", name));
     await one.ok("node", "update", "--label-add", "works=yes", name);
   }
   await one.ok("network", "create", "-d", "overlay", "--subnet", "10.9.0.0/22", "app");
@@ -92,9 +92,9 @@ after(async () => {
   await lab.remove();
 });
 
-unnoticed("adding a second manager migrates state to etcd, and all managers serve requests", async () => {
+hitlessTest("adding a second manager migrates state to etcd, and all managers serve requests", async () => {
   const [one, two, three] = [node(1), node(2), node(3)];
-  assert.match(await one.refusal("node", "demote", "node1"), /is the last manager/);
+  assert.match(await one.fails("node", "demote", "node1"), /is the last manager/);
   const joining = [
     "cluster",
     "join",
@@ -103,19 +103,19 @@ unnoticed("adding a second manager migrates state to etcd, and all managers serv
     one.ipv4,
   ];
   await lab.ok("exec", "node2", "chmod", "-x", findProgram("etcd"));
-  assert.match(await two.refusal(...joining), /node node2 has no etcd.*etcd-server/);
-  assert.equal(etcdOf(lab, one), undefined);
+  assert.match(await two.fails(...joining), /node node2 has no etcd.*etcd-server/);
+  assert.equal(etcdPid(lab, one), undefined);
   await lab.ok("exec", "node2", "chmod", "+x", findProgram("etcd"));
 
   const [{ stderr }] = await Promise.all([two.weft(...joining), allocateOnWorkers(15)]);
   assert.match(stderr, /two managers are worse than one/);
   await two.ok("node", "promote", "node3");
-  await byLeadership([one, two, three]);
+  await leaderFirst([one, two, three]);
   assert.equal((await three.client.cluster()).Quorum.FaultTolerance, 1);
   await three.ok("network", "create", "-d", "overlay", "other");
-  assert.match(await two.refusal("network", "create", "-d", "overlay", "other"), /already exists/);
+  assert.match(await two.fails("network", "create", "-d", "overlay", "other"), /already exists/);
   assert.match((await three.weft("service", "logs", "-n", "1", "steady")).stderr, /@node4 \| .*response:200/);
-  assert.match(await one.refusal("node", "rm", "-f", "node3"), /demote node3 first/);
+  assert.match(await one.fails("node", "rm", "-f", "node3"), /demote node3 first/);
 });
 
 test("etcd accepts peer connections from managers but not workers", async () => {
@@ -143,14 +143,14 @@ test("etcd accepts peer connections from managers but not workers", async () => 
       `https.get(${options}, (answer) => answer.pipe(process.stdout)).on("timeout", () => process.exit(1))`,
     );
   };
-  const ofEtcd = await signer.authority.certifyEtcd(idOf("manager"), request);
-  assert.match(await members(2, ofEtcd), /peerURLs/);
+  const etcdCert = await signer.authority.certifyEtcd(idOf("manager"), request);
+  assert.match(await members(2, etcdCert), /peerURLs/);
   await assert.rejects(members(2, await signer.authority.renew({ id: idOf("worker") }, request)));
-  await assert.rejects(members(5, ofEtcd), "connections from workers are blocked");
+  await assert.rejects(members(5, etcdCert), "connections from workers are blocked");
 });
 
-unnoticed("survives a leader crash during 100 allocations and a rolling update", async () => {
-  const [leader, survivor = leader] = await byLeadership(nodes(1, 2, 3));
+hitlessTest("survives a leader crash during 100 allocations and a rolling update", async () => {
+  const [leader, survivor = leader] = await leaderFirst(nodes(1, 2, 3));
   await survivor.ok("service", "update", "-d", "--force", "rolling");
   let count = 0;
   await allocateOnWorkers(50, () => {
@@ -162,37 +162,37 @@ unnoticed("survives a leader crash during 100 allocations and a rolling update",
     ["running", "shutdown", "running", "shutdown"],
   );
   assert.match((await node(4).weft("doctor")).stdout, /2 of 3 managers answer: 0 may be lost/);
-  assert.match(await survivor.refusal("node", "demote", survivor.name), /does not answer: start or demote/);
+  assert.match(await survivor.fails("node", "demote", survivor.name), /does not answer: start or demote/);
   await lab.ok("start", leader.name);
-  await byLeadership(nodes(1, 2, 3));
+  await leaderFirst(nodes(1, 2, 3));
 });
 
-unnoticed("a partitioned manager rejects writes while the majority keeps working", async () => {
-  const [leader, ...majority] = await byLeadership(nodes(1, 2, 3));
+hitlessTest("a partitioned manager rejects writes while the majority keeps working", async () => {
+  const [leader, ...majority] = await leaderFirst(nodes(1, 2, 3));
   for (const { name } of [...majority, ...nodes(4, 5)]) await lab.ok("cut", leader.name, name);
   await allocateOnWorkers(10);
   assert.match(
-    await leader.refusal("service", "rm", "steady"),
+    await leader.fails("service", "rm", "steady"),
     /reaches no majority of the managers, and nothing has changed/,
   );
   assert.match((await leader.client.cluster()).Quorum.Advice, /weft cluster restore/);
-  const [next] = await byLeadership(majority);
+  const [next] = await leaderFirst(majority);
   await next.ok("service", "scale", "rolling=3");
   await lab.ok("heal");
-  await byLeadership(nodes(1, 2, 3));
+  await leaderFirst(nodes(1, 2, 3));
   assert.equal((await leader.client.service("rolling")).Running, 3);
 });
 
-unnoticed("etcd picks up a rotated CA and restarts after a crash", async () => {
+hitlessTest("etcd picks up a rotated CA and restarts after a crash", async () => {
   const trusted = (one: TestNode) => lab.ok("exec", one.name, "cat", "/var/lib/weft/etcd/ca.pem");
-  const former = await trusted(node(1));
+  const previous = await trusted(node(1));
   await node(2).ok("cluster", "ca", "rotate");
   for (const one of nodes(1, 2, 3))
-    await until(`${one.name} trusts only the new CA`, async () => !(await trusted(one)).includes(former));
-  await byLeadership(nodes(1, 2, 3));
+    await until(`${one.name} trusts only the new CA`, async () => !(await trusted(one)).includes(previous));
+  await leaderFirst(nodes(1, 2, 3));
   for (const one of nodes(1, 2)) {
-    await until("etcd is running", () => etcdOf(lab, one) !== undefined);
-    process.kill(etcdOf(lab, one) ?? assert.fail(), "SIGKILL");
+    await until("etcd is running", () => etcdPid(lab, one) !== undefined);
+    process.kill(etcdPid(lab, one) ?? assert.fail(), "SIGKILL");
   }
   await until(
     "the managers accept writes",
@@ -200,27 +200,27 @@ unnoticed("etcd picks up a rotated CA and restarts after a crash", async () => {
   );
 });
 
-unnoticed("the leader demotes itself and is promoted again", async () => {
-  const [leader, other = leader] = await byLeadership(nodes(1, 2, 3));
+hitlessTest("the leader demotes itself and is promoted again", async () => {
+  const [leader, other = leader] = await leaderFirst(nodes(1, 2, 3));
   await Promise.all([leader.ok("node", "demote", "self"), allocateOnWorkers(10)]);
   await until(
     "the demoted node's etcd data is deleted",
-    () => !existsSync(join(lab.folder, "nodes", leader.name, "weft/etcd")),
+    () => !existsSync(join(lab.dir, "nodes", leader.name, "weft/etcd")),
   );
-  assert.match(await leader.refusal("node", "ls"), /this node is a worker/);
+  assert.match(await leader.fails("node", "ls"), /this node is a worker/);
   await Promise.all([other.ok("node", "promote", leader.name), allocateOnWorkers(10)]);
   assert.equal(await roles(leader), "node1,node2,node3");
 });
 
-unnoticed("restores after losing two of three managers, which rejoin as workers", async () => {
+hitlessTest("restores after losing two of three managers, which rejoin as workers", async () => {
   const one = node(1);
   await node(2).ok("cluster", "backup", "--plaintext", backup);
-  assert.match(await one.refusal("cluster", "restore", backup), /have a quorum/);
+  assert.match(await one.fails("cluster", "restore", backup), /have a quorum/);
   await allocateOnWorkers(10); // these are not in the backup
   for (const lost of nodes(2, 3)) killManager(lab, lost);
   assert.match((await one.weft("doctor")).stdout, /the quorum is lost/);
   writeFileSync(`${backup}.bad`, "no backup");
-  assert.match(await one.refusal("cluster", "restore", `${backup}.bad`), /the file is damaged/);
+  assert.match(await one.fails("cluster", "restore", `${backup}.bad`), /the file is damaged/);
   await one.ok("cluster", "restore", backup);
   for (let i = 0; i < 10; i++) addresses.push(await allocate(one));
   await allocateOnWorkers(10);
@@ -237,26 +237,26 @@ unnoticed("restores after losing two of three managers, which rejoin as workers"
   assert.equal(await roles(node(2)), "node1,node2");
 });
 
-unnoticed("one of two managers leaves the cluster", async () => {
+hitlessTest("one of two managers leaves the cluster", async () => {
   assert.match(
     (await lab.run("exec", "node2", "weft", "down", "--purge", "-f")).stderr,
     /weft cluster leave first/,
   );
   await lab.ok("start", "node2");
-  await byLeadership(nodes(1, 2));
+  await leaderFirst(nodes(1, 2));
   await node(2).ok("cluster", "leave");
-  assert.equal(etcdOf(lab, node(2)), undefined);
+  assert.equal(etcdPid(lab, node(2)), undefined);
   assert.equal(await roles(node(1)), "node1");
   await allocateOnWorkers(10);
   await lab.ok("kill", "node1"); // etcd keeps running
   await lab.ok("start", "node1");
-  await byLeadership(nodes(1));
+  await leaderFirst(nodes(1));
 });
 
-unnoticed("restores the cluster on a worker after losing the last manager", async () => {
+hitlessTest("restores the cluster on a worker after losing the last manager", async () => {
   await node(1).ok("cluster", "backup", "--plaintext", backup);
   killManager(lab, node(1));
-  assert.match(await node(3).refusal("cluster", "restore", backup), /this host was demoted/);
+  assert.match(await node(3).fails("cluster", "restore", backup), /this host was demoted/);
   await node(4).ok("cluster", "restore", backup);
   await lab.ok("start", "node1");
   await until("node1 has become a worker", async () =>

@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { clusterTests, outsideAddresses, TestContainer, type TestPlace } from "./test-cluster.ts";
-import { fetched, settled, startLoad, untilReached, webServer } from "./test-services.ts";
+import { clusterTests, type LabNetns, outsideAddresses, TestContainer } from "./test-cluster.ts";
+import { httpGet, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -52,17 +52,17 @@ clusterTest(
       ...webServer,
     );
     const { VirtualIPs } = await one.client.service("frontend");
-    const ways = [
+    const paths = [
       { place: outside, urls: nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`) },
       { place: await two.run("client", "--network", "mynet"), urls: [`http://${VirtualIPs.mynet?.[0]}/`] },
     ];
     const reachAll = async () => {
       const tasks = await settled(one, "frontend");
-      for (const { place, urls } of ways) await untilReached(place, urls, tasks);
+      for (const { place, urls } of paths) await untilReached(place, urls, tasks);
       return tasks;
     };
     await reachAll();
-    const loads = ways.map(({ place, urls }) => startLoad(place, urls));
+    const loads = paths.map(({ place, urls }) => startLoad(place, urls));
     await one.ok("service", "scale", "frontend=10");
     await reachAll();
     await one.ok("service", "scale", "frontend=2");
@@ -87,7 +87,7 @@ clusterTest("drops no requests while a service switches networks", async ({ node
   const urls = nodes.flatMap(({ ipv4, ipv6 }) => [`http://${ipv4}:8080/`, `http://[${ipv6}]:8080/`]);
   await untilReached(outside, urls, await settled(one, "frontend"));
   const load = startLoad(outside, urls, { perSecond: 100 });
-  await one.refusal("service", "update", "--network", "dual", "frontend", "false");
+  await one.fails("service", "update", "--network", "dual", "frontend", "false");
   await one.ok("service", "rollback", "frontend");
   await one.ok("service", "update", "--network", "dual", "frontend");
   await one.ok("service", "update", "--network-rm", "dual", "frontend");
@@ -127,7 +127,7 @@ clusterTest(
   async ({ nodes, outside }) => {
     const [one, two] = nodes;
     const url = `http://${two.ipv4}:8080/`;
-    const holder = two.start("busybox", [
+    const httpd = two.start("busybox", [
       "httpd",
       "-f",
       "-p",
@@ -135,28 +135,28 @@ clusterTest(
       "-h",
       `/proc/${two.pid}/root/var/lib/rootfs/etc`,
     ]);
-    await until("the host process is listening", async () => (await fetched(outside, `${url}passwd`)) !== "");
+    await until("the host process is listening", async () => (await httpGet(outside, `${url}passwd`)) !== "");
     await one.ok(...create, ...webServer);
     const warning = async () => (await one.weft("service", "ps", "frontend")).stderr;
     await until("the port conflict is reported", async () =>
       /a port is not fully open on node node2: .*8080/.test(await warning()),
     );
-    assert.match(await fetched(outside, `${url}passwd`), /^root/);
-    assert.match(await one.refusal("run", "-p", "8080:80", "--rootfs", "/", "true"), /8080/);
-    holder.kill();
-    await once(holder, "exit");
+    assert.match(await httpGet(outside, `${url}passwd`), /^root/);
+    assert.match(await one.fails("run", "-p", "8080:80", "--rootfs", "/", "true"), /8080/);
+    httpd.kill();
+    await once(httpd, "exit");
     await untilReached(outside, [url], await settled(one, "frontend"));
     await until("the warning is cleared", async () => (await warning()) === "");
 
     await one.ok("service", "rm", "frontend");
     for (const node of nodes)
       await until(`${node.name} has cleaned up the service`, async () => {
-        const traces = [
+        const leftovers = [
           await node.exec("nft", "list", "tables"),
           await node.exec("ip", "link"),
           await node.exec("ss", "-ltn"),
         ];
-        return !/weft-services|vx-|:8080/.test(traces.join());
+        return !/weft-services|vx-|:8080/.test(leftovers.join());
       });
   },
 );
@@ -173,8 +173,8 @@ clusterTest(
       "bridge",
     ];
     await one.ok("service", "create", "--name", "web", ...options, ...webServer);
-    assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
-    assert.equal(await fetched(outside, `http://${one.ipv4}:8080/`), "");
+    assert.match(await httpGet(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
+    assert.equal(await httpGet(outside, `http://${one.ipv4}:8080/`), "");
   },
 );
 
@@ -197,7 +197,7 @@ clusterTest(
     await serve("local", "127.0.0.1:8080:80");
     await serve("six", "[::1]:8080:80", `[${three.ipv6}]:8080:80`);
     await serve("wire", `${two.ipv4}:8080:80`);
-    const reach = async (place: TestPlace, host: string, name: string) =>
+    const reach = async (place: LabNetns, host: string, name: string) =>
       untilReached(place, [`http://${host}:8080/`], await settled(one, name));
     for (const node of nodes) {
       await reach(node, "127.0.0.1", "local");
@@ -206,7 +206,7 @@ clusterTest(
     await reach(outside, `[${three.ipv6}]`, "six");
     await reach(outside, two.ipv4, "wire");
     for (const host of [one.ipv4, three.ipv4, `[${one.ipv6}]`, `[${two.ipv6}]`])
-      assert.equal(await fetched(outside, `http://${host}:8080/`), "", host);
+      assert.equal(await httpGet(outside, `http://${host}:8080/`), "", host);
     assert.match(await one.ok("service", "ls"), /127\.0\.0\.1:8080->80\/tcp/);
     assert.match((await serve("all", "8080:80")).stderr, /8080\/tcp is already in use by service/);
     assert.match(await three.ok("trace", "node3", "[::1]:8080"), /six\.1\./);
@@ -227,7 +227,7 @@ clusterTest(
     );
     await until(
       "the port is closed on the previous address",
-      async () => (await fetched(outside, `http://${two.ipv4}:8080/`)) === "",
+      async () => (await httpGet(outside, `http://${two.ipv4}:8080/`)) === "",
     );
     await three.exec("ip", "address", "add", "198.51.100.3/32", "dev", "lo");
     await reach(three, "198.51.100.3", "wire");
@@ -255,8 +255,8 @@ clusterTest(
       "node.hostname==node2",
       ...webServer,
     );
-    assert.match(await fetched(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
-    assert.equal(await fetched(outside, `http://[${two.ipv6}]:8080/`), "");
-    assert.equal(await fetched(two, "http://127.0.0.1:8080/"), "");
+    assert.match(await httpGet(outside, `http://${two.ipv4}:8080/`), /^web\.1\./);
+    assert.equal(await httpGet(outside, `http://[${two.ipv6}]:8080/`), "");
+    assert.equal(await httpGet(two, "http://127.0.0.1:8080/"), "");
   },
 );

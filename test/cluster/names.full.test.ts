@@ -7,29 +7,29 @@ needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
 
-async function find(from: TestContainer, name: string): Promise<readonly string[]> {
+async function lookup(from: TestContainer, name: string): Promise<readonly string[]> {
   return (await (await from.agent).name(name)).data;
 }
 
 /** Waits until `name` resolves to exactly these addresses in the container. */
-function finds(from: TestContainer, name: string, addresses: readonly string[]): Promise<void> {
+function untilResolves(from: TestContainer, name: string, addresses: readonly string[]): Promise<void> {
   return until(`${from.name} resolves ${name} to ${addresses.join() || "nothing"}`, async () => {
-    const found = await find(from, name);
+    const found = await lookup(from, name);
     return found.join() === addresses.join();
   });
 }
 
 clusterTest("a container is reachable as soon as its name resolves", async ({ nodes: [one, two, three] }) => {
   await one.ok("network", "create", "-d", "overlay", "app");
-  const asker = await one.run("asker", "--network", "app");
-  const agent = await asker.agent;
+  const client = await one.run("asker", "--network", "app");
+  const agent = await client.agent;
   for (const [i, node] of [two, three, two, three].entries()) {
     const name = `box${i}`;
     const running = node.run(name, "--network", "app");
-    await until(`${name} resolves`, async () => (await find(asker, name)).length > 0);
-    await agent.reach((await find(asker, name))[0] ?? "", "icmp"); // sends one packet
+    await until(`${name} resolves`, async () => (await lookup(client, name)).length > 0);
+    await agent.reach((await lookup(client, name))[0] ?? "", "icmp"); // sends one packet
     await (await running).remove();
-    await finds(asker, name, []);
+    await untilResolves(client, name, []);
   }
 });
 
@@ -37,15 +37,15 @@ clusterTest(
   "traffic follows an IP address that moves to another host",
   async ({ nodes: [one, two, three] }) => {
     await one.ok("network", "create", "-d", "overlay", "--subnet", "10.99.0.0/24", "app");
-    const asker = await one.run("asker", "--network", "app");
+    const client = await one.run("asker", "--network", "app");
     for (const node of [two, three, one, two]) {
       const moving = await node.run("moving", "--network", "app", "--ip", "10.99.0.77");
       await moving.agent;
-      await finds(asker, "moving", ["10.99.0.77"]);
-      assert.equal(await (await asker.agent).reach("10.99.0.77"), asker.address("ipv4"));
+      await untilResolves(client, "moving", ["10.99.0.77"]);
+      assert.equal(await (await client.agent).reach("10.99.0.77"), client.address("ipv4"));
       await moving.remove();
     }
-    await asker.remove();
+    await client.remove();
     await one.ok("network", "rm", "app");
   },
 );
@@ -56,22 +56,22 @@ clusterTest("withdraws a node's DNS records until its partition heals", async ({
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, "--network", "app")));
   const [first, second, third] = containers;
   assert.ok(first !== undefined && second !== undefined && third !== undefined);
-  const ends = await three.run("ends", "--network", "app");
+  const removed = await three.run("ends", "--network", "app");
   const address = (container: TestContainer) => [container.address("ipv4")];
   for (const from of containers)
-    for (const to of [...containers, ends]) await finds(from, to.name, address(to));
+    for (const to of [...containers, removed]) await untilResolves(from, to.name, address(to));
 
   for (const { name } of [one, two]) await lab.ok("cut", name, three.name);
-  for (const from of [first, second]) await finds(from, third.name, []);
-  for (const to of [first, second]) await finds(third, to.name, []);
-  await finds(first, second.name, address(second));
+  for (const from of [first, second]) await untilResolves(from, third.name, []);
+  for (const to of [first, second]) await untilResolves(third, to.name, []);
+  await untilResolves(first, second.name, address(second));
   // Changes made during the partition must propagate once it heals.
-  await ends.remove();
-  const begins = await one.run("begins", "--network", "app");
+  await removed.remove();
+  const added = await one.run("begins", "--network", "app");
   await lab.ok("heal");
-  const all = [...containers, begins];
-  for (const from of all) for (const to of all) await finds(from, to.name, address(to));
-  for (const from of all) await finds(from, ends.name, []);
+  const all = [...containers, added];
+  for (const from of all) for (const to of all) await untilResolves(from, to.name, address(to));
+  for (const from of all) await untilResolves(from, removed.name, []);
   for (const from of all)
     for (const to of all) {
       await to.agent;

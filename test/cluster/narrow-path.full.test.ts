@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { startServer } from "../peers/programs.ts";
-import { type ClusterScene, clusterTests, joinWorker, outsideAddresses } from "./test-cluster.ts";
+import { type ClusterFixture, clusterTests, joinWorker, outsideAddresses } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -10,10 +10,10 @@ const clusterTest = clusterTests({ joined: false });
 const families = ["ipv4", "ipv6"] as const;
 
 /**
- * Puts a black-hole router between the first two nodes. It drops packets above the MTU set by {@link narrow}
- * without sending an ICMP error.
+ * Puts a black-hole router between the first two nodes. It drops packets above the MTU set by
+ * {@link setPathMtu} without sending an ICMP error.
  */
-async function addRouter({ nodes: [one, two], outside }: ClusterScene): Promise<void> {
+async function addRouter({ nodes: [one, two], outside }: ClusterFixture): Promise<void> {
   const links = ["all", "switch"].map((link) => `net.ipv4.conf.${link}.send_redirects=0`);
   await outside.exec("sysctl", "-qw", "net.ipv4.ip_forward=1", ...links);
   const chain = "add table ip quiet; add chain ip quiet out { type filter hook output priority 0; }";
@@ -22,17 +22,17 @@ async function addRouter({ nodes: [one, two], outside }: ClusterScene): Promise<
   await two.exec("ip", "route", "add", one.ipv4, "via", outsideAddresses.ipv4);
 }
 
-async function narrow({ nodes: [one, two], outside }: ClusterScene, mtu: string): Promise<void> {
+async function setPathMtu({ nodes: [one, two], outside }: ClusterFixture, mtu: string): Promise<void> {
   for (const { ipv4 } of [one, two])
     await outside.exec("ip", "route", "replace", ipv4, "dev", "switch", "mtu", "lock", mtu);
 }
 
 clusterTest(
   "nodes join across an MTU black hole, and containers exchange packets of any size",
-  async (scene) => {
-    const [one, two] = scene.nodes;
-    await addRouter(scene);
-    await narrow(scene, "1400");
+  async (fixture) => {
+    const [one, two] = fixture.nodes;
+    await addRouter(fixture);
+    await setPathMtu(fixture, "1400");
     await one.ok("cluster", "init");
     await joinWorker(one, two);
     await one.ok("network", "create", "-d", "overlay", "--ipv6", "app");
@@ -49,7 +49,7 @@ clusterTest(
       const findings = await one.ok("doctor", "--format", "{{.Check}}: {{.Found}}");
       return findings.split("\n").filter((line) => line.startsWith("path"));
     };
-    const haveMtu = async (mtu: number) => {
+    const untilMtu = async (mtu: number) => {
       for (const container of [near, far])
         await until("the interface MTU is updated", async () =>
           (await container.exec("ip", "link", "show", "eth0")).includes(` mtu ${mtu} `),
@@ -58,19 +58,19 @@ clusterTest(
     const exchange = async () => {
       for (const family of families) {
         for (const length of [1000, 1300, 5000]) assert.ok(await arrive(family, length));
-        for (const way of [[], ["--reverse"]]) await measure(family, "--bytes", "20M", ...way);
+        for (const direction of [[], ["--reverse"]]) await measure(family, "--bytes", "20M", ...direction);
       }
     };
     try {
-      await haveMtu(1350);
+      await untilMtu(1350);
       await exchange();
 
-      await narrow(scene, "1340");
+      await setPathMtu(fixture, "1340");
       for (const family of families) assert.ok(!(await arrive(family, 1290)));
       assert.deepEqual(await paths(), [
         "path to node2: packets of more than 1340 bytes are lost, although this host's link allows 1500",
       ]);
-      await haveMtu(1290);
+      await untilMtu(1290);
       await exchange();
     } finally {
       await server.stop();

@@ -1,13 +1,13 @@
 import { execFileSync } from "node:child_process";
-import { debianFolder } from "../peers/debian-suite.ts";
+import { debianDir } from "../peers/debian-suite.ts";
 import type { TestNode } from "./test-cluster.ts";
 
 /** Runs a shell script in a node's namespaces and returns its output. Throws on failure. */
 export function shellOn(node: TestNode, script: string): Promise<string> {
-  return node.exec("nsenter", ...insideOf(node), "sh", "-ec", script);
+  return node.exec("nsenter", ...nsenterArgs(node), "sh", "-ec", script);
 }
 
-function insideOf({ pid }: TestNode): readonly string[] {
+function nsenterArgs({ pid }: TestNode): readonly string[] {
   return ["--target", String(pid), "--mount", "--pid", "--root", "--wd"];
 }
 
@@ -19,11 +19,13 @@ export function startOn(node: TestNode, command: string): Promise<string> {
 /** Unpacks Debian's systemd-resolved, D-Bus and dnsmasq into a node's private root filesystem. */
 export function installNameServers(node: TestNode): void {
   const packages = ["systemd-resolved", "libsystemd-shared", "dbus-daemon", "libdbus-1-3", "dnsmasq-base"];
-  const folder = debianFolder("bookworm", ...packages);
-  const input = execFileSync("tar", ["-C", folder, "--exclude=./usr/share", "-c", "."], {
+  const dir = debianDir("bookworm", ...packages);
+  const input = execFileSync("tar", ["-C", dir, "--exclude=./usr/share", "-c", "."], {
     maxBuffer: 2 ** 27,
   });
-  execFileSync("nsenter", [...insideOf(node), "tar", "-C", "/", "--keep-directory-symlink", "-x"], { input });
+  execFileSync("nsenter", [...nsenterArgs(node), "tar", "-C", "/", "--keep-directory-symlink", "-x"], {
+    input,
+  });
 }
 
 const busConfig = `<busconfig>

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
-import { type ClusterScene, outsideAddresses, type TestNode } from "./test-cluster.ts";
-import { fetched, settled, webServer } from "./test-services.ts";
+import { type ClusterFixture, outsideAddresses, type TestNode } from "./test-cluster.ts";
+import { httpGet, settled, webServer } from "./test-services.ts";
 
 const addresses = [
   ...["--subnet", "198.18.0.0/24", "--ip-range", "198.18.0.128/27", "--gateway", outsideAddresses.ipv4],
@@ -10,12 +10,12 @@ const addresses = [
 
 /** Creates the network `lan` on the nodes' physical segment and returns any warnings. */
 export async function createLan(
-  { nodes }: ClusterScene,
+  { nodes }: ClusterFixture,
   driver: string,
-  equipped: readonly TestNode[] = nodes,
+  configured: readonly TestNode[] = nodes,
 ): Promise<string> {
   for (const node of nodes) await node.weft("network", "rm", "wire"); // may be left from an earlier test
-  for (const node of equipped)
+  for (const node of configured)
     await node.ok("network", "create", "--config-only", "-o", "parent=eth0", "wire");
   const { status, stderr } = await nodes[0].weft(
     "network",
@@ -38,10 +38,10 @@ export async function endpointsOn(node: TestNode) {
 }
 
 /** Checks that three replicas are reachable from the LAN over IPv4 and IPv6, and by name from a container. */
-export async function checkReplicas(scene: ClusterScene, driver: string): Promise<void> {
-  const { nodes, outside } = scene;
+export async function checkReplicas(fixture: ClusterFixture, driver: string): Promise<void> {
+  const { nodes, outside } = fixture;
   const [manager, , third] = nodes;
-  await createLan(scene, driver);
+  await createLan(fixture, driver);
   await manager.ok("service", "create", "--name", "web", "--replicas", "3", "--network", "lan", ...webServer);
   const tasks = await settled(manager, "web");
   assert.equal(new Set(tasks.map(({ Node }) => Node)).size, 3);
@@ -49,11 +49,11 @@ export async function checkReplicas(scene: ClusterScene, driver: string): Promis
   const endpoints = await endpointsOn(manager);
   for (const { Name, IPv4Address, IPv6Address } of endpoints)
     for (const host of [IPv4Address, `[${IPv6Address}]`])
-      assert.equal(await fetched(outside, `http://${host}/`), Name);
+      assert.equal(await httpGet(outside, `http://${host}/`), Name);
 
   await third.run("client", "--network", "lan");
   const inClient = async (...command: readonly string[]) =>
-    (await scene.lab.ok("exec", third.name, "weft", "exec", "client", ...command)).trim();
+    (await fixture.lab.ok("exec", third.name, "weft", "exec", "client", ...command)).trim();
   for (const { Name } of tasks)
     assert.equal(await inClient("wget", "-Y", "off", "-qO-", `http://${Name}/`), Name);
   const found = await inClient("nslookup", "-type=a", "web.");

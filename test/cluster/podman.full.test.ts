@@ -64,7 +64,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         /\nclient listens on 80, not on 81\./,
       );
 
-      assert.match(await node.refusal("engine", "rm", "podman"), /stop web, client first/);
+      assert.match(await node.fails("engine", "rm", "podman"), /stop web, client first/);
       await sh("podman rm --force web client");
       assert.match(await node.ok("engine", "rm", "podman"), /^removed .*\nremoved .*weft\.conf$/);
       assert.equal(await sh("ls /etc/cni/net.d /etc/containers/networks 2>&1 | grep app || true"), "");

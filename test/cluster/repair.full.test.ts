@@ -1,4 +1,4 @@
-import { Conversation, echoServer } from "../e2e/daemon/conversation.ts";
+import { EchoClient, echoServer } from "../e2e/daemon/conversation.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { clusterTests, type TestNode } from "./test-cluster.ts";
@@ -9,7 +9,7 @@ const clusterTest = clusterTests();
 const port = 7000;
 
 /** Returns commands that each delete one piece of the data path to `address`. */
-async function damages(
+async function deletions(
   node: TestNode,
   address: string,
 ): Promise<readonly (readonly [string, ...string[]])[]> {
@@ -37,14 +37,14 @@ clusterTest("restores manually deleted kernel state without breaking open connec
   const [server = "", ...serverArgs] = echoServer(port);
   far.start(server, serverArgs);
   await until("the server is listening", async () => (await far.exec("ss", "-Hltn")).includes(`:${port} `));
-  const conversation = new Conversation(near, address, port);
-  await conversation.goOn();
-  for (const [program, ...args] of await damages(one, address)) {
+  const conversation = new EchoClient(near, address, port);
+  await conversation.roundTrip();
+  for (const [program, ...args] of await deletions(one, address)) {
     await one.exec(program, ...args);
-    await conversation.goOn();
+    await conversation.roundTrip();
     const command = [program, ...args].join(" ");
     await until(`the drift from ${command} is repaired`, async () => (await one.client.drift()).length === 0);
   }
-  await conversation.goOn();
+  await conversation.roundTrip();
   conversation.end();
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { type ClusterScene, clusterTests, type TestNode } from "./test-cluster.ts";
+import { type ClusterFixture, clusterTests, type TestNode } from "./test-cluster.ts";
 import { runningTasks, settled, startLoad, untilReached, webServer } from "./test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -11,7 +11,7 @@ const clusterTest = clusterTests();
 const idsOf = (tasks: readonly { readonly Id: string }[]) => tasks.map(({ Id }) => Id).sort();
 
 /** Creates `web` with one task per node and waits until they are reachable through every node. */
-async function threeTasks({ nodes, outside }: ClusterScene) {
+async function threeTasks({ nodes, outside }: ClusterFixture) {
   const [one] = nodes;
   await one.ok("network", "create", "-d", "overlay", "app");
   await one.ok(
@@ -37,10 +37,10 @@ function untilStatus(manager: TestNode, { name }: TestNode, status: string): Pro
   return until(`${name} is ${status}`, async () => (await manager.client.node(name)).Status === status);
 }
 
-clusterTest("stopping a worker's daemon loses no tasks, DNS names or requests", async (scene) => {
-  const { lab, nodes, outside } = scene;
+clusterTest("stopping a worker's daemon loses no tasks, DNS names or requests", async (fixture) => {
+  const { lab, nodes, outside } = fixture;
   const [one, two, three] = nodes;
-  const { tasks, urls } = await threeTasks(scene);
+  const { tasks, urls } = await threeTasks(fixture);
   await one.ok("network", "create", "-d", "overlay", "side");
   const box = await two.run("box", "--network", "side");
   await box.agent;
@@ -71,10 +71,10 @@ clusterTest("stopping a worker's daemon loses no tasks, DNS names or requests", 
   assert.deepEqual((await load.stop()).failures, []);
 });
 
-clusterTest("keeps tasks in place when a daemon hangs or the manager is partitioned", async (scene) => {
-  const { lab, nodes } = scene;
+clusterTest("keeps tasks in place when a daemon hangs or the manager is partitioned", async (fixture) => {
+  const { lab, nodes } = fixture;
   const [one, two, three] = nodes;
-  const { tasks } = await threeTasks(scene);
+  const { tasks } = await threeTasks(fixture);
   const signal = (name: string) => lab.ok("exec", two.name, "sh", "-c", `kill -${name} ${pid}`);
   const { Pid: pid } = await two.client.info();
   await signal("STOP");
@@ -89,24 +89,27 @@ clusterTest("keeps tasks in place when a daemon hangs or the manager is partitio
   assert.deepEqual(idsOf(await one.client.tasks("web")), idsOf(tasks));
 });
 
-clusterTest("reschedules tasks on host shutdown without waiting for the heartbeat timeout", async (scene) => {
-  const { lab, nodes } = scene;
-  const [one, two] = nodes;
-  await threeTasks(scene);
-  await one.ok("cluster", "update", "--heartbeat-timeout", "1h");
-  await lab.ok("exec", two.name, "weft", "down", "--shutdown");
-  await settled(one, "web", (all) => all.every(({ Node }) => Node !== two.name));
-  assert.match(await one.ok("node", "ls"), /node2 +down .* its host has shut down/);
-  await one.ok("cluster", "update", "--heartbeat-timeout", "8s");
-  await lab.ok("start", two.name);
-  await until("node2 stops its old task", async () => (await two.ok("ps", "-q")) === "");
-});
+clusterTest(
+  "reschedules tasks on host shutdown without waiting for the heartbeat timeout",
+  async (fixture) => {
+    const { lab, nodes } = fixture;
+    const [one, two] = nodes;
+    await threeTasks(fixture);
+    await one.ok("cluster", "update", "--heartbeat-timeout", "1h");
+    await lab.ok("exec", two.name, "weft", "down", "--shutdown");
+    await settled(one, "web", (all) => all.every(({ Node }) => Node !== two.name));
+    assert.match(await one.ok("node", "ls"), /node2 +down .* its host has shut down/);
+    await one.ok("cluster", "update", "--heartbeat-timeout", "8s");
+    await lab.ok("start", two.name);
+    await until("node2 stops its old task", async () => (await two.ok("ps", "-q")) === "");
+  },
+);
 
 clusterTest(
   "a node that cannot reach the manager gets no new tasks, and its status explains why",
-  async (scene) => {
-    const [one, two] = scene.nodes;
-    const { tasks } = await threeTasks(scene);
+  async (fixture) => {
+    const [one, two] = fixture.nodes;
+    const { tasks } = await threeTasks(fixture);
     await two.exec(
       "nft",
       "table inet test { chain out { type filter hook output priority 0; tcp dport 2377 drop; }; }",
@@ -135,7 +138,7 @@ clusterTest(
     await two.run("old", "--network", "app");
     await lab.ok("kill", two.name);
     await untilStatus(one, two, "down");
-    assert.match(await one.refusal("network", "rm", "app"), /may be in use on node2, which no manager hears/);
+    assert.match(await one.fails("network", "rm", "app"), /may be in use on node2, which no manager hears/);
     await one.ok("network", "rm", "--force", "app");
     const id = await one.ok("network", "create", "-d", "overlay", "app");
     await lab.ok("start", two.name);

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
-import { type Ask, ask, type Call, converse } from "../e2e/services/conversation.ts";
+import { ask, type FlowOptions, type RoundTrip, withFlow } from "../e2e/services/conversation.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { type Place, placeAt } from "../place.ts";
+import { type NamedNetns, namedNetns } from "../place.ts";
 import { clusterTests } from "./test-cluster.ts";
 import { settled, untilReached, webServer } from "./test-services.ts";
 
@@ -16,19 +16,19 @@ const slowToStop = [
   "trap : TERM; nc -ll -p 80 -e cat & while :; do sleep 1; done",
 ];
 
-type Path = Call & { readonly client: Place };
+type Path = FlowOptions & { readonly client: NamedNetns };
 
 /** Runs `work` with one open connection per path. */
 function withConnections(
   [path, ...rest]: readonly Path[],
-  work: (connections: readonly Ask[]) => Promise<void>,
+  work: (connections: readonly RoundTrip[]) => Promise<void>,
 ): Promise<void> {
   if (path === undefined) return work([]);
-  return converse(path.client, path, (first) => withConnections(rest, (others) => work([first, ...others])));
+  return withFlow(path.client, path, (first) => withConnections(rest, (others) => work([first, ...others])));
 }
 
 function responds(path: Path): Promise<boolean> {
-  return ask(path.client, { ...path, patienceMs: 1000 }).then(
+  return ask(path.client, { ...path, timeoutMs: 1000 }).then(
     () => true,
     () => false,
   );
@@ -45,13 +45,13 @@ clusterTest(
     const vips = (await one.client.service("web")).VirtualIPs.app ?? [];
     const meshPaths = nodes
       .flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6])
-      .map((address) => ({ client: placeAt("outside", outside.netns), address, port: 8080 }));
-    meshPaths.push({ client: placeAt(two.name, two.netns), address: "::1", port: 8080 }); // through the userland proxy
+      .map((address) => ({ client: namedNetns("outside", outside.netns), address, port: 8080 }));
+    meshPaths.push({ client: namedNetns(two.name, two.netns), address: "::1", port: 8080 }); // through the userland proxy
     await one.ok("network", "expose", "app");
     const paths = [
       ...meshPaths,
-      ...vips.map((address) => ({ client: placeAt(one.name, one.netns), address })),
-      ...vips.map((address) => ({ client: placeAt("client", container.netns), address })),
+      ...vips.map((address) => ({ client: namedNetns(one.name, one.netns), address })),
+      ...vips.map((address) => ({ client: namedNetns("client", container.netns), address })),
     ];
     for (const path of paths) await until(`${path.address} responds`, () => responds(path));
 

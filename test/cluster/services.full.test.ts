@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import type { Task } from "../../src/api/index.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { clusterTests, type TestPlace } from "./test-cluster.ts";
+import { clusterTests, type LabNetns } from "./test-cluster.ts";
 import {
   checkFailureReasons,
   runningTasks,
@@ -19,7 +19,7 @@ const create = ["service", "create", "--name", "web", "--restart-delay", "0.1s"]
 const idsOf = (tasks: readonly Task[]) => tasks.map(({ Id }) => Id);
 
 /** Waits until `name` resolves to `count` IPv4 addresses and returns them. */
-async function addresses(client: TestPlace, name: string, count: number): Promise<readonly string[]> {
+async function addresses(client: LabNetns, name: string, count: number): Promise<readonly string[]> {
   let found: readonly string[] = [];
   await until(`${name} has ${count} addresses`, async () => {
     found = (await client.exec("dig", "+short", "@127.0.0.11", name)).match(/^[\d.]+$/gm) ?? [];
@@ -40,10 +40,10 @@ clusterTest(
     for (const name of ["web", "www"]) assert.deepEqual(await addresses(client, name, 1), [vip]);
     await untilReached(client, [`http://${vip}/`, `http://[${vip6}]/`], tasks);
     assert.match(
-      await one.refusal("run", "--network", "app", "--ip", vip ?? "", "--rootfs", "/", "true"),
+      await one.fails("run", "--network", "app", "--ip", vip ?? "", "--rootfs", "/", "true"),
       /already in use/,
     );
-    assert.match(await one.refusal("network", "rm", "app"), /in use by service web/);
+    assert.match(await one.fails("network", "rm", "app"), /in use by service web/);
 
     await one.ok("node", "update", "--label-add", "weft.weight=4", "node3");
     const heavy = tasks.find(({ Node }) => Node === "node3")?.Name ?? "";
@@ -187,7 +187,7 @@ clusterTest("rolls back an update when a new task fails", async ({ nodes: [one] 
   await one.ok(...create, "--replicas", "2", "-p", "80", ...update, ...webServer);
   const tasks = await runningTasks(one, "web");
   assert.match(
-    await one.refusal("service", "update", "web", "--", "sh", "-c", "exit 3"),
+    await one.fails("service", "update", "web", "--", "sh", "-c", "exit 3"),
     /rolled back: .* exited with code 3/,
   );
   assert.deepEqual(idsOf(await settled(one, "web")), idsOf(tasks));
@@ -195,14 +195,14 @@ clusterTest("rolls back an update when a new task fails", async ({ nodes: [one] 
 });
 
 clusterTest("invalid service commands fail with a clear error", async ({ nodes: [one, two] }) => {
-  assert.match(await two.refusal(...create, "--rootfs", "/", "true"), /run this command on a manager/);
-  assert.match(await one.refusal(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
-  assert.match(await one.refusal("service", "ps", "web"), /service web not found/);
-  assert.match(await one.refusal(...create, "--rootfs", "/", "no-such-program"), /service web: .* not found/);
-  assert.match(await one.refusal("service", "scale", "web=-1"), /a count of 0 or more/);
-  assert.match(await one.refusal("service", "scale", "web=1000000"), /at most 10000, not 1000000/);
+  assert.match(await two.fails(...create, "--rootfs", "/", "true"), /run this command on a manager/);
+  assert.match(await one.fails(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
+  assert.match(await one.fails("service", "ps", "web"), /service web not found/);
+  assert.match(await one.fails(...create, "--rootfs", "/", "no-such-program"), /service web: .* not found/);
+  assert.match(await one.fails("service", "scale", "web=-1"), /a count of 0 or more/);
+  assert.match(await one.fails("service", "scale", "web=1000000"), /at most 10000, not 1000000/);
   assert.match(
-    await one.refusal("service", "update", "--image", "localhost:1/missing", "web"),
+    await one.fails("service", "update", "--image", "localhost:1/missing", "web"),
     /cannot pull image localhost:1\/missing/,
   );
 });

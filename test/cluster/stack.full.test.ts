@@ -1,34 +1,34 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { until } from "../e2e/until.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { addDocker, shell } from "./engines.ts";
-import { clusterTests, type TestPlace } from "./test-cluster.ts";
+import { clusterTests, type LabNetns } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const clusterTest = clusterTests();
-const folder = join(repositoryFolder(), "test/fixtures/voting-app");
+const dir = join(repositoryDir(), "test/fixtures/voting-app");
 const buildImages = `for role in vote redis worker db result; do
-  tar -c -C /var/lib/rootfs . -C '${folder}' app.sh | docker import --change "CMD sh /app.sh $role" - voting/$role || exit
+  tar -c -C /var/lib/rootfs . -C '${dir}' app.sh | docker import --change "CMD sh /app.sh $role" - voting/$role || exit
 done`;
 
 /** Waits until a URL returns the expected body. */
-async function shows(place: TestPlace, url: string, wanted: string): Promise<void> {
+async function untilPage(place: LabNetns, url: string, wanted: string): Promise<void> {
   let page = "";
-  const isSo = async () => {
+  const matches = async () => {
     page = await place.exec("timeout", "10", "busybox", "wget", "-qO-", url).catch(String);
     return page === wanted;
   };
-  await until(`${url} shows ${wanted}`, isSo, () => page);
+  await until(`${url} shows ${wanted}`, matches, () => page);
 }
 
 clusterTest("deploys, updates and removes the voting app stack", async ({ lab, nodes, outside }) => {
   const [one, two, three] = nodes;
   await Promise.all(nodes.map((node) => addDocker(lab, node).then(() => shell(lab, node, buildImages))));
   const deploy = (variables = "") =>
-    shell(lab, one, `cd '${folder}' && ${variables} weft stack deploy -c compose.yaml poll 2>&1`);
+    shell(lab, one, `cd '${dir}' && ${variables} weft stack deploy -c compose.yaml poll 2>&1`);
   const tasks = async () =>
     (await one.ok("stack", "ps", "--format", "{{.Name}} {{.DesiredState}}", "poll")).split("\n");
   const [vote, result] = [`http://${two.ipv4}:8080/cgi-bin/app`, `http://${three.ipv4}:8081/cgi-bin/app`];
@@ -36,16 +36,16 @@ clusterTest("deploys, updates and removes the voting app stack", async ({ lab, n
   assert.match(await deploy(), /warning: compose.yaml:15: services.vote.depends_on: weft ignores this key/);
   assert.match(await one.ok("stack", "ls"), /^poll +5$/m);
   assert.match(await one.ok("stack", "services", "poll"), /poll_vote +replicated +2\/2/);
-  await shows(outside, `${vote}?tea`, "tea or coffee");
-  await shows(outside, result, "tea");
+  await untilPage(outside, `${vote}?tea`, "tea or coffee");
+  await untilPage(outside, result, "tea");
 
   const first = await tasks();
   assert.equal((await deploy()).match(/ unchanged$/gm)?.length, 7);
   assert.deepEqual(await tasks(), first);
 
   assert.deepEqual((await deploy("QUESTION=water")).match(/^.* updated$/gm), ["service poll_vote updated"]);
-  await shows(outside, `${vote}?yes`, "water");
-  await shows(outside, result, "tea\nyes");
+  await untilPage(outside, `${vote}?yes`, "water");
+  await untilPage(outside, result, "tea\nyes");
   assert.deepEqual(
     (await tasks()).filter((task) => first.includes(task)),
     first.filter((task) => !task.startsWith("poll_vote")),
@@ -60,7 +60,7 @@ clusterTest("deploys, updates and removes the voting app stack", async ({ lab, n
       `only named volumes remain on ${node.name}`,
       async () => (await shell(lab, node, remains)).trim() === (node === one ? "poll_db-data" : ""),
     );
-  assert.match(await one.refusal("stack", "rm", "poll"), /stack poll not found/);
+  assert.match(await one.fails("stack", "rm", "poll"), /stack poll not found/);
 });
 
 clusterTest(

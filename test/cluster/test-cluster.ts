@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { WeftClient } from "../../src/api/client/index.ts";
 import type { Container } from "../../src/api/index.ts";
 import type { LabNode } from "../../src/lab/index.ts";
-import { type Ended, runWeft } from "../cli/weft-program.ts";
+import { type ProcessResult, runWeft } from "../cli/weft-program.ts";
 import { Agent, agentCommand, agentProcessOf } from "../e2e/agent.ts";
 import { until } from "../e2e/until.ts";
 import { TestLab } from "../lab/test-lab.ts";
@@ -15,7 +15,7 @@ import { runProgram, spawnIn } from "../peers/programs.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
 
 /** A network namespace for running test processes, which are killed on teardown. */
-export class TestPlace {
+export class LabNetns {
   /** The namespace path. */
   readonly netns: string;
   readonly #children = new Set<ChildProcess>();
@@ -52,14 +52,14 @@ export class TestPlace {
     await (await this.#agent)?.end();
     this.#agent = undefined;
     const children = [...this.#children];
-    const ends = children.map((child) => once(child, "exit"));
+    const exits = children.map((child) => once(child, "exit"));
     for (const child of children) child.kill("SIGKILL");
-    await Promise.all(ends);
+    await Promise.all(exits);
   }
 }
 
 /** An idle container on a node. Test processes run in its network namespace. */
-export class TestContainer extends TestPlace {
+export class TestContainer extends LabNetns {
   readonly name: string;
   readonly node: TestNode;
   readonly #networks: Container["Networks"];
@@ -84,7 +84,7 @@ export class TestContainer extends TestPlace {
 }
 
 /** A lab node. Commands go directly to its daemon, which is faster than `weft lab exec`. */
-export class TestNode extends TestPlace {
+export class TestNode extends LabNetns {
   readonly name: string;
   readonly ipv4: string;
   readonly ipv6: string;
@@ -92,7 +92,7 @@ export class TestNode extends TestPlace {
   readonly #containers = new Set<TestContainer>();
 
   constructor(lab: TestLab, { name, ipv4, ipv6 }: LabNode) {
-    super(join(lab.folder, "run/netns", name));
+    super(join(lab.dir, "run/netns", name));
     this.name = name;
     this.ipv4 = ipv4;
     this.ipv6 = ipv6;
@@ -121,7 +121,7 @@ export class TestNode extends TestPlace {
   }
 
   /** Runs `weft` on the node. */
-  weft(...args: readonly string[]): Promise<Ended> {
+  weft(...args: readonly string[]): Promise<ProcessResult> {
     return runWeft(this.socketPath, args);
   }
 
@@ -133,7 +133,7 @@ export class TestNode extends TestPlace {
   }
 
   /** Like {@link weft}, but asserts failure and returns stderr. */
-  async refusal(...args: readonly string[]): Promise<string> {
+  async fails(...args: readonly string[]): Promise<string> {
     const { status, stdout, stderr } = await this.weft(...args);
     assert.notEqual(status, 0, `weft ${args.join(" ")} on ${this.name} succeeded: ${stdout}`);
     return stderr.trim();
@@ -163,22 +163,22 @@ export class TestNode extends TestPlace {
   }
 
   /** Returns the tail of the daemon log, for failure messages. */
-  lastWords(): string {
+  logTail(): string {
     const log = readFileSync(`/proc/${this.pid}/root/run/weft/daemon.log`, "utf8");
     return `The log of ${this.name} ended:\n${log.split("\n").slice(-9).join("\n")}`;
   }
 }
 
 /** The three-node lab passed to each cluster test. */
-export interface ClusterScene {
+export interface ClusterFixture {
   readonly lab: TestLab;
   /** Once the nodes have joined, the first one is the manager. */
   readonly nodes: readonly [TestNode, TestNode, TestNode];
   /** The nodes' default gateway, which is outside the cluster. */
-  readonly outside: TestPlace;
+  readonly outside: LabNetns;
 }
 
-/** The addresses of {@link ClusterScene.outside}. */
+/** The addresses of {@link ClusterFixture.outside}. */
 export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as const;
 
 /**
@@ -187,16 +187,16 @@ export const outsideAddresses = { ipv4: "198.18.0.254", ipv6: "fd18::254" } as c
  */
 export function clusterTests({
   joined = true,
-} = {}): (name: string, work: (scene: ClusterScene) => Promise<void>) => void {
+} = {}): (name: string, work: (fixture: ClusterFixture) => Promise<void>) => void {
   const lab = new TestLab();
-  let scene: ClusterScene | undefined;
+  let fixture: ClusterFixture | undefined;
   before(async () => {
     await lab.ok("up", ...(joined ? [] : ["--no-cluster"]));
     const [one, two, three] = lab.nodes.map((node) => new TestNode(lab, node));
     assert.ok(one !== undefined && two !== undefined && three !== undefined);
     const nodes = [one, two, three] as const;
-    scene = { lab, nodes, outside: new TestPlace(join(lab.folder, "run/netns/switch")) };
-    for (const { name } of nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+    fixture = { lab, nodes, outside: new LabNetns(join(lab.dir, "run/netns/switch")) };
+    for (const { name } of nodes) makeBusyboxRoot(join(lab.dir, "nodes", name));
     // The kernel takes up to a second to report NO-CARRIER on a new bridge, which would break tests that
     // compare link state before and after.
     for (const node of nodes)
@@ -206,24 +206,24 @@ export function clusterTests({
       );
   });
   after(async () => {
-    for (const place of scene === undefined ? [] : [...scene.nodes, scene.outside]) await place.end();
+    for (const ns of fixture === undefined ? [] : [...fixture.nodes, fixture.outside]) await ns.end();
     await lab.remove();
   });
   return (name, work) =>
     void test(name, async () => {
-      assert.ok(scene !== undefined);
+      assert.ok(fixture !== undefined);
       try {
-        await work(scene);
+        await work(fixture);
       } catch (error) {
-        for (const node of scene.nodes) console.error(node.lastWords());
-        await clean(scene).catch(() => {}); // keep the original error
+        for (const node of fixture.nodes) console.error(node.logTail());
+        await clean(fixture).catch(() => {}); // keep the original error
         throw error;
       }
-      await clean(scene);
+      await clean(fixture);
     });
 }
 
-async function clean({ nodes }: ClusterScene): Promise<void> {
+async function clean({ nodes }: ClusterFixture): Promise<void> {
   await Promise.all(nodes.map((node) => node.remove()));
   const [manager] = nodes;
   const services = await manager.client.services().catch(() => []); // fails outside a cluster

@@ -6,7 +6,7 @@ import type { TestLab } from "../lab/test-lab.ts";
 import type { TestNode } from "./test-cluster.ts";
 
 /** Waits for quorum and a single leader, then returns the managers with the leader first. */
-export async function byLeadership(
+export async function leaderFirst(
   managers: readonly TestNode[],
 ): Promise<readonly [TestNode, ...TestNode[]]> {
   let leaders: readonly TestNode[] = [];
@@ -21,13 +21,13 @@ export async function byLeadership(
 }
 
 /** Returns the PID of a node's etcd, if it is running. */
-export function etcdOf(lab: TestLab, { name }: TestNode): number | undefined {
-  return lockHolder(join(lab.folder, "nodes", name, "weft/etcd/data/member/snap/db"));
+export function etcdPid(lab: TestLab, { name }: TestNode): number | undefined {
+  return lockHolder(join(lab.dir, "nodes", name, "weft/etcd/data/member/snap/db"));
 }
 
 /** Kills a manager's daemon and its etcd with SIGKILL. */
 export function killManager(lab: TestLab, node: TestNode): void {
-  for (const pid of [lockHolder(join(lab.folder, "nodes", node.name, "weft/lock")), etcdOf(lab, node)]) {
+  for (const pid of [lockHolder(join(lab.dir, "nodes", node.name, "weft/lock")), etcdPid(lab, node)]) {
     assert.ok(pid !== undefined);
     process.kill(pid, "SIGKILL");
   }

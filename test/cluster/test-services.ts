@@ -3,7 +3,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import type { Task } from "../../src/api/index.ts";
 import { until } from "../e2e/until.ts";
-import type { TestNode, TestPlace } from "./test-cluster.ts";
+import type { LabNetns, TestNode } from "./test-cluster.ts";
 
 /** Trailing `service create` arguments for a web server that serves its task name and logs clients. */
 export const webServer = [
@@ -15,11 +15,11 @@ export async function runningTasks({ client }: TestNode, service: string): Promi
   return (await client.tasks(service)).filter(({ State }) => State === "running");
 }
 
-/** Waits until a service converges and its running tasks satisfy `isSo`. Returns those tasks. */
+/** Waits until a service converges and its running tasks satisfy `accept`. Returns those tasks. */
 export async function settled(
   manager: TestNode,
   service: string,
-  isSo = (_: readonly Task[]) => true,
+  accept = (_: readonly Task[]) => true,
 ): Promise<readonly Task[]> {
   let tasks: readonly Task[] = [];
   await until(
@@ -27,7 +27,7 @@ export async function settled(
     async () => {
       const { Settled, Desired } = await manager.client.service(service);
       tasks = await runningTasks(manager, service);
-      return Settled && tasks.length === Desired && isSo(tasks);
+      return Settled && tasks.length === Desired && accept(tasks);
     },
     () => JSON.stringify(tasks),
   );
@@ -42,17 +42,11 @@ export interface LoadResult {
 }
 
 /** Starts a load generator that sends up to `count` requests. Call `stop` to finish early. */
-export function startLoad(
-  place: TestPlace,
-  urls: readonly string[],
-  { count = 60_000, perSecond = 200 } = {},
-) {
+export function startLoad(ns: LabNetns, urls: readonly string[], { count = 60_000, perSecond = 200 } = {}) {
   const program = fileURLToPath(new URL("./load-program.js", import.meta.url));
-  const { stdin, stdout } = place.start(
-    process.execPath,
-    [program, String(count), String(perSecond), ...urls],
-    { stdio: ["pipe", "pipe", "inherit"] },
-  );
+  const { stdin, stdout } = ns.start(process.execPath, [program, String(count), String(perSecond), ...urls], {
+    stdio: ["pipe", "pipe", "inherit"],
+  });
   assert.ok(stdin !== null && stdout !== null);
   const output = text(stdout);
   const result = async (): Promise<LoadResult> => JSON.parse(await output);
@@ -64,13 +58,13 @@ export function startLoad(
 }
 
 /** Returns the response body, or an empty string if the request fails. */
-export function fetched(place: TestPlace, url: string): Promise<string> {
-  return place.exec("busybox", "timeout", "5", "busybox", "wget", "-Y", "off", "-qO-", url).catch(() => "");
+export function httpGet(ns: LabNetns, url: string): Promise<string> {
+  return ns.exec("busybox", "timeout", "5", "busybox", "wget", "-Y", "off", "-qO-", url).catch(() => "");
 }
 
 /** Waits until every task has served a request through each URL. */
 export async function untilReached(
-  place: TestPlace,
+  ns: LabNetns,
   urls: readonly string[],
   tasks: readonly Task[],
 ): Promise<void> {
@@ -78,7 +72,7 @@ export async function untilReached(
     const missing = new Set(tasks.map(({ Name }) => Name));
     await until(
       `${url} routes to all tasks`,
-      async () => missing.delete(await fetched(place, url)) && missing.size === 0,
+      async () => missing.delete(await httpGet(ns, url)) && missing.size === 0,
       () => [...missing].join(),
     );
   }

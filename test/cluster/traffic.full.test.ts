@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { agentPort } from "../e2e/agent-protocol.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { type ClusterScene, clusterTests, joinWorker, outsideAddresses } from "./test-cluster.ts";
+import { type ClusterFixture, clusterTests, joinWorker, outsideAddresses } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -11,7 +11,7 @@ const families = ["ipv4", "ipv6"] as const;
 const publishedPort = 8080;
 
 /** Checks reachability and source addresses on an overlay network with one container per node. */
-async function checkTraffic({ nodes, outside }: ClusterScene): Promise<void> {
+async function checkTraffic({ nodes, outside }: ClusterFixture): Promise<void> {
   await nodes[0].ok("network", "create", "-d", "overlay", "--ipv6", "app");
   const options = ["--network", "app", "-p", `${publishedPort}:${agentPort}`];
   const containers = await Promise.all(nodes.map((node) => node.run(`on-${node.name}`, ...options)));
@@ -71,12 +71,12 @@ clusterTest(
   },
 );
 
-clusterTest("overlay networks work over an IPv6 underlay", async (scene) => {
-  const [one, ...workers] = scene.nodes;
+clusterTest("overlay networks work over an IPv6 underlay", async (fixture) => {
+  const [one, ...workers] = fixture.nodes;
   for (const worker of workers) await worker.ok("cluster", "leave");
   await one.ok("cluster", "leave", "-f");
   await one.ok("cluster", "init", "--advertise-addr", one.ipv6);
   for (const worker of workers) await joinWorker(one, worker, "ipv6");
-  await checkTraffic(scene);
+  await checkTraffic(fixture);
   assert.match(await one.exec("bridge", "fdb"), /dst fd18::2 /);
 });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { placeAt } from "../place.ts";
+import { namedNetns } from "../place.ts";
 import { bindIn } from "../ports/netns-sockets.ts";
 import { guardedNodes } from "./cluster-steps.ts";
 import { clusterTests, joinWorker, type TestNode } from "./test-cluster.ts";
@@ -14,7 +14,7 @@ const ports = [4789, 4790];
 
 /** Binds a UDP port on a node, as any unprivileged user could. */
 const bind = ({ name, netns }: TestNode, port: number) =>
-  bindIn(placeAt(name, netns), "0.0.0.0", port, sys.SOCK_DGRAM);
+  bindIn(namedNetns(name, netns), "0.0.0.0", port, sys.SOCK_DGRAM);
 
 async function whileBound(node: TestNode, port: number, work: () => Promise<void>): Promise<void> {
   const fd = bind(node, port);
@@ -25,7 +25,7 @@ async function whileBound(node: TestNode, port: number, work: () => Promise<void
   }
 }
 
-async function whileTunnelled(node: TestNode, port: number, work: () => Promise<void>): Promise<void> {
+async function withVxlan(node: TestNode, port: number, work: () => Promise<void>): Promise<void> {
   await node.exec("ip", ...`link add other0 up type vxlan id 7 dstport ${port}`.split(" "));
   try {
     await work();
@@ -34,9 +34,9 @@ async function whileTunnelled(node: TestNode, port: number, work: () => Promise<
   }
 }
 
-async function assertNoTrace(node: TestNode): Promise<void> {
-  const traces = [await node.exec("nft", "list", "tables"), await node.exec("ip", "link")];
-  assert.doesNotMatch(traces.join(), /weft-overlay|weft-udp/);
+async function assertClean(node: TestNode): Promise<void> {
+  const state = [await node.exec("nft", "list", "tables"), await node.exec("ip", "link")];
+  assert.doesNotMatch(state.join(), /weft-overlay|weft-udp/);
 }
 
 function untilGuarding(node: TestNode, nodes: readonly TestNode[]): Promise<void> {
@@ -51,24 +51,24 @@ async function finding(node: TestNode): Promise<string | undefined> {
 }
 
 clusterTest("cluster init and join fail when the VXLAN ports are in use", async ({ nodes: [one, two] }) => {
-  const assertRefused = async (node: TestNode, ...command: readonly string[]) => {
+  const assertRejected = async (node: TestNode, ...command: readonly string[]) => {
     for (const port of ports)
-      for (const whileTaken of [whileBound, whileTunnelled])
+      for (const whileTaken of [whileBound, withVxlan])
         await whileTaken(node, port, async () => {
-          const words = new RegExp(`but ${port} is in use by .*--data-path-port`);
-          assert.match(await node.refusal("cluster", ...command), words);
-          await assertNoTrace(node);
+          const message = new RegExp(`but ${port} is in use by .*--data-path-port`);
+          assert.match(await node.fails("cluster", ...command), message);
+          await assertClean(node);
         });
   };
-  await assertRefused(one, "init");
-  assert.match(await one.refusal("cluster", "init", "--gossip-port", "4790"), /another --gossip-port/);
+  await assertRejected(one, "init");
+  assert.match(await one.fails("cluster", "init", "--gossip-port", "4790"), /another --gossip-port/);
   await one.ok("cluster", "init");
   const token = await one.ok("cluster", "join-token", "-q", "--rotate", "worker");
-  await assertRefused(two, "join", "--token", token, one.ipv4);
+  await assertRejected(two, "join", "--token", token, one.ipv4);
   assert.equal(await one.ok("node", "ls", "--format", "{{.Hostname}}"), one.name);
   await one.ok("cluster", "leave", "-f");
 
-  await whileTunnelled(two, 4789, async () => {
+  await withVxlan(two, 4789, async () => {
     await one.ok("cluster", "init", "--data-path-port", "4800");
     await joinWorker(one, two);
     assert.equal(await finding(two), undefined);
@@ -76,8 +76,8 @@ clusterTest("cluster init and join fail when the VXLAN ports are in use", async 
   for (const node of [two, one]) await node.ok("cluster", "leave", "-f");
 });
 
-clusterTest("a node reserves and firewalls its VXLAN ports even without any networks", async (scene) => {
-  const { lab, nodes } = scene;
+clusterTest("a node reserves and firewalls its VXLAN ports even without any networks", async (fixture) => {
+  const { lab, nodes } = fixture;
   const [one, two, three] = nodes;
   await one.ok("cluster", "init");
   await joinWorker(one, two);
@@ -100,7 +100,7 @@ clusterTest("a node reserves and firewalls its VXLAN ports even without any netw
   for (const node of [one, two]) await untilGuarding(node, [one, two]);
   for (const node of [three, two, one]) {
     await node.ok("cluster", "leave", "-f");
-    await assertNoTrace(node);
+    await assertClean(node);
   }
 });
 
@@ -108,7 +108,7 @@ clusterTest("doctor reports VXLAN port conflicts, and filtering continues", asyn
   const [one, two, three] = nodes;
   await one.ok("cluster", "init");
   await joinWorker(one, two);
-  await whileTunnelled(two, 4789, async () => {
+  await withVxlan(two, 4789, async () => {
     assert.match((await finding(two)) ?? "", /4789 is in use by the VXLAN link other0/);
   });
   assert.equal(await finding(two), undefined);
@@ -126,7 +126,7 @@ clusterTest("doctor reports VXLAN port conflicts, and filtering continues", asyn
   assert.deepEqual(await two.client.drift(), []);
 
   await lab.ok("exec", three.name, "weft", "down", "--purge", "--force");
-  await assertNoTrace(three);
+  await assertClean(three);
   await lab.ok("start", three.name);
   for (const node of [two, one]) await node.ok("cluster", "leave", "-f");
 });

@@ -2,9 +2,9 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { npmEnvironment } from "../npm-environment.ts";
-import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
+import { cacheDir, cachedDir } from "../vm/kept-folder.ts";
 
 /** The commit that upgrades are tested from. Update it after each release. */
 const commit = "16060ee96e8376191efe6ca46f4482d11ee281f1";
@@ -15,10 +15,10 @@ const Package = z.object({ bin: z.object({ weft: z.string() }) });
  * Returns the path to the previous version's `weft` binary, which is built once with its own dependencies and
  * cached. Throws if the commit is missing from git history or the build fails.
  */
-export function versionBefore(): string {
-  const folder = keptFolder(join(cacheFolder(), `weft-${commit}`), (empty) => {
+export function previousVersion(): string {
+  const dir = cachedDir(join(cacheDir(), `weft-${commit}`), (empty) => {
     const archive = join(empty, "source.tar");
-    const args = ["-C", repositoryFolder(), "archive", "--output", archive, commit];
+    const args = ["-C", repositoryDir(), "archive", "--output", archive, commit];
     const { status, stderr, error } = spawnSync("git", args, { encoding: "utf8" });
     if (status !== 0)
       throw new Error(
@@ -29,6 +29,6 @@ export function versionBefore(): string {
     execFileSync("npm", ["ci", "--include=dev", "--prefer-offline", "--no-audit"], options);
     execFileSync(process.execPath, ["scripts/bundle.mjs"], options);
   });
-  const { bin } = Package.parse(JSON.parse(readFileSync(join(folder, "package.json"), "utf8")));
-  return join(folder, bin.weft);
+  const { bin } = Package.parse(JSON.parse(readFileSync(join(dir, "package.json"), "utf8")));
+  return join(dir, bin.weft);
 }

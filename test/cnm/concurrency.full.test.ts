@@ -5,8 +5,8 @@ import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../src/cnm
 import { addressPart, isWeftError } from "../../src/core/index.ts";
 import { seededBelow } from "../seeded-random.ts";
 import { deleteAll } from "./life.ts";
-import { records, tablesOf } from "./records/tables-text.ts";
-import { onBoth, type World, withLinux, withTwin } from "./world.ts";
+import { dumpState, records } from "./records/tables-text.ts";
+import { onBoth, type World, withFakeHost, withLinux } from "./world.ts";
 
 /** Errors expected from losing a race. Any other error fails the test. */
 const lostRaces = [
@@ -73,10 +73,10 @@ async function runConcurrently(world: World, seed: number, count: number): Promi
   assert.deepEqual(world.events, []);
   assert.deepEqual(await world.controller.drift(), []);
   checkRecords(world);
-  const tables = await tablesOf(world);
+  const tables = await dumpState(world);
   await world.restart();
   await world.settle();
-  assert.deepEqual(await tablesOf(world), tables);
+  assert.deepEqual(await dumpState(world), tables);
   await deleteAll(world);
   await world.settle();
   assert.deepEqual(records(world, ""), []);
@@ -105,7 +105,7 @@ function checkRecords(world: World): void {
 test("fifty concurrent callers leave consistent records, in any order", () =>
   fc.assert(
     fc.asyncProperty(fc.integer({ min: 0, max: 1_000_000 }), (seed) =>
-      withTwin((world) => runConcurrently(world, seed, 50), { seed: String(seed) }),
+      withFakeHost((world) => runConcurrently(world, seed, 50), { seed: String(seed) }),
     ),
     { numRuns: 60, seed: 20_261_121 },
   ));
@@ -220,13 +220,13 @@ onBoth(
 );
 
 test("releases an address only after its interface is deleted", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "net", {
       ipam: { subnets: [{ subnet: "10.52.0.0/30" }] },
     });
     const endpoint = await (await world.controller.createSandbox("c1")).connect(network, { name: "e1" });
     const deletions: string[] = [];
-    world.twin.onOperation = ({ op, object }) => {
+    world.fakeKernel.onOperation = ({ op, object }) => {
       if (op === "delete" && object.kind === "link") deletions.push(leasesNow());
       return undefined;
     };

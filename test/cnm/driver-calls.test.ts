@@ -3,14 +3,18 @@ import { test } from "node:test";
 import fc from "fast-check";
 import {
   callDriver,
-  checkedEndpointAnswer,
-  checkedJoinAnswer,
-  checkedNetworkAnswer,
+  parseEndpointResult,
+  parseJoinResult,
+  parseNetworkResult,
 } from "../../src/cnm/driver-calls.ts";
 import { isWeftError, WeftError } from "../../src/core/index.ts";
 
 const driver = { name: "d" };
-const checks = { checkedNetworkAnswer, checkedEndpointAnswer, checkedJoinAnswer };
+const checks = {
+  checkedNetworkAnswer: parseNetworkResult,
+  checkedEndpointAnswer: parseEndpointResult,
+  checkedJoinAnswer: parseJoinResult,
+};
 
 test("any answer of a driver is either accepted or refused with INVALID_DRIVER_RESPONSE", () => {
   const key = fc.constantFrom(
@@ -22,10 +26,10 @@ test("any answer of a driver is either accepted or refused with INVALID_DRIVER_R
     "interfacePrefix",
     "x",
   );
-  const answer = fc.oneof(fc.anything(), fc.dictionary(key, fc.anything()));
+  const response = fc.oneof(fc.anything(), fc.dictionary(key, fc.anything()));
   for (const check of Object.values(checks)) {
     fc.assert(
-      fc.property(answer, (junk) => {
+      fc.property(response, (junk) => {
         try {
           check(driver, junk);
         } catch (error) {
@@ -56,13 +60,13 @@ const junk: readonly (readonly [keyof typeof checks, unknown, RegExp])[] = [
   ["checkedJoinAnswer", { disableGatewayService: "no" }, /a boolean$/],
 ];
 
-for (const [check, answer, words] of junk) {
-  test(`${check} rejects ${words.source}`, () => {
+for (const [check, response, message] of junk) {
+  test(`${check} rejects ${message.source}`, () => {
     assert.throws(
-      () => checks[check](driver, answer),
+      () => checks[check](driver, response),
       (error) => {
         assert.ok(isWeftError(error, "INVALID_DRIVER_RESPONSE"));
-        assert.match(error.message, words);
+        assert.match(error.message, message);
         return true;
       },
     );
@@ -71,13 +75,13 @@ for (const [check, answer, words] of junk) {
 
 test("normalizes driver responses", () => {
   assert.deepEqual(
-    checkedEndpointAnswer(driver, { addresses: ["FD00::01/64"], macAddress: "02-00-00-00-00-0A" }),
+    parseEndpointResult(driver, { addresses: ["FD00::01/64"], macAddress: "02-00-00-00-00-0A" }),
     {
       addresses: ["fd00::1/64"],
       macAddress: "02:00:00:00:00:0a",
     },
   );
-  assert.deepEqual(checkedJoinAnswer(driver, {}), {
+  assert.deepEqual(parseJoinResult(driver, {}), {
     link: undefined,
     interfacePrefix: undefined,
     gateways: [],

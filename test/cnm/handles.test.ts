@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { isWeftError } from "../../src/core/index.ts";
 import { hostLinkName } from "../../src/drivers/bridge/plan.ts";
-import { tablesOf } from "./records/tables-text.ts";
+import { dumpState } from "./records/tables-text.ts";
 import { onBoth } from "./world.ts";
 
 onBoth("info() returns all details of an endpoint, connected or not", async ({ controller }) => {
@@ -10,7 +10,7 @@ onBoth("info() returns all details of an endpoint, connected or not", async ({ c
     ipam: { subnets: [{ subnet: "10.60.0.0/24" }, { subnet: "fd00:60::/64" }] },
   });
   const endpoint = await network.createEndpoint("e1", { aliases: ["db"], macAddress: "02:00:00:00:00:05" });
-  const alone = {
+  const detached = {
     id: endpoint.id,
     name: "e1",
     network: network.id,
@@ -28,11 +28,11 @@ onBoth("info() returns all details of an endpoint, connected or not", async ({ c
       families: [4, 6],
     },
   };
-  assert.deepEqual(await endpoint.info(), alone);
+  assert.deepEqual(await endpoint.info(), detached);
   const sandbox = await controller.createSandbox("c1");
   await endpoint.join(sandbox);
   assert.deepEqual(await network.endpoint("e1").info(), {
-    ...alone,
+    ...detached,
     gateways: ["10.60.0.1", "fd00:60::1"],
     sandbox: sandbox.id,
     interfaceName: "eth0",
@@ -42,7 +42,7 @@ onBoth("info() returns all details of an endpoint, connected or not", async ({ c
     ["e1"],
   );
   await endpoint.leave();
-  assert.deepEqual(await endpoint.info(), alone);
+  assert.deepEqual(await endpoint.info(), detached);
   await endpoint.delete();
   await assert.rejects(endpoint.info(), (error) => isWeftError(error, "ENDPOINT_NOT_FOUND"));
 });
@@ -54,14 +54,14 @@ onBoth(
     const network = await controller.createNetwork("bridge", "net");
     const sandbox = await controller.createSandbox("c1", { hostname: "one" });
     await world.settle();
-    const before = await tablesOf(world);
+    const before = await dumpState(world);
     const endpoint = await sandbox.connect(network, { name: "e1" });
     await endpoint.delete({ force: true });
     await assert.rejects(endpoint.delete({ force: true }), (error) =>
       isWeftError(error, "ENDPOINT_NOT_FOUND"),
     );
     await world.settle();
-    assert.deepEqual(await tablesOf(world), before);
+    assert.deepEqual(await dumpState(world), before);
     await sandbox.connect(network, { name: "e1" });
     await network.createEndpoint("stays");
     await sandbox.delete();

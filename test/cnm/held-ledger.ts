@@ -54,9 +54,9 @@ export class HeldLedger {
       },
     };
     if (type === "dns-listener") return handler;
-    const change: NonNullable<HeldHandler["change"]> = async (object, former) => {
+    const change: NonNullable<HeldHandler["change"]> = async (object, previous) => {
       this.onAcquire(object);
-      await inner?.change?.(object, former);
+      await inner?.change?.(object, previous);
       this.#held.set(key(object), object);
     };
     return { ...handler, change };

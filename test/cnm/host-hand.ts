@@ -11,10 +11,10 @@ import {
 import { listen } from "../../src/kernel/syscalls.ts";
 import type { HostPort, MemoryPortSockets } from "../../src/ports/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
-import type { TwinFacts, TwinKernel } from "./twin/twin-host.ts";
+import type { FakeHostFacts, FakeHostKernel } from "./twin/twin-host.ts";
 
 /** Makes out-of-band changes to the host, as an administrator or another process would. */
-export interface HostHand {
+export interface HostAdmin {
   addBridge(name: string): void;
   /** Adds a veth pair, `name` and `name-far`. */
   addVeth(name: string): void;
@@ -40,17 +40,17 @@ export interface HostHand {
   writeFile(path: string, content: string): void;
   /** Listens on a TCP port on 0.0.0.0, as another process would. */
   takePort(port: number): void;
-  giveUpPort(port: number): void;
+  freePort(port: number): void;
 }
 
-/** {@link HostHand} for an in-memory host. */
-export class TwinHand implements HostHand {
-  readonly #kernel: TwinKernel;
-  readonly #facts: TwinFacts;
+/** {@link HostAdmin} for an in-memory host. */
+export class MemoryAdmin implements HostAdmin {
+  readonly #kernel: FakeHostKernel;
+  readonly #facts: FakeHostFacts;
 
   readonly #sockets: MemoryPortSockets;
 
-  constructor(kernel: TwinKernel, facts: TwinFacts, sockets: MemoryPortSockets) {
+  constructor(kernel: FakeHostKernel, facts: FakeHostFacts, sockets: MemoryPortSockets) {
     this.#kernel = kernel;
     this.#facts = facts;
     this.#sockets = sockets;
@@ -84,8 +84,8 @@ export class TwinHand implements HostHand {
     for (const { object } of this.#kernel.all()) {
       if (object.kind !== "link") continue;
       if (object.netns === hostNetns && object.name === name) this.#kernel.addForeign([{ ...object, mtu }]);
-      const isOn = "parent" in object.spec && object.spec.parent === name;
-      if (!isOn || (object.mtu ?? 1500) <= mtu) continue;
+      const isChild = "parent" in object.spec && object.spec.parent === name;
+      if (!isChild || (object.mtu ?? 1500) <= mtu) continue;
       this.#kernel.addForeign([{ ...object, mtu }]);
       if (object.netns === hostNetns) this.setMtu(object.name, mtu);
     }
@@ -105,9 +105,9 @@ export class TwinHand implements HostHand {
   renameLink(name: string, to: string): void {
     this.#facts.links.set(to, this.#facts.links.get(name) ?? "device");
     const up = { kind: "up", netns: hostNetns } as const;
-    const there = this.#kernel.hostLink(name) ?? link(name);
+    const existing = this.#kernel.hostLink(name) ?? link(name);
     this.#kernel.addForeign([
-      { ...there, ...link(to) },
+      { ...existing, ...link(to) },
       { ...up, link: to },
     ]);
     for (const { object } of this.#kernel.all())
@@ -146,18 +146,18 @@ export class TwinHand implements HostHand {
   }
 
   takePort(port: number): void {
-    this.#sockets.occupy(everywhere(port));
+    this.#sockets.occupy(wildcard(port));
   }
 
-  giveUpPort(port: number): void {
-    this.#sockets.vacate(everywhere(port));
+  freePort(port: number): void {
+    this.#sockets.vacate(wildcard(port));
   }
 
   writeFile(path: string, content: string): void {
-    const there = this.#kernel.all().find(({ object }) => object.kind === "file" && object.path === path);
-    if (there?.object.kind !== "file") throw new Error(`no file ${path}`);
-    this.#kernel.removeForeign([there.object]);
-    void this.#kernel.apply([{ op: "create", object: { ...there.object, content } }]);
+    const existing = this.#kernel.all().find(({ object }) => object.kind === "file" && object.path === path);
+    if (existing?.object.kind !== "file") throw new Error(`no file ${path}`);
+    this.#kernel.removeForeign([existing.object]);
+    void this.#kernel.apply([{ op: "create", object: { ...existing.object, content } }]);
   }
 }
 
@@ -165,12 +165,12 @@ function link(name: string): KernelObject & { readonly kind: "link" } {
   return { kind: "link", netns: hostNetns, name, spec: { type: "adopted" } };
 }
 
-function everywhere(hostPort: number): HostPort {
+function wildcard(hostPort: number): HostPort {
   return { protocol: "tcp", hostAddress: parseAddress("0.0.0.0"), hostPort };
 }
 
-/** {@link HostHand} for a real network namespace, using `ip` and `nft`. */
-export class LinuxHand implements HostHand {
+/** {@link HostAdmin} for a real network namespace, using `ip` and `nft`. */
+export class LinuxAdmin implements HostAdmin {
   readonly #netns: TestNetns;
   readonly #taken = new Map<number, { readonly udpFd: number; readonly tcpFd: number }>();
 
@@ -202,8 +202,8 @@ export class LinuxHand implements HostHand {
   }
 
   enslave(name: string, bridge: string | undefined): void {
-    const place = bridge === undefined ? ["nomaster"] : ["master", bridge];
-    this.#netns.exec("ip", "link", "set", name, ...place);
+    const args = bridge === undefined ? ["nomaster"] : ["master", bridge];
+    this.#netns.exec("ip", "link", "set", name, ...args);
   }
 
   addMarkedBridge(name: string): void {
@@ -252,7 +252,7 @@ export class LinuxHand implements HostHand {
     listen(sockets.tcpFd, 1);
   }
 
-  giveUpPort(port: number): void {
+  freePort(port: number): void {
     const taken = this.#taken.get(port);
     this.#taken.delete(port);
     for (const fd of [taken?.udpFd, taken?.tcpFd]) if (fd !== undefined) closeFd(fd);

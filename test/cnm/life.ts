@@ -1,7 +1,7 @@
 import type { World } from "./world.ts";
 
 /** One API call in the create and delete lifecycle. */
-export interface LifeStep {
+export interface LifecycleStep {
   readonly name: string;
   readonly run: (world: World) => Promise<unknown>;
 }
@@ -10,7 +10,7 @@ const net = ({ controller }: World) => controller.network("net");
 const box = ({ controller }: World) => controller.sandbox("c1");
 
 /** Creates two dual-stack networks, one IPv4 network, and a sandbox that is connected to all of them. */
-export const setUpSteps: readonly LifeStep[] = [
+export const setUpSteps: readonly LifecycleStep[] = [
   {
     name: "create the network",
     run: ({ controller }) =>
@@ -51,7 +51,7 @@ export const setUpSteps: readonly LifeStep[] = [
 ];
 
 /** Deletes everything that {@link setUpSteps} creates. */
-export const tearDownSteps: readonly LifeStep[] = [
+export const tearDownSteps: readonly LifecycleStep[] = [
   {
     name: "leave, and move the ports back",
     run: ({ controller }) => controller.network("elsewhere").endpoint("e3").leave(),

@@ -4,7 +4,7 @@ import {
   checkHostname,
   checkInterfaceName,
   checkName,
-  checkResolverWord,
+  checkResolverToken,
   freeInterfaceName,
 } from "../../src/cnm/names.ts";
 import { isWeftError } from "../../src/core/index.ts";
@@ -30,10 +30,10 @@ test("rejects interface names longer than 15 bytes or with invalid characters", 
 });
 
 test("rejects resolv.conf values that are empty, too long, non-ASCII or contain whitespace", () => {
-  for (const word of [".", "example.org", "ndots:2"]) checkResolverWord("option", word);
+  for (const word of [".", "example.org", "ndots:2"]) checkResolverToken("option", word);
   for (const word of ["", "a b", "a\tb", "a\nb", "ä", "x".repeat(256)])
     assert.throws(
-      () => checkResolverWord("option", word),
+      () => checkResolverToken("option", word),
       (error) => isWeftError(error, "INVALID_OPTION"),
     );
 });

@@ -9,36 +9,36 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Controller, type ControllerEvent } from "../../src/cnm/index.ts";
 import { isWeftError } from "../../src/core/index.ts";
-import { isMountPoint, unmountPrivateFolder } from "../../src/kernel/netns.ts";
+import { isMountPoint, unmountPrivateDir } from "../../src/kernel/netns.ts";
 import { LmdbStore } from "../../src/store/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 
 /** Runs `body` with a temporary directory for controller roots, then unmounts and deletes it. */
-async function withFolder(body: (folder: string) => Promise<void>): Promise<void> {
-  const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-open-"));
+async function withDir(body: (dir: string) => Promise<void>): Promise<void> {
+  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-open-"));
   try {
-    await body(folder);
+    await body(dir);
   } finally {
-    for (const name of readdirSync(folder)) unmountPrivateFolder(join(folder, name, "run"));
-    rmSync(folder, { recursive: true, force: true });
+    for (const name of readdirSync(dir)) unmountPrivateDir(join(dir, name, "run"));
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
-interface Said {
+interface OpenResult {
   readonly open?: boolean;
   readonly code?: string;
   readonly message?: string;
 }
 
 /** Opens a controller in another process. Returns the process and its result. */
-async function openElsewhere(root: string, netns: string, user = "0") {
+async function openInChild(root: string, netns: string, user = "0") {
   const program = fileURLToPath(new URL("./open-program.js", import.meta.url));
   const child = spawn(process.execPath, [program, root, netns, user], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const [line] = await once(createInterface({ input: child.stdout }), "line");
-  const said = JSON.parse(String(line)) as Said; // output of open-program.ts
-  return { child, said };
+  const result = JSON.parse(String(line)) as OpenResult; // output of open-program.ts
+  return { child, result };
 }
 
 async function kill(child: ChildProcess): Promise<void> {
@@ -50,14 +50,14 @@ async function kill(child: ChildProcess): Promise<void> {
 }
 
 test("rejects a second controller in the same namespace or root directory and reports the first one's PID", () =>
-  withFolder((folder) =>
+  withDir((dir) =>
     withNetns(2, async ([host, other]: readonly [TestNetns, TestNetns]) => {
-      const root = join(folder, "a");
-      const { child, said } = await openElsewhere(root, host.path);
+      const root = join(dir, "a");
+      const { child, result } = await openInChild(root, host.path);
       try {
-        assert.deepEqual(said, { open: true });
+        assert.deepEqual(result, { open: true });
         const pid = String(child.pid);
-        await assert.rejects(Controller.open({ root: join(folder, "b"), hostNetns: host.path }), (error) => {
+        await assert.rejects(Controller.open({ root: join(dir, "b"), hostNetns: host.path }), (error) => {
           assert.ok(isWeftError(error, "CONTROLLER_RUNNING"));
           assert.equal(error.message, `another controller (pid ${pid}) runs in the host namespace`);
           return true;
@@ -81,21 +81,21 @@ test("rejects a second controller in the same namespace or root directory and re
   ));
 
 test("open fails without root privileges and creates nothing", () =>
-  withFolder((folder) =>
+  withDir((dir) =>
     withNetns(1, async ([host]) => {
-      const root = join(folder, "a");
-      const { child, said } = await openElsewhere(root, host.path, "65534");
+      const root = join(dir, "a");
+      const { child, result } = await openInChild(root, host.path, "65534");
       await kill(child);
-      assert.equal(said.code, "ROOT_REQUIRED");
-      assert.match(said.message ?? "", /^weft needs root/);
+      assert.equal(result.code, "ROOT_REQUIRED");
+      assert.match(result.message ?? "", /^weft needs root/);
       assert.ok(!existsSync(root));
     }),
   ));
 
 test("rejects a store written by a newer version and leaves it unchanged", () =>
-  withFolder((folder) =>
+  withDir((dir) =>
     withNetns(1, async ([host]) => {
-      const root = join(folder, "a");
+      const root = join(dir, "a");
       const path = join(root, "store");
       mkdirSync(root);
       const newer = { path, schema: { version: 99, migrations: [] } };
@@ -118,20 +118,20 @@ test("rejects a store written by a newer version and leaves it unchanged", () =>
   ));
 
 test("rejects a relative root directory or a missing network namespace", () =>
-  withFolder(async (folder) => {
+  withDir(async (dir) => {
     await assert.rejects(Controller.open({ root: "relative" }), (error) =>
       isWeftError(error, "INVALID_OPTION"),
     );
     await assert.rejects(
-      Controller.open({ root: join(folder, "a"), hostNetns: join(folder, "nothing") }),
+      Controller.open({ root: join(dir, "a"), hostNetns: join(dir, "nothing") }),
       (error) => isWeftError(error, "KERNEL") && error.message.includes("ENOENT"),
     );
   }));
 
 test("reports restore failures while opening the controller", () =>
-  withFolder((folder) =>
+  withDir((dir) =>
     withNetns(1, async ([host]) => {
-      const root = join(folder, "a");
+      const root = join(dir, "a");
       const options = { root, hostNetns: host.path };
       const first = await Controller.open(options);
       const network = await first.createNetwork("bridge", "net", {
@@ -154,9 +154,9 @@ test("reports restore failures while opening the controller", () =>
   ));
 
 test("open fails if an existing network's driver is missing, and leaves the network intact", () =>
-  withFolder((folder) =>
+  withDir((dir) =>
     withNetns(1, async ([host]) => {
-      const options = { root: join(folder, "a"), hostNetns: host.path };
+      const options = { root: join(dir, "a"), hostNetns: host.path };
       const first = await Controller.open(options);
       const network = await first.createNetwork("bridge", "net");
       await first.createSandbox("c1", { endpoints: [{ network }] });

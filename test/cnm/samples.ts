@@ -7,7 +7,7 @@ export function idOf(text: string): Id {
   return newId(seededRandom(text));
 }
 
-export function networkRecord(name: string, more: Partial<NetworkRecord> = {}): NetworkRecord {
+export function networkRecord(name: string, overrides: Partial<NetworkRecord> = {}): NetworkRecord {
   return {
     id: idOf(name),
     name,
@@ -25,11 +25,11 @@ export function networkRecord(name: string, more: Partial<NetworkRecord> = {}): 
     ipamDriver: "default",
     ipamOptions: {},
     pools: [],
-    ...more,
+    ...overrides,
   };
 }
 
-export function sandboxRecord(containerId: string, more: Partial<SandboxRecord> = {}): SandboxRecord {
+export function sandboxRecord(containerId: string, overrides: Partial<SandboxRecord> = {}): SandboxRecord {
   return {
     id: idOf(containerId),
     containerId,
@@ -47,7 +47,7 @@ export function sandboxRecord(containerId: string, more: Partial<SandboxRecord> 
     ports: [],
     bindings: [],
     dnsPort: 61053,
-    ...more,
+    ...overrides,
   };
 }
 
@@ -55,7 +55,7 @@ export function sandboxRecord(containerId: string, more: Partial<SandboxRecord> 
 export function endpointRecord(
   network: string,
   name: string,
-  more: {
+  overrides: {
     readonly addresses?: readonly string[];
     readonly sandbox?: string;
     readonly order?: number;
@@ -66,8 +66,8 @@ export function endpointRecord(
     readonly state?: EndpointRecord["state"];
   } = {},
 ): EndpointRecord {
-  const { addresses = [], sandbox, order = 1, priority = 0, gateways = [], state = "ready" } = more;
-  const { advertised, leaving } = more;
+  const { addresses = [], sandbox, order = 1, priority = 0, gateways = [], state = "ready" } = overrides;
+  const { advertised, leaving } = overrides;
   return {
     id: idOf(`${network}/${name}`),
     network: idOf(network),

@@ -4,9 +4,9 @@ import type { StableNames } from "./records/tables-text.ts";
 import type { World } from "./world.ts";
 
 /** A parsed command line: positional arguments and the values of repeatable flags like `--name`. */
-interface Words {
-  readonly plain: readonly string[];
-  readonly given: ReadonlyMap<string, readonly string[]>;
+interface Argv {
+  readonly positional: readonly string[];
+  readonly flags: ReadonlyMap<string, readonly string[]>;
 }
 
 const switches = [
@@ -21,29 +21,29 @@ const switches = [
   "attachable",
 ];
 
-function wordsOf(line: string): Words {
+function parseLine(line: string): Argv {
   const tokens = [...line.matchAll(/"([^"]*)"|(\S+)/g)].map(([, quoted, bare]) => quoted ?? bare ?? "");
-  const plain: string[] = [];
-  const given = new Map<string, string[]>();
+  const positional: string[] = [];
+  const flags = new Map<string, string[]>();
   for (let i = 0; i < tokens.length; i++) {
     const token = tokens[i] ?? "";
     if (!token.startsWith("--")) {
-      plain.push(token);
+      positional.push(token);
       continue;
     }
     const name = token.slice(2);
     const value = switches.includes(name) ? "true" : (tokens[++i] ?? "");
-    given.set(name, [...(given.get(name) ?? []), value]);
+    flags.set(name, [...(flags.get(name) ?? []), value]);
   }
-  return { plain, given };
+  return { positional, flags };
 }
 
-function one(words: Words, name: string): string | undefined {
-  return words.given.get(name)?.at(-1);
+function one(argv: Argv, name: string): string | undefined {
+  return argv.flags.get(name)?.at(-1);
 }
 
-function pairs(words: Words, name: string): Record<string, string> {
-  const entries = (words.given.get(name) ?? []).map((text): [string, string] => {
+function pairs(argv: Argv, name: string): Record<string, string> {
+  const entries = (argv.flags.get(name) ?? []).map((text): [string, string] => {
     const [key = "", ...rest] = text.split("=");
     return [key, rest.join("=")];
   });
@@ -58,94 +58,94 @@ function maybe<K extends string, V>(key: K, value: V | undefined): { readonly [P
 
 /** Runs one scenario line and returns any output to print with the state dump. Errors propagate. */
 export async function runCommand(world: World, names: StableNames, line: string): Promise<readonly string[]> {
-  const words = wordsOf(line);
-  const [verb = "", ...rest] = words.plain;
-  const known = commands[verb] ?? commands[`${verb} ${rest[0]}`];
-  if (known === undefined) throw new Error(`unknown command: ${line}`);
+  const argv = parseLine(line);
+  const [verb = "", ...rest] = argv.positional;
+  const command = commands[verb] ?? commands[`${verb} ${rest[0]}`];
+  if (command === undefined) throw new Error(`unknown command: ${line}`);
   const args = commands[verb] === undefined ? rest.slice(1) : rest;
-  return (await known(world, { ...words, plain: args }, names)) ?? [];
+  return (await command(world, { ...argv, positional: args }, names)) ?? [];
 }
 
-type Command = (world: World, words: Words, names: StableNames) => Promise<readonly string[] | undefined>;
+type Command = (world: World, argv: Argv, names: StableNames) => Promise<readonly string[] | undefined>;
 
 /** Wraps a command that has no output because the state dump shows its effect. */
-function doing(work: (world: World, words: Words, names: StableNames) => unknown): Command {
-  return async (world, words, names) => {
-    await work(world, words, names);
+function silent(work: (world: World, argv: Argv, names: StableNames) => unknown): Command {
+  return async (world, argv, names) => {
+    await work(world, argv, names);
     return undefined;
   };
 }
 
-function arg(words: Words, index: number): string {
-  const word = words.plain[index];
+function arg(argv: Argv, index: number): string {
+  const word = argv.positional[index];
   if (word === undefined) throw new Error(`argument ${index + 1} is missing`);
   return word;
 }
 
-function endpointAt(world: World, words: Words): Endpoint {
-  return world.controller.network(arg(words, 0)).endpoint(arg(words, 1));
+function endpointAt(world: World, argv: Argv): Endpoint {
+  return world.controller.network(arg(argv, 0)).endpoint(arg(argv, 1));
 }
 
-function networkOptions(words: Words): NetworkOptions {
-  const subnets = (words.given.get("subnet") ?? []).map((subnet) => ({
+function networkOptions(argv: Argv): NetworkOptions {
+  const subnets = (argv.flags.get("subnet") ?? []).map((subnet) => ({
     subnet,
-    ...(subnet.includes(":") ? {} : maybe("gateway", one(words, "gateway"))),
-    ...(subnet.includes(":") ? {} : maybe("ipRange", one(words, "ip-range"))),
-    ...(subnet.includes(":") ? {} : { auxAddresses: pairs(words, "aux") }),
+    ...(subnet.includes(":") ? {} : maybe("gateway", one(argv, "gateway"))),
+    ...(subnet.includes(":") ? {} : maybe("ipRange", one(argv, "ip-range"))),
+    ...(subnet.includes(":") ? {} : { auxAddresses: pairs(argv, "aux") }),
   }));
   return {
-    ipv6: words.given.has("ipv6"),
-    ipv4: !words.given.has("no-ipv4"),
-    internal: words.given.has("internal"),
-    ...(words.given.has("opt") ? { options: pairs(words, "opt") } : {}),
-    ...(words.given.has("label") ? { labels: pairs(words, "label") } : {}),
-    ...(words.given.has("config-only") ? { configOnly: true } : {}),
-    ...(words.given.has("attachable") ? { attachable: true } : {}),
-    ...maybe("configFrom", one(words, "config-from")),
-    ...maybe("scope", one(words, "scope")),
+    ipv6: argv.flags.has("ipv6"),
+    ipv4: !argv.flags.has("no-ipv4"),
+    internal: argv.flags.has("internal"),
+    ...(argv.flags.has("opt") ? { options: pairs(argv, "opt") } : {}),
+    ...(argv.flags.has("label") ? { labels: pairs(argv, "label") } : {}),
+    ...(argv.flags.has("config-only") ? { configOnly: true } : {}),
+    ...(argv.flags.has("attachable") ? { attachable: true } : {}),
+    ...maybe("configFrom", one(argv, "config-from")),
+    ...maybe("scope", one(argv, "scope")),
     ipam: { subnets },
   };
 }
 
 /** Parses repeated `--set name=value` flags, or `--none` to disable the bridge. */
-function bridgeSettings(words: Words): DefaultBridge | "none" {
-  if (words.given.has("none")) return "none";
+function bridgeSettings(argv: Argv): DefaultBridge | "none" {
+  if (argv.flags.has("none")) return "none";
   const read = (text: string) => (/^(true|false|[0-9]+)$/.test(text) ? JSON.parse(text) : text);
-  return Object.fromEntries(Object.entries(pairs(words, "set")).map(([name, text]) => [name, read(text)]));
+  return Object.fromEntries(Object.entries(pairs(argv, "set")).map(([name, text]) => [name, read(text)]));
 }
 
-function joinOptions(words: Words) {
-  const priority = one(words, "priority");
+function joinOptions(argv: Argv) {
+  const priority = one(argv, "priority");
   return {
     ...maybe("priority", priority === undefined ? undefined : Number(priority)),
-    ...maybe("interfaceName", one(words, "ifname")),
+    ...maybe("interfaceName", one(argv, "ifname")),
   };
 }
 
-function endpointOptions(words: Words) {
+function endpointOptions(argv: Argv) {
   return {
-    ...maybe("ipv4Address", one(words, "ip")),
-    ...maybe("macAddress", one(words, "mac")),
-    ...maybe("ipv6Address", one(words, "ip6")),
-    ...maybe("aliases", words.given.get("alias")),
-    ...maybe("linkLocalAddresses", words.given.get("link-local")),
-    options: pairs(words, "opt"),
+    ...maybe("ipv4Address", one(argv, "ip")),
+    ...maybe("macAddress", one(argv, "mac")),
+    ...maybe("ipv6Address", one(argv, "ip6")),
+    ...maybe("aliases", argv.flags.get("alias")),
+    ...maybe("linkLocalAddresses", argv.flags.get("link-local")),
+    options: pairs(argv, "opt"),
   };
 }
 
-function createSandbox({ controller }: World, words: Words): Promise<Sandbox> {
-  return controller.createSandbox(arg(words, 0), {
-    ...maybe("hostname", one(words, "hostname")),
-    ...maybe("domainName", one(words, "domain")),
-    ...maybe("dns", words.given.get("dns")),
-    ...maybe("dnsSearch", words.given.get("search")),
-    ...maybe("dnsOptions", words.given.get("dns-opt")),
-    ...maybe("ports", words.given.get("publish")),
-    ...maybe("exposedPorts", words.given.get("expose")),
-    publishAll: words.given.has("publish-all"),
-    extraHosts: pairs(words, "add-host"),
-    sysctls: pairs(words, "sysctl"),
-    hostNetns: words.given.has("host"),
+function createSandbox({ controller }: World, argv: Argv): Promise<Sandbox> {
+  return controller.createSandbox(arg(argv, 0), {
+    ...maybe("hostname", one(argv, "hostname")),
+    ...maybe("domainName", one(argv, "domain")),
+    ...maybe("dns", argv.flags.get("dns")),
+    ...maybe("dnsSearch", argv.flags.get("search")),
+    ...maybe("dnsOptions", argv.flags.get("dns-opt")),
+    ...maybe("ports", argv.flags.get("publish")),
+    ...maybe("exposedPorts", argv.flags.get("expose")),
+    publishAll: argv.flags.has("publish-all"),
+    extraHosts: pairs(argv, "add-host"),
+    sysctls: pairs(argv, "sysctl"),
+    hostNetns: argv.flags.has("host"),
   });
 }
 
@@ -158,36 +158,36 @@ async function drift(world: World): Promise<readonly string[]> {
 }
 
 const commands: Readonly<Record<string, Command>> = {
-  "network create": doing((world, words) =>
-    world.controller.createNetwork(arg(words, 0), arg(words, 1), networkOptions(words)),
+  "network create": silent((world, argv) =>
+    world.controller.createNetwork(arg(argv, 0), arg(argv, 1), networkOptions(argv)),
   ),
-  predefined: doing((world, words) => world.controller.ensurePredefined({ bridge: bridgeSettings(words) })),
-  "network delete": doing((world, words) => world.controller.network(arg(words, 0)).delete()),
-  "endpoint create": doing((world, words) =>
-    world.controller.network(arg(words, 0)).createEndpoint(arg(words, 1), endpointOptions(words)),
+  predefined: silent((world, argv) => world.controller.ensurePredefined({ bridge: bridgeSettings(argv) })),
+  "network delete": silent((world, argv) => world.controller.network(arg(argv, 0)).delete()),
+  "endpoint create": silent((world, argv) =>
+    world.controller.network(arg(argv, 0)).createEndpoint(arg(argv, 1), endpointOptions(argv)),
   ),
-  "endpoint delete": doing((world, words) =>
-    endpointAt(world, words).delete({ force: words.given.has("force") }),
+  "endpoint delete": silent((world, argv) =>
+    endpointAt(world, argv).delete({ force: argv.flags.has("force") }),
   ),
-  "sandbox create": doing(createSandbox),
-  "sandbox delete": doing((world, words) => world.controller.sandbox(arg(words, 0)).delete()),
-  join: doing((world, words) =>
-    endpointAt(world, words).join(world.controller.sandbox(arg(words, 2)), joinOptions(words)),
+  "sandbox create": silent(createSandbox),
+  "sandbox delete": silent((world, argv) => world.controller.sandbox(arg(argv, 0)).delete()),
+  join: silent((world, argv) =>
+    endpointAt(world, argv).join(world.controller.sandbox(arg(argv, 2)), joinOptions(argv)),
   ),
-  leave: doing((world, words) => endpointAt(world, words).leave()),
-  connect: doing((world, words) =>
-    world.controller.sandbox(arg(words, 1)).connect(world.controller.network(arg(words, 0)), {
-      ...maybe("name", one(words, "name")),
-      ...endpointOptions(words),
-      ...joinOptions(words),
+  leave: silent((world, argv) => endpointAt(world, argv).leave()),
+  connect: silent((world, argv) =>
+    world.controller.sandbox(arg(argv, 1)).connect(world.controller.network(arg(argv, 0)), {
+      ...maybe("name", one(argv, "name")),
+      ...endpointOptions(argv),
+      ...joinOptions(argv),
     }),
   ),
-  restart: doing((world) => world.restart()),
-  kill: doing((world, words) => {
-    const port = one(words, "take-port");
+  restart: silent((world) => world.restart()),
+  kill: silent((world, argv) => {
+    const port = one(argv, "take-port");
     return world.kill(port === undefined ? undefined : () => world.hand.takePort(Number(port)));
   }),
-  purge: doing(async (world) => {
+  purge: silent(async (world) => {
     await world.controller.purge();
     await world.open();
   }),
@@ -197,9 +197,9 @@ const commands: Readonly<Record<string, Command>> = {
     return failures.map(({ what, error }) => `not repaired: ${what}: ${String(error)}`);
   },
   // The state dump does not include sandbox sysctls.
-  sysctl: async (world, words) => {
-    const netns = world.controller.sandbox(arg(words, 0)).key;
-    const lookUp = words.plain
+  sysctl: async (world, argv) => {
+    const netns = world.controller.sandbox(arg(argv, 0)).key;
+    const lookUp = argv.positional
       .slice(1)
       .map((key): KernelObject => ({ kind: "sysctl", netns, key, value: "" }));
     const found = await world.bare.kernel.read({ namespaces: [], lookUp });
@@ -207,26 +207,26 @@ const commands: Readonly<Record<string, Command>> = {
       .flatMap(({ object }) => (object.kind === "sysctl" ? [`${object.key} = ${object.value}`] : []))
       .sort();
   },
-  "host add-bridge": doing((world, words) => world.hand.addBridge(arg(words, 0))),
-  "host add-veth": doing((world, words) => world.hand.addVeth(arg(words, 0))),
-  "host add-marked-bridge": doing((world, words) => world.hand.addMarkedBridge(arg(words, 0))),
-  "host add-uplink": doing((world, words) => world.hand.addUplink(arg(words, 0))),
-  "host add-vlan": doing((world, words) =>
-    world.hand.addVlan(arg(words, 0), arg(words, 1), Number(arg(words, 2))),
+  "host add-bridge": silent((world, argv) => world.hand.addBridge(arg(argv, 0))),
+  "host add-veth": silent((world, argv) => world.hand.addVeth(arg(argv, 0))),
+  "host add-marked-bridge": silent((world, argv) => world.hand.addMarkedBridge(arg(argv, 0))),
+  "host add-uplink": silent((world, argv) => world.hand.addUplink(arg(argv, 0))),
+  "host add-vlan": silent((world, argv) =>
+    world.hand.addVlan(arg(argv, 0), arg(argv, 1), Number(arg(argv, 2))),
   ),
-  "host enslave": doing((world, words) => world.hand.enslave(arg(words, 0), arg(words, 1))),
-  "host release": doing((world, words) => world.hand.enslave(arg(words, 0), undefined)),
-  "host set-mtu": doing((world, words) => world.hand.setMtu(arg(words, 0), Number(arg(words, 1)))),
-  "host delete-link": doing((world, words, names) => world.hand.deleteLink(names.real(arg(words, 0)))),
-  "host add-address": doing((world, words, names) =>
-    world.hand.addAddress(names.real(arg(words, 0)), arg(words, 1)),
+  "host enslave": silent((world, argv) => world.hand.enslave(arg(argv, 0), arg(argv, 1))),
+  "host release": silent((world, argv) => world.hand.enslave(arg(argv, 0), undefined)),
+  "host set-mtu": silent((world, argv) => world.hand.setMtu(arg(argv, 0), Number(arg(argv, 1)))),
+  "host delete-link": silent((world, argv, names) => world.hand.deleteLink(names.real(arg(argv, 0)))),
+  "host add-address": silent((world, argv, names) =>
+    world.hand.addAddress(names.real(arg(argv, 0)), arg(argv, 1)),
   ),
-  "host flush-nft": doing((world) => world.hand.flushNftables()),
-  "host sysctl": doing((world, words) => world.hand.setSysctl(arg(words, 0), arg(words, 1))),
-  "host give-up-port": doing((world, words) => world.hand.giveUpPort(Number(arg(words, 0)))),
-  "host write": doing((world, words) => {
-    const { files } = world.controller.sandbox(arg(words, 0));
-    const file = files.find(({ source }) => source.endsWith(`/${arg(words, 1)}`));
-    world.hand.writeFile(file?.source ?? "", `${arg(words, 2)}\n`);
+  "host flush-nft": silent((world) => world.hand.flushNftables()),
+  "host sysctl": silent((world, argv) => world.hand.setSysctl(arg(argv, 0), arg(argv, 1))),
+  "host give-up-port": silent((world, argv) => world.hand.freePort(Number(arg(argv, 0)))),
+  "host write": silent((world, argv) => {
+    const { files } = world.controller.sandbox(arg(argv, 0));
+    const file = files.find(({ source }) => source.endsWith(`/${arg(argv, 1)}`));
+    world.hand.writeFile(file?.source ?? "", `${arg(argv, 2)}\n`);
   }),
 };

@@ -4,7 +4,7 @@ import {
   type DriverEndpoint,
   type DriverJoin,
   type DriverNetwork,
-  type JoinAnswer,
+  type JoinResult,
   NativeDriver,
 } from "../../src/drivers/index.ts";
 import { type HostFacts, isForwarding } from "../../src/facts/index.ts";
@@ -50,7 +50,7 @@ export class StaticRouteDriver extends NativeDriver {
     return this.#bridge.createNetwork(plain(network), others.map(plain));
   }
 
-  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
+  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
     const [destination = "", gateway = ""] = (network.options[routeOption] ?? "").split("=");
     const staticRoutes = [{ destination: parsePrefix(destination), gateway: parseAddress(gateway) }];
     return { ...(await this.#bridge.join(plain(network), endpoint)), staticRoutes };

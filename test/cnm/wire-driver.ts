@@ -4,7 +4,7 @@ import {
   type DriverJoin,
   type DriverNetwork,
   type DriverUnderlay,
-  type JoinAnswer,
+  type JoinResult,
   NativeDriver,
 } from "../../src/drivers/index.ts";
 import type { Wanted } from "../../src/reconciler/index.ts";
@@ -29,7 +29,7 @@ export class WireDriver extends NativeDriver {
 
   readonly underlay: DriverUnderlay = { of: ({ answer }) => ({ link: String(answer.bridge), mtu: 1500 }) };
 
-  override join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
+  override join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
     return this.#bridge.join(network, endpoint);
   }
 

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { type ControllerParts, nativeDriverNames } from "../../src/cnm/controller-options.ts";
+import { type ControllerDeps, nativeDriverNames } from "../../src/cnm/controller-options.ts";
 import { Controller, type ControllerEvent } from "../../src/cnm/index.ts";
 import { resolverTableHandler } from "../../src/cnm/names/held-resolver-table.ts";
 import { nameHandlers } from "../../src/cnm/names/resolver.ts";
@@ -16,10 +16,10 @@ import {
   hostNetns,
   type Kernel,
   LinuxKernel,
-  mountPrivateFolder,
+  mountPrivateDir,
   type NetnsRef,
   openUdpAndTcp,
-  unmountPrivateFolder,
+  unmountPrivateDir,
 } from "../../src/kernel/index.ts";
 import {
   ephemeralSettings,
@@ -35,22 +35,22 @@ import { LmdbStore, MemoryStore, type Store } from "../../src/store/index.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { seededRandom, TestClock } from "./deterministic.ts";
 import { HeldLedger } from "./held-ledger.ts";
-import { type HostHand, LinuxHand, TwinHand } from "./host-hand.ts";
-import { TwinFacts, TwinKernel } from "./twin/twin-host.ts";
+import { type HostAdmin, LinuxAdmin, MemoryAdmin } from "./host-hand.ts";
+import { FakeHostFacts, FakeHostKernel } from "./twin/twin-host.ts";
 
 const resolvConf = "nameserver 192.0.2.53\nnameserver 127.0.0.1\nsearch example.org\noptions timeout:2\n";
 
 export interface WorldOptions {
   readonly seed?: string;
   /** Returns additional drivers for each new controller. */
-  readonly drivers?: (hand: HostHand, facts: HostFacts) => ControllerParts["drivers"];
+  readonly drivers?: (hand: HostAdmin, facts: HostFacts) => ControllerDeps["drivers"];
   readonly kernel?: (kernel: Kernel) => Kernel;
   readonly store?: (store: Store) => Store;
-  readonly pools?: ControllerParts["defaultAddressPools"];
-  readonly overlay?: ControllerParts["overlay"];
+  readonly pools?: ControllerDeps["defaultAddressPools"];
+  readonly overlay?: ControllerDeps["overlay"];
   readonly selfRepair?: boolean;
-  readonly hostGatewayAddresses?: NonNullable<ControllerParts["hostGatewayAddresses"]>;
-  readonly defaultNetworkOptions?: NonNullable<ControllerParts["defaultNetworkOptions"]>;
+  readonly hostGatewayAddresses?: NonNullable<ControllerDeps["hostGatewayAddresses"]>;
+  readonly defaultNetworkOptions?: NonNullable<ControllerDeps["defaultNetworkOptions"]>;
 }
 
 /** A test host with a controller, either in memory or in a real network namespace. */
@@ -59,14 +59,14 @@ export class World {
   readonly held = new HeldLedger();
   readonly clock = new TestClock();
   readonly paths: RootPaths;
-  readonly hand: HostHand;
+  readonly hand: HostAdmin;
   /** Notifies the controller of a DNS lookup from a sandbox. */
-  hearLookup = async (_: NameLookup) => {};
+  notifyLookup = async (_: NameLookup) => {};
   readonly #options: WorldOptions;
   readonly #base: WorldBase;
   readonly #random;
   #controller: Controller | undefined;
-  #parts: OpenParts | undefined;
+  #deps: WorldDeps | undefined;
 
   constructor(base: WorldBase, options: WorldOptions) {
     this.#base = base;
@@ -86,32 +86,32 @@ export class World {
   }
 
   /** The kernel and the store without the test's wrappers. */
-  get bare(): OpenParts {
-    if (this.#parts === undefined) throw new Error("no controller was opened");
-    return this.#parts;
+  get bare(): WorldDeps {
+    if (this.#deps === undefined) throw new Error("no controller was opened");
+    return this.#deps;
   }
 
   /** The in-memory kernel. Throws if the test is running on the real kernel. */
-  get twin(): TwinKernel {
-    if (this.bare.kernel instanceof TwinKernel) return this.bare.kernel;
+  get fakeKernel(): FakeHostKernel {
+    if (this.bare.kernel instanceof FakeHostKernel) return this.bare.kernel;
     throw new Error("this world is not in memory");
   }
 
   async open(): Promise<Controller> {
-    const parts = await this.#base.open();
-    this.#parts = parts;
+    const deps = await this.#base.open();
+    this.#deps = deps;
     const { kernel = (one) => one, store = (one) => one, drivers, pools } = this.#options;
     this.#controller = await Controller.assemble(
       {
         root: this.#base.root,
         hostNetnsPath: this.#base.hostNetnsPath,
-        store: store(parts.store),
-        kernel: kernel(parts.kernel),
-        facts: parts.facts,
-        held: this.held.handlers(parts.held),
-        hostPorts: parts.hostPorts,
+        store: store(deps.store),
+        kernel: kernel(deps.kernel),
+        facts: deps.facts,
+        held: this.held.handlers(deps.held),
+        hostPorts: deps.hostPorts,
         ...(this.#base.observePorts === undefined ? {} : { observePorts: this.#base.observePorts }),
-        drivers: [...nativeDriverNames, ...(drivers?.(this.hand, parts.facts) ?? [])],
+        drivers: [...nativeDriverNames, ...(drivers?.(this.hand, deps.facts) ?? [])],
         overlay: this.#options.overlay,
         ipamDrivers: [],
         defaultAddressPools: pools ?? [],
@@ -122,10 +122,10 @@ export class World {
         selfRepair: this.#options.selfRepair ?? false,
         clock: this.clock,
         random: this.#random,
-        onClose: [() => parts.close()],
+        onClose: [() => deps.close()],
         onPurge: [],
-        hearLookups: (listener) => {
-          this.hearLookup = listener;
+        watchLookups: (listener) => {
+          this.notifyLookup = listener;
         },
       },
       (event) => this.events.push(event),
@@ -139,12 +139,12 @@ export class World {
     return this.open();
   }
 
-  /** Simulates a crash: abandons the controller, runs `meanwhile`, then opens a new controller. */
-  async kill(meanwhile: () => void = () => {}): Promise<Controller> {
+  /** Simulates a crash: abandons the controller, runs `whileDown`, then opens a new controller. */
+  async kill(whileDown: () => void = () => {}): Promise<Controller> {
     this.#controller = undefined;
     this.held.forget();
     await this.bare.die();
-    meanwhile();
+    whileDown();
     return this.open();
   }
 
@@ -160,18 +160,18 @@ export class World {
   async end(): Promise<void> {
     await runAll("end of the world", [
       () => this.#controller?.close(),
-      () => this.#parts?.die(),
+      () => this.#deps?.die(),
       () => this.#base.end(),
     ]);
   }
 }
 
 /** The dependencies of one controller instance. */
-export interface OpenParts {
+export interface WorldDeps {
   readonly kernel: Kernel;
   readonly store: Store;
   readonly facts: HostFacts;
-  readonly held: ControllerParts["held"];
+  readonly held: ControllerDeps["held"];
   readonly hostPorts: HostPorts;
   /** Closes the dependencies when the controller closes. */
   close(): Promise<void>;
@@ -183,29 +183,29 @@ export interface OpenParts {
 export interface WorldBase {
   readonly root: string;
   readonly hostNetnsPath: string;
-  readonly hand: HostHand;
-  readonly observePorts?: NonNullable<ControllerParts["observePorts"]>;
-  open(): Promise<OpenParts>;
+  readonly hand: HostAdmin;
+  readonly observePorts?: NonNullable<ControllerDeps["observePorts"]>;
+  open(): Promise<WorldDeps>;
   end(): Promise<void>;
 }
 
 /** Runs `body` against an in-memory host. */
-export async function withTwin(
+export async function withFakeHost(
   body: (world: World) => Promise<void>,
   options: WorldOptions = {},
 ): Promise<void> {
-  const kernel = new TwinKernel();
-  await inWorld(twinBase(kernel, new TwinFacts(kernel, resolvConf)), body, options);
+  const kernel = new FakeHostKernel();
+  await inWorld(fakeHostBase(kernel, new FakeHostFacts(kernel, resolvConf)), body, options);
 }
 
 /** Creates the in-memory host state that outlives a controller. */
-export function twinBase(kernel: TwinKernel, facts: TwinFacts): WorldBase {
+export function fakeHostBase(kernel: FakeHostKernel, facts: FakeHostFacts): WorldBase {
   let store = new MemoryStore();
   const sockets = new MemoryPortSockets();
   return {
     root: "/weft-twin",
     hostNetnsPath: "/proc/self/ns/net",
-    hand: new TwinHand(kernel, facts, sockets),
+    hand: new MemoryAdmin(kernel, facts, sockets),
     async open() {
       const hostPorts = new HostPorts({
         sockets,
@@ -256,7 +256,7 @@ export async function withLinux(
     const base: WorldBase = {
       root,
       hostNetnsPath: host.path,
-      hand: new LinuxHand(host),
+      hand: new LinuxAdmin(host),
       observePorts: (own) => new ObservedPortSockets(host.path, own),
       async open() {
         store ??= await LmdbStore.open({ path: paths.store, schema });
@@ -266,7 +266,7 @@ export async function withLinux(
       },
       async end() {
         await store?.close();
-        unmountPrivateFolder(paths.run);
+        unmountPrivateDir(paths.run);
         rmSync(root, { recursive: true, force: true });
       },
     };
@@ -280,9 +280,9 @@ async function openLinux(
   paths: RootPaths,
   store: LmdbStore,
   closed: () => void,
-): Promise<OpenParts> {
-  mountPrivateFolder(paths.run);
-  for (const folder of [paths.netnsFolder, paths.fileFolder]) mkdirSync(folder, { recursive: true });
+): Promise<WorldDeps> {
+  mountPrivateDir(paths.run);
+  for (const dir of [paths.netnsDir, paths.fileDir]) mkdirSync(dir, { recursive: true });
   const kernel = new LinuxKernel(netnsPath);
   const facts = new LinuxFacts(netnsPath, resolvConfPath);
   const dns = new RestartingResolver();
@@ -334,6 +334,6 @@ async function inWorld(base: WorldBase, body: (world: World) => Promise<void>, o
 
 /** Defines two tests with the same body: in memory and on Linux. */
 export function onBoth(name: string, body: (world: World) => Promise<void>, options?: WorldOptions): void {
-  test(`${name} (in memory)`, () => withTwin(body, options));
+  test(`${name} (in memory)`, () => withFakeHost(body, options));
   test(`${name} (Linux)`, () => withLinux(body, options));
 }

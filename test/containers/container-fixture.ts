@@ -7,14 +7,14 @@ import type { ContainerRecord } from "../../src/containers/container-record.ts";
 import { ContainerRegistry } from "../../src/containers/container-registry.ts";
 import { defaultConfig } from "../../src/daemon/config.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { type World, type WorldOptions, withTwin } from "../cnm/world.ts";
+import { type World, type WorldOptions, withFakeHost } from "../cnm/world.ts";
 import { testJobs } from "../core/job-fixture.ts";
-import { FakeCommands } from "./fake-commands.ts";
+import { FakeRunner } from "./fake-commands.ts";
 
 /** A container manager backed by an in-memory kernel and fake processes. */
 export class ContainerFixture {
   readonly world: World;
-  readonly commands = new FakeCommands();
+  readonly commands = new FakeRunner();
   readonly clock = new TestClock();
   readonly events: string[] = [];
   readonly errors: string[] = [];
@@ -67,7 +67,7 @@ export class ContainerFixture {
   }
 
   /** Returns the sorted names of the controller's sandboxes. */
-  modelled(): readonly string[] {
+  sandboxNames(): readonly string[] {
     return this.world.controller
       .sandboxes()
       .map(({ containerId }) => containerId)
@@ -89,28 +89,28 @@ function eventText({ Action, Actor }: NewEvent): string {
 }
 
 /** Builds a validated container create request. */
-export function request(facts: ContainerCreateInput): ContainerCreate {
-  return ContainerCreate.parse(facts);
+export function request(input: ContainerCreateInput): ContainerCreate {
+  return ContainerCreate.parse(input);
 }
 
 /** Builds a create request for a container that runs a process. */
-export function withCommand(name: string, facts: Partial<ContainerCreateInput> = {}): ContainerCreate {
-  return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...facts });
+export function withCommand(name: string, input: Partial<ContainerCreateInput> = {}): ContainerCreate {
+  return request({ Name: name, Command: { Args: ["sleep", "60"] }, ...input });
 }
 
 /** Defines a test that runs `use` with a fresh {@link ContainerFixture}. */
 export function containerTest(
   name: string,
-  use: (kept: ContainerFixture) => Promise<void>,
+  use: (fixture: ContainerFixture) => Promise<void>,
   options: WorldOptions = {},
 ): void {
   test(name, () =>
-    withTwin(async (world) => {
+    withFakeHost(async (world) => {
       await world.open();
-      const kept = new ContainerFixture(world);
-      await kept.open();
-      await use(kept);
-      await kept.manager.close();
+      const fixture = new ContainerFixture(world);
+      await fixture.open();
+      await use(fixture);
+      await fixture.manager.close();
     }, options),
   );
 }

@@ -9,9 +9,9 @@ const endpointsOf = (fixture: ContainerFixture, name: string) =>
   (fixture.manager.openSandboxes.get(fixture.record(name).id)?.endpoints() ?? [])
     .map(({ networkId }) => fixture.world.controller.network(networkId).name)
     .sort();
-const until = async (isSo: () => boolean) => {
-  for (let turns = 0; turns < 200 && !isSo(); turns++) await new Promise(setImmediate);
-  assert.ok(isSo());
+const until = async (condition: () => boolean) => {
+  for (let turns = 0; turns < 200 && !condition(); turns++) await new Promise(setImmediate);
+  assert.ok(condition());
 };
 
 suite("container lifecycle", () => {
@@ -27,9 +27,9 @@ suite("container lifecycle", () => {
   containerTest("does not create the sandbox until the container starts", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: false });
     assert.equal(statusOf(fixture.record("web")), "created");
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     await fixture.manager.startContainer("web");
-    assert.deepEqual(fixture.modelled(), ["web"]);
+    assert.deepEqual(fixture.sandboxNames(), ["web"]);
     await fixture.manager.startContainer("web"); // already running
     assert.equal(fixture.commands.running.size, 1);
   });
@@ -41,7 +41,7 @@ suite("container lifecycle", () => {
       assert.deepEqual(endpointsOf(fixture, "pod"), ["bridge"]);
       await assert.rejects(fixture.manager.startContainer("pod"), { code: "NO_COMMAND" });
       await fixture.manager.removeContainer("pod", { force: false });
-      assert.deepEqual(fixture.modelled(), []);
+      assert.deepEqual(fixture.sandboxNames(), []);
     },
   );
 
@@ -69,7 +69,7 @@ suite("container lifecycle", () => {
     const status = fixture.manager.wait("job", forever);
     fixture.commands.only().finish(3);
     assert.equal(await status, 3);
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     assert.deepEqual(fixture.record("job").ending?.code, 3);
     assert.equal(await fixture.manager.wait("job", forever), 3);
     // The port is now free for another container.
@@ -119,14 +119,14 @@ suite("container lifecycle", () => {
     for (const restarts of [1, 2]) {
       fixture.commands.only().finish(1);
       await until(() => statusOf(fixture.record("flaky")) === "restarting");
-      assert.deepEqual(fixture.modelled(), ["flaky"]); // it keeps its addresses
+      assert.deepEqual(fixture.sandboxNames(), ["flaky"]); // it keeps its addresses
       fixture.clock.wakeAll();
       await until(() => statusOf(fixture.record("flaky")) === "running");
       assert.equal(fixture.record("flaky").restarts, restarts);
     }
     fixture.commands.only().finish(1);
     await until(() => statusOf(fixture.record("flaky")) === "exited");
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     assert.deepEqual(fixture.clock.sleeps.slice(-2), [100, 200]);
   });
 
@@ -143,7 +143,7 @@ suite("container lifecycle", () => {
       [new WeftError("COMMAND_NOT_FOUND", "no executable"), 400],
       [new Error("stale file handle"), 800],
     ] as const) {
-      fixture.commands.refuse = error;
+      fixture.commands.createError = error;
       fixture.clock.wakeAll();
       await until(() => fixture.clock.sleeps.at(-1) === delayMs);
       assert.deepEqual(reasons(), [error.message]);
@@ -179,13 +179,13 @@ suite("container lifecycle", () => {
     });
   });
 
-  const lasting = (name: string) =>
+  const alwaysRestart = (name: string) =>
     withCommand(name, { StopSignal: "SIGINT", RestartPolicy: { Name: "always" } });
 
   containerTest(
     "kill with SIGKILL or the stop signal, by name or number, prevents restarts; other signals do not",
     async (fixture) => {
-      await fixture.manager.createContainer(lasting("web"), { start: true });
+      await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
       for (const signal of ["SIGKILL", "9", "int"]) {
         await fixture.manager.killContainer("web", { signal });
         if (signal !== "SIGKILL") fixture.commands.only().finish(1);
@@ -202,7 +202,7 @@ suite("container lifecycle", () => {
   containerTest(
     "a container killed with its stop signal stays stopped after a daemon restart",
     async (fixture) => {
-      await fixture.manager.createContainer(lasting("web"), { start: true });
+      await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
       await fixture.manager.killContainer("web", { signal: "SIGINT" }); // the process is slow to exit
       await fixture.manager.close();
       fixture.commands.only().finish(130);
@@ -216,7 +216,7 @@ suite("container lifecycle", () => {
   );
 
   containerTest("kill during restart backoff cancels the restart", async (fixture) => {
-    await fixture.manager.createContainer(lasting("web"), { start: true });
+    await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
     const status = fixture.manager.wait("web", forever);
     fixture.commands.only().finish(3);
     await until(() => statusOf(fixture.record("web")) === "restarting");
@@ -225,7 +225,7 @@ suite("container lifecycle", () => {
     });
     await fixture.manager.killContainer("web", { signal: "SIGKILL" });
     assert.equal(await status, 3);
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     fixture.clock.wakeAll();
     await new Promise(setImmediate);
     assert.equal(fixture.commands.running.size, 0);
@@ -233,9 +233,9 @@ suite("container lifecycle", () => {
   });
 
   containerTest("kill does not cancel an explicit restart in progress", async (fixture) => {
-    await fixture.manager.createContainer(lasting("web"), { start: true });
+    await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
     const first = fixture.commands.only();
-    first.isDeaf = true;
+    first.ignoresSignals = true;
     const restarted = fixture.manager.restartContainer("web", { timeout: 60 });
     await until(() => first.signals.length === 1);
     await fixture.manager.killContainer("web", { signal: "SIGKILL" });
@@ -245,9 +245,9 @@ suite("container lifecycle", () => {
   });
 
   containerTest("a stop interrupted by daemon shutdown still prevents restarts", async (fixture) => {
-    await fixture.manager.createContainer(lasting("web"), { start: true });
+    await fixture.manager.createContainer(alwaysRestart("web"), { start: true });
     const command = fixture.commands.only();
-    command.isDeaf = true;
+    command.ignoresSignals = true;
     const stopped = assert.rejects(fixture.manager.stopContainer("web", { timeout: 600 }), {
       code: "ABORTED",
       message: "the daemon is shutting down",
@@ -268,34 +268,34 @@ suite("container lifecycle", () => {
       code: "CONTAINER_RUNNING",
     });
     await fixture.manager.removeContainer("web", { force: true });
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     assert.equal(fixture.commands.running.size, 0);
     assert.deepEqual(fixture.events.slice(-2), ["die web 137", "destroy web"]);
   });
 });
 
 suite("a failed create leaves nothing behind", () => {
-  const nothingLeft = async (fixture: ContainerFixture) => {
+  const assertNoLeftovers = async (fixture: ContainerFixture) => {
     assert.deepEqual([...fixture.registry.all()], []);
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     assert.equal(fixture.commands.running.size, 0);
     await fixture.manager.createContainer(withCommand("web"), { start: true }); // the name is free
   };
 
   containerTest("cleans up when the process cannot be created", async (fixture) => {
-    fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
+    fixture.commands.createError = new WeftError("INVALID_COMMAND", "no such command");
     await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
     });
-    await nothingLeft(fixture);
+    await assertNoLeftovers(fixture);
   });
 
   containerTest("cleans up when the process fails to start after being recorded", async (fixture) => {
-    fixture.commands.refuseLate = new WeftError("INVALID_COMMAND", "exec failed");
+    fixture.commands.startError = new WeftError("INVALID_COMMAND", "exec failed");
     await assert.rejects(fixture.manager.createContainer(withCommand("web"), { start: true }), {
       code: "INVALID_COMMAND",
     });
-    await nothingLeft(fixture);
+    await assertNoLeftovers(fixture);
   });
 
   containerTest("cleans up after an invalid or conflicting request", async (fixture) => {
@@ -303,7 +303,7 @@ suite("a failed create leaves nothing behind", () => {
     await fixture.world.controller.createNetwork("bridge", "net", {
       ipam: { subnets: [{ subnet: "10.9.0.0/24" }] },
     });
-    const refused = [
+    const rejected = [
       [withCommand("web", { Networks: [{ Network: "nowhere" }] }), "NETWORK_NOT_FOUND"],
       [withCommand("web", { Ports: ["8080:80"] }), "PORT_IN_USE"],
       [withCommand("web", { Networks: [{ Network: "net", IPv4Address: "10.8.0.2" }] }), "INVALID_OPTION"],
@@ -315,24 +315,24 @@ suite("a failed create leaves nothing behind", () => {
       [withCommand("first"), "CONTAINER_EXISTS"],
       [withCommand("First"), "CONTAINER_EXISTS"], // DNS ignores case
     ] as const;
-    for (const [config, code] of refused) {
-      const words = JSON.stringify([config.Name, config.Ports, config.NetworkMode, config.Networks]);
+    for (const [config, code] of rejected) {
+      const label = JSON.stringify([config.Name, config.Ports, config.NetworkMode, config.Networks]);
       const error = await fixture.manager
         .createContainer(config, { start: true })
         .catch((reason: unknown) => reason);
-      assert.ok(error instanceof WeftError, words);
-      if (code !== "INVALID_OPTION") assert.equal(error.code, code, words);
+      assert.ok(error instanceof WeftError, label);
+      if (code !== "INVALID_OPTION") assert.equal(error.code, code, label);
     }
     await fixture.manager.removeContainer("first", { force: true });
-    await nothingLeft(fixture);
+    await assertNoLeftovers(fixture);
   });
 
   containerTest("a failed start is recorded with its error", async (fixture) => {
     await fixture.manager.createContainer(withCommand("web"), { start: false });
-    fixture.commands.refuse = new WeftError("INVALID_COMMAND", "no such command");
+    fixture.commands.createError = new WeftError("INVALID_COMMAND", "no such command");
     await assert.rejects(fixture.manager.startContainer("web"), /no such command/);
     assert.equal(fixture.record("web").ending?.error, "no such command");
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     await fixture.manager.startContainer("web");
     assert.equal(fixture.record("web").ending, undefined);
   });
@@ -436,7 +436,7 @@ suite("container network attachments", () => {
 
     await fixture.manager.stopContainer("web", { timeout: 0 });
     await fixture.manager.stopContainer("third", { timeout: 0 });
-    await until(() => fixture.modelled().length === 0);
+    await until(() => fixture.sandboxNames().length === 0);
     await assert.rejects(fixture.manager.startContainer("side"), { code: "CONTAINER_NOT_RUNNING" });
   });
 
@@ -474,7 +474,7 @@ suite("container network attachments", () => {
     const { id } = fixture.record("side");
     assert.equal(fixture.manager.openSandboxes.hasNamespace(id), true);
     await fixture.manager.removeContainer("web", { force: true });
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     assert.equal(fixture.manager.openSandboxes.hasNamespace(id), false);
     await fixture.crash();
     assert.equal(fixture.manager.openSandboxes.hasNamespace(id), false);
@@ -494,7 +494,7 @@ suite("a client that attaches before the container starts", () => {
     assert.equal(fixture.commands.only(), command);
     command.finish(5);
     assert.equal(await status, 5);
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
   });
 
   containerTest("receives the first exit code even if the container restarts", async (fixture) => {
@@ -512,9 +512,9 @@ suite("a client that attaches before the container starts", () => {
   containerTest("leaks no sandbox if it never starts the container", async (fixture) => {
     await fixture.manager.createContainer(withCommand("shell"), { start: false });
     await fixture.manager.attach("shell");
-    assert.deepEqual(fixture.modelled(), ["shell"]);
+    assert.deepEqual(fixture.sandboxNames(), ["shell"]);
     fixture.clock.wakeAll();
-    await until(() => fixture.modelled().length === 0);
+    await until(() => fixture.sandboxNames().length === 0);
     assert.equal(fixture.commands.running.size, 0);
     await fixture.manager.startContainer("shell");
   });
@@ -524,17 +524,20 @@ suite("a client that attaches before the container starts", () => {
     const ended = fixture.manager.wait("job", forever);
     fixture.commands.only().finish(1);
     await ended;
-    const refused = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
-    await assert.rejects(fixture.manager.attach("job"), refused);
-    assert.deepEqual(fixture.modelled(), [], "attach must not reallocate an address");
+    const rejected = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
+    await assert.rejects(fixture.manager.attach("job"), rejected);
+    assert.deepEqual(fixture.sandboxNames(), [], "attach must not reallocate an address");
 
     await fixture.manager.createContainer(withCommand("web", { RestartPolicy: { Name: "always" } }), {
       start: true,
     });
     fixture.commands.only().finish(1);
     await until(() => statusOf(fixture.record("web")) === "restarting");
-    const waits = "sandbox web is restarting, wait until it is running";
-    await assert.rejects(fixture.manager.attach("web"), { code: "CONTAINER_NOT_RUNNING", message: waits });
+    const restarting = "sandbox web is restarting, wait until it is running";
+    await assert.rejects(fixture.manager.attach("web"), {
+      code: "CONTAINER_NOT_RUNNING",
+      message: restarting,
+    });
     fixture.clock.wakeAll();
     await until(() => statusOf(fixture.record("web")) === "running");
   });
@@ -563,7 +566,7 @@ suite("after a crash, the daemon", () => {
     await fixture.crash();
     assert.equal(statusOf(fixture.record("web")), "exited");
     assert.equal(fixture.record("web").ending?.code, null);
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
   });
 
   containerTest("restarts containers according to their restart policies", async (fixture) => {
@@ -597,7 +600,7 @@ suite("after a crash, the daemon", () => {
     // Simulate a crash after the sandbox is created but before the container record is written.
     await fixture.world.controller.createSandbox("web", {});
     await fixture.crash();
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
     await fixture.manager.createContainer(withCommand("web"), { start: true });
   });
 
@@ -625,7 +628,7 @@ suite("after a crash, the daemon", () => {
   });
 });
 
-const refusal = async (work: Promise<unknown>) =>
+const rejectionOf = async (work: Promise<unknown>) =>
   (await work.then(() => assert.fail("expected the call to be rejected"), String)).replace(
     /^WeftError: /,
     "",
@@ -635,19 +638,19 @@ containerTest("host network mode rejects connect and disconnect", async ({ manag
   await manager.createContainer(withCommand("web", { NetworkMode: "host" }), { start: true });
   const before = registry.find("web");
   assert.equal(
-    await refusal(manager.disconnect("web", "host")),
+    await rejectionOf(manager.disconnect("web", "host")),
     "cannot disconnect container from host network - container was created in host network mode",
   );
   assert.equal(
-    await refusal(manager.connect("web", { Network: "bridge" })),
+    await rejectionOf(manager.connect("web", { Network: "bridge" })),
     "container sharing network namespace with another container or host cannot be connected to any other network",
   );
   assert.equal(
-    await refusal(manager.connect("web", { Network: "host" })),
+    await rejectionOf(manager.connect("web", { Network: "host" })),
     "endpoint with name web already exists in network host",
   );
   assert.equal(
-    await refusal(manager.disconnect("web", "bridge")),
+    await rejectionOf(manager.disconnect("web", "bridge")),
     "sandbox web is not connected to network bridge",
   );
   assert.deepEqual(registry.find("web"), before);
@@ -661,23 +664,23 @@ containerTest(
     await manager.createContainer(withCommand("beside", { NetworkMode: "container:web" }), { start: true });
     const before = [registry.find("web"), registry.find("beside")];
     assert.equal(
-      await refusal(manager.connect("web", { Network: "host" })),
+      await rejectionOf(manager.connect("web", { Network: "host" })),
       "cannot connect container to host network - container must be created in host network mode",
     );
     assert.equal(
-      await refusal(manager.disconnect("web", "host")),
+      await rejectionOf(manager.disconnect("web", "host")),
       "sandbox web is not connected to network host",
     );
     assert.equal(
-      await refusal(manager.connect("web", { Network: "none" })),
+      await rejectionOf(manager.connect("web", { Network: "none" })),
       "container cannot be connected to multiple networks with one of the networks in private (none) mode",
     );
     assert.equal(
-      await refusal(manager.connect("beside", { Network: "bridge" })),
+      await rejectionOf(manager.connect("beside", { Network: "bridge" })),
       "container sharing network namespace with another container or host cannot be connected to any other network",
     );
     assert.equal(
-      await refusal(manager.disconnect("beside", "bridge")),
+      await rejectionOf(manager.disconnect("beside", "bridge")),
       "sandbox beside is not connected to network bridge",
     );
     assert.deepEqual([registry.find("web"), registry.find("beside")], before);

@@ -16,7 +16,7 @@ containerTest("rejects a corrupt container record", async (fixture) => {
   await fixture.manager.createContainer(withCommand("web"), { start: false });
   const record = fixture.record("web");
   const own = fixture.world.controller.own("damaged");
-  const damaged = { ...record, config: { ...record.config, Ports: 80 } };
-  await own.transact((transaction) => transaction.put(record.id, damaged));
+  const corrupt = { ...record, config: { ...record.config, Ports: 80 } };
+  await own.transact((transaction) => transaction.put(record.id, corrupt));
   assert.throws(() => new ContainerRegistry(own), { code: "STORE", message: /its field config is invalid/ });
 });

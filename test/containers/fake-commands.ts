@@ -1,44 +1,44 @@
 import assert from "node:assert/strict";
-import type { CommandRunner } from "../../src/containers/command-lifecycle.ts";
+import type { ContainerRunner } from "../../src/containers/command-lifecycle.ts";
 import type { Id } from "../../src/core/index.ts";
 import type {
   Container,
   ContainerInit,
-  EndOptions,
   FoundContainer,
   ProcessIdentity,
+  StopOptions,
 } from "../../src/runtime/index.ts";
 
 /** A fake container process that runs until the test or weft stops it. */
-export class FakeCommand implements Container {
+export class FakeProcess implements Container {
   readonly id: Id;
   readonly process: ProcessIdentity;
   readonly exited: Promise<number | null>;
   readonly signals: string[] = [];
   readonly netnsPath: string;
-  readonly #begin: () => void;
-  #end: (status: number | null) => void = () => {};
-  isOver = false;
+  readonly #onStart: () => void;
+  #exit: (status: number | null) => void = () => {};
+  hasExited = false;
   /** Ignore every signal except SIGKILL. The fake never escalates to SIGKILL automatically. */
-  isDeaf = false;
+  ignoresSignals = false;
 
-  constructor(id: Id, pid: number, netnsPath: string, begin: () => void) {
+  constructor(id: Id, pid: number, netnsPath: string, onStart: () => void) {
     this.id = id;
     this.process = { pid, startTicks: pid * 10, bootId: "boot" };
     this.netnsPath = netnsPath;
-    this.#begin = begin;
+    this.#onStart = onStart;
     this.exited = new Promise((resolve) => {
-      this.#end = resolve;
+      this.#exit = resolve;
     });
   }
 
   async start(): Promise<void> {
-    this.#begin();
+    this.#onStart();
   }
 
   finish(code: number | null): void {
-    this.isOver = true;
-    this.#end(code);
+    this.hasExited = true;
+    this.#exit(code);
   }
 
   async kill(signal: string): Promise<void> {
@@ -46,9 +46,9 @@ export class FakeCommand implements Container {
     if (signal === "SIGKILL") this.finish(137);
   }
 
-  async end({ signal = "SIGTERM", abort }: EndOptions): Promise<number | null> {
+  async stop({ signal = "SIGTERM", abort }: StopOptions): Promise<number | null> {
     await this.kill(signal);
-    if (!this.isOver && !this.isDeaf) this.finish(143);
+    if (!this.hasExited && !this.ignoresSignals) this.finish(143);
     abort?.throwIfAborted();
     return new Promise((resolve, reject) => {
       abort?.addEventListener("abort", () => reject(abort.reason));
@@ -58,24 +58,24 @@ export class FakeCommand implements Container {
 }
 
 /** A fake container runtime. Like real containers, the fakes outlive the daemon. */
-export class FakeCommands implements CommandRunner {
+export class FakeRunner implements ContainerRunner {
   /** Containers that have been created and have not exited, by PID. */
-  readonly running = new Map<number, FakeCommand>();
+  readonly running = new Map<number, FakeProcess>();
   readonly removed: string[] = [];
   /** Error to throw from the next `create`. */
-  refuse: Error | undefined;
+  createError: Error | undefined;
   /** Error to throw from the next start, which happens after the container is recorded. */
-  refuseLate: Error | undefined;
+  startError: Error | undefined;
   #lastPid = 100;
 
   async create({ id, sandbox }: ContainerInit): Promise<Container> {
     assert.ok(id !== undefined);
-    const refused = this.refuse;
-    this.refuse = undefined;
-    if (refused !== undefined) throw refused;
-    const command: FakeCommand = new FakeCommand(id, ++this.#lastPid, sandbox.key, () => {
-      const late = this.refuseLate;
-      this.refuseLate = undefined;
+    const error = this.createError;
+    this.createError = undefined;
+    if (error !== undefined) throw error;
+    const command: FakeProcess = new FakeProcess(id, ++this.#lastPid, sandbox.key, () => {
+      const late = this.startError;
+      this.startError = undefined;
       if (late === undefined) return;
       command.finish(127);
       throw late;
@@ -86,7 +86,7 @@ export class FakeCommands implements CommandRunner {
   }
 
   /** Returns the single running container. Throws unless there is exactly one. */
-  only(): FakeCommand {
+  only(): FakeProcess {
     const [command, ...others] = this.running.values();
     if (command === undefined || others.length > 0) throw new Error(`${this.running.size} commands run`);
     return command;

@@ -5,9 +5,9 @@ import { Fault, FaultyStore } from "../cnm/recovery/faults.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
 const forever = new AbortController().signal;
-const until = async (isSo: () => boolean) => {
-  for (let turns = 0; turns < 200 && !isSo(); turns++) await new Promise(setImmediate);
-  assert.ok(isSo());
+const until = async (condition: () => boolean) => {
+  for (let turns = 0; turns < 200 && !condition(); turns++) await new Promise(setImmediate);
+  assert.ok(condition());
 };
 const turns = async () => {
   for (let i = 0; i < 20; i++) await new Promise(setImmediate);
@@ -16,10 +16,10 @@ const turns = async () => {
 /** Defines a container test with a disk that the test can fill and free. */
 function fullDiskTest(
   name: string,
-  use: (fixture: ContainerFixture, disk: { fill(): void; makeRoom(): void }) => Promise<void>,
+  use: (fixture: ContainerFixture, disk: { fill(): void; free(): void }) => Promise<void>,
 ): void {
   const fault = new Fault();
-  const disk = { fill: () => fault.arm(1, "refused from then on"), makeRoom: () => fault.disarm() };
+  const disk = { fill: () => fault.arm(1, "refused from then on"), free: () => fault.disarm() };
   containerTest(name, (fixture) => use(fixture, disk), { store: (store) => new FaultyStore(store, fault) });
 }
 
@@ -44,13 +44,13 @@ suite("while the disk is full", () => {
       const pauses = fixture.clock.sleeps.slice(before);
       assert.deepEqual(pauses, [200, 400, 800, 1600, 3200, 6400, 10_000, 10_000, 10_000]);
       assert.equal(fixture.errors.length, 1); // logged once, not per retry
-      assert.deepEqual(fixture.modelled(), ["job"]);
-      disk.makeRoom();
+      assert.deepEqual(fixture.sandboxNames(), ["job"]);
+      disk.free();
       fixture.clock.wakeAll();
-      await until(() => fixture.modelled().length === 0);
+      await until(() => fixture.sandboxNames().length === 0);
       await fixture.crash();
       assert.equal(fixture.record("job").ending?.code, 3);
-      assert.deepEqual(fixture.modelled(), []);
+      assert.deepEqual(fixture.sandboxNames(), []);
     },
   );
 
@@ -64,9 +64,9 @@ suite("while the disk is full", () => {
     fixture.commands.only().finish(7);
     assert.equal(await status, 7);
     assert.throws(() => fixture.record(id), { code: "CONTAINER_NOT_FOUND" });
-    disk.makeRoom();
+    disk.free();
     fixture.clock.wakeAll();
-    await until(() => fixture.modelled().length === 0);
+    await until(() => fixture.sandboxNames().length === 0);
     await fixture.crash();
     assert.throws(() => fixture.record(id), { code: "CONTAINER_NOT_FOUND" });
     await fixture.manager.createContainer(withCommand("once"), { start: true });
@@ -87,7 +87,7 @@ suite("while the disk is full", () => {
       assert.equal(fixture.commands.running.size, 0);
     }
     assert.equal(fixture.record("web").restarts, 0);
-    disk.makeRoom();
+    disk.free();
     fixture.clock.wakeAll();
     await until(() => statusOf(fixture.record("web")) === "running");
     assert.equal(fixture.record("web").restarts, 1);
@@ -103,10 +103,10 @@ suite("while the disk is full", () => {
     disk.fill();
     await fixture.manager.stopContainer("web", { timeout: 1 });
     assert.equal(statusOf(fixture.record("web")), "exited");
-    disk.makeRoom();
+    disk.free();
     await fixture.crash(); // closes first
     assert.equal(statusOf(fixture.record("web")), "exited");
-    assert.deepEqual(fixture.modelled(), []);
+    assert.deepEqual(fixture.sandboxNames(), []);
   });
 
   fullDiskTest("SIGKILL still prevents restarts", async (fixture, disk) => {
@@ -130,11 +130,11 @@ suite("while the disk is full", () => {
     });
     assert.throws(() => fixture.record("new"), { code: "CONTAINER_NOT_FOUND" });
     assert.equal(fixture.commands.running.size, 0);
-    disk.makeRoom();
+    disk.free();
     await fixture.manager.startContainer("web");
     fixture.clock.wakeAll();
     await turns();
-    assert.ok(fixture.modelled().includes("web"));
+    assert.ok(fixture.sandboxNames().includes("web"));
     assert.equal(statusOf(fixture.record("web")), "running");
   });
 });

@@ -7,32 +7,32 @@ import { HealthWatch } from "../../src/containers/health-watch.ts";
 import { newId, systemClock, systemRandom } from "../../src/core/index.ts";
 import type { Container } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("tracks healthy and unhealthy transitions until the container exits", async (t) => {
-  const sick = join(temporaryFolder(t), "sick");
+  const failFile = join(temporaryDir(t), "sick");
   const id = newId(systemRandom);
-  const program = join(temporaryFolder(t), "runtime");
-  writeFileSync(program, `#!/bin/sh\necho no database >&2; test ! -e ${sick}`, { mode: 0o755 });
+  const program = join(temporaryDir(t), "runtime");
+  writeFileSync(program, `#!/bin/sh\necho no database >&2; test ! -e ${failFile}`, { mode: 0o755 });
   const watch = new HealthWatch({ exec: () => ({ program, args: [], id, process: {} }) }, systemClock);
   t.after(() => watch.close());
   let end = () => {};
   const run = { process, exited: new Promise<void>((resolve) => (end = resolve)) } as unknown as Container; // only these fields are used
   const withCheck = (Args: readonly string[]) =>
     ({ id, config: { Health: { Args, Interval: 0.01, Retries: 1 } } }) as ContainerRecord; // partial record
-  const is = (status: string | undefined) =>
+  const untilStatus = (status: string | undefined) =>
     until(`the health status is ${status}`, () => watch.statusOf(id)?.Status === status);
 
   watch.watch(withCheck([]), run);
   assert.equal(watch.statusOf(id), undefined);
   watch.watch(withCheck(["check"]), run);
   assert.equal(watch.statusOf(id)?.Status, "starting");
-  await is("healthy");
-  writeFileSync(sick, "");
-  await is("unhealthy");
+  await untilStatus("healthy");
+  writeFileSync(failFile, "");
+  await untilStatus("unhealthy");
   assert.match(watch.statusOf(id)?.Message ?? "", /code 1: no database$/);
-  rmSync(sick);
-  await is("healthy");
+  rmSync(failFile);
+  await untilStatus("healthy");
   end();
-  await is(undefined);
+  await untilStatus(undefined);
 });

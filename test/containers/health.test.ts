@@ -1,27 +1,27 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { HealthCheck } from "../../src/api/index.ts";
-import { type Checked, Health, wholeCheck } from "../../src/containers/health.ts";
+import { type CheckTarget, HealthChecker, resolveCheck } from "../../src/containers/health.ts";
 
 const { signal } = new AbortController();
 
 /**
- * Builds a health check that exits with each of `statuses` in order, then always with 9. Sleeps return
+ * Builds a health check that exits with each of `exitCodes` in order, then always with 9. Sleeps return
  * immediately and checks never time out.
  */
-function healthOf(statuses: number[], fields: Partial<HealthCheck>, output: readonly string[] = []) {
-  const check = wholeCheck({ Args: ["check"], Timeout: 77, ...fields }) ?? assert.fail();
+function healthOf(exitCodes: number[], fields: Partial<HealthCheck>, output: readonly string[] = []) {
+  const check = resolveCheck({ Args: ["check"], Timeout: 77, ...fields }) ?? assert.fail();
   let time = 0;
   const sleep = async (ms: number) => {
     if (ms === 77_000) await new Promise(() => {});
     time += ms;
   };
   const clock = { now: () => time, monotonic: () => time, sleep };
-  const exec: Checked["exec"] = async (_args, _signal, onOutput) => {
+  const exec: CheckTarget["exec"] = async (_args, _signal, onOutput) => {
     for (const chunk of output) onOutput(Buffer.from(chunk));
-    return statuses.shift() ?? 9;
+    return exitCodes.shift() ?? 9;
   };
-  return { clock, health: new Health({ exec }, check, clock) };
+  return { clock, health: new HealthChecker({ exec }, check, clock) };
 }
 
 test("startup health checks back off unless a start interval applies", async () => {
@@ -39,14 +39,18 @@ test("startup health checks back off unless a start interval applies", async () 
 
 test("waits for a timed-out health check to be cleaned up before running the next", async () => {
   const events: string[] = [];
-  const exec: Checked["exec"] = async (_args, timeout) => {
+  const exec: CheckTarget["exec"] = async (_args, timeout) => {
     events.push("start");
     await new Promise(setImmediate);
     events.push("cleaned up");
     throw timeout.reason;
   };
   const clock = { now: () => 0, monotonic: () => 0, sleep: async () => {} };
-  const health = new Health({ exec }, wholeCheck({ Args: ["check"], Retries: 2 }) ?? assert.fail(), clock);
+  const health = new HealthChecker(
+    { exec },
+    resolveCheck({ Args: ["check"], Retries: 2 }) ?? assert.fail(),
+    clock,
+  );
   assert.match(await health.untilUnhealthy(signal), /took more than 30 s/);
   assert.deepEqual(events, ["start", "cleaned up", "start", "cleaned up"]);
 });

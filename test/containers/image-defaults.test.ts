@@ -53,8 +53,8 @@ const cases: readonly (readonly [request: ContainerCreateInput, field: string, v
 
 test("fills in unset request fields from the image config", () => {
   for (const [request, field, value] of cases) {
-    const whole = withImage(ContainerCreate.parse({ Command: {}, ...request }), image);
-    const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(whole)));
+    const merged = withImage(ContainerCreate.parse({ Command: {}, ...request }), image);
+    const found = field.split(".").reduce((part, key) => part[key], JSON.parse(JSON.stringify(merged)));
     assert.deepEqual(found, value, `${field} of ${JSON.stringify(request)}`);
   }
 });
@@ -69,7 +69,7 @@ test("requires a command if the image has none, and warns about an architecture 
 });
 
 test("rejects invalid mounts and devices", () => {
-  const refusals: readonly (readonly [NonNullable<ContainerCreateInput["Command"]>, RegExp])[] = [
+  const invalid: readonly (readonly [NonNullable<ContainerCreateInput["Command"]>, RegExp])[] = [
     [{ Image: "box", Rootfs: "/" }, /both an image and a rootfs/],
     [
       {
@@ -93,7 +93,7 @@ test("rejects invalid mounts and devices", () => {
     ],
     [{ Devices: [{ Source: "/dev/null", Target: "null" }] }, /invalid device "null"/],
   ];
-  for (const [Command, reason] of refusals)
+  for (const [Command, reason] of invalid)
     assert.throws(
       () => checkRequest({ id, config: ContainerCreate.parse({ Command: { Args: ["sh"], ...Command } }) }),
       reason,

@@ -3,14 +3,14 @@ import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
 import type { EndpointRecord } from "../../src/cnm/index.ts";
-import { deafness, listenersIn } from "../../src/containers/index.ts";
+import { listenersIn, listenProblem } from "../../src/containers/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
 
 /** Checks ports against listeners like `tcp 0.0.0.0 80`. A trailing `!` means IPv6-only. */
 function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {
   const record = () =>
     ({ addresses: addresses.map((address) => ({ address })) }) as unknown as EndpointRecord; // only these are read
-  const found = deafness(
+  const found = listenProblem(
     ports
       .split(" ")
       .map((text) => ({ port: Number.parseInt(text, 10), protocol: text.split("/")[1] ?? "tcp" })),
@@ -26,7 +26,9 @@ function check(ports: string, listeners: readonly string[], addresses = ["fd00::
           isFull: false,
         })),
   );
-  return [found.why, ...(found.isReady ? ["ready"] : []), ...(found.isSilent ? ["silent"] : [])].join("; ");
+  return [found.why, ...(found.isReady ? ["ready"] : []), ...(found.noListeners ? ["silent"] : [])].join(
+    "; ",
+  );
 }
 
 for (const [ports, listeners, expected] of [

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { machinesIn } from "../../src/containers/index.ts";
+import { configuredIps } from "../../src/containers/index.ts";
 
 for (const [options, addresses] of [
   [{ Dns: null, ExtraHosts: null }, []],
@@ -9,4 +9,4 @@ for (const [options, addresses] of [
   [{ ExtraHosts: ["a:fd00::5", "b=[fd00::6]", "c:[fd00::7]"] }, ["fd00::5", "fd00::6", "fd00::7"]],
 ] as const)
   test(`extracts IP addresses from ${JSON.stringify(options)}`, () =>
-    assert.deepEqual(machinesIn(options), addresses));
+    assert.deepEqual(configuredIps(options), addresses));

@@ -30,12 +30,12 @@ async function createNetworks({ world }: ContainerFixture): Promise<void> {
 }
 
 /** Creates a container on `networks`. Returns its warnings, listed ports and doctor finding count. */
-async function publish(fixture: ContainerFixture, networks: string, facts: Partial<ContainerCreateInput>) {
+async function publish(fixture: ContainerFixture, networks: string, input: Partial<ContainerCreateInput>) {
   const { manager, world } = fixture;
   const Networks = networks.split(" ").map((Network) => ({ Network }));
   const mode = networks === "none" || networks === "host";
   const where = mode ? { NetworkMode: networks } : { Networks };
-  const { Id, Warnings } = await manager.createContainer(withCommand("web", { ...where, ...facts }), {
+  const { Id, Warnings } = await manager.createContainer(withCommand("web", { ...where, ...input }), {
     start: true,
   });
   const record = fixture.record(Id);
@@ -69,8 +69,8 @@ suite("published ports", () => {
     assert.deepEqual((await publish(fixture, "inside", {})).Warnings, []);
     const both = await publish(fixture, "inside bridge", { Ports: ["8080:80"] });
     assert.deepEqual(both, { Warnings: [], Ports: "0.0.0.0:8080->80/tcp, [::]:8080->80/tcp", findings: 0 });
-    const byLan = await publish(fixture, "lan routed", { Ports: ["8080:80"] });
-    assert.deepEqual(byLan, { Warnings: [], Ports: "", findings: 1 }, "the default route is via lan");
+    const viaLan = await publish(fixture, "lan routed", { Ports: ["8080:80"] });
+    assert.deepEqual(viaLan, { Warnings: [], Ports: "", findings: 1 }, "the default route is via lan");
   });
 
   containerTest("lists ports on routed networks with the container's address", async (fixture) => {

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import type { RestartPolicy } from "../../src/api/index.ts";
-import { type EndedRun, restartDelay } from "../../src/containers/restart-delay.ts";
+import { type LastRun, restartDelay } from "../../src/containers/restart-delay.ts";
 
-const run = (facts: Partial<EndedRun>): EndedRun => ({
+const run = (overrides: Partial<LastRun>): LastRun => ({
   code: 1,
   ranMs: 0,
   restarts: 0,
   lastDelayMs: 0,
-  ...facts,
+  ...overrides,
 });
 const policy = (Name: RestartPolicy["Name"], MaximumRetryCount = 0): RestartPolicy => ({
   Name,
@@ -16,7 +16,7 @@ const policy = (Name: RestartPolicy["Name"], MaximumRetryCount = 0): RestartPoli
 });
 
 suite("restartDelay", () => {
-  const table: readonly (readonly [why: string, RestartPolicy, Partial<EndedRun>, number | undefined])[] = [
+  const table: readonly (readonly [why: string, RestartPolicy, Partial<LastRun>, number | undefined])[] = [
     ["no restart by default", policy("no"), {}, undefined],
     ["policy always: restarts after a clean exit", policy("always"), { code: 0 }, 100],
     ["policy always: restarts even if the exit code is unknown", policy("always"), { code: undefined }, 100],
@@ -44,6 +44,6 @@ suite("restartDelay", () => {
     ["caps the delay at one minute", policy("always"), { lastDelayMs: 60_000 }, 60_000],
     ["resets the delay after a long run", policy("always"), { lastDelayMs: 60_000, ranMs: 10_000 }, 100],
   ];
-  for (const [why, wanted, facts, delay] of table)
-    test(why, () => assert.equal(restartDelay(wanted, run(facts)), delay));
+  for (const [why, wanted, overrides, delay] of table)
+    test(why, () => assert.equal(restartDelay(wanted, run(overrides)), delay));
 });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { parseSelector, selectorsMayMeet } from "../../src/core/index.ts";
+import { parseSelector, selectorsMayOverlap } from "../../src/core/index.ts";
 
 test("parses an address, subnet or interface selector into canonical form", () => {
   const texts = ["127.0.0.1", "FD00:0::1", "fd00:0::/64", "0.0.0.0/0", "eth0.7", "0.0.0.0", "0::"];
@@ -27,7 +27,7 @@ test("two selectors overlap if they could match the same address on some node", 
     ["lo", "::1", true],
   ] as const)
     assert.deepEqual(
-      [selectorsMayMeet(one, other), selectorsMayMeet(other, one)],
+      [selectorsMayOverlap(one, other), selectorsMayOverlap(other, one)],
       [expected, expected],
       `${one} ${other}`,
     );

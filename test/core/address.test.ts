@@ -30,7 +30,7 @@ const address6 = fc
   .map((bytes) => addressFromBytes(Uint8Array.from(bytes)));
 const address = fc.oneof(address4, address6);
 
-const isRefused = (error: unknown) => isWeftError(error, "INVALID_ADDRESS");
+const isInvalid = (error: unknown) => isWeftError(error, "INVALID_ADDRESS");
 
 test("formats IPv6 addresses per RFC 5952", () => {
   const table: readonly (readonly [string, string])[] = [
@@ -84,7 +84,7 @@ test("parseAddress() rejects invalid input and quotes it in the error", () => {
     "::1\n",
   ];
   for (const text of table) {
-    assert.throws(() => parseAddress(text), isRefused, JSON.stringify(text));
+    assert.throws(() => parseAddress(text), isInvalid, JSON.stringify(text));
     assert.throws(() => parseAddress(text), { message: `invalid address ${JSON.stringify(text)}` });
   }
 });
@@ -92,8 +92,8 @@ test("parseAddress() rejects invalid input and quotes it in the error", () => {
 test("parseIpv4() and parseIpv6() reject the other address family", () => {
   assert.equal(parseIpv4("10.0.0.1"), "10.0.0.1");
   assert.equal(parseIpv6("FD00::1"), "fd00::1");
-  assert.throws(() => parseIpv4("fd00::1"), isRefused);
-  assert.throws(() => parseIpv6("10.0.0.1"), isRefused);
+  assert.throws(() => parseIpv4("fd00::1"), isInvalid);
+  assert.throws(() => parseIpv6("10.0.0.1"), isInvalid);
 });
 
 test("addresses round-trip through strings, bytes and integers", () => {
@@ -132,7 +132,7 @@ test("parseAddress() accepts the same strings as Node's net.isIP()", () => {
       parseAddress(one);
       return true;
     } catch (error) {
-      assert.ok(isRefused(error));
+      assert.ok(isInvalid(error));
       return false;
     }
   };
@@ -154,9 +154,9 @@ test("IPv6 formatting matches the WHATWG URL serializer", () => {
 test("addToAddress() rejects overflow and underflow", () => {
   assert.equal(addToAddress(parseAddress("10.0.0.255"), 1), "10.0.1.0");
   assert.equal(addToAddress(parseAddress("fd00::"), -1n), "fcff:ffff:ffff:ffff:ffff:ffff:ffff:ffff");
-  assert.throws(() => addToAddress(parseAddress("255.255.255.255"), 1), isRefused);
-  assert.throws(() => addToAddress(parseAddress("::"), -1), isRefused);
-  assert.throws(() => addressFromBytes(new Uint8Array(5)), isRefused);
+  assert.throws(() => addToAddress(parseAddress("255.255.255.255"), 1), isInvalid);
+  assert.throws(() => addToAddress(parseAddress("::"), -1), isInvalid);
+  assert.throws(() => addressFromBytes(new Uint8Array(5)), isInvalid);
 });
 
 test("addresses are ordered by family and then by value", () => {

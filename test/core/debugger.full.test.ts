@@ -25,9 +25,9 @@ test("SIGUSR1 neither kills the daemon nor opens the Node.js debugger", () =>
 test("the daemon closes a debugger that SIGUSR1 opened before its code started running", () =>
   withDaemon(
     async (daemon) => {
-      const early = join(daemon.folder, "early.cjs");
+      const early = join(daemon.dir, "early.cjs");
       writeFileSync(early, 'process.kill(process.pid, "SIGUSR1"); while (!require("inspector").url());');
-      const args = ["--require", early, weftProgram, "daemon", ...daemon.folders];
+      const args = ["--require", early, weftProgram, "daemon", ...daemon.dirs];
       const child = daemon.netns.start(process.execPath, args, { cwd: "/", stdio: "ignore" });
       await until("the daemon socket exists", () => existsSync(daemon.socketPath));
       await until("the debugger is closed", () => !hasDebugger(daemon));

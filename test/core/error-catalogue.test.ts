@@ -8,14 +8,14 @@ import { errorCatalogue } from "../../src/core/index.ts";
 const sources = path.join(import.meta.dirname, "../../src");
 const isSource = (name: string) => /\.[jt]s$/.test(name) && !name.endsWith(".d.ts");
 
-function textOfSources(): string {
+function readSources(): string {
   const files = readdirSync(sources, { recursive: true, encoding: "utf8" });
   const texts = files.filter((name) => isSource(name) && !name.includes("error-catalogue"));
   return texts.map((name) => readFileSync(path.join(sources, name), "utf8")).join("\n");
 }
 
 test("the error catalog lists exactly the codes used in the source", () => {
-  const text = textOfSources();
+  const text = readSources();
   const codes = Object.keys(errorCatalogue);
   assert.deepEqual(
     codes.filter((code) => !text.includes(`"${code}"`)),

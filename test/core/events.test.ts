@@ -4,14 +4,14 @@ import { Events } from "../../src/core/index.ts";
 
 test("calls listeners in subscription order until they unsubscribe", () => {
   const events = new Events<number>();
-  const heard: string[] = [];
-  const stop = events.subscribe((event) => heard.push(`a${event}`));
-  events.subscribe((event) => heard.push(`b${event}`));
+  const received: string[] = [];
+  const stop = events.subscribe((event) => received.push(`a${event}`));
+  events.subscribe((event) => received.push(`b${event}`));
   events.emit(1);
   stop();
   stop();
   events.emit(2);
-  assert.deepEqual(heard, ["a1", "b1", "b2"]);
+  assert.deepEqual(received, ["a1", "b1", "b2"]);
 });
 
 test("subscribing the same function twice creates two subscriptions", () => {
@@ -29,12 +29,12 @@ test("subscribing the same function twice creates two subscriptions", () => {
 test("a listener that throws does not stop the other listeners", () => {
   const errors: unknown[] = [];
   const events = new Events<string>((error) => errors.push(error));
-  const heard: string[] = [];
+  const received: string[] = [];
   events.subscribe(() => {
     throw new Error("deaf");
   });
-  events.subscribe((event) => heard.push(event));
+  events.subscribe((event) => received.push(event));
   events.emit("now");
-  assert.deepEqual(heard, ["now"]);
+  assert.deepEqual(received, ["now"]);
   assert.equal(errors.length, 1);
 });

@@ -16,7 +16,7 @@ test("the heap matches a sorted list for any sequence of pushes and pops", () =>
           sorted.push(number);
           sorted.sort((a, b) => a - b);
         }
-        assert.equal(heap.least, sorted[0]);
+        assert.equal(heap.min, sorted[0]);
       }
     }),
     { seed: 1 },

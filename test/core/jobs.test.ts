@@ -4,12 +4,12 @@ import { DaemonLife } from "../cluster/node/daemon-life.ts";
 import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
 import { testJobs } from "./job-fixture.ts";
 
-/** Sets up a job on a virtual clock. Every random byte is `chance`. */
-function scene(chance = 0) {
+/** Sets up a job on a virtual clock. Every random byte is `randomByte`. */
+function fixture(randomByte = 0) {
   const time = new VirtualTime();
   const log: string[] = [];
   const stop = new AbortController();
-  const runner = testJobs(new DaemonLife(time).clock, log, { bytes: () => Uint8Array.of(chance) });
+  const runner = testJobs(new DaemonLife(time).clock, log, { bytes: () => Uint8Array.of(randomByte) });
   const jobs = runner.group(stop.signal, "cluster");
   const runs: number[] = [];
   const state: { reason?: string } = {};
@@ -21,8 +21,8 @@ function scene(chance = 0) {
 }
 
 test("a job repeats at its interval until its group is stopped", async () => {
-  const { time, job, runs, work, stop } = scene();
-  const ended = job.repeat({ pauseMs: 100 }, work);
+  const { time, job, runs, work, stop } = fixture();
+  const ended = job.repeat({ delayMs: 100 }, work);
   await time.run(250);
   stop.abort();
   await ended;
@@ -30,36 +30,36 @@ test("a job repeats at its interval until its group is stopped", async () => {
   assert.deepEqual(runs, [0, 100, 200]);
 });
 
-for (const [pace, chance, expected] of [
-  [{ pauseMs: 1000 }, 0, [0, 1000, 3000, 7000, 11_000]],
-  [{ pauseMs: 1000 }, 128, [0, 750, 2250, 5250, 8250, 11_250]],
-  [{ pauseMs: 2000, longestPauseMs: 3000 }, 0, [0, 2000, 5000, 8000, 11_000]],
-  [{ pauseMs: 5000 }, 0, [0, 5000, 10_000]],
+for (const [schedule, randomByte, expected] of [
+  [{ delayMs: 1000 }, 0, [0, 1000, 3000, 7000, 11_000]],
+  [{ delayMs: 1000 }, 128, [0, 750, 2250, 5250, 8250, 11_250]],
+  [{ delayMs: 2000, maxDelayMs: 3000 }, 0, [0, 2000, 5000, 8000, 11_000]],
+  [{ delayMs: 5000 }, 0, [0, 5000, 10_000]],
 ] as const)
-  test(`a failing job backs off: ${JSON.stringify(pace)}, random byte ${chance}`, async () => {
-    const { time, job, runs, work, state } = scene(chance);
+  test(`a failing job backs off: ${JSON.stringify(schedule)}, random byte ${randomByte}`, async () => {
+    const { time, job, runs, work, state } = fixture(randomByte);
     state.reason = "no quorum";
-    void job.repeat(pace, work);
+    void job.repeat(schedule, work);
     await time.run(12_000);
     assert.deepEqual(runs, expected);
   });
 
 test("a successful run stops retrying and resets the backoff", async () => {
-  const { time, job, runs, work, state } = scene();
+  const { time, job, runs, work, state } = fixture();
   state.reason = "no quorum";
-  const ended = job.retry({ pauseMs: 100 }, work);
+  const ended = job.retry({ delayMs: 100 }, work);
   await time.run(400);
   delete state.reason;
   await time.run(1000);
   await ended;
   state.reason = "no quorum";
-  void job.retry({ pauseMs: 100 }, work);
+  void job.retry({ delayMs: 100 }, work);
   await time.run(150);
   assert.deepEqual(runs, [0, 100, 300, 700, 1400, 1500]);
 });
 
 test("logs each distinct failure and the recovery only once", async () => {
-  const { job, log, work, state } = scene();
+  const { job, log, work, state } = fixture();
   await job.attempt(work);
   for (const reason of ["a", "a", "b", "b"]) {
     state.reason = reason;
@@ -76,7 +76,7 @@ test("logs each distinct failure and the recovery only once", async () => {
 });
 
 test("lists a job as failing until it succeeds or its group is stopped", async () => {
-  const { runner, job, stop, log } = scene();
+  const { runner, job, stop, log } = fixture();
   const error = new Error("no quorum");
   job.fail(error);
   assert.deepEqual(runner.failing(), [{ component: "cluster", name: "keys", error }]);
@@ -96,7 +96,7 @@ test("lists a job as failing until it succeeds or its group is stopped", async (
 });
 
 test("suppresses a job's failure while the job it depends on is failing", () => {
-  const { runner, jobs, job: cause, log } = scene();
+  const { runner, jobs, job: cause, log } = fixture();
   const job = jobs.add("heartbeats", { cause });
   const names = () => runner.failing().map(({ name }) => name);
   cause.fail(new Error("a"));
@@ -108,8 +108,8 @@ test("suppresses a job's failure while the job it depends on is failing", () => 
 });
 
 test("wake() interrupts the sleep, and calls during a run coalesce into one rerun", async () => {
-  const { time, job, runs, work } = scene();
-  void job.repeat({ pauseMs: 1000 }, () => {
+  const { time, job, runs, work } = fixture();
+  void job.repeat({ delayMs: 1000 }, () => {
     work();
     if (runs.length === 2) for (let i = 0; i < 3; i++) job.wake();
   });
@@ -120,9 +120,9 @@ test("wake() interrupts the sleep, and calls during a run coalesce into one reru
 });
 
 test("runAgainIn() shortens only the next delay", async () => {
-  const { time, job, runs, work } = scene();
+  const { time, job, runs, work } = fixture();
   const limits = [30, 5000];
-  void job.repeat({ pauseMs: 1000 }, () => {
+  void job.repeat({ delayMs: 1000 }, () => {
     work();
     const limit = runs.length === 3 ? undefined : (limits.shift() ?? 7);
     if (limit !== undefined) job.runAgainIn(limit);

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { parseForeignJson } from "../../src/core/index.ts";
+import { parseUntrustedJson } from "../../src/core/index.ts";
 
 function depthOf(value: unknown): number {
   if (typeof value !== "object" || value === null) return 0;
@@ -17,7 +17,7 @@ test("limits JSON nesting to 32 levels, ignoring brackets inside strings", () =>
   fc.assert(
     fc.property(fc.array(fc.tuple(level, text), { minLength: 29, maxLength: 35 }), (levels) => {
       const value = levels.reduce<unknown>((inner, [wrap, word]) => wrap(inner, word), 1);
-      const parse = () => parseForeignJson(JSON.stringify(value));
+      const parse = () => parseUntrustedJson(JSON.stringify(value));
       if (depthOf(value) > 32) assert.throws(parse, SyntaxError);
       else assert.deepEqual(parse(), value);
     }),

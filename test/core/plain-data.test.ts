@@ -28,10 +28,10 @@ test("secret keys compare by content and cannot be serialized", () => {
 
 test("deepEqual() agrees with isDeepStrictEqual() on JSON values", () => {
   const value = fc.jsonValue({ maxDepth: 3, stringUnit: fc.constantFrom("a", "b") });
-  const positive = (one: unknown) => JSON.parse(JSON.stringify(one)) as unknown; // normalizes -0 to 0
+  const normalize = (one: unknown) => JSON.parse(JSON.stringify(one)) as unknown; // normalizes -0 to 0
   fc.assert(
     fc.property(value, value, (left, right) => {
-      const [a, b] = [positive(left), positive(right)];
+      const [a, b] = [normalize(left), normalize(right)];
       assert.equal(deepEqual(a, b), isDeepStrictEqual(a, b));
       assert.ok(deepEqual(a, structuredClone(a)));
       assert.equal(canonicalJson(JSON.parse(canonicalJson(a))), canonicalJson(a));

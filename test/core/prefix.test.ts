@@ -55,8 +55,8 @@ test("parsePrefix() canonicalizes valid prefixes and explains how to fix invalid
     ["/8", /is not an IP address$/],
   ];
   for (const [text, message] of table) {
-    const refused = (error: unknown) => isWeftError(error, "INVALID_PREFIX") && message.test(error.message);
-    assert.throws(() => parsePrefix(text), refused, text);
+    const isInvalid = (error: unknown) => isWeftError(error, "INVALID_PREFIX") && message.test(error.message);
+    assert.throws(() => parsePrefix(text), isInvalid, text);
   }
 });
 

@@ -5,8 +5,8 @@ import { Session } from "node:inspector";
 import { join } from "node:path";
 import { isMainThread } from "node:worker_threads";
 
-const folder = process.env.WEFT_COVERAGE;
-if (folder !== undefined && isMainThread) {
+const dir = process.env.WEFT_COVERAGE;
+if (dir !== undefined && isMainThread) {
   const session = new Session();
   session.connect();
   session.post("Profiler.enable");
@@ -15,7 +15,7 @@ if (folder !== undefined && isMainThread) {
     session.post("Profiler.takePreciseCoverage", (error, taken) => {
       if (error !== null) throw error;
       const scripts = taken.result.filter(({ url }) => url.includes("/dist/src/"));
-      writeFileSync(join(folder, `${process.pid}-${Date.now()}.json`), JSON.stringify(scripts));
+      writeFileSync(join(dir, `${process.pid}-${Date.now()}.json`), JSON.stringify(scripts));
     }),
   );
 }

@@ -27,11 +27,11 @@ test("reports coverage per directory and enforces the 85% thresholds", () => {
     reportCoverage([file("cli/a.js", 90), file("cluster/a.js", 30), file("cluster/b.js", 0)]),
     {
       text: "cli          10.0 % of 100 lines\ncluster      85.0 % of 200 lines",
-      isEnough: true,
+      passed: true,
     },
   );
   assert.deepEqual(reportCoverage([file("engines/a.js", 16)]), {
     text: "engines      84.0 % of 100 lines: it needs 85 %",
-    isEnough: false,
+    passed: false,
   });
 });

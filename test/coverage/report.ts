@@ -7,7 +7,7 @@ import { pathToFileURL } from "node:url";
  * Minimum line coverage from `npm test`, in percent. These directories hold long-running logic that the
  * end-to-end tests exercise only indirectly.
  */
-const leastPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
+const minPercent: Readonly<Record<string, number>> = { services: 85, cluster: 85, engines: 85 };
 
 /** A compiled file's number of code lines, and its uncovered line numbers (1-based). */
 export interface FileCoverage {
@@ -62,21 +62,21 @@ export function readCoverage(records: string, compiled: string): readonly FileCo
 /** Formats one line per src/ directory and reports whether all thresholds are met. */
 export function reportCoverage(files: readonly FileCoverage[]): {
   readonly text: string;
-  readonly isEnough: boolean;
+  readonly passed: boolean;
 } {
-  const folders = [
+  const dirs = [
     ...new Set(files.filter(({ file }) => file.includes("/")).map(({ file }) => file.split("/")[0] ?? "")),
   ];
-  const rows = folders.map((folder) => {
-    const own = files.filter(({ file }) => file.startsWith(`${folder}/`));
+  const rows = dirs.map((dir) => {
+    const own = files.filter(({ file }) => file.startsWith(`${dir}/`));
     const lines = own.reduce((sum, file) => sum + file.lines, 0);
     const percent = (100 * own.reduce((sum, file) => sum + file.lines - file.missed.length, 0)) / lines;
-    const least = leastPercent[folder] ?? 0;
-    const lack = percent < least ? `: it needs ${least} %` : "";
+    const min = minPercent[dir] ?? 0;
+    const shortfall = percent < min ? `: it needs ${min} %` : "";
     return {
-      isEnough: lack === "",
-      text: `${folder.padEnd(12)}${percent.toFixed(1).padStart(5)} % of ${lines} lines${lack}`,
+      passed: shortfall === "",
+      text: `${dir.padEnd(12)}${percent.toFixed(1).padStart(5)} % of ${lines} lines${shortfall}`,
     };
   });
-  return { text: rows.map(({ text }) => text).join("\n"), isEnough: rows.every(({ isEnough }) => isEnough) };
+  return { text: rows.map(({ text }) => text).join("\n"), passed: rows.every(({ passed }) => passed) };
 }

@@ -39,7 +39,7 @@ suite("daemon configuration", () => {
     assert.deepEqual(predefinedNetworks({ ...defaultConfig, bridge: "none" }), { bridge: "none" });
   });
 
-  const refused: readonly (readonly [why: string, text: string, words: RegExp])[] = [
+  const invalid: readonly (readonly [why: string, text: string, words: RegExp])[] = [
     ["invalid JSON", "{", /^file is not valid JSON: /],
     ["an array instead of an object", "[]", /^file: .*expected object/],
     ["an unknown key", '{"iptables": true}', /^file: unknown key "iptables"$/],
@@ -73,9 +73,9 @@ suite("daemon configuration", () => {
       /log-opts\.max-size: it should be bytes/,
     ],
   ];
-  for (const [why, text, words] of refused)
+  for (const [why, text, pattern] of invalid)
     test(`rejects ${why}`, () =>
-      assert.throws(() => parseConfig(text, "file"), { code: "INVALID_CONFIG", message: words }));
+      assert.throws(() => parseConfig(text, "file"), { code: "INVALID_CONFIG", message: pattern }));
 
   test("includes the path of a missing config file in the error", () => {
     assert.throws(() => readConfig("/nowhere/weft.json"), {

@@ -4,7 +4,7 @@ import { imageDigests } from "../../src/daemon/image-digests.ts";
 
 test("does not resolve a locally built image to a registry digest", async () => {
   const digestOf = imageDigests(
-    { isHomemade: async (name) => name === "mine", digestOf: async ({ tag }) => `digest of ${tag}` },
+    { isLocalOnly: async (name) => name === "mine", digestOf: async ({ tag }) => `digest of ${tag}` },
     { docker: undefined },
   );
   assert.equal(await digestOf("nginx:1", undefined), "digest of 1");

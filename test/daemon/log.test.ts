@@ -4,7 +4,7 @@ import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { rotateDaemonLog } from "../../src/daemon/log.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("captures library console output as single-line JSON log entries", () => {
   const program = `
@@ -25,7 +25,7 @@ test("captures library console output as single-line JSON log entries", () => {
 });
 
 test("rotates a full log file while it is open, and keeps one old file", (t) => {
-  const path = join(temporaryFolder(t), "daemon.log");
+  const path = join(temporaryDir(t), "daemon.log");
   rotateDaemonLog(path); // under systemd there is no file
   const fd = openSync(path, "a");
   t.after(() => closeSync(fd));

@@ -8,7 +8,7 @@ import { disconnectUsers } from "../../src/engines/index.ts";
 import type { TaskContainer } from "../../src/services/agent/executor.ts";
 import { type TestDaemon, withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { FakeEngine } from "../engines/fake-engine.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("purge keeps named volumes unless --volumes is passed", () =>
   withDaemon(async (daemon) => {
@@ -34,8 +34,8 @@ export default ({ NativeDriver }) => new (class extends NativeDriver {
 
 /** Creates a network with a JavaScript driver, stops the daemon and returns the module path. */
 async function createCustomNetwork(daemon: TestDaemon): Promise<string> {
-  const module = join(daemon.folder, "driver.mjs");
-  const config = join(daemon.folder, "weft.json");
+  const module = join(daemon.dir, "driver.mjs");
+  const config = join(daemon.dir, "weft.json");
   writeFileSync(module, driverModule);
   writeFileSync(config, JSON.stringify({ "weft-drivers": [module] }));
   await daemon.start("--config", config);
@@ -45,14 +45,14 @@ async function createCustomNetwork(daemon: TestDaemon): Promise<string> {
 }
 
 const purge = (daemon: TestDaemon) =>
-  daemon.weft("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+  daemon.weft("down", "--purge", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
 
 test("purge calls a JavaScript driver to delete its networks", () =>
   withDaemon(
     async (daemon) => {
       await createCustomNetwork(daemon);
       assert.deepEqual(await purge(daemon), { status: 0, stdout: "", stderr: "" });
-      assert.ok(existsSync(join(daemon.folder, "deleted")));
+      assert.ok(existsSync(join(daemon.dir, "deleted")));
     },
     { started: false },
   ));
@@ -72,7 +72,7 @@ test("purge reports leftovers in plain text and exits with code 1", () =>
   ));
 
 test("warns once about each user container on a weft network, and not about tasks", async (t) => {
-  const Socket = join(temporaryFolder(t), "docker.sock");
+  const Socket = join(temporaryDir(t), "docker.sock");
   const engines = [{ Name: "docker", Socket }] as const;
   assert.match((await networkLossWarnings(engines, [])).join(), /^cannot list the containers in docker/);
   const engine = new FakeEngine("");

@@ -9,32 +9,32 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { discoverySocketPath } from "../../src/core/index.ts";
 import { DiscoverySocket } from "../../src/discovery/index.ts";
-import { answerTo } from "../../src/discovery/routes.ts";
+import { handleRequest } from "../../src/discovery/routes.ts";
 import { readSwarm } from "../../src/discovery/swarm.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/node/service-scene.ts";
 import { testJobs } from "../core/job-fixture.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 /** Starts a cluster with `web` and `db` services and returns a helper to query its Docker API. */
 async function twoServices() {
-  const scene = await ServiceScene.create(2);
-  await scene.serve("web", {
+  const fixture = await ServiceFixture.create(2);
+  await fixture.serve("web", {
     Replicas: 2,
     Labels: { "traefik.enable": "true" },
     Ports: [{ Published: 81, Target: 80, HostAddress: "eth0" }],
   });
-  await scene.serve("db", { Mode: "global", EndpointMode: "dnsrr" });
-  const swarm = await scene.cluster.during(readSwarm(scene.host(1).node));
-  const ask = async (url: string, method = "GET") =>
-    JSON.parse(JSON.stringify(await answerTo({ method, url, headers: {} }, async () => swarm)));
-  return { scene, swarm, ask };
+  await fixture.serve("db", { Mode: "global", EndpointMode: "dnsrr" });
+  const swarm = await fixture.cluster.during(readSwarm(fixture.host(1).node));
+  const call = async (url: string, method = "GET") =>
+    JSON.parse(JSON.stringify(await handleRequest({ method, url, headers: {} }, async () => swarm)));
+  return { scene: fixture, swarm, ask: call };
 }
 
 test("exposes services, tasks, networks and nodes, but not commands or environment variables", async () => {
-  const { scene, swarm, ask } = await twoServices();
+  const { scene: fixture, swarm, ask: call } = await twoServices();
   assert.doesNotMatch(JSON.stringify(swarm), /SECRET|"serve"/);
-  const [{ Id: network, Name }] = await ask("/v1.24/networks");
-  const { Endpoint, Spec } = await ask("/v1.52/services/web");
+  const [{ Id: network, Name }] = await call("/v1.24/networks");
+  const { Endpoint, Spec } = await call("/v1.52/services/web");
   assert.deepEqual(
     [Name, Spec.Mode, Endpoint.Ports[0].PublishedPort, Endpoint.Ports[0].HostIp],
     ["front", { Replicated: { Replicas: 2 } }, 81, "eth0"],
@@ -47,14 +47,14 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
     NetworksAttachments.flatMap(({ Addresses }) => Addresses),
   );
   assert.equal(new Set(addresses).size, 4);
-  assert.equal((await ask(`/nodes/${scene.idOf(2)}`)).Spec.Role, "worker");
+  assert.equal((await call(`/nodes/${fixture.idOf(2)}`)).Spec.Role, "worker");
 
   for (const [kind, filters, count] of [
     ["services", { label: { "traefik.enable=true": true } }, 1],
     ["services", { mode: ["global"], name: ["d"] }, 1],
     ["services", { name: ["^w.*"] }, 0],
     ["tasks", { service: { web: true }, "desired-state": { running: true } }, 2],
-    ["tasks", { service: [(await ask("/services/db")).ID], node: ["host2"] }, 1],
+    ["tasks", { service: [(await call("/services/db")).ID], node: ["host2"] }, 1],
     ["tasks", { "desired-state": ["shutdown"] }, 0],
     ["networks", { scope: { swarm: true }, driver: ["overlay"] }, 1],
     ["networks", { scope: ["local"] }, 0],
@@ -62,7 +62,7 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
     ["nodes", { "node.label": ["zone"] }, 0],
   ] as const)
     assert.equal(
-      (await ask(`/${kind}?filters=${encodeURIComponent(JSON.stringify(filters))}`)).length,
+      (await call(`/${kind}?filters=${encodeURIComponent(JSON.stringify(filters))}`)).length,
       count,
       JSON.stringify(filters),
     );
@@ -76,10 +76,10 @@ test("exposes services, tasks, networks and nodes, but not commands or environme
     "/info",
     "/",
   ])
-    await assert.rejects(ask(url), { code: "ROUTE_NOT_FOUND" }, url);
+    await assert.rejects(call(url), { code: "ROUTE_NOT_FOUND" }, url);
   for (const method of ["POST", "DELETE", "PUT"])
-    await assert.rejects(ask("/services/web", method), /read-only/);
-  await assert.rejects(ask("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
+    await assert.rejects(call("/services/web", method), /read-only/);
+  await assert.rejects(call("/tasks?filters=[1"), { code: "INVALID_REQUEST" });
 });
 
 test("adds the matching lbswarm label so that Traefik uses the service VIP", async () => {
@@ -100,11 +100,11 @@ test("adds the matching lbswarm label so that Traefik uses the service VIP", asy
     [db, "traefik.enable", "Traefik 3.7.1", ""],
   ] as const) {
     const services = [{ ...service, Spec: { ...service.Spec, Labels: { [label]: "false" } } }];
-    const answer = await answerTo(
+    const response = await handleRequest(
       { method: "GET", url: "/services", headers: { "user-agent": agent } },
       async () => ({ ...swarm, services }),
     );
-    assert.deepEqual(JSON.parse(JSON.stringify(answer))[0].Spec.Labels, {
+    assert.deepEqual(JSON.parse(JSON.stringify(response))[0].Spec.Labels, {
       [label]: "false",
       ...(added && { [added]: "true" }),
     });
@@ -112,11 +112,11 @@ test("adds the matching lbswarm label so that Traefik uses the service VIP", asy
 });
 
 test("the socket is accessible to any container user and suggests a manager constraint on workers", async (t) => {
-  const scene = await ServiceScene.create(2);
+  const fixture = await ServiceFixture.create(2);
   const run = mkdtempSync(join(tmpdir(), "weft-discovery-"));
   const socket = new DiscoverySocket({
     run,
-    node: scene.host(2).node,
+    node: fixture.host(2).node,
     clock: { monotonic: () => 0 },
     jobs: testJobs(),
   });
@@ -132,8 +132,8 @@ test("the socket is accessible to any container user and suggests a manager cons
   );
   const get = (path: string) =>
     new Promise<string>((resolve) =>
-      request({ socketPath, path }, async (answer) =>
-        resolve(`${answer.statusCode} ${answer.headers["api-version"]} ${await text(answer)}`),
+      request({ socketPath, path }, async (response) =>
+        resolve(`${response.statusCode} ${response.headers["api-version"]} ${await text(response)}`),
       ).end(),
     );
   assert.equal(await get("/_ping"), "200 1.44 OK");
@@ -142,8 +142,8 @@ test("the socket is accessible to any container user and suggests a manager cons
 });
 
 test("drops clients that pipeline requests and evicts the oldest connection at the limit", async (t) => {
-  const { node } = (await ServiceScene.create(1)).host(1);
-  const run = temporaryFolder(t);
+  const { node } = (await ServiceFixture.create(1)).host(1);
+  const run = temporaryDir(t);
   const socket = new DiscoverySocket({ run, node, clock: { monotonic: () => 0 }, jobs: testJobs() });
   t.after(() => socket.close());
   await socket.listen();
@@ -153,9 +153,9 @@ test("drops clients that pipeline requests and evicts the oldest connection at t
     return client;
   };
   const ping = "GET /_ping HTTP/1.1\r\n\r\n";
-  const hasty = await open();
-  hasty.write(ping.repeat(2));
-  assert.equal(await text(hasty), "");
+  const pipelining = await open();
+  pipelining.write(ping.repeat(2));
+  assert.equal(await text(pipelining), "");
 
   const oldest = text(await open());
   for (let count = 0; count < 63; count++) await open();

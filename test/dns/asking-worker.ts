@@ -2,7 +2,7 @@
 import { createSocket } from "node:dgram";
 import { parentPort } from "node:worker_threads";
 
-export interface AskOrder {
+export interface QueryRequest {
   readonly port: number;
   readonly query: Uint8Array;
   readonly answered: Int32Array;
@@ -10,7 +10,7 @@ export interface AskOrder {
 
 const socket = createSocket("udp4");
 socket.bind(0, "127.0.0.1", () => parentPort?.postMessage("ready"));
-parentPort?.on("message", ({ port, query, answered }: AskOrder) => {
+parentPort?.on("message", ({ port, query, answered }: QueryRequest) => {
   socket.once("message", (reply) => {
     Atomics.store(answered, 0, reply.length);
     Atomics.notify(answered, 0);

@@ -8,9 +8,9 @@ import type { TestNetns } from "../netns-fixture.ts";
 import { openFdCount } from "./bound-sockets.ts";
 import { framed } from "./clients.ts";
 import { TcpFlooder, UdpFlooder } from "./flooder.ts";
-import type { FloodOrder } from "./flooding-worker.ts";
+import type { FloodOptions } from "./flooding-worker.ts";
 import { messageOf, question } from "./message-bytes.ts";
-import { askFrom, forger } from "./odd-sources.ts";
+import { askFrom, spoofer } from "./odd-sources.ts";
 import { goodAddress, type ResolverRig, withResolvers } from "./resolver-rig.ts";
 import { decodeResponse, opt, queryFor, seeded } from "./samples.ts";
 import { openTcpIn, resolver, SandboxClient } from "./sandbox-client.ts";
@@ -26,7 +26,7 @@ async function whileFlooded(
   work: () => Promise<void>,
 ): Promise<void> {
   const stop = new Int32Array(new SharedArrayBuffer(4));
-  const workerData: FloodOrder = { netnsPath: netns.path, messages, stop };
+  const workerData: FloodOptions = { netnsPath: netns.path, messages, stop };
   const flooder = new Worker(new URL("./flooding-worker.js", import.meta.url), { workerData, execArgv: [] });
   const ended = once(flooder, "exit");
   try {
@@ -48,7 +48,7 @@ suite("resolver under attack from a sandbox", () => {
         ["queries for answers of 64 KB", [queryFor("huge", "A", opt(65_535))]],
         ["forwarded queries", Array.from({ length: 5000 }, (_, i) => queryFor(`n${i}.bad.test`))],
       ];
-      for (const [why, messages] of floods) await answeredUnder(rig, why, messages);
+      for (const [why, messages] of floods) await queryUnderFlood(rig, why, messages);
     }));
 
   test("limits queries that the upstream never answers, without affecting another sandbox", () =>
@@ -58,7 +58,7 @@ suite("resolver under attack from a sandbox", () => {
       try {
         for (let i = 0; i < 40; i++) {
           for (let j = 0; j < 100; j++) flooder.send(queryFor(`n${i}-${j}.bad.test`));
-          await calm.askAround(`n${i}.good.test`, goodAddress);
+          await calm.checkDns(`n${i}.good.test`, goodAddress);
           const { forwarding } = await service.stats();
           assert.ok(forwarding.lookups <= 1024, `${forwarding.lookups} lookups`);
           assert.ok(openFdCount() - before <= 1024 + 8, `${openFdCount() - before} descriptors`);
@@ -75,7 +75,7 @@ suite("resolver under attack from a sandbox", () => {
 
   test("keeps answering both sandboxes under 10,000 slow connections", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       const fds = openFdCount();
       const memory = await measureMemory();
       const program = fileURLToPath(new URL("./crowd-program.js", import.meta.url));
@@ -85,17 +85,17 @@ suite("resolver under attack from a sandbox", () => {
         opened = true;
       });
       const neighbour = new SandboxClient(red);
-      let [mostFds, before] = [0, calm.answered];
+      let [maxFds, before] = [0, calm.answered];
       while (!opened) {
-        await calm.askAround("a.good.test", goodAddress);
+        await calm.checkDns("a.good.test", goodAddress);
         await neighbour.ask("web"); // a TCP connection might be evicted
-        mostFds = Math.max(mostFds, openFdCount());
+        maxFds = Math.max(maxFds, openFdCount());
         assert.equal(crowd.exitCode, null);
       }
       assert.ok(calm.answered > before);
-      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // the slow connections are still open
+      assert.equal((await neighbour.askTcp("web")).rcode, "NOERROR"); // the slow connections are still open
       // Allow for 64 connections, the two clients and the pipe to the child process.
-      assert.ok(mostFds - fds <= 64 + 8, `${mostFds - fds} extra descriptors`);
+      assert.ok(maxFds - fds <= 64 + 8, `${maxFds - fds} extra descriptors`);
       const grown = (await measureMemory()).external - memory.external;
       assert.ok(grown < 16 << 20, `memory grew by ${grown} bytes`);
       const { counters } = await service.stats();
@@ -109,7 +109,7 @@ suite("resolver under attack from a sandbox", () => {
 
   test("bad lengths, partial messages and resets do not leak connections (CVE-2026-35406)", () =>
     withResolvers(silence, async ({ calm, red, service }) => {
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       const fds = openFdCount();
       const query = queryFor("web");
       const table: readonly (readonly [why: string, bytes: Buffer, answers: number, cut: boolean])[] = [
@@ -137,7 +137,7 @@ suite("resolver under attack from a sandbox", () => {
           if (answers > 0) assert.equal(decodeResponse((await client.take(1))[0]).rcode, "NOERROR", why);
           if (ends === "RST" && !cut) client.socket.resetAndDestroy();
           await client.closed;
-          await calm.askAround("a.good.test", goodAddress);
+          await calm.checkDns("a.good.test", goodAddress);
           await until(`${why}: the descriptor is closed`, () => openFdCount() === fds);
           const after = (await service.stats()).counters.connectionsCut;
           assert.equal(after - before, cut ? 1 : 0, `${why}, ${ends}`);
@@ -147,22 +147,22 @@ suite("resolver under attack from a sandbox", () => {
 
   test("bounds memory use when clients request large responses and never read them", () =>
     withResolvers(silence, async ({ service, calm, red }) => {
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       const fds = openFdCount();
       const { external } = await measureMemory();
-      const asking = Buffer.concat(Array.from({ length: 500 }, () => framed(queryFor("huge"))));
+      const queries = Buffer.concat(Array.from({ length: 500 }, () => framed(queryFor("huge"))));
       const readers = await Promise.all(
         Array.from({ length: 64 }, async () => {
           const client = await openTcpIn(red);
           client.socket.pause();
-          client.socket.write(asking);
+          client.socket.write(queries);
           return client;
         }),
       );
       let before = -1;
       await until("the resolver stops reading queries", async () => {
         const { counters } = await service.stats();
-        await calm.askAround("a.good.test", goodAddress);
+        await calm.checkDns("a.good.test", goodAddress);
         const hasStopped = counters.tcpMessages === before + 1; // the benign client's query
         before = counters.tcpMessages;
         return hasStopped;
@@ -171,7 +171,7 @@ suite("resolver under attack from a sandbox", () => {
       const grown = (await measureMemory()).external - external;
       assert.ok(grown < 64 * 256 * 1024, `memory grew by ${grown} bytes`);
       const neighbour = new SandboxClient(red);
-      assert.equal((await neighbour.askByTcp("web")).rcode, "NOERROR"); // evicts one of the connections
+      assert.equal((await neighbour.askTcp("web")).rcode, "NOERROR"); // evicts one of the connections
       neighbour.close();
       await Promise.all(readers.map((client) => client.close()));
       await until("all connections are closed", () => openFdCount() === fds);
@@ -183,10 +183,10 @@ suite("resolver under attack from a sandbox", () => {
       const bytes = Buffer.concat([framed(queryFor("web")), framed(queryFor("half.good.test"))]);
       let answers = 0;
       const flooders = Array.from({ length: 60 }, () => new TcpFlooder(red, bytes, () => void answers++));
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       await until("all connections are closed", () => {
         for (const flooder of flooders) flooder.pump();
-        return flooders.every(({ isOver }) => isOver);
+        return flooders.every(({ isClosed }) => isClosed);
       });
       assert.equal(answers, 120);
       await until("every descriptor is closed", () => openFdCount() === fds);
@@ -198,7 +198,7 @@ suite("resolver under attack from a sandbox", () => {
         assert.equal(decodeResponse(await askFrom(red, address)).rcode, "NOERROR", address);
       }
       const { counters: before } = await service.stats();
-      const forge = forger(red);
+      const forge = spoofer(red);
       try {
         const own = resolver.port;
         // Spoof the resolver's own address. It drops the reply it sends itself, so there is no loop.
@@ -211,13 +211,13 @@ suite("resolver under attack from a sandbox", () => {
       } finally {
         forge.close();
       }
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       assert.equal(decodeResponse(await askFrom(red, "127.0.0.2")).rcode, "NOERROR");
       await until("the spoofed packets are processed", async () => {
         const { counters } = await service.stats();
         return counters.udpMessages - before.udpMessages >= 200 + 3;
       });
-      await calm.askAround("a.good.test", goodAddress);
+      await calm.checkDns("a.good.test", goodAddress);
       const { counters: after } = await service.stats();
       // Each self-addressed query produces only two messages: the query and its reply.
       assert.ok(after.udpMessages - before.udpMessages <= 200 + 100 + 5, `${after.udpMessages} messages`);
@@ -228,32 +228,36 @@ suite("resolver under attack from a sandbox", () => {
     withResolvers(silence, async ({ calm, red }) => {
       const roots = Buffer.concat(Array.from({ length: 800 }, () => question(Buffer.of(0))));
       const message = messageOf({ counts: [65_535, 65_535, 65_535, 65_535], body: roots });
-      const asking = Buffer.concat(Array.from({ length: 2000 }, () => framed(message)));
-      let refused = 0;
-      const flooder = new TcpFlooder(red, asking, (answer) => {
-        refused += (answer[3] ?? 0) & 0xf;
+      const queries = Buffer.concat(Array.from({ length: 2000 }, () => framed(message)));
+      let rejected = 0;
+      const flooder = new TcpFlooder(red, queries, (answer) => {
+        rejected += (answer[3] ?? 0) & 0xf;
       });
       await until("all messages are rejected", async () => {
         flooder.pump();
-        await calm.askAround("a.good.test", goodAddress);
-        return flooder.isOver;
+        await calm.checkDns("a.good.test", goodAddress);
+        return flooder.isClosed;
       });
-      assert.equal(refused, 2000); // FORMERR is 1
+      assert.equal(rejected, 2000); // FORMERR is 1
     }));
 });
 
 /** Floods `red`'s resolver until the benign client has sent 90 queries and 500 flood messages arrive. */
-async function answeredUnder(rig: ResolverRig, why: string, messages: readonly Uint8Array[]): Promise<void> {
+async function queryUnderFlood(
+  rig: ResolverRig,
+  why: string,
+  messages: readonly Uint8Array[],
+): Promise<void> {
   const { service, calm, red } = rig;
-  const taken = async () => (await service.stats()).counters.udpMessages;
-  const before = await taken();
+  const received = async () => (await service.stats()).counters.udpMessages;
+  const before = await received();
   await whileFlooded(red, messages, async () => {
-    await until(`the flood of ${why} starts`, async () => (await taken()) > before + 500);
-    const onset = await taken();
+    await until(`the flood of ${why} starts`, async () => (await received()) > before + 500);
+    const onset = await received();
     let rounds = 0;
     await until(`500 messages from the flood of ${why} arrive`, async () => {
-      for (let i = 0; i < 30; i++) await calm.askAround(`n${rounds++ % 30}.good.test`, goodAddress);
-      return (await taken()) - onset - 2 * rounds > 500; // two of the three queries per round use UDP
+      for (let i = 0; i < 30; i++) await calm.checkDns(`n${rounds++ % 30}.good.test`, goodAddress);
+      return (await received()) - onset - 2 * rounds > 500; // two of the three queries per round use UDP
     });
   });
 }

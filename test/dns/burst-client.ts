@@ -2,7 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import * as sys from "../../src/kernel/syscalls.ts";
 
 /** How long to wait for a response before failing the test. */
-const patienceMs = 5000;
+const timeoutMs = 5000;
 
 /**
  * A UDP client that sends without yielding to the event loop, so a server on the same thread finds the whole
@@ -30,7 +30,7 @@ export class BurstClient {
   async take(count: number): Promise<readonly string[]> {
     const answers: string[] = [];
     const buffer = Buffer.alloc(65_536);
-    for (const deadline = Date.now() + patienceMs; answers.length < count; ) {
+    for (const deadline = Date.now() + timeoutMs; answers.length < count; ) {
       const length = sys.recvNow(this.#fd, buffer, "answer");
       if (length !== undefined) answers.push(buffer.toString("latin1", 0, length));
       else if (Date.now() > deadline) throw new Error(`${answers.length} of ${count} answers came`);

@@ -32,18 +32,18 @@ export class UdpClient {
   }
 
   /** Resends `message` until a response with a matching ID arrives. */
-  async askThroughNoise(message: Buffer): Promise<Buffer> {
+  async askWithRetry(message: Buffer): Promise<Buffer> {
     const reply = new Promise<Buffer>((resolve) => {
       this.#socket.on("message", (got) => {
         if (got.length >= 2 && got.readUInt16BE(0) === message.readUInt16BE(0)) resolve(got);
       });
     });
-    const again = setInterval(() => void this.send(message), 100);
+    const retry = setInterval(() => void this.send(message), 100);
     await this.send(message);
     try {
       return await reply;
     } finally {
-      clearInterval(again);
+      clearInterval(retry);
     }
   }
 

@@ -3,14 +3,14 @@
 import { connect, type Socket } from "node:net";
 
 const count = Number(process.argv[2]);
-const atOnce = 100;
+const concurrency = 100;
 const open = new Set<Socket>();
-let begun = 0;
+let started = 0;
 let connected = 0;
 
 function openNext(): void {
-  if (begun === count) return;
-  begun++;
+  if (started === count) return;
+  started++;
   const socket = connect({ host: "127.0.0.11", port: 61_053 });
   socket.on("connect", () => {
     open.add(socket);
@@ -23,7 +23,7 @@ function openNext(): void {
   socket.resume();
 }
 
-for (let i = 0; i < atOnce; i++) openNext();
+for (let i = 0; i < concurrency; i++) openNext();
 setInterval(() => {
   const [oldest] = open;
   if (oldest === undefined) return;

@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { Worker } from "node:worker_threads";
 import { isWeftError, type WeftError } from "../../src/core/index.ts";
 import { DnsService } from "../../src/dns/dns-service.ts";
-import type { AskOrder } from "./asking-worker.ts";
+import type { QueryRequest } from "./asking-worker.ts";
 import { boundPair, openFdCount, openSockets } from "./bound-sockets.ts";
 import { framed, TcpClient, UdpClient } from "./clients.ts";
 import { mutated } from "./mutation.ts";
@@ -89,12 +89,12 @@ test("the service answers while the calling thread is blocked", async () => {
   await withService(async (service) => {
     const sockets = boundPair();
     await service.serve(sandbox, sockets.fds);
-    const asker = new Worker(new URL("./asking-worker.js", import.meta.url), { execArgv: [] });
-    await once(asker, "message");
+    const worker = new Worker(new URL("./asking-worker.js", import.meta.url), { execArgv: [] });
+    await once(worker, "message");
     const answered = new Int32Array(new SharedArrayBuffer(4));
-    const order: AskOrder = { port: sockets.udpPort, query: queryFor("web"), answered };
-    const ended = once(asker, "exit");
-    asker.postMessage(order);
+    const request: QueryRequest = { port: sockets.udpPort, query: queryFor("web"), answered };
+    const ended = once(worker, "exit");
+    worker.postMessage(request);
     assert.notEqual(Atomics.wait(answered, 0, 0, 20_000), "timed-out"); // blocks this thread
     assert.equal(answered[0], queryFor("web").length);
     await ended;
@@ -212,7 +212,7 @@ test("keeps answering after 20,000 malformed messages over UDP and TCP", async (
       await tcp.closed;
     }
     const question = queryFor("web", "A", { id: 0xbeef });
-    const reply = decodeResponse(await udp.askThroughNoise(question));
+    const reply = decodeResponse(await udp.askWithRetry(question));
     assert.deepEqual(dataOf(reply), ["10.0.0.1"]);
     const { counters } = await service.stats();
     assert.equal(counters.tcpMessages, 2000);

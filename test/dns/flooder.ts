@@ -9,7 +9,7 @@ import { resolver } from "./sandbox-client.ts";
 const buffer = Buffer.alloc(65_536);
 
 /** Called for each response. The buffer is reused after the call returns. */
-type Look = (answer: Buffer) => void;
+type OnReply = (answer: Buffer) => void;
 
 /** Sends UDP queries to a sandbox's resolver without waiting for responses. */
 export class UdpFlooder {
@@ -26,11 +26,11 @@ export class UdpFlooder {
   }
 
   /** Reads all pending responses. */
-  drain(look: Look = () => {}): void {
+  drain(onReply: OnReply = () => {}): void {
     for (;;) {
       const length = sys.recvNow(this.#fd, buffer, "answer");
       if (length === undefined) return;
-      look(buffer.subarray(0, length));
+      onReply(buffer.subarray(0, length));
     }
   }
 
@@ -42,15 +42,15 @@ export class UdpFlooder {
 /** Sends bytes to a sandbox's resolver over TCP, half-closes, and reads until EOF. */
 export class TcpFlooder {
   readonly #fd: number;
-  #left: Uint8Array;
-  #over = false;
+  #unsent: Uint8Array;
+  #closed = false;
   readonly #framer = new Framer(65_535);
-  readonly #look: Look;
+  readonly #onReply: OnReply;
 
-  constructor(netns: TestNetns, bytes: Uint8Array, look: Look = () => {}) {
-    this.#look = look;
+  constructor(netns: TestNetns, bytes: Uint8Array, onReply: OnReply = () => {}) {
+    this.#onReply = onReply;
     this.#fd = openTcpFor(netns.path, resolver);
-    this.#left = bytes;
+    this.#unsent = bytes;
     const address = Buffer.alloc(16); // struct sockaddr_in
     address.writeUInt16LE(sys.AF_INET, 0);
     address.writeUInt16BE(resolver.port, 2);
@@ -59,8 +59,8 @@ export class TcpFlooder {
   }
 
   /** Whether the connection is fully closed. */
-  get isOver(): boolean {
-    return this.#over;
+  get isClosed(): boolean {
+    return this.#closed;
   }
 
   /** Sends and reads as much as possible without blocking. */
@@ -76,16 +76,16 @@ export class TcpFlooder {
 
   /** Safe to call more than once. */
   close(): void {
-    if (this.#over) return;
-    this.#over = true;
+    if (this.#closed) return;
+    this.#closed = true;
     sys.close(this.#fd);
   }
 
   #send(): void {
-    if (this.#left.length === 0) return;
-    const sent = sys.sendNow(this.#fd, this.#left, this.#left.length) ?? 0;
-    this.#left = this.#left.subarray(sent);
-    if (this.#left.length === 0) sys.shutdown(this.#fd, sys.SHUT_WR);
+    if (this.#unsent.length === 0) return;
+    const sent = sys.sendNow(this.#fd, this.#unsent, this.#unsent.length) ?? 0;
+    this.#unsent = this.#unsent.subarray(sent);
+    if (this.#unsent.length === 0) sys.shutdown(this.#fd, sys.SHUT_WR);
   }
 
   #receive(): void {
@@ -98,7 +98,7 @@ export class TcpFlooder {
       }
       this.#framer.push(buffer.subarray(0, length));
       for (let frame = this.#framer.next(); frame?.kind === "message"; frame = this.#framer.next()) {
-        this.#look(Buffer.from(frame.message));
+        this.#onReply(Buffer.from(frame.message));
       }
     }
   }

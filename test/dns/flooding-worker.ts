@@ -4,7 +4,7 @@ import { openUdpTo } from "../../src/kernel/sockets.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { resolver } from "./sandbox-client.ts";
 
-export interface FloodOrder {
+export interface FloodOptions {
   readonly netnsPath: string;
   /** Sent round-robin, with a new query ID each time. */
   readonly messages: readonly Uint8Array[];
@@ -12,7 +12,7 @@ export interface FloodOrder {
   readonly stop: Int32Array;
 }
 
-const { netnsPath, messages, stop }: FloodOrder = workerData; // always set
+const { netnsPath, messages, stop }: FloodOptions = workerData; // always set
 const fd = openUdpTo(netnsPath, resolver);
 const copies = messages.map((message) => Buffer.from(message));
 for (let id = 0; Atomics.load(stop, 0) === 0; id++) {

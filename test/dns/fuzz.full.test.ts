@@ -10,7 +10,7 @@ import { hostileAnswers, hostileQuery } from "./hostile-messages.ts";
 import { mutated } from "./mutation.ts";
 import { goodAddress, type ResolverRig, withResolvers } from "./resolver-rig.ts";
 import { seeded } from "./samples.ts";
-import { faultIn } from "./well-formed.ts";
+import { findDefect } from "./well-formed.ts";
 import { measureMemory } from "./worker-memory.ts";
 
 /** Override with WEFT_FUZZ_SEED and WEFT_FUZZ_MESSAGES. The seed fixes content but not timing. */
@@ -51,7 +51,7 @@ class Attacker {
   /** Sends one round of messages and reads any pending responses. */
   attack(): void {
     if (this.#connections.length < maxConnections) {
-      const connection = new TcpFlooder(this.#netns, this.#nextFrames, look);
+      const connection = new TcpFlooder(this.#netns, this.#nextFrames, checkReply);
       connection.pump();
       this.#connections.push(connection);
       this.framesSent += framesPerRound;
@@ -67,9 +67,9 @@ class Attacker {
 
   /** Reads any pending responses. */
   pump(): void {
-    this.#udp.drain(look);
+    this.#udp.drain(checkReply);
     for (const connection of this.#connections) connection.pump();
-    this.#connections = this.#connections.filter(({ isOver }) => !isOver);
+    this.#connections = this.#connections.filter(({ isClosed }) => !isClosed);
   }
 
   close(): void {
@@ -87,9 +87,9 @@ class Attacker {
 }
 
 /** Throws if the response is malformed. */
-function look(answer: Buffer): void {
-  const fault = faultIn(answer);
-  if (fault !== undefined) throw new Error(`${fault} in ${answer.toString("hex")}`);
+function checkReply(answer: Buffer): void {
+  const defect = findDefect(answer);
+  if (defect !== undefined) throw new Error(`${defect} in ${answer.toString("hex")}`);
 }
 
 /** Sends `count` messages while checking that another sandbox still gets responses. */
@@ -100,17 +100,21 @@ async function attackWith(attackers: readonly Attacker[], count: number, rig: Re
     const before = await service.stats();
     const datagramsBefore = sum(attackers.map(({ datagramsSent }) => datagramsSent));
     for (const attacker of attackers) attacker.attack();
-    await calm.askAround(`n${calm.answered % 60}.good.test`, goodAddress);
+    await calm.checkDns(`n${calm.answered % 60}.good.test`, goodAddress);
     const datagrams = sum(attackers.map(({ datagramsSent }) => datagramsSent)) - datagramsBefore + 2;
-    await soon(attackers, "the datagrams of a round arrive", async () => {
+    await pumpUntil(attackers, "the datagrams of a round arrive", async () => {
       const { counters } = await service.stats();
       return counters.udpMessages === before.counters.udpMessages + datagrams;
     });
   }
-  await soon(attackers, "all connections are closed", () =>
+  await pumpUntil(attackers, "all connections are closed", () =>
     attackers.every(({ openConnections }) => openConnections === 0),
   );
-  await soon(attackers, "every lookup ends", async () => (await service.stats()).forwarding.lookups === 0);
+  await pumpUntil(
+    attackers,
+    "every lookup ends",
+    async () => (await service.stats()).forwarding.lookups === 0,
+  );
 }
 
 function sum(numbers: readonly number[]): number {
@@ -118,15 +122,19 @@ function sum(numbers: readonly number[]): number {
 }
 
 /** Drains the attackers' responses until the condition holds. */
-async function soon(attackers: readonly Attacker[], what: string, isSo: () => boolean | Promise<boolean>) {
+async function pumpUntil(
+  attackers: readonly Attacker[],
+  what: string,
+  condition: () => boolean | Promise<boolean>,
+) {
   await until(what, () => {
     for (const attacker of attackers) attacker.pump();
-    return isSo();
+    return condition();
   });
 }
 
 /** Measures the idle service's memory and file descriptors after flushing its cache. */
-async function held({ service }: ResolverRig) {
+async function usage({ service }: ResolverRig) {
   service.flushCache();
   await service.flush();
   return { ...(await measureMemory()), fds: openFdCount() };
@@ -135,10 +143,10 @@ async function held({ service }: ResolverRig) {
 /** Compares resource usage after a 20% warm-up with usage at the end of the run. */
 async function fuzz(rig: ResolverRig, attackers: readonly Attacker[], t: TestContext): Promise<void> {
   await attackWith(attackers, messages * 0.2, rig);
-  const warm = await held(rig);
+  const warm = await usage(rig);
   await attackWith(attackers, messages * 0.8, rig);
   const { counters } = await rig.service.stats();
-  const after = await held(rig);
+  const after = await usage(rig);
   t.diagnostic(`heap ${warm.heapUsed} to ${after.heapUsed}, RSS ${warm.rss} to ${after.rss} bytes`);
   t.diagnostic(`${counters.udpMessages} by UDP, ${counters.tcpMessages} by TCP`);
   for (const [what, bytes] of [
@@ -157,7 +165,7 @@ async function fuzz(rig: ResolverRig, attackers: readonly Attacker[], t: TestCon
 
 test(`survives ${messages} fuzzed UDP and TCP messages without hanging or leaking memory`, async (t) => {
   const random = seeded(seed + 2);
-  const answering = (query: Buffer) => hostileAnswers(random, query);
+  const handler = (query: Buffer) => hostileAnswers(random, query);
   const attack = async (rig: ResolverRig) => {
     rig.service.forward(rig.ids.blue, { servers: [] }); // its queries are not forwarded
     const attackers = [rig.red, rig.blue].map((netns, i) => new Attacker(netns, seeded(seed + i)));
@@ -167,7 +175,7 @@ test(`survives ${messages} fuzzed UDP and TCP messages without hanging or leakin
       for (const attacker of attackers) attacker.close();
     }
   };
-  await withResolvers(answering, attack).catch((error: unknown) => {
+  await withResolvers(handler, attack).catch((error: unknown) => {
     throw new Error(`with WEFT_FUZZ_SEED=${seed} WEFT_FUZZ_MESSAGES=${messages}`, { cause: error });
   });
 });

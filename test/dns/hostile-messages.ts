@@ -1,7 +1,7 @@
 import type { RandomBelow } from "../../src/dns/resolver.ts";
 
 /** Maximum query size that the resolver accepts, in bytes. */
-const largestMessage = 4096;
+const maxQueryBytes = 4096;
 /** Resolvable names that {@link hostileQuery} mixes in with random ones. */
 const knownNames = ["web", "WEB.net", "many", "1.0.0.10.in-addr.arpa", "_http._tcp.web"];
 const knownLabels = knownNames.map((name) => name.split("."));
@@ -10,7 +10,7 @@ const oddTypes = [0, 41, 249, 250, 251, 252, 65_535];
 
 /** Builds messages in a reusable buffer. */
 class MessageWriter {
-  readonly bytes = Buffer.alloc(3 * largestMessage);
+  readonly bytes = Buffer.alloc(3 * maxQueryBytes);
   length = 0;
 
   number16(value: number): void {
@@ -33,8 +33,8 @@ class MessageWriter {
   }
 
   /** Returns a copy of the bytes from `start`, capped at the maximum query size. */
-  taken(start = 0): Buffer {
-    return Buffer.from(this.bytes.subarray(start, Math.min(this.length, start + largestMessage)));
+  toBuffer(start = 0): Buffer {
+    return Buffer.from(this.bytes.subarray(start, Math.min(this.length, start + maxQueryBytes)));
   }
 }
 
@@ -47,9 +47,9 @@ function oneOf<T>(random: RandomBelow, choices: readonly [T, ...T[]] | readonly 
 }
 
 /** Writes labels without the terminating root label. */
-function writeLabels(random: RandomBelow, count: number, longest: number): void {
+function writeLabels(random: RandomBelow, count: number, maxLength: number): void {
   for (let i = 0; i < count; i++) {
-    const length = 1 + random(longest);
+    const length = 1 + random(maxLength);
     writer.byte(length);
     if (random(4) === 0) for (let j = 0; j < length; j++) writer.byte(random(256));
     else writer.filled(length, 0x61 + random(26));
@@ -61,8 +61,8 @@ type WriteName = (random: RandomBelow) => void;
 /** Writes a valid name. One in eight is unknown to the resolver. */
 const plainNames: readonly WriteName[] = [
   (random) => {
-    const strange = random(8) === 0;
-    const labels = strange ? [`n${random(3000)}`, "bad", "test"] : oneOf(random, knownLabels);
+    const isUnknown = random(8) === 0;
+    const labels = isUnknown ? [`n${random(3000)}`, "bad", "test"] : oneOf(random, knownLabels);
     for (const label of labels) writer.label(label);
     writer.byte(0);
   },
@@ -132,7 +132,7 @@ function writeOpt(random: RandomBelow): void {
   writer.number16(random(2) === 0 ? 0x8000 : random(65_536));
   const start = writer.length;
   writer.number16(0);
-  for (let left = oneOf(random, [0, 0, 1, 2, 5, 300]); left > 0 && writer.length < largestMessage; left--) {
+  for (let left = oneOf(random, [0, 0, 1, 2, 5, 300]); left > 0 && writer.length < maxQueryBytes; left--) {
     const length = random(20) === 0 ? random(1500) : random(24);
     writer.number16(oneOf(random, [3, 8, 10, 11, 12, 15, random(65_536)]));
     writer.number16(random(5) === 0 ? random(65_536) : length);
@@ -165,7 +165,7 @@ function writeHeader(random: RandomBelow, counts: readonly number[]): void {
 }
 
 /** Corrupts a few bytes after the header. */
-function damage(random: RandomBelow, message: Buffer): Buffer {
+function corrupt(random: RandomBelow, message: Buffer): Buffer {
   for (let left = 1 + random(4); left > 0 && message.length > 12; left--) {
     const at = 12 + random(message.length - 12);
     message[at] = random(3) === 0 ? random(256) : (message[at] ?? 0) ^ (1 << random(8));
@@ -183,14 +183,14 @@ export function hostileQuery(random: RandomBelow): Buffer {
   const records = oneOf(random, [0, 0, 0, 0, 1, 3]);
   const opts = oneOf(random, [0, 0, 1, 1, 1, 2]);
   writeHeader(random, [questions, 0, 0, records + opts]);
-  for (let left = questions; left > 0 && writer.length < largestMessage; left--) {
+  for (let left = questions; left > 0 && writer.length < maxQueryBytes; left--) {
     if (left < 600) writeQuestion(random);
     else writer.filled(5, 0); // repeated root name
   }
-  for (let left = records; left > 0 && writer.length < largestMessage; left--) writeRecord(random);
-  for (let left = opts; left > 0 && writer.length < largestMessage; left--) writeOpt(random);
-  const message = writer.taken();
-  return random(4) === 0 ? damage(random, message) : message;
+  for (let left = records; left > 0 && writer.length < maxQueryBytes; left--) writeRecord(random);
+  for (let left = opts; left > 0 && writer.length < maxQueryBytes; left--) writeOpt(random);
+  const message = writer.toBuffer();
+  return random(4) === 0 ? corrupt(random, message) : message;
 }
 
 type WriteAnswer = (random: RandomBelow) => void;
@@ -255,8 +255,8 @@ function hostileAnswer(random: RandomBelow, query: Buffer): Buffer {
     oneOf(random, answerRecords)(random);
   }
   if (random(3) === 0) writeOpt(random);
-  const message = writer.taken();
-  return random(3) === 0 ? damage(random, message) : message;
+  const message = writer.toBuffer();
+  return random(3) === 0 ? corrupt(random, message) : message;
 }
 
 /** Extracts the question section from a query sent by the resolver. */

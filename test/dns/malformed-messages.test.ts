@@ -40,9 +40,7 @@ async function withServer(use: (rig: Rig) => Promise<void>): Promise<void> {
 
 const asked = question(web);
 /** 63 unterminated 63-byte labels, enough to fill a maximum-size query. */
-const labelsWithoutEnd = Buffer.concat(
-  Array.from({ length: 63 }, () => Buffer.from(`\x3f${"x".repeat(63)}`)),
-);
+const unterminated = Buffer.concat(Array.from({ length: 63 }, () => Buffer.from(`\x3f${"x".repeat(63)}`)));
 const chain = Buffer.concat(Array.from({ length: 200 }, (_, i) => pointer(12 + 2 * (i + 1))));
 const roots = (count: number) => Buffer.concat(Array.from({ length: count }, () => question(Buffer.of(0))));
 const option = (code: number, length: number) =>
@@ -66,7 +64,7 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
     messageOf({ counts: [2, 0, 0, 0], body: Buffer.concat([asked, question(pointer(21))]) }),
     "NOERROR",
   ],
-  ["unterminated labels", messageOf({ body: labelsWithoutEnd }), "FORMERR"],
+  ["unterminated labels", messageOf({ body: unterminated }), "FORMERR"],
   ["a label of 64", messageOf({ body: question(Buffer.from(`\x40${"x".repeat(64)}\0`)) }), "FORMERR"],
   [
     "a name of 256 bytes",

@@ -55,13 +55,13 @@ function filterWith(others: NameRules["others"], report = async () => {}) {
 test("forwards only names that the rules allow", async () => {
   const { ask, forwarded, lookups } = filterWith("refuse");
   const allowed = ["a.example.org", "A.b.Example.ORG", "exact.test"];
-  const refused = ["example.org", "badexample.org", "a.example.org.evil.test", "a.exact.test"];
+  const denied = ["example.org", "badexample.org", "a.example.org.evil.test", "a.exact.test"];
   for (const name of allowed) assert.equal((await ask(name))?.rcode, 0);
-  for (const name of refused) assert.equal((await ask(name))?.rcode, 3);
+  for (const name of denied) assert.equal((await ask(name))?.rcode, 3);
   assert.deepEqual(forwarded, allowed);
   assert.deepEqual(
     lookups.map(({ addresses }) => addresses?.join()),
-    [...allowed.map(() => "2001:db8::7,203.0.113.7"), ...refused.map(() => undefined)],
+    [...allowed.map(() => "2001:db8::7,203.0.113.7"), ...denied.map(() => undefined)],
   );
 });
 

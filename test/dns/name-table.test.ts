@@ -7,7 +7,7 @@ import { addresses, idOf } from "./samples.ts";
 
 const [net1, net2, web1, web2] = [idOf(1), idOf(2), idOf(11), idOf(12)];
 
-function texts(table: NameTable, network: Id, name: string, family: Family): readonly string[] | undefined {
+function lookup(table: NameTable, network: Id, name: string, family: Family): readonly string[] | undefined {
   return table.addresses(network, name, family)?.map(addressFromBytes).sort();
 }
 
@@ -15,17 +15,17 @@ test("a name resolves to the addresses of every endpoint that publishes it", () 
   const table = new NameTable();
   table.publish(net1, web1, { names: ["Web", "first"], addresses: addresses("10.0.0.1", "fd00::1") });
   table.publish(net1, web2, { names: ["web"], addresses: addresses("10.0.0.2") });
-  assert.deepEqual(texts(table, net1, "web", 4), ["10.0.0.1", "10.0.0.2"]);
-  assert.deepEqual(texts(table, net1, "web", 6), ["fd00::1"]);
-  assert.deepEqual(texts(table, net1, "first", 4), ["10.0.0.1"]);
-  assert.equal(texts(table, net2, "web", 4), undefined);
+  assert.deepEqual(lookup(table, net1, "web", 4), ["10.0.0.1", "10.0.0.2"]);
+  assert.deepEqual(lookup(table, net1, "web", 6), ["fd00::1"]);
+  assert.deepEqual(lookup(table, net1, "first", 4), ["10.0.0.1"]);
+  assert.equal(lookup(table, net2, "web", 4), undefined);
   table.withdraw(net1, web1);
   table.withdraw(net1, web1);
-  assert.deepEqual(texts(table, net1, "web", 4), ["10.0.0.2"]);
-  assert.deepEqual(texts(table, net1, "web", 6), []);
-  assert.equal(texts(table, net1, "first", 4), undefined);
+  assert.deepEqual(lookup(table, net1, "web", 4), ["10.0.0.2"]);
+  assert.deepEqual(lookup(table, net1, "web", 6), []);
+  assert.equal(lookup(table, net1, "first", 4), undefined);
   table.withdraw(net1, web2);
-  assert.equal(texts(table, net1, "web", 4), undefined);
+  assert.equal(lookup(table, net1, "web", 4), undefined);
   assert.deepEqual(table.size, { networks: 0, endpoints: 0 });
 });
 
@@ -33,9 +33,9 @@ test("publish replaces the endpoint's previous names and addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["old", "kept"], addresses: addresses("10.0.0.1") });
   table.publish(net1, web1, { names: ["kept", "new"], addresses: addresses("10.0.0.9") });
-  assert.equal(texts(table, net1, "old", 4), undefined);
-  assert.deepEqual(texts(table, net1, "kept", 4), ["10.0.0.9"]);
-  assert.deepEqual(texts(table, net1, "new", 4), ["10.0.0.9"]);
+  assert.equal(lookup(table, net1, "old", 4), undefined);
+  assert.deepEqual(lookup(table, net1, "kept", 4), ["10.0.0.9"]);
+  assert.deepEqual(lookup(table, net1, "new", 4), ["10.0.0.9"]);
   assert.equal(table.nameOf(net1, parseAddress("10.0.0.1")), undefined);
   assert.equal(table.nameOf(net1, parseAddress("10.0.0.9")), "kept");
 });
@@ -54,13 +54,13 @@ test("nameOf returns the first valid name of the first named endpoint", () => {
 test("keeps a name that has no addresses and deduplicates shared addresses", () => {
   const table = new NameTable();
   table.publish(net1, web1, { names: ["bare"], addresses: [] });
-  assert.deepEqual(texts(table, net1, "bare", 4), []);
+  assert.deepEqual(lookup(table, net1, "bare", 4), []);
   const shared = addresses("10.0.0.1", "10.0.0.1");
   table.publish(net1, web1, { names: ["vip"], addresses: shared });
   table.publish(net1, web2, { names: ["vip"], addresses: shared });
-  assert.deepEqual(texts(table, net1, "vip", 4), ["10.0.0.1"]);
+  assert.deepEqual(lookup(table, net1, "vip", 4), ["10.0.0.1"]);
   table.withdraw(net1, web1);
-  assert.deepEqual(texts(table, net1, "vip", 4), ["10.0.0.1"]);
+  assert.deepEqual(lookup(table, net1, "vip", 4), ["10.0.0.1"]);
 });
 
 /** A naive reference implementation: a flat list of all endpoints. */
@@ -117,7 +117,7 @@ test("the name table matches a naive reference implementation", () => {
         }
         for (const name of ["a", "b", "a.b", "c", "d"]) {
           for (const family of [4, 6] as const) {
-            assert.deepEqual(texts(table, network, name, family), model.addresses(network, name, family));
+            assert.deepEqual(lookup(table, network, name, family), model.addresses(network, name, family));
           }
         }
         for (const address of all) {

@@ -11,7 +11,7 @@ const back = { id: idOf(2), name: "Back.End" };
 const end = { id: idOf(3), name: "end" };
 const hidden = { id: idOf(4), name: "hidden" };
 
-function filled(): NameTable {
+function sampleTable(): NameTable {
   const table = new NameTable();
   table.publish(front.id, idOf(11), { names: ["web", "front-only"], addresses: addresses("10.1.0.1") });
   table.publish(back.id, idOf(12), { names: ["web"], addresses: addresses("10.2.0.1", "fd02::1") });
@@ -25,12 +25,12 @@ function filled(): NameTable {
   return table;
 }
 
-function texts(view: NameView, name: string, family: Family): readonly string[] | undefined {
+function lookup(view: NameView, name: string, family: Family): readonly string[] | undefined {
   return view.addresses(name, family)?.map(addressFromBytes);
 }
 
 test("tries an exact match first, then <name>.<network>", () => {
-  const view = createView(filled(), { networks: [front, back, end] });
+  const view = createView(sampleTable(), { networks: [front, back, end] });
   const table: readonly (readonly [name: string, v4: readonly string[] | undefined, why: string])[] = [
     ["web", ["10.1.0.1"], "the first network that has it"],
     ["web.back.end", ["10.2.0.1"], "scoped, and the network's name has capitals and a dot"],
@@ -53,40 +53,43 @@ test("tries an exact match first, then <name>.<network>", () => {
     ["xfront", undefined, "no dot before the scope"],
     ["", undefined, "the root"],
   ];
-  for (const [name, v4, why] of table) assert.deepEqual(texts(view, name, 4), v4, `${name}: ${why}`);
+  for (const [name, v4, why] of table) assert.deepEqual(lookup(view, name, 4), v4, `${name}: ${why}`);
 });
 
 test("falls back to a later network if the first has no address of the requested family", () => {
-  const view = createView(filled(), { networks: [front, back] });
-  assert.deepEqual(texts(view, "web", 6), ["fd02::1"]);
-  assert.deepEqual(texts(view, "front-only", 6), []);
+  const view = createView(sampleTable(), { networks: [front, back] });
+  assert.deepEqual(lookup(view, "web", 6), ["fd02::1"]);
+  assert.deepEqual(lookup(view, "front-only", 6), []);
 });
 
 test("the first network with an address wins", () => {
-  const view = createView(filled(), { networks: [back, front] });
-  assert.deepEqual(texts(view, "web", 4), ["10.2.0.1"]);
+  const view = createView(sampleTable(), { networks: [back, front] });
+  assert.deepEqual(lookup(view, "web", 4), ["10.2.0.1"]);
 });
 
 test("<name>.<network> searches every network with that name", () => {
-  const table = filled();
-  const twin = { id: idOf(5), name: "front" };
-  table.publish(twin.id, idOf(20), { names: ["web", "twin"], addresses: addresses("10.5.0.1", "fd05::1") });
+  const table = sampleTable();
+  const sameName = { id: idOf(5), name: "front" };
+  table.publish(sameName.id, idOf(20), {
+    names: ["web", "twin"],
+    addresses: addresses("10.5.0.1", "fd05::1"),
+  });
   const other = { id: idOf(6), name: "other" };
-  const view = createView(table, { networks: [front, other, twin] });
-  assert.deepEqual(texts(view, "web.front", 4), ["10.1.0.1"]);
-  assert.deepEqual(texts(view, "web.front", 6), ["fd05::1"]);
-  assert.deepEqual(texts(view, "twin.front", 4), ["10.5.0.1"]);
+  const view = createView(table, { networks: [front, other, sameName] });
+  assert.deepEqual(lookup(view, "web.front", 4), ["10.1.0.1"]);
+  assert.deepEqual(lookup(view, "web.front", 6), ["fd05::1"]);
+  assert.deepEqual(lookup(view, "twin.front", 4), ["10.5.0.1"]);
 });
 
 test("PTR records come from the first network that has the address", () => {
-  const view = createView(filled(), { networks: [front, back] });
+  const view = createView(sampleTable(), { networks: [front, back] });
   assert.deepEqual(view.pointers(parseAddress("10.2.0.1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("fd02::1")), ["web.Back.End", "web"]);
   assert.deepEqual(view.pointers(parseAddress("10.4.0.1")), []);
 });
 
 test("a link alias shadows a network name only for its own sandbox", () => {
-  const table = filled();
+  const table = sampleTable();
   const networks = [front, back];
   const links = [
     { alias: "Db", network: front.id, name: "Front-Only" },
@@ -110,49 +113,49 @@ test("a link alias shadows a network name only for its own sandbox", () => {
     ["whole", ["10.1.0.2"], "a link with an invalid target is ignored"],
     ["second", undefined, "a link to a link"],
   ];
-  for (const [name, v4, why] of cases) assert.deepEqual(texts(view, name, 4), v4, `${name}: ${why}`);
-  assert.deepEqual(texts(view, "web", 6), [], "the shadowed name's addresses are hidden");
+  for (const [name, v4, why] of cases) assert.deepEqual(lookup(view, name, 4), v4, `${name}: ${why}`);
+  assert.deepEqual(lookup(view, "web", 6), [], "the shadowed name's addresses are hidden");
   assert.deepEqual(
-    texts(createView(table, { networks }), "db", 4),
+    lookup(createView(table, { networks }), "db", 4),
     ["10.2.0.3"],
     "other sandboxes are unaffected",
   );
   table.withdraw(front.id, idOf(11));
   assert.deepEqual(
-    texts(view, "db", 4),
+    lookup(view, "db", 4),
     ["10.2.0.3"],
     "falls back to the network's db while the link target is missing",
   );
   table.publish(front.id, idOf(31), { names: ["front-only"], addresses: addresses("10.1.0.9") });
-  assert.deepEqual(texts(view, "db", 4), ["10.1.0.9"], "follows the link target to a new endpoint");
+  assert.deepEqual(lookup(view, "db", 4), ["10.1.0.9"], "follows the link target to a new endpoint");
 });
 
 test("a static address alias shadows the name even for the other address family", () => {
   const links = addresses("192.0.2.1", "192.0.2.2").map((address) => ({ alias: "Web", address }));
-  const view = createView(filled(), {
+  const view = createView(sampleTable(), {
     networks: [back],
     links: [...links, { alias: "six", address: parseAddress("fd09::1") }],
   });
-  assert.deepEqual(texts(view, "web", 4), ["192.0.2.1", "192.0.2.2"]);
-  assert.deepEqual(texts(view, "web", 6), []);
-  assert.deepEqual(texts(view, "web.back.end", 4), ["10.2.0.1"]);
-  assert.deepEqual(texts(view, "six", 6), ["fd09::1"]);
-  assert.equal(texts(view, "seven", 6), undefined);
+  assert.deepEqual(lookup(view, "web", 4), ["192.0.2.1", "192.0.2.2"]);
+  assert.deepEqual(lookup(view, "web", 6), []);
+  assert.deepEqual(lookup(view, "web.back.end", 4), ["10.2.0.1"]);
+  assert.deepEqual(lookup(view, "six", 6), ["fd09::1"]);
+  assert.equal(lookup(view, "seven", 6), undefined);
 });
 
 test("the first network wins when several links share an alias", () => {
-  const table = filled();
+  const table = sampleTable();
   const links = [
     { alias: "x", network: back.id, name: "web" },
     { alias: "x", network: front.id, name: "web" },
   ];
   const view = createView(table, { networks: [front, back], links });
-  assert.deepEqual(texts(view, "x", 4), ["10.1.0.1"]);
-  assert.deepEqual(texts(view, "x", 6), ["fd02::1"], "the first link with an IPv6 address wins");
+  assert.deepEqual(lookup(view, "x", 4), ["10.1.0.1"]);
+  assert.deepEqual(lookup(view, "x", 6), ["fd02::1"], "the first link with an IPv6 address wins");
 });
 
 test("underNetwork matches a network's name and its subdomains", () => {
-  const view = createView(filled(), { networks: [front, back, { id: idOf(7), name: "bad..name" }] });
+  const view = createView(sampleTable(), { networks: [front, back, { id: idOf(7), name: "bad..name" }] });
   for (const name of ["front", "x.front", "y.x.front", "back.end", "x.back.end"]) {
     assert.equal(view.underNetwork(name), true, name);
   }
@@ -170,27 +173,27 @@ test("splits multi-label names the same way as a reference implementation", () =
       fc.array(entry, { maxLength: 8 }),
       fc.shuffledSubarray(networks),
       fc.array(fc.constantFrom("a", "b"), { minLength: 1, maxLength: 5 }),
-      (entries, seen, labels) => {
+      (entries, visible, labels) => {
         const table = new NameTable();
         for (const [i, { at, name }] of entries.entries()) {
           table.publish(idOf(at), idOf(100 + i), { names: [name], addresses: addresses(`10.0.${at}.${i}`) });
         }
-        const found = createView(table, { networks: seen }).addresses(labels.join("."), 4);
-        assert.deepEqual(found, plainRule(table, seen, labels));
+        const found = createView(table, { networks: visible }).addresses(labels.join("."), 4);
+        assert.deepEqual(found, naiveLookup(table, visible, labels));
       },
     ),
     { numRuns: 500 },
   );
 });
 
-function plainRule(
+function naiveLookup(
   table: NameTable,
-  seen: readonly { id: ReturnType<typeof idOf>; name: string }[],
+  visible: readonly { id: ReturnType<typeof idOf>; name: string }[],
   labels: readonly string[],
 ) {
   for (let cut = labels.length; cut > 0; cut--) {
     const [name, scope] = [labels.slice(0, cut).join("."), labels.slice(cut).join(".")];
-    for (const network of seen) {
+    for (const network of visible) {
       if (scope !== "" && scope !== network.name) continue;
       const found = table.addresses(network.id, name, 4);
       if (found !== undefined) return found;
@@ -211,14 +214,14 @@ test("a service name takes precedence over container names even if the service h
     networks: [front, end],
     links: [{ alias: "api", network: front.id, name: "free" }],
   });
-  const answers = (family: Family) => asked.map((name) => texts(view, name, family));
+  const answers = (family: Family) => asked.map((name) => lookup(view, name, family));
   assert.deepEqual(answers(4), [["10.3.0.9"], ["10.3.0.9"], [], []]);
   assert.deepEqual(answers(6), [[], [], [], []]);
 
-  assert.deepEqual(texts(view, "free", 4), ["10.6.6.6"]);
-  assert.deepEqual(texts(view, "api.front", 4), ["10.6.6.6"], "the service is not on this network");
+  assert.deepEqual(lookup(view, "free", 4), ["10.6.6.6"]);
+  assert.deepEqual(lookup(view, "api.front", 4), ["10.6.6.6"], "the service is not on this network");
   assert.deepEqual(
-    texts(createView(table, { networks: [front] }), "api", 4),
+    lookup(createView(table, { networks: [front] }), "api", 4),
     ["10.6.6.6"],
     "the sandbox is not on the service's network",
   );
@@ -254,12 +257,12 @@ test("prefers a service in the container's own stack regardless of network order
       [[], "db.front", 4, ["10.1.0.1", "10.1.0.2"]],
     ] as const)
       assert.deepEqual(
-        texts(createView(table, { networks, stacks }), name, family),
+        lookup(createView(table, { networks, stacks }), name, family),
         expected,
         `${stacks} ${name}`,
       );
   table.withdraw(front.id, idOf(2));
-  assert.deepEqual(texts(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
+  assert.deepEqual(lookup(createView(table, { networks: [front], stacks: ["shop"] }), "db", 4), ["10.1.0.1"]);
 });
 
 test("a service name takes precedence over other services' aliases, except within their stack", () => {
@@ -285,10 +288,10 @@ test("a service name takes precedence over other services' aliases, except withi
     [["blog"], "db", 4, ["10.1.0.1"]],
   ] as const)
     assert.deepEqual(
-      texts(createView(table, { networks: [end, front], stacks }), name, family),
+      lookup(createView(table, { networks: [end, front], stacks }), name, family),
       expected,
       `${stacks} ${name}`,
     );
   table.withdraw(front.id, idOf(2));
-  assert.deepEqual(texts(createView(table, { networks: [front] }), "db", 4), ["10.1.0.1"]);
+  assert.deepEqual(lookup(createView(table, { networks: [front] }), "db", 4), ["10.1.0.1"]);
 });

@@ -25,7 +25,7 @@ export async function askFrom(netns: TestNetns, address: string): Promise<Buffer
 }
 
 /** Returns a function that sends datagrams with spoofed sources to the resolver in `netns`. */
-export function forger(netns: TestNetns) {
+export function spoofer(netns: TestNetns) {
   const IPPROTO_RAW = 255; // the sender writes the IP header
   const fd = inNetnsAt(netns.path, () => sys.socket(sys.AF_INET, sys.SOCK_RAW, IPPROTO_RAW));
   sys.connect(fd, ipv4Sockaddr(resolver.address, 0), "resolver");

@@ -5,7 +5,7 @@ import { DnsService } from "../../src/dns/dns-service.ts";
 import { openUdpAndTcp } from "../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { openFdCount } from "./bound-sockets.ts";
-import { type Answering, RealServer } from "./forward/real-server.ts";
+import { type QueryHandler, RealServer } from "./forward/real-server.ts";
 import { aRecords, responseTo } from "./forward/upstream-samples.ts";
 import { addresses, idOf } from "./samples.ts";
 import { SandboxClient } from "./sandbox-client.ts";
@@ -31,17 +31,17 @@ export const goodAddress = "192.0.2.77";
 /**
  * Runs `use` with a DNS service whose worker supports measureMemory. All three sandboxes resolve `web`,
  * `many` (300 addresses) and `huge` (6,000 addresses). Their shared upstream passes queries outside
- * `good.test` to `answering`. Fails if the service crashes, records an internal error or leaks a descriptor.
+ * `good.test` to `handler`. Fails if the service crashes, records an internal error or leaks a descriptor.
  */
 export async function withResolvers(
-  answering: Answering,
+  handler: QueryHandler,
   use: (rig: ResolverRig) => Promise<void>,
 ): Promise<void> {
   await withNetns(["host", "calm", "red", "blue"], async ({ host, calm, red, blue }) => {
     for (const netns of [host, calm, red, blue]) netns.exec("ip", "link", "set", "lo", "up");
     const before = openFdCount();
     const upstream = await RealServer.open(host, "127.0.0.53", (query, transport) =>
-      query.includes(goodLabel) ? goodAnswer(query) : answering(query, transport),
+      query.includes(goodLabel) ? goodAnswer(query) : handler(query, transport),
     );
     const service = new DnsService(measuredWorker);
     const crashes: WeftError[] = [];

@@ -22,7 +22,7 @@ function ask(name: string, type: Type): Resolution {
   return resolve({ name, type: types[type], bytes: Buffer.alloc(0) }, view, seeded(1));
 }
 
-function told(resolution: Resolution, type: Type): string {
+function summary(resolution: Resolution, type: Type): string {
   if (resolution.kind === "unknown") return "unknown";
   const records = resolution.records.map((data) =>
     type === "PTR" ? readName(data, 0)?.key : addressFromBytes(data),
@@ -72,7 +72,7 @@ test("answers known names, with NODATA if there is no record of the requested ty
     ["", "NS", "unknown"],
   ];
   for (const [name, type, expected] of cases) {
-    assert.equal(told(ask(name, type), type), expected, `${name} ${type}`);
+    assert.equal(summary(ask(name, type), type), expected, `${name} ${type}`);
   }
 });
 
@@ -103,18 +103,18 @@ test("a PTR answer omits the network suffix if the name would be too long", () =
   table.publish(long.id, idOf(21), { names: [name], addresses: addresses("10.9.0.1") });
   const question = { name: "1.0.9.10.in-addr.arpa", type: types.PTR, bytes: Buffer.alloc(0) };
   const resolution = resolve(question, createView(table, { networks: [long] }), seeded(1));
-  assert.equal(told(resolution, "PTR"), `0 ${name}`);
+  assert.equal(summary(resolution, "PTR"), `0 ${name}`);
 });
 
 test("returns all addresses in random order", () => {
   const many = new NameTable();
   const texts = ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"];
   many.publish(net.id, idOf(11), { names: ["many"], addresses: addresses(...texts) });
-  const seen = createView(many, { networks: [net] });
+  const manyView = createView(many, { networks: [net] });
   const random = seeded(42);
   const first = new Map<string, number>();
   for (let i = 0; i < 4000; i++) {
-    const answer = resolve({ name: "many", type: types.A, bytes: Buffer.alloc(0) }, seen, random);
+    const answer = resolve({ name: "many", type: types.A, bytes: Buffer.alloc(0) }, manyView, random);
     const got = answer.kind === "answer" ? answer.records.map(addressFromBytes) : [];
     assert.deepEqual([...got].sort(), texts);
     const [head = ""] = got;

@@ -59,10 +59,10 @@ class Rig {
 
   /** Resolves on the next crash. */
   crashed(): Promise<void> {
-    const awake = setInterval(() => {}, 1000); // the thread alone does not keep the process alive
+    const keepAlive = setInterval(() => {}, 1000); // the thread alone does not keep the process alive
     return new Promise((resolve) => {
       const unsubscribe = this.resolver.events.subscribe(() => {
-        clearInterval(awake);
+        clearInterval(keepAlive);
         unsubscribe();
         resolve();
       });
@@ -144,9 +144,9 @@ test("backs off between restarts and resets after a minute of uptime", () =>
     for (let i = 0; i < 9; i++) {
       if (i === 8) timers.advance(60_000);
       await rig.crash();
-      const [begun, since] = [services.length, timers.now()];
+      const [started, since] = [services.length, timers.now()];
       timers.advance(0);
-      while (services.length === begun) timers.advance(100);
+      while (services.length === started) timers.advance(100);
       waits.push(timers.now() - since);
     }
     assert.deepEqual(waits, [0, 200, 400, 800, 1600, 3200, 6400, 10_000, 0]);
@@ -174,9 +174,9 @@ test("rejects calls and keeps retrying if the worker fails to restart", () =>
     timers.advance(60_000);
     await rig.crash();
     rig.startError = new Error("no thread");
-    const refused = assert.rejects(resolver.flush(), /no thread/);
+    const rejected = assert.rejects(resolver.flush(), /no thread/);
     timers.advance(0);
-    await refused;
+    await rejected;
     timers.advance(199);
     assert.deepEqual(rig.events.slice(1), ["no thread"]);
     timers.advance(1);

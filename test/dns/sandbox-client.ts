@@ -4,16 +4,16 @@ import { once } from "node:events";
 import { Socket as TcpSocket } from "node:net";
 import type { RecordType } from "dns-packet";
 import { parseAddress } from "../../src/core/index.ts";
-import { openTcpFor, openUdpTo, type Peer, sendDatagram } from "../../src/kernel/sockets.ts";
+import { openTcpFor, openUdpTo, type SocketPeer, sendDatagram } from "../../src/kernel/sockets.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { framed, TcpClient } from "./clients.ts";
 import { type DecodedResponse, dataOf, decodeResponse, queryFor } from "./samples.ts";
 
 /** The resolver address in every test sandbox. */
-export const resolver: Peer = { address: parseAddress("127.0.0.11"), port: 61_053 };
+export const resolver: SocketPeer = { address: parseAddress("127.0.0.11"), port: 61_053 };
 
 /** How long to wait for a response before failing the test. */
-const patienceMs = 10_000;
+const timeoutMs = 10_000;
 
 /** Opens a TCP connection to the resolver in a network namespace. */
 export function openTcpIn(netns: TestNetns): Promise<TcpClient> {
@@ -45,7 +45,7 @@ export class SandboxClient {
   /** Sends one UDP query with no retries. Rejects on timeout. */
   async ask(name: string, type: RecordType = "A"): Promise<DecodedResponse> {
     const id = ++this.#lastId & 0xffff;
-    const answer = once(this.#socket, "message", { signal: AbortSignal.timeout(patienceMs) });
+    const answer = once(this.#socket, "message", { signal: AbortSignal.timeout(timeoutMs) });
     sendDatagram(this.#fd, queryFor(name, type, { id })); // Node does not know that the socket is connected
     const [reply] = (await answer) as [Buffer]; // the "message" event arguments
     const response = decodeResponse(reply);
@@ -55,24 +55,24 @@ export class SandboxClient {
   }
 
   /** Sends a query over a new TCP connection. */
-  async askByTcp(name: string): Promise<DecodedResponse> {
+  async askTcp(name: string): Promise<DecodedResponse> {
     const client = await openTcpIn(this.#netns);
-    const late = setTimeout(() => client.socket.destroy(), patienceMs);
+    const timer = setTimeout(() => client.socket.destroy(), timeoutMs);
     try {
       client.socket.write(framed(queryFor(name)));
       const [reply] = await client.take(1);
       this.answered++;
       return decodeResponse(reply);
     } finally {
-      clearTimeout(late);
+      clearTimeout(timer);
       await client.close();
     }
   }
 
   /** Checks that a local name resolves over UDP and TCP, and that a forwarded name resolves. */
-  async askAround(forwarded: string, address: string): Promise<void> {
+  async checkDns(forwarded: string, address: string): Promise<void> {
     assert.deepEqual(dataOf(await this.ask("web")), ["10.0.0.1"]);
-    assert.deepEqual(dataOf(await this.askByTcp("web")), ["10.0.0.1"]);
+    assert.deepEqual(dataOf(await this.askTcp("web")), ["10.0.0.1"]);
     assert.deepEqual(dataOf(await this.ask(forwarded)), [address]);
   }
 

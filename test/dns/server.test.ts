@@ -22,7 +22,7 @@ interface Rig {
 }
 
 /** Runs `use` with a server and checks for socket leaks. */
-async function serving(respond: Respond, limits: Partial<TcpLimits>, use: (rig: Rig) => Promise<void>) {
+async function withServer(respond: Respond, limits: Partial<TcpLimits>, use: (rig: Rig) => Promise<void>) {
   const before = openSockets();
   const { fds, udpPort, tcpPort } = boundPair();
   const counters = newCounters();
@@ -40,7 +40,7 @@ async function serving(respond: Respond, limits: Partial<TcpLimits>, use: (rig: 
 }
 
 test("sends each UDP response to the client that sent the query", async () => {
-  await serving(reverse, {}, async ({ udpPort }) => {
+  await withServer(reverse, {}, async ({ udpPort }) => {
     const [a, b] = [new UdpClient(udpPort), new UdpClient(udpPort)];
     const replies = await Promise.all([a.ask(Buffer.from("abc")), b.ask(Buffer.from("xyz"))]);
     assert.deepEqual(replies.map(String), ["cba", "zyx"]);
@@ -72,7 +72,7 @@ test("delivers async responses over UDP and TCP, and drops them after close", as
 });
 
 test("handles fragmented and coalesced TCP messages", async () => {
-  await serving(reverse, {}, async ({ tcpPort, counters }) => {
+  await withServer(reverse, {}, async ({ tcpPort, counters }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.setNoDelay(true);
     for (const byte of framed(Buffer.from("slow"))) {
@@ -97,7 +97,7 @@ test("handles fragmented and coalesced TCP messages", async () => {
 test("a client that half-closes still gets all its responses", async () => {
   const slow: Respond = (message) => new Promise((resolve) => setImmediate(() => resolve(message)));
   for (const respond of [reverse, slow]) {
-    await serving(respond, {}, async ({ tcpPort }) => {
+    await withServer(respond, {}, async ({ tcpPort }) => {
       const client = await TcpClient.open(tcpPort, true);
       client.socket.end(Buffer.concat([framed(Buffer.from("aa")), framed(Buffer.from("bb")), Buffer.of(0)]));
       assert.equal((await client.take(2)).length, 2);
@@ -107,7 +107,7 @@ test("a client that half-closes still gets all its responses", async () => {
 });
 
 test("closes the connection on an oversized query", async () => {
-  await serving(reverse, { maxQueryBytes: 100 }, async ({ tcpPort, counters }) => {
+  await withServer(reverse, { maxQueryBytes: 100 }, async ({ tcpPort, counters }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.write(Buffer.concat([framed(Buffer.from("ok")), Buffer.of(0, 101)]));
     await client.closed;
@@ -116,7 +116,7 @@ test("closes the connection on an oversized query", async () => {
 });
 
 test("closes a connection that sends no complete query within the idle timeout", async () => {
-  await serving(reverse, { idleMs: 1000 }, async ({ tcpPort, udpPort, timers, counters }) => {
+  await withServer(reverse, { idleMs: 1000 }, async ({ tcpPort, udpPort, timers, counters }) => {
     const [client, probe] = [await TcpClient.open(tcpPort), new UdpClient(udpPort)];
     client.socket.write(framed(Buffer.from("one")));
     await client.take(1);
@@ -134,7 +134,7 @@ test("closes a connection that sends no complete query within the idle timeout",
 });
 
 test("evicts the longest-idle connection at the connection limit", async () => {
-  await serving(reverse, { maxConnections: 3 }, async ({ tcpPort, counters }) => {
+  await withServer(reverse, { maxConnections: 3 }, async ({ tcpPort, counters }) => {
     const ask = async (client: TcpClient) => {
       client.socket.write(framed(Buffer.from("ab")));
       assert.equal((await client.take(1)).length, 1);
@@ -158,7 +158,7 @@ test("evicts the longest-idle connection at the connection limit", async () => {
 test("evicts a connection with a pending query only if none is idle", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) => new Promise((resolve) => waiting.push(() => resolve(message)));
-  await serving(respond, { maxConnections: 2 }, async ({ tcpPort, counters }) => {
+  await withServer(respond, { maxConnections: 2 }, async ({ tcpPort, counters }) => {
     const clients: TcpClient[] = [];
     const openAndAsk = async () => {
       const client = await TcpClient.open(tcpPort);
@@ -182,15 +182,15 @@ test("evicts a connection with a pending query only if none is idle", async () =
 
 test("at the global connection limit, evicts only from the same sandbox", async () => {
   let left = 1;
-  const places = {
+  const slots = {
     take: () => left > 0 && left-- > 0,
     release: () => void left++,
   };
   const { fds, tcpPort } = boundPair();
   const other = boundPair();
   const counters = newCounters();
-  const server = await serveDns({ ...fds, respond: reverse, counters, places });
-  const second = await serveDns({ ...other.fds, respond: reverse, counters, places });
+  const server = await serveDns({ ...fds, respond: reverse, counters, slots });
+  const second = await serveDns({ ...other.fds, respond: reverse, counters, slots });
   const first = await TcpClient.open(tcpPort);
   const next = await TcpClient.open(tcpPort);
   await first.closed;
@@ -215,7 +215,7 @@ test("stops reading queries while the client is not reading responses", async ()
     asked++;
     return big;
   };
-  await serving(amplify, {}, async ({ tcpPort, udpPort, timers, counters }) => {
+  await withServer(amplify, {}, async ({ tcpPort, udpPort, timers, counters }) => {
     const [client, probe] = [await TcpClient.open(tcpPort), new UdpClient(udpPort)];
     client.socket.pause();
     client.socket.write(Buffer.concat(Array.from({ length: 3000 }, () => framed(Buffer.of(1)))));
@@ -231,7 +231,7 @@ test("stops reading queries while the client is not reading responses", async ()
 
 test("a slow reader gets all its responses", async () => {
   const big = Buffer.alloc(60_000);
-  await serving(
+  await withServer(
     () => big,
     {},
     async ({ tcpPort }) => {
@@ -249,7 +249,7 @@ test("limits pending queries per connection", async () => {
   const waiting: (() => void)[] = [];
   const respond: Respond = (message) =>
     message[0] === 0 ? message : new Promise((resolve) => waiting.push(() => resolve(message)));
-  await serving(respond, { maxWaiting: 4 }, async ({ tcpPort, udpPort }) => {
+  await withServer(respond, { maxWaiting: 4 }, async ({ tcpPort, udpPort }) => {
     const client = await TcpClient.open(tcpPort);
     client.socket.write(Buffer.concat(Array.from({ length: 10 }, () => framed(Buffer.of(1)))));
     const udp = new UdpClient(udpPort);
@@ -277,13 +277,13 @@ test("pipelined queries do not starve other clients", async () => {
   };
   const { fds, tcpPort } = boundPair();
   const other = boundPair();
-  const [flooded, calm] = await Promise.all(
+  const [flooded, quiet] = await Promise.all(
     [fds, other.fds].map((pair) => serveDns({ ...pair, respond, counters: newCounters() })),
   );
-  assert.ok(flooded && calm);
+  assert.ok(flooded && quiet);
   const clients = await Promise.all([1, 2, 3].map(() => TcpClient.open(tcpPort)));
-  const asker = await TcpClient.open(other.tcpPort);
-  for (const client of [...clients, asker]) {
+  const bystander = await TcpClient.open(other.tcpPort);
+  for (const client of [...clients, bystander]) {
     client.socket.write(framed(Buffer.from("hello"))); // a reply proves the connection was accepted
     await client.take(1);
   }
@@ -292,8 +292,8 @@ test("pipelined queries do not starve other clients", async () => {
     Buffer.concat(Array.from({ length: 2000 }, () => framed(Buffer.from(message))));
   // Zero-length messages are valid, and 32,768 of them fit in a single Node read.
   for (const [i, client] of clients.entries()) client.socket.write(Buffer.concat([many(""), many(`${i}`)]));
-  asker.socket.write(framed(Buffer.from("calm")));
-  await asker.take(1);
+  bystander.socket.write(framed(Buffer.from("calm")));
+  await bystander.take(1);
   assert.ok(order.indexOf("calm") <= 2 * 128, `${order.indexOf("calm")} flood queries were served first`);
   await Promise.all(clients.map((client) => client.take(2000)));
   assert.equal(order.length, 3 * 4000 + 1);
@@ -303,20 +303,20 @@ test("pipelined queries do not starve other clients", async () => {
     const sofar = order.slice(0, firstDone).filter((message) => message === `${i}`).length;
     assert.ok(sofar > 1000, `client ${i} had ${sofar} of 2000 responses when another finished`);
   }
-  await Promise.all([...clients, asker].map((client) => client.close()));
-  await Promise.all([flooded.close(), calm.close()]);
+  await Promise.all([...clients, bystander].map((client) => client.close()));
+  await Promise.all([flooded.close(), quiet.close()]);
 });
 
 test("survives connection resets and partial messages", async () => {
-  await serving(reverse, {}, async ({ tcpPort }) => {
-    const rude = await TcpClient.open(tcpPort);
-    rude.socket.write(Buffer.concat([framed(Buffer.from("aa")), Buffer.of(0, 9, 1)]));
-    rude.socket.resetAndDestroy();
-    await rude.closed;
-    const polite = await TcpClient.open(tcpPort);
-    polite.socket.write(framed(Buffer.from("ab")));
-    assert.equal((await polite.take(1)).length, 1);
-    await polite.close();
+  await withServer(reverse, {}, async ({ tcpPort }) => {
+    const aborted = await TcpClient.open(tcpPort);
+    aborted.socket.write(Buffer.concat([framed(Buffer.from("aa")), Buffer.of(0, 9, 1)]));
+    aborted.socket.resetAndDestroy();
+    await aborted.closed;
+    const healthy = await TcpClient.open(tcpPort);
+    healthy.socket.write(framed(Buffer.from("ab")));
+    assert.equal((await healthy.take(1)).length, 1);
+    await healthy.close();
   });
 });
 

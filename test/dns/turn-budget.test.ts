@@ -1,22 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { currentTurn, TurnBudget, workOf } from "../../src/dns/turn-budget.ts";
+import { costOf, currentTick, WorkBudget } from "../../src/dns/turn-budget.ts";
 
 test("refills the budget every event-loop iteration and resumes waiters in order", async () => {
-  const turns = new TurnBudget(3);
+  const budget = new WorkBudget(3);
   const log: string[] = [];
-  const begun = currentTurn();
-  assert.equal(turns.left, 3);
-  turns.use(3);
+  const start = currentTick();
+  assert.equal(budget.remaining, 3);
+  budget.use(3);
   await new Promise<void>((resolve) => {
     const work = (name: string, times: number) => {
       for (let left = times; left > 0; left--) {
-        if (turns.left <= 0) {
-          turns.wait(() => work(name, left));
+        if (budget.remaining <= 0) {
+          budget.wait(() => work(name, left));
           return;
         }
-        turns.use(1);
-        log.push(`${name}${currentTurn() - begun}`);
+        budget.use(1);
+        log.push(`${name}${currentTick() - start}`);
       }
       if (name === "b") resolve();
     };
@@ -27,16 +27,16 @@ test("refills the budget every event-loop iteration and resumes waiters in order
 });
 
 test("a long wait schedules only one callback per event-loop iteration", async (t) => {
-  const turns = new TurnBudget(1);
+  const budget = new WorkBudget(1);
   const scheduled = t.mock.method(globalThis, "setImmediate");
   await new Promise<void>((resolve) => {
     let left = 50;
-    const goOn = () => {
-      turns.use(turns.left);
-      if (left-- > 0) turns.wait(goOn);
+    const step = () => {
+      budget.use(budget.remaining);
+      if (left-- > 0) budget.wait(step);
       else resolve();
     };
-    goOn();
+    step();
   });
   assert.ok(scheduled.mock.callCount() <= 2 * 52, `${scheduled.mock.callCount()} calls`);
 });
@@ -49,7 +49,7 @@ test("large responses and forwarded queries use more of the budget", () => {
       new Uint8Array(511),
       new Uint8Array(65_535),
       Promise.resolve(undefined),
-    ].map(workOf),
+    ].map(costOf),
     [1, 1, 1, 128, 16],
   );
 });

@@ -13,16 +13,16 @@ interface Rig {
 }
 
 /** Runs `use` with a server and checks for socket leaks. */
-async function serving(respond: Respond, use: (rig: Rig) => Promise<void>): Promise<void> {
+async function withServer(respond: Respond, use: (rig: Rig) => Promise<void>): Promise<void> {
   const before = openSockets();
   const { fds, udpPort } = boundPair();
   const counters = newCounters();
   const server = await serveDns({ ...fds, respond, counters });
   const clients: BurstClient[] = [];
   const client = () => {
-    const made = new BurstClient(udpPort);
-    clients.push(made);
-    return made;
+    const opened = new BurstClient(udpPort);
+    clients.push(opened);
+    return opened;
   };
   try {
     await use({ counters, client });
@@ -37,7 +37,7 @@ const echo: Respond = (message) => message;
 const numbered = (count: number, prefix = "") => Array.from({ length: count }, (_, i) => `${prefix}${i}`);
 
 test("answers a whole burst in order even when it spans several system calls", async () => {
-  await serving(echo, async ({ client, counters }) => {
+  await withServer(echo, async ({ client, counters }) => {
     const [a, b] = [client(), client()];
     for (const question of numbered(150)) {
       a.send(`a${question}`);
@@ -55,13 +55,13 @@ test("a flood delays other clients by at most one event-loop iteration", async (
     order.push(message.toString());
     return message;
   };
-  await serving(respond, async (flooded) => {
+  await withServer(respond, async (flooded) => {
     const flooder = flooded.client();
-    await serving(respond, async (calm) => {
-      const asker = calm.client();
+    await withServer(respond, async (quiet) => {
+      const bystander = quiet.client();
       flooder.send(...numbered(230, "flood"));
-      asker.send("calm");
-      await Promise.all([flooder.take(230), asker.take(1)]);
+      bystander.send("calm");
+      await Promise.all([flooder.take(230), bystander.take(1)]);
       const before = order.indexOf("calm");
       // Each iteration, weft reads 128 datagrams from the socket and Node reads another 32.
       assert.ok(before <= 160, `${before} flood queries were answered first`);
@@ -75,13 +75,13 @@ test("answers fewer expensive queries per event-loop iteration without losing an
     order.push(message.toString());
     return message.toString() === "calm" ? message : Buffer.concat([message, Buffer.alloc(20_000)]);
   };
-  await serving(long, async (flooded) => {
+  await withServer(long, async (flooded) => {
     const flooders = [flooded.client(), flooded.client()];
-    await serving(long, async (calm) => {
-      const asker = calm.client();
+    await withServer(long, async (quiet) => {
+      const bystander = quiet.client();
       for (const [i, flooder] of flooders.entries()) flooder.send(...numbered(60, `${i}-`));
-      asker.send("calm");
-      await asker.take(1);
+      bystander.send("calm");
+      await bystander.take(1);
       const before = order.indexOf("calm");
       assert.ok(before <= 8, `${before} flood queries were answered first`); // a 20,000-byte response costs 40 of 128 units
       for (const [i, flooder] of flooders.entries()) {
@@ -99,7 +99,7 @@ test("answers fewer expensive queries per event-loop iteration without losing an
 test("drops queued queries when the socket closes", async () => {
   const long: Respond = () => Buffer.alloc(60_000);
   for (let round = 0; round < 5; round++) {
-    await serving(long, async ({ client }) => {
+    await withServer(long, async ({ client }) => {
       const flooder = client();
       flooder.send(...numbered(100));
       await flooder.take(1);
@@ -113,7 +113,7 @@ test("routes out-of-order async responses to the right clients", async () => {
     if (message[0] !== "l".charCodeAt(0)) return message;
     return new Promise((resolve) => waiting.push(() => resolve(message)));
   };
-  await serving(respond, async ({ client }) => {
+  await withServer(respond, async ({ client }) => {
     const clients = numbered(20).map(() => client());
     for (const [i, one] of clients.entries()) one.send(`late${i}`, `soon${i}`);
     for (const [i, one] of clients.entries()) assert.deepEqual(await one.take(1), [`soon${i}`]);
@@ -128,7 +128,7 @@ test("routes out-of-order async responses to the right clients", async () => {
 
 test("unanswered messages do not affect other responses in a batch", async () => {
   const odd: Respond = (message) => (Number(message.toString()) % 2 === 0 ? undefined : message);
-  await serving(odd, async ({ client }) => {
+  await withServer(odd, async ({ client }) => {
     const one = client();
     one.send(...numbered(100));
     assert.deepEqual(
@@ -140,7 +140,7 @@ test("unanswered messages do not affect other responses in a batch", async () =>
 
 test("truncates incoming messages to 4096 bytes", async () => {
   const length: Respond = (message) => Buffer.from(String(message.length));
-  await serving(length, async ({ client }) => {
+  await withServer(length, async ({ client }) => {
     const one = client();
     one.send(...["a", "b", "c"].map((letter) => letter.repeat(5000)), "d");
     assert.deepEqual(await one.take(4), ["4096", "4096", "4096", "1"]);
@@ -148,8 +148,8 @@ test("truncates incoming messages to 4096 bytes", async () => {
 });
 
 test("sends responses of the maximum datagram size", async () => {
-  const longest: Respond = (message) => Buffer.alloc(65_507, message);
-  await serving(longest, async ({ client, counters }) => {
+  const maxSize: Respond = (message) => Buffer.alloc(65_507, message);
+  await withServer(maxSize, async ({ client, counters }) => {
     for (let round = 0; round < 5; round++) {
       const clients = ["a", "b", "c", "d"].map((letter) => ({ letter, one: client() }));
       for (const { letter, one } of clients) one.send(letter);
@@ -161,16 +161,16 @@ test("sends responses of the maximum datagram size", async () => {
 
 test("closed clients and send errors do not affect other responses", async () => {
   const respond: Respond = (message) => (`${message}` === "too long" ? Buffer.alloc(65_508) : message);
-  await serving(respond, async ({ client, counters }) => {
-    const here = client();
+  await withServer(respond, async ({ client, counters }) => {
+    const live = client();
     for (let round = 0; round < 3; round++) {
       const gone = numbered(30).map(() => client());
       for (const [i, one] of gone.entries()) {
         one.send(i === 10 ? "too long" : "gone");
-        here.send(String(i));
+        live.send(String(i));
       }
       for (const one of gone) one.close();
-      assert.deepEqual(await here.take(30), numbered(30));
+      assert.deepEqual(await live.take(30), numbered(30));
     }
     assert.equal(counters.dropped, 3);
   });

@@ -4,7 +4,7 @@ const headerBytes = 12;
  * Describes why `message` is a malformed response, or returns undefined if it is valid. Independent of the
  * resolver's parser. Checks names, compression pointers, counts and lengths, but not RDATA.
  */
-export function faultIn(message: Buffer): string | undefined {
+export function findDefect(message: Buffer): string | undefined {
   if (message.length < headerBytes) return "no header";
   if ((message[2] ?? 0) < 0x80) return "no response";
   let at = headerBytes;
@@ -25,7 +25,7 @@ export function faultIn(message: Buffer): string | undefined {
 
 /** Returns the offset after the name at `start`, or undefined if the name is malformed. */
 function nameEnd(message: Buffer, start: number): number | undefined {
-  let [at, length, least] = [start, 0, start];
+  let [at, length, lowest] = [start, 0, start];
   let end: number | undefined;
   for (;;) {
     const size = message[at];
@@ -33,8 +33,8 @@ function nameEnd(message: Buffer, start: number): number | undefined {
     if (size >= 0xc0) {
       const target = ((size & 0x3f) << 8) | (message[at + 1] ?? 0);
       end ??= at + 2;
-      if (target >= least || target < headerBytes) return undefined;
-      least = target;
+      if (target >= lowest || target < headerBytes) return undefined;
+      lowest = target;
       at = target;
       continue;
     }

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { answerReader } from "../../src/drivers/answers.ts";
+import { stateReader } from "../../src/drivers/answers.ts";
 import { recordOf } from "../../src/store/index.ts";
 import { idOf } from "../cnm/samples.ts";
 
-const answerOf = answerReader(recordOf({ bridge: z.string() }));
+const answerOf = stateReader(recordOf({ bridge: z.string() }));
 const id = idOf("net");
 
 test("validates stored driver state once and caches the result", () => {

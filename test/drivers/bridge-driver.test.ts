@@ -35,9 +35,9 @@ const v6: DriverPool = {
   auxAddresses: {},
 };
 
-type Asked = Partial<Omit<DriverNetwork, "answer">>;
+type Overrides = Partial<Omit<DriverNetwork, "answer">>;
 
-function asked(more: Asked = {}): Omit<DriverNetwork, "answer"> {
+function request(more: Overrides = {}): Omit<DriverNetwork, "answer"> {
   return {
     id: idOf("net"),
     name: "net",
@@ -50,9 +50,12 @@ function asked(more: Asked = {}): Omit<DriverNetwork, "answer"> {
   };
 }
 
-async function made(more: Asked, given: Partial<BridgeFacts> = {}): Promise<DriverNetwork> {
-  const network = asked({ options: { [bridgeOption.name]: "br" }, ...more });
-  return { ...network, answer: await new BridgeDriver({ ...facts, ...given }).createNetwork(network, []) };
+async function create(more: Overrides, hostFacts: Partial<BridgeFacts> = {}): Promise<DriverNetwork> {
+  const network = request({ options: { [bridgeOption.name]: "br" }, ...more });
+  return {
+    ...network,
+    answer: await new BridgeDriver({ ...facts, ...hostFacts }).createNetwork(network, []),
+  };
 }
 
 /** Formats a plan as one short line per object. */
@@ -114,7 +117,7 @@ const uplinked = [
   "segment br,br",
 ];
 /** Objects that enable host forwarding and restrict it to weft's networks. */
-const wayOut = [
+const egress = [
   "net/ipv4/ip_forward = 1",
   "guarded uplink0",
   "foreign ipv4",
@@ -122,14 +125,14 @@ const wayOut = [
 ];
 const without = (...gone: readonly string[]) => plain.filter((one) => !gone.includes(one));
 
-const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly string[]])[] = [
+const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readonly string[]])[] = [
   ["a plain network", {}, {}, plain],
   [
     "an internal network: no forwarding, no masquerading",
     { internal: true },
     {},
     [
-      ...without(...wayOut, "net/ipv4/conf/br/forwarding = 1", "pools4 10.0.0.0/24", "masq4 10.0.0.0/24"),
+      ...without(...egress, "net/ipv4/conf/br/forwarding = 1", "pools4 10.0.0.0/24", "masq4 10.0.0.0/24"),
       "internal br",
     ],
   ],
@@ -163,7 +166,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     ["adopted br mtu -", ...without("bridge br mtu -", "net/ipv6/conf/br/disable_ipv6 = 1")],
   ],
   ["with MTU 0, which means the default", { options: { [bridgeOption.mtu]: "0" } }, {}, plain],
-  ["on a host that already forwards", {}, { forwardedBefore: () => true }, without(...wayOut.slice(1))],
+  ["on a host that already forwards", {}, { forwardedBefore: () => true }, without(...egress.slice(1))],
   [
     "on a host that already forwards on individual links",
     {},
@@ -270,7 +273,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
       "adopted br mtu -",
       "adopted eth2 mtu -",
       ...without(
-        ...wayOut,
+        ...egress,
         "net/ipv4/conf/br/forwarding = 1",
         "bridge br mtu -",
         "pools4 10.0.0.0/24",
@@ -367,7 +370,7 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
     {},
     [
       ...without(
-        ...wayOut,
+        ...egress,
         "net/ipv4/conf/br/forwarding = 1",
         "10.0.0.1/24 on br",
         "bridges4 10.0.0.1",
@@ -379,34 +382,37 @@ const plans: readonly (readonly [string, Asked, Partial<BridgeFacts>, readonly s
   ],
 ];
 
-for (const [what, more, given, expected] of plans) {
+for (const [what, more, hostFacts, expected] of plans) {
   test(`bridge network plan: ${what}`, async () => {
     const options = { [bridgeOption.name]: "br", ...more.options };
-    const network = await made({ ...more, options }, given);
-    assert.deepEqual(lines(new BridgeDriver(unasked).planNetwork(network)).sort(), [...expected].sort());
+    const network = await create({ ...more, options }, hostFacts);
+    assert.deepEqual(
+      lines(new BridgeDriver(throwingFacts).planNetwork(network)).sort(),
+      [...expected].sort(),
+    );
   });
 }
 
 test("a network has an underlay if its bridge has a port that weft did not create", async () => {
   const driver = new BridgeDriver(facts);
-  assert.equal(driver.underlay.of(await made({})), undefined);
+  assert.equal(driver.underlay.of(await create({})), undefined);
   const parents = parentFacts({ links: [hostLink("eth2")] });
-  const own = await made(
+  const own = await create(
     { options: { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" } },
     { parents },
   );
   assert.deepEqual(driver.underlay.of(own), { link: "br", port: "eth2", mtu: 1500, promiscuous: "always" });
   const theirs: Partial<BridgeFacts> = { linkKind: () => "bridge", underlayPorts: () => ["eth3", "eth4"] };
-  assert.deepEqual(driver.underlay.of(await made({}, theirs))?.port, "eth3");
-  assert.equal(driver.underlay.of(await made({ internal: true }, theirs)), undefined);
+  assert.deepEqual(driver.underlay.of(await create({}, theirs))?.port, "eth3");
+  assert.equal(driver.underlay.of(await create({ internal: true }, theirs)), undefined);
 });
 
-test("refreshAnswer reports only port and parent changes", async () => {
+test("refreshState reports only port and parent changes", async () => {
   const options = { [bridgeOption.name]: "br", [bridgeOption.parent]: "eth2" };
   const parents = parentFacts({ links: [hostLink("eth2")] });
-  const network = await made({ options }, { parents });
-  const again = (given: Partial<BridgeFacts>) =>
-    new BridgeDriver({ ...facts, parents, ...given }).refreshAnswer(network);
+  const network = await create({ options }, { parents });
+  const again = (hostFacts: Partial<BridgeFacts>) =>
+    new BridgeDriver({ ...facts, parents, ...hostFacts }).refreshState(network);
   assert.equal(again({ underlayPorts: () => ["eth2"] }), undefined);
   assert.equal(again({ underlayPorts: () => [], parents: parentFacts({}) }), undefined, "the parent is gone");
   assert.deepEqual(again({ underlayPorts: () => ["eth1", "eth2"] })?.underlayPorts, ["eth1", "eth2"]);
@@ -415,14 +421,16 @@ test("refreshAnswer reports only port and parent changes", async () => {
 });
 
 test("restores a link's IPv6 sysctls once its MTU is large enough again", async () => {
-  const given: Partial<BridgeFacts> = {
+  const hostFacts: Partial<BridgeFacts> = {
     linksWithAdvertisedRoute: () => ["eth0"],
     forwardingLinks: (family) => (family === 6 ? ["default", "eth1"] : ["eth1"]),
   };
   const options = { [bridgeOption.name]: "br" };
-  const network = await made({ ipv6: true, pools: [v4, v6], options }, given);
+  const network = await create({ ipv6: true, pools: [v4, v6], options }, hostFacts);
   const plan = (one: DriverNetwork) =>
-    lines(new BridgeDriver(unasked).planNetwork(one)).filter((text) => /\/conf\/(eth|default)/.test(text));
+    lines(new BridgeDriver(throwingFacts).planNetwork(one)).filter((text) =>
+      /\/conf\/(eth|default)/.test(text),
+    );
   const four = "net/ipv4/conf/eth1/forwarding = 1";
   const six = [
     "net/ipv6/conf/eth0/accept_ra = 2",
@@ -431,50 +439,50 @@ test("restores a link's IPv6 sysctls once its MTU is large enough again", async 
   ];
   assert.deepEqual(plan(network).sort(), [four, ...six].sort());
   const small = new BridgeDriver({ ...facts, smallLinks: () => ["eth0", "eth1", "other"] });
-  const answer = small.refreshAnswer(network);
+  const answer = small.refreshState(network);
   assert.deepEqual(answer?.smallLinks, ["eth0", "eth1"]);
   const shrunk = { ...network, answer: answer ?? {} };
   assert.deepEqual(plan(shrunk), [four, "net/ipv6/conf/default/forwarding = 1"]);
-  assert.equal(small.refreshAnswer(shrunk), undefined, "nothing has changed");
-  const grown = new BridgeDriver(facts).refreshAnswer(shrunk);
+  assert.equal(small.refreshState(shrunk), undefined, "nothing has changed");
+  const grown = new BridgeDriver(facts).refreshState(shrunk);
   assert.deepEqual(grown, network.answer);
 });
 
-test("refreshAnswer accepts older records that have no underlay ports", async () => {
-  const { underlayPorts: _ports, ...former } = (await made({})).answer;
-  assert.equal(new BridgeDriver(facts).refreshAnswer({ ...(await made({})), answer: former }), undefined);
+test("refreshState accepts older records that have no underlay ports", async () => {
+  const { underlayPorts: _ports, ...previous } = (await create({})).answer;
+  assert.equal(new BridgeDriver(facts).refreshState({ ...(await create({})), answer: previous }), undefined);
 });
 
 /** Planning must not read host facts. */
-const refuse = (): never => {
+const fail = (): never => {
   throw new Error("a plan read facts");
 };
-const unasked: BridgeFacts = {
-  linkKind: refuse,
-  forwardedBefore: refuse,
-  forwardingLinks: refuse,
-  forcedLinks: refuse,
-  bridgesInUse: refuse,
-  uplinkBridges: refuse,
-  underlayPorts: refuse,
-  smallLinks: refuse,
-  routersOn: refuse,
-  hostSubnets: refuse,
-  linksWithAdvertisedRoute: refuse,
-  ipv6Available: refuse,
+const throwingFacts: BridgeFacts = {
+  linkKind: fail,
+  forwardedBefore: fail,
+  forwardingLinks: fail,
+  forcedLinks: fail,
+  bridgesInUse: fail,
+  uplinkBridges: fail,
+  underlayPorts: fail,
+  smallLinks: fail,
+  routersOn: fail,
+  hostSubnets: fail,
+  linksWithAdvertisedRoute: fail,
+  ipv6Available: fail,
   parents: {
-    link: refuse,
-    linksOn: refuse,
-    addressesOn: refuse,
-    missingModule: refuse,
-    ipv6Available: refuse,
-    ranksAdvertisedRoutes: refuse,
-    users: refuse,
+    link: fail,
+    linksOn: fail,
+    addressesOn: fail,
+    missingModule: fail,
+    ipv6Available: fail,
+    hasRaMetric: fail,
+    users: fail,
   },
 };
 
 test("plans a veth pair, bridge port, addresses and an address announcement for an endpoint", async () => {
-  const network = await made({
+  const network = await create({
     ipv6: true,
     pools: [v4, v6],
     options: { [bridgeOption.name]: "br", [bridgeOption.icc]: "f", [bridgeOption.mtu]: "1300" },
@@ -487,7 +495,7 @@ test("plans a veth pair, bridge port, addresses and an address announcement for 
     macAddress: parseMac("02:00:00:00:00:01"),
   };
   const host = `veth${idOf("e").slice(0, 11)}`;
-  const plan = new BridgeDriver(unasked).planEndpoint(network, endpoint, {
+  const plan = new BridgeDriver(throwingFacts).planEndpoint(network, endpoint, {
     sandboxId: idOf("c"),
     netns: "/n/c",
     ifname: "eth7",
@@ -506,21 +514,21 @@ test("plans a veth pair, bridge port, addresses and an address announcement for 
 });
 
 test("derives the default bridge name from the network ID", async () => {
-  const network = await made({ options: {} });
+  const network = await create({ options: {} });
   assert.equal(network.answer.bridge, `br-${idOf("net").slice(0, 12)}`);
 });
 
 test("sandboxes use the network's gateway unless an auxiliary address overrides it", async () => {
   const driver = new BridgeDriver(facts);
   const auxAddresses = { DefaultGatewayIPv4: parseInterfaceAddress("10.0.0.9/24") };
-  const gateways = async (more: Asked, address = "10.0.0.7/24") => {
+  const gateways = async (more: Overrides, address = "10.0.0.7/24") => {
     const endpoint = {
       id: idOf("end"),
       name: "end",
       options: {},
       addresses: [parseInterfaceAddress(address)],
     };
-    return (await driver.join(await made(more), endpoint)).gateways;
+    return (await driver.join(await create(more), endpoint)).gateways;
   };
   assert.deepEqual(await gateways({}), ["10.0.0.1"]);
   assert.deepEqual(await gateways({ ipv6: true, pools: [v4, v6] }), ["10.0.0.1", "fd00::1"]);
@@ -533,18 +541,18 @@ test("sandboxes use the network's gateway unless an auxiliary address overrides 
 test("skips gateway allocation for an internal network with inhibit_ipv4", () => {
   const driver = new BridgeDriver(facts);
   const options = { [bridgeOption.inhibitIpv4]: "true" };
-  assert.deepEqual(driver.checkNetwork(asked({ options, internal: true })), { skipGateway: [4] });
-  assert.deepEqual(driver.checkNetwork(asked({ options })), { skipGateway: [] });
+  assert.deepEqual(driver.checkNetwork(request({ options, internal: true })), { skipGateway: [4] });
+  assert.deepEqual(driver.checkNetwork(request({ options })), { skipGateway: [] });
 });
 
-const other = (more: Asked = {}): DriverNetwork => ({
-  ...asked({ id: idOf("other"), name: "other", ...more }),
+const other = (more: Overrides = {}): DriverNetwork => ({
+  ...request({ id: idOf("other"), name: "other", ...more }),
   answer: { bridge: "br-other" },
 });
 
-const refusals: readonly (readonly [
+const rejections: readonly (readonly [
   string,
-  Asked,
+  Overrides,
   Partial<BridgeFacts>,
   readonly DriverNetwork[],
   RegExp,
@@ -614,16 +622,16 @@ test("allows overlapping a host subnet when it is harmless or explicitly allowed
   const hostSubnets = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "up0", joined: true }];
   const own = () => [{ subnet: parsePrefix("10.0.0.0/24"), link: "br", joined: true }];
   const options = { [bridgeOption.name]: "br" };
-  await made({ options: { ...options, [bridgeOption.allowOverlap]: "true" } }, { hostSubnets });
-  await made({ options: { ...options, [bridgeOption.inhibitIpv4]: "true" } }, { hostSubnets });
-  await made({}, { linkKind: () => "bridge", hostSubnets: own });
-  await made({}, { linkKind: () => "bridge", hostSubnets, underlayPorts: () => ["eth2"] });
+  await create({ options: { ...options, [bridgeOption.allowOverlap]: "true" } }, { hostSubnets });
+  await create({ options: { ...options, [bridgeOption.inhibitIpv4]: "true" } }, { hostSubnets });
+  await create({}, { linkKind: () => "bridge", hostSubnets: own });
+  await create({}, { linkKind: () => "bridge", hostSubnets, underlayPorts: () => ["eth2"] });
 });
 
 test("allows a subnet that covers part of a VPN route, but not all of it", async () => {
   const vpn = (subnet: string) => () => [{ subnet: parsePrefix(subnet), link: "tun0", joined: false }];
-  await made({}, { hostSubnets: vpn("10.0.0.0/8") });
-  await assert.rejects(made({}, { hostSubnets: vpn("10.0.0.0/24") }), { code: "POOL_OVERLAP" });
+  await create({}, { hostSubnets: vpn("10.0.0.0/8") });
+  await assert.rejects(create({}, { hostSubnets: vpn("10.0.0.0/24") }), { code: "POOL_OVERLAP" });
 });
 
 const { name: bridgeName, parent, mtu } = bridgeOption;
@@ -639,9 +647,9 @@ const links = [
 ];
 
 /** Invalid parent interfaces, detected from host facts alone. */
-const parentRefusals: readonly (readonly [
+const parentRejections: readonly (readonly [
   string,
-  Asked,
+  Overrides,
   Partial<BridgeFacts>,
   readonly DriverNetwork[],
   RegExp,
@@ -718,21 +726,21 @@ const parentRefusals: readonly (readonly [
       /^network first is already using parent interface eth2: an interface can serve only one bridge port network$/,
     ],
   ] as const
-).map(([what, options, given, words]) => [
+).map(([what, options, hostFacts, pattern]) => [
   what,
   { options },
-  { parents: parentFacts({ links }), ...given },
+  { parents: parentFacts({ links }), ...hostFacts },
   [],
-  words,
+  pattern,
 ]);
 
-for (const [what, more, given, others, words] of [...refusals, ...parentRefusals]) {
+for (const [what, more, hostFacts, others, pattern] of [...rejections, ...parentRejections]) {
   test(`createNetwork rejects ${what}`, async () => {
     await assert.rejects(
-      new BridgeDriver({ ...facts, ...given }).createNetwork(asked(more), others),
+      new BridgeDriver({ ...facts, ...hostFacts }).createNetwork(request(more), others),
       (error) => {
         assert.ok(isWeftError(error), String(error));
-        assert.match(error.message, words);
+        assert.match(error.message, pattern);
         return true;
       },
     );
@@ -741,13 +749,16 @@ for (const [what, more, given, others, words] of [...refusals, ...parentRefusals
 
 test("checks for each address family whether the host was already forwarding", async () => {
   const families: Family[] = [];
-  await made({}, { forwardedBefore: (family) => families.push(family) > 9 });
+  await create({}, { forwardedBefore: (family) => families.push(family) > 9 });
   assert.deepEqual(families, [4, 6]);
 });
 
 test("detects subnet overlap with other drivers' networks regardless of their driver state", async () => {
-  const foreign = { ...asked({ id: idOf("foreign"), name: "foreign", pools: [v4] }), answer: { tunnel: 7 } };
+  const foreign = {
+    ...request({ id: idOf("foreign"), name: "foreign", pools: [v4] }),
+    answer: { tunnel: 7 },
+  };
   const driver = new BridgeDriver(facts);
-  await assert.rejects(driver.createNetwork(asked({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });
-  await driver.createNetwork(asked({ pools: [v4] }), [{ ...foreign, pools: [] }]);
+  await assert.rejects(driver.createNetwork(request({ pools: [v4] }), [foreign]), { code: "POOL_OVERLAP" });
+  await driver.createNetwork(request({ pools: [v4] }), [{ ...foreign, pools: [] }]);
 });

@@ -6,7 +6,7 @@ import {
   OverlayDriver,
   overlayOption,
 } from "../../src/drivers/index.ts";
-import type { HostHand } from "../cnm/host-hand.ts";
+import type { HostAdmin } from "../cnm/host-hand.ts";
 import { plainHost } from "./bridge-facts.ts";
 import { driverCompliance } from "./driver-compliance.ts";
 import { FakePluginDriver } from "./fake-plugin-driver.ts";
@@ -31,7 +31,7 @@ for (const mode of ["bridge", "passthru"])
 driverCompliance({ name: "null", driver: () => new NullDriver() });
 
 /** No-op host operations, since planning never touches the host. */
-const idleHand: HostHand = {
+const idleHand: HostAdmin = {
   addBridge() {},
   addVeth() {},
   addMarkedBridge() {},
@@ -48,7 +48,7 @@ const idleHand: HostHand = {
   setSysctl() {},
   writeFile() {},
   takePort() {},
-  giveUpPort() {},
+  freePort() {},
 };
 
 let plugin: FakePluginDriver | undefined;
@@ -58,7 +58,7 @@ driverCompliance({
   world: () => {
     // Create one plugin per test host, because a plugin survives controller restarts.
     let own: FakePluginDriver | undefined;
-    let ownHand: HostHand | undefined;
+    let ownHand: HostAdmin | undefined;
     return {
       drivers: (hand) => {
         if (own === undefined || ownHand !== hand) own = new FakePluginDriver(hand);
@@ -68,7 +68,7 @@ driverCompliance({
       },
     };
   },
-  left: () => [
+  leftovers: () => [
     ...(plugin?.state ?? []),
     ...(plugin?.calls ?? []).filter((call) => call.endsWith("not given back")),
   ],

@@ -4,7 +4,7 @@ import type { NewSandbox } from "../../src/cnm/index.ts";
 import { newId, parseInterfaceAddress, parseMac, parsePrefix } from "../../src/core/index.ts";
 import type { Driver, DriverEndpoint, DriverJoin, DriverNetwork } from "../../src/drivers/index.ts";
 import { seededRandom } from "../cnm/deterministic.ts";
-import { tablesOf } from "../cnm/records/tables-text.ts";
+import { dumpState } from "../cnm/records/tables-text.ts";
 import { onBoth, type World, type WorldOptions } from "../cnm/world.ts";
 
 /** A driver under test, and how to create its networks. */
@@ -19,19 +19,19 @@ export interface DriverUnderTest {
   /** Creates a standalone driver instance for the planning tests. */
   readonly driver: () => Driver;
   /** Lists any state left behind in the driver. */
-  readonly left?: (world: World) => readonly string[];
+  readonly leftovers?: (world: World) => readonly string[];
 }
 
 /** Defines the conformance tests that every native or plugin network driver must pass. */
-export function driverCompliance(under: DriverUnderTest): void {
-  const { name, sandbox = {}, prepare = () => {} } = under;
-  const makeNetwork = ({ controller }: World) =>
-    controller.createNetwork(name, "net", under.options === undefined ? {} : { options: under.options });
-  const options = () => under.world?.() ?? {};
-  const nothingLeft = async (world: World, before: readonly string[]) => {
+export function driverCompliance(subject: DriverUnderTest): void {
+  const { name, sandbox = {}, prepare = () => {} } = subject;
+  const createNetwork = ({ controller }: World) =>
+    controller.createNetwork(name, "net", subject.options === undefined ? {} : { options: subject.options });
+  const options = () => subject.world?.() ?? {};
+  const assertNoLeftovers = async (world: World, before: readonly string[]) => {
     await world.settle();
-    assert.deepEqual(await tablesOf(world), before);
-    assert.deepEqual(under.left?.(world) ?? [], []);
+    assert.deepEqual(await dumpState(world), before);
+    assert.deepEqual(subject.leftovers?.(world) ?? [], []);
     assert.deepEqual(world.events, []);
   };
 
@@ -39,8 +39,8 @@ export function driverCompliance(under: DriverUnderTest): void {
     `a full ${name} network and endpoint lifecycle leaves nothing behind`,
     async (world) => {
       prepare(world);
-      const before = await tablesOf(world);
-      const network = await makeNetwork(world);
+      const before = await dumpState(world);
+      const network = await createNetwork(world);
       const endpoint = await network.createEndpoint("e1");
       const box = await world.controller.createSandbox("c1", sandbox);
       await endpoint.join(box);
@@ -53,7 +53,7 @@ export function driverCompliance(under: DriverUnderTest): void {
       await endpoint.delete();
       await network.delete();
       await box.delete();
-      await nothingLeft(world, before);
+      await assertNoLeftovers(world, before);
     },
     options(),
   );
@@ -62,13 +62,13 @@ export function driverCompliance(under: DriverUnderTest): void {
     `deleting a sandbox on a ${name} network deletes its endpoints`,
     async (world) => {
       prepare(world);
-      const before = await tablesOf(world);
-      const network = await makeNetwork(world);
+      const before = await dumpState(world);
+      const network = await createNetwork(world);
       const box = await world.controller.createSandbox("c1", sandbox);
       await box.connect(network);
       await box.delete();
       await network.delete();
-      await nothingLeft(world, before);
+      await assertNoLeftovers(world, before);
     },
     options(),
   );
@@ -77,32 +77,32 @@ export function driverCompliance(under: DriverUnderTest): void {
     `a ${name} network survives a restart and a crash unchanged, and can be deleted afterwards`,
     async (world) => {
       prepare(world);
-      const before = await tablesOf(world);
-      const network = await makeNetwork(world);
+      const before = await dumpState(world);
+      const network = await createNetwork(world);
       const box = await world.controller.createSandbox("c1", sandbox);
       await box.connect(network, { name: "e1" });
       await world.settle();
-      const there = await tablesOf(world);
+      const expected = await dumpState(world);
       await world.restart();
       await world.settle();
-      assert.deepEqual(await tablesOf(world), there);
+      assert.deepEqual(await dumpState(world), expected);
       await world.kill();
       await world.settle();
-      assert.deepEqual(await tablesOf(world), there);
+      assert.deepEqual(await dumpState(world), expected);
       assert.deepEqual(await world.controller.drift(), []);
       await world.controller.network("net").endpoint("e1").delete({ force: true });
       await world.controller.sandbox("c1").delete();
       await world.controller.network("net").delete();
-      await nothingLeft(world, before);
+      await assertNoLeftovers(world, before);
     },
     options(),
   );
 
   test(`the ${name} driver's plan methods are pure functions`, async () => {
-    const driver = under.driver();
-    const { network: asked, endpoint } = sample(driver, under.options);
-    const answer = await driver.createNetwork(asked, []);
-    const network = { ...asked, answer };
+    const driver = subject.driver();
+    const { network: request, endpoint } = sample(driver, subject.options);
+    const answer = await driver.createNetwork(request, []);
+    const network = { ...request, answer };
     const joined = await driver.join(network, endpoint, { sandboxId: network.id, netns: "/n/c1" });
     const join: DriverJoin = { sandboxId: network.id, netns: "/n/c1", ifname: "eth0", publishes: false };
     const plans = () => [driver.planNetwork(network), driver.planEndpoint(network, endpoint, join, joined)];
@@ -113,8 +113,8 @@ export function driverCompliance(under: DriverUnderTest): void {
     const copied = JSON.parse(JSON.stringify({ network, endpoint, join, joined }));
     assert.deepEqual(
       [
-        under.driver().planNetwork(copied.network),
-        under.driver().planEndpoint(copied.network, copied.endpoint, copied.join, copied.joined),
+        subject.driver().planNetwork(copied.network),
+        subject.driver().planEndpoint(copied.network, copied.endpoint, copied.join, copied.joined),
       ],
       first,
     );
@@ -143,7 +143,7 @@ function sample(
     ],
     answer: {},
   };
-  const sharesMac = driver.decidesMac?.(network) === true;
+  const sharesMac = driver.assignsMac?.(network) === true;
   return {
     network,
     endpoint: {

@@ -2,15 +2,15 @@ import { addressPart, type Id, parseInterfaceAddress, parseMac } from "../../src
 import {
   type DriverEndpoint,
   type DriverNetwork,
-  type EndpointAnswer,
+  type DriverState,
+  type EndpointResult,
   ImperativeDriver,
-  type JoinAnswer,
-  type NetworkAnswer,
+  type JoinResult,
 } from "../../src/drivers/index.ts";
-import type { HostHand } from "../cnm/host-hand.ts";
+import type { HostAdmin } from "../cnm/host-hand.ts";
 
 /** Plugin methods that support fault injection. */
-export type Verb =
+export type PluginMethod =
   | "createNetwork"
   | "deleteNetwork"
   | "createEndpoint"
@@ -21,7 +21,7 @@ export type Verb =
   | "revokeExternalConnectivity";
 
 /** How a plugin can fail. */
-export type Misdeed =
+export type FailureMode =
   /** Throws before doing anything, as if the request never arrived. */
   | "throws"
   /** Does the work but reports a failure. */
@@ -51,18 +51,18 @@ export class FakePluginDriver extends ImperativeDriver {
   /** Current plugin state: `network n1`, `endpoint e1`, `joined e1`, `external e1`. */
   readonly state = new Set<string>();
   /** A one-shot failure to inject. */
-  misdeed: { readonly verb: Verb; readonly how: Misdeed } | undefined;
+  failure: { readonly verb: PluginMethod; readonly how: FailureMode } | undefined;
   /** Called when the plugin hangs. */
   onHang: () => void = () => {};
-  readonly #hand: HostHand;
+  readonly #hand: HostAdmin;
 
-  constructor(hand: HostHand) {
+  constructor(hand: HostAdmin) {
     super();
     this.#hand = hand;
   }
 
   createNetwork({ name }: Pick<DriverNetwork, "name">, _others: unknown, signal?: AbortSignal) {
-    return this.#do<NetworkAnswer>("createNetwork", name, signal, () => {
+    return this.#do<DriverState>("createNetwork", name, signal, () => {
       this.state.add(`network ${name}`);
       return { secret: `of ${name}` };
     });
@@ -73,7 +73,7 @@ export class FakePluginDriver extends ImperativeDriver {
   }
 
   createEndpoint(_network: DriverNetwork, endpoint: DriverEndpoint, signal?: AbortSignal) {
-    return this.#do<EndpointAnswer>("createEndpoint", endpoint.name, signal, (how) => {
+    return this.#do<EndpointResult>("createEndpoint", endpoint.name, signal, (how) => {
       this.state.add(`endpoint ${endpoint.name}`);
       if (how === "changes the MAC address") return { macAddress: parseMac("02:00:00:00:00:99") };
       if (how === "changes the address") return { addresses: [parseInterfaceAddress("10.66.66.66/24")] };
@@ -86,7 +86,7 @@ export class FakePluginDriver extends ImperativeDriver {
   }
 
   join(network: DriverNetwork, { id, name }: DriverEndpoint, _sandbox: unknown, signal?: AbortSignal) {
-    return this.#do<JoinAnswer>("join", name, signal, (how) => {
+    return this.#do<JoinResult>("join", name, signal, (how) => {
       this.state.add(`joined ${name}`);
       this.#hand.addVeth(pluginLink(id));
       const link = how === "names a link that is not there" ? "pg-nowhere" : pluginLink(id);
@@ -130,14 +130,14 @@ export class FakePluginDriver extends ImperativeDriver {
 
   /** Deliberately not async, so that the `throws` mode throws synchronously. */
   #do<T>(
-    verb: Verb,
+    verb: PluginMethod,
     what: string,
     signal: AbortSignal | undefined,
-    work: (how: Misdeed | undefined) => T,
+    work: (how: FailureMode | undefined) => T,
   ): Promise<T> {
     this.calls.push(`${verb} ${what}`);
-    const how = this.misdeed?.verb === verb ? this.misdeed.how : undefined;
-    if (how !== undefined) this.misdeed = undefined;
+    const how = this.failure?.verb === verb ? this.failure.how : undefined;
+    if (how !== undefined) this.failure = undefined;
     if (how === "throws") throw new TypeError("the plugin is not there");
     const answer = work(how);
     if (how === "rejects") return Promise.reject(new Error("the plugin fell over"));

@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../src/core/index.ts";
-import { tablesOf } from "../cnm/records/tables-text.ts";
-import { type World, type WorldOptions, withLinux, withTwin } from "../cnm/world.ts";
-import { FakePluginDriver, type Misdeed, type Verb } from "./fake-plugin-driver.ts";
+import { dumpState } from "../cnm/records/tables-text.ts";
+import { type World, type WorldOptions, withFakeHost, withLinux } from "../cnm/world.ts";
+import { type FailureMode, FakePluginDriver, type PluginMethod } from "./fake-plugin-driver.ts";
 
 /** Runs a test in memory and on Linux, with a plugin that survives controller restarts. */
 function withPlugin(
   name: string,
   body: (world: World, plugin: FakePluginDriver) => Promise<void>,
-  kinds: Readonly<Record<string, typeof withTwin>> = { twin: withTwin, Linux: withLinux },
+  kinds: Readonly<Record<string, typeof withFakeHost>> = { dryRun: withFakeHost, Linux: withLinux },
 ): void {
   for (const [kind, run] of Object.entries(kinds)) {
     test(`${name} (${kind})`, async () => {
@@ -33,14 +33,14 @@ function withPlugin(
 }
 
 /** Only one variant also runs on Linux, since the two look the same to the kernel. */
-function kindsFor(way: string): Readonly<Record<string, typeof withTwin>> {
-  return way === "via connect" ? { twin: withTwin, Linux: withLinux } : { twin: withTwin };
+function kindsFor(variant: string): Readonly<Record<string, typeof withFakeHost>> {
+  return variant === "via connect" ? { dryRun: withFakeHost, Linux: withLinux } : { dryRun: withFakeHost };
 }
 
 /** Dumps the kernel state, records, held objects and plugin state. */
-async function everything(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
+async function snapshot(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
   await world.settle();
-  return [...(await tablesOf(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];
+  return [...(await dumpState(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];
 }
 
 type Step = (world: World, signal: AbortSignal) => Promise<unknown>;
@@ -54,19 +54,19 @@ const stepwise: readonly Step[] = [
   (world, signal) => net(world).createEndpoint("e1", { signal }),
   (world, signal) => net(world).endpoint("e1").join(world.controller.sandbox("c1"), { signal }),
 ];
-const atOnce: readonly Step[] = [
+const viaConnect: readonly Step[] = [
   ...stepwise.slice(0, 2),
   (world, signal) => world.controller.sandbox("c1").connect(net(world), { name: "e1", signal }),
 ];
 
 interface Failure {
-  readonly verb: Verb;
-  readonly how: Misdeed;
+  readonly verb: PluginMethod;
+  readonly how: FailureMode;
   readonly code: string;
   readonly message: RegExp;
 }
 
-function failuresAt(verb: Verb): Failure[] {
+function failuresAt(verb: PluginMethod): Failure[] {
   return [
     {
       verb,
@@ -137,30 +137,30 @@ async function attempt(world: World, plugin: FakePluginDriver, step: Step): Prom
 }
 
 for (const { verb, how, code, message } of failures) {
-  for (const [way, steps] of Object.entries({ "step by step": stepwise, "via connect": atOnce })) {
+  for (const [variant, steps] of Object.entries({ "step by step": stepwise, "via connect": viaConnect })) {
     withPlugin(
-      `fails cleanly when the plugin ${how} in ${verb} (${way})`,
+      `fails cleanly when the plugin ${how} in ${verb} (${variant})`,
       async (world, plugin) => {
-        const empty = await everything(world, plugin);
-        plugin.misdeed = { verb, how };
+        const empty = await snapshot(world, plugin);
+        plugin.failure = { verb, how };
         for (const step of steps) {
-          const before = await everything(world, plugin);
+          const before = await snapshot(world, plugin);
           const error = await attempt(world, plugin, step);
           if (error === undefined) continue;
           assert.ok(isWeftError(error), String(error));
           assert.equal(error.code, code);
           assert.match(error.message, message);
-          assert.deepEqual(await everything(world, plugin), before);
+          assert.deepEqual(await snapshot(world, plugin), before);
           // Retrying the step now succeeds.
           assert.equal(await attempt(world, plugin, step), undefined);
         }
-        assert.equal(plugin.misdeed, undefined, "the plugin was never called");
+        assert.equal(plugin.failure, undefined, "the plugin was never called");
         await world.controller.sandbox("c1").delete();
         await net(world).delete();
-        assert.deepEqual(await everything(world, plugin), empty);
+        assert.deepEqual(await snapshot(world, plugin), empty);
         assert.deepEqual(world.events, []);
       },
-      kindsFor(way),
+      kindsFor(variant),
     );
   }
 }
@@ -168,9 +168,9 @@ for (const { verb, how, code, message } of failures) {
 for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
   for (const how of ["throws", "rejects"] as const) {
     withPlugin(`retries ${verb} on the next start if the plugin ${how}`, async (world, plugin) => {
-      const empty = await everything(world, plugin);
-      for (const step of atOnce) await step(world, new AbortController().signal);
-      plugin.misdeed = { verb, how };
+      const empty = await snapshot(world, plugin);
+      for (const step of viaConnect) await step(world, new AbortController().signal);
+      plugin.failure = { verb, how };
       await world.controller.sandbox("c1").delete();
       await net(world).delete();
       await world.settle();
@@ -183,7 +183,7 @@ for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
       assert.ok([...world.bare.store.range("ipam/")].length > 0);
       world.events.splice(0);
       await world.restart();
-      assert.deepEqual(await everything(world, plugin), empty);
+      assert.deepEqual(await snapshot(world, plugin), empty);
       assert.deepEqual(world.events, []);
     });
   }
@@ -192,9 +192,9 @@ for (const verb of ["deleteNetwork", "deleteEndpoint", "leave"] as const) {
 withPlugin(
   "a sandbox can leave even if the plugin fails to revoke external connectivity",
   async (world, plugin) => {
-    const empty = await everything(world, plugin);
-    for (const step of atOnce) await step(world, new AbortController().signal);
-    plugin.misdeed = { verb: "revokeExternalConnectivity", how: "rejects" };
+    const empty = await snapshot(world, plugin);
+    for (const step of viaConnect) await step(world, new AbortController().signal);
+    plugin.failure = { verb: "revokeExternalConnectivity", how: "rejects" };
     await net(world).endpoint("e1").leave();
     await world.settle();
     assert.deepEqual(
@@ -204,12 +204,12 @@ withPlugin(
     await world.controller.sandbox("c1").delete();
     await net(world).endpoint("e1").delete();
     await net(world).delete();
-    assert.deepEqual(await everything(world, plugin), empty);
+    assert.deepEqual(await snapshot(world, plugin), empty);
   },
 );
 
 withPlugin("retries a repeatedly failed revoke before calling leave", async (world, plugin) => {
-  for (const step of atOnce) await step(world, new AbortController().signal);
+  for (const step of viaConnect) await step(world, new AbortController().signal);
   const revoke = plugin.revokeExternalConnectivity;
   plugin.revokeExternalConnectivity = () => Promise.reject(new Error("the plugin is not there"));
   await world.controller.sandbox("c1").delete();
@@ -224,11 +224,11 @@ withPlugin("retries a repeatedly failed revoke before calling leave", async (wor
 withPlugin(
   "external connectivity moves between plugin endpoints, and stays put if the plugin fails",
   async (world, plugin) => {
-    for (const step of atOnce) await step(world, new AbortController().signal);
+    for (const step of viaConnect) await step(world, new AbortController().signal);
     assert.ok(plugin.state.has("external e1"));
     const second = await world.controller.createNetwork("plugin", "second");
     const box = world.controller.sandbox("c1");
-    plugin.misdeed = { verb: "programExternalConnectivity", how: "rejects" };
+    plugin.failure = { verb: "programExternalConnectivity", how: "rejects" };
     await assert.rejects(
       box.connect(second, { name: "e2", priority: 9 }),
       /failed at programExternalConnectivity/,
@@ -249,37 +249,37 @@ withPlugin(
 );
 
 for (const verb of ["createNetwork", "createEndpoint", "join"] as const) {
-  for (const [way, steps] of Object.entries({ "step by step": stepwise, "via connect": atOnce })) {
+  for (const [variant, steps] of Object.entries({ "step by step": stepwise, "via connect": viaConnect })) {
     withPlugin(
-      `rolls back on restart after a crash during the plugin's ${verb} (${way})`,
+      `rolls back on restart after a crash during the plugin's ${verb} (${variant})`,
       async (world, plugin) => {
-        const empty = await everything(world, plugin);
-        plugin.misdeed = { verb, how: "hangs" };
+        const empty = await snapshot(world, plugin);
+        plugin.failure = { verb, how: "hangs" };
         const hung = new Promise<"hung">((resolve) => {
           plugin.onHang = () => resolve("hung");
         });
         let before = empty;
         for (const step of steps) {
-          before = await everything(world, plugin);
+          before = await snapshot(world, plugin);
           const outcome = step(world, new AbortController().signal).then(() => "done" as const);
           if ((await Promise.race([hung, outcome])) === "hung") break;
         }
-        assert.notDeepEqual(await withoutSettling(world, plugin), before);
+        assert.notDeepEqual(await snapshotNow(world, plugin), before);
         await world.kill();
-        assert.deepEqual(await everything(world, plugin), before);
+        assert.deepEqual(await snapshot(world, plugin), before);
         assert.deepEqual(world.events, []);
         for (const sandbox of world.controller.sandboxes()) await sandbox.delete();
         for (const network of world.controller.networks()) {
           for (const endpoint of network.endpoints()) await endpoint.delete();
           await network.delete();
         }
-        assert.deepEqual(await everything(world, plugin), empty);
+        assert.deepEqual(await snapshot(world, plugin), empty);
       },
-      kindsFor(way),
+      kindsFor(variant),
     );
   }
 }
 
-async function withoutSettling(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
-  return [...(await tablesOf(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];
+async function snapshotNow(world: World, plugin: FakePluginDriver): Promise<readonly string[]> {
+  return [...(await dumpState(world)), ...[...plugin.state].map((one) => `plugin ${one}`).sort()];
 }

@@ -15,7 +15,7 @@ import { hasLinkLocal } from "./uplink.ts";
 const bridge = "lan0";
 const subnets = [{ subnet: "10.9.0.0/24" }, { subnet: "fd00:9::/64" }];
 
-interface Scene {
+interface Fixture {
   readonly host: TestHost;
   readonly controller: Controller;
   readonly network: Network;
@@ -27,7 +27,7 @@ interface Scene {
 }
 
 /** Runs `work` with a network bridged to an external machine. */
-async function onWire(work: (scene: Scene) => Promise<void>, options = {}): Promise<void> {
+async function withLan(work: (fixture: Fixture) => Promise<void>, options = {}): Promise<void> {
   await withHost(
     async (host) => {
       const events: ControllerEvent[] = [];
@@ -71,7 +71,7 @@ async function addMachine({ netns, outside }: TestHost): Promise<void> {
 }
 
 /** Assigns an address to the machine, skipping duplicate address detection. */
-function hold(machine: TestNetns, address: string): void {
+function assign(machine: TestNetns, address: string): void {
   const nodad = address.includes(":") ? ["nodad"] : [];
   machine.exec("ip", "address", "add", address, "dev", "wire0", ...nodad);
 }
@@ -83,9 +83,9 @@ const addressesOf = (network: Network): readonly string[] =>
     .sort();
 
 test("rejects an address in use by an external machine, reports its MAC and leaks nothing", async () => {
-  await onWire(async ({ controller, network, machine, events }) => {
-    hold(machine, "10.9.0.50/24");
-    hold(machine, "fd00:9::50/64");
+  await withLan(async ({ controller, network, machine, events }) => {
+    assign(machine, "10.9.0.50/24");
+    assign(machine, "fd00:9::50/64");
     const { mac } = linkOf(machine.path, "wire0");
     const sandbox = await controller.createSandbox("c1");
     for (const asked of [{ ipv4Address: "10.9.0.50" }, { ipv6Address: "fd00:9::50" }]) {
@@ -115,9 +115,9 @@ test("rejects an address in use by an external machine, reports its MAC and leak
 });
 
 test("automatic allocation skips addresses in use by an external machine and emits an event", async () => {
-  await onWire(async ({ controller, network, machine, events }) => {
-    for (let i = 2; i < 12; i++) hold(machine, `10.9.0.${i}/24`);
-    hold(machine, "fd00:9::2/64");
+  await withLan(async ({ controller, network, machine, events }) => {
+    for (let i = 2; i < 12; i++) assign(machine, `10.9.0.${i}/24`);
+    assign(machine, "fd00:9::2/64");
     const { mac } = linkOf(machine.path, "wire0");
     const sandbox = await controller.createSandbox("c1", { endpoints: [{ network }] });
     assert.deepEqual(addressesOf(network), ["10.9.0.12", "fd00:9::3"]);
@@ -137,8 +137,8 @@ test("automatic allocation skips addresses in use by an external machine and emi
 });
 
 test("50 concurrent joins get unique addresses that no external machine uses", async () => {
-  await onWire(async ({ host, controller, network, machine }) => {
-    for (let i = 10; i < 20; i++) hold(machine, `10.9.0.${i}/24`);
+  await withLan(async ({ host, controller, network, machine }) => {
+    for (let i = 10; i < 20; i++) assign(machine, `10.9.0.${i}/24`);
     const names = Array.from({ length: 50 }, (_, i) => `c${i}`);
     await Promise.all(names.map((name) => controller.createSandbox(name, { endpoints: [{ network }] })));
     const addresses = addressesOf(network);
@@ -157,15 +157,15 @@ test("sends no conflict probes in a dry run, on restart or when probing is disab
     const raw = RawLink.open(machine.path, "wire0");
     try {
       await work();
-      return raw.heard().some((frame) => isProbe(frame, "0a090002"));
+      return raw.drain().some((frame) => isProbe(frame, "0a090002"));
     } finally {
       await raw.close();
     }
   };
-  await onWire(async ({ controller, network, machine, restart }) => {
-    const { controller: twin, close } = await controller.twin();
+  await withLan(async ({ controller, network, machine, restart }) => {
+    const { controller: fake, close } = await controller.dryRun();
     const planned = await asked(machine, () =>
-      twin.createSandbox("c1", { endpoints: [{ network: twin.network("lan") }] }),
+      fake.createSandbox("c1", { endpoints: [{ network: fake.network("lan") }] }),
     );
     await close();
     assert.equal(planned, false);
@@ -176,9 +176,9 @@ test("sends no conflict probes in a dry run, on restart or when probing is disab
     const restarted = await asked(machine, restart);
     assert.equal(restarted, false);
   });
-  await onWire(
+  await withLan(
     async ({ controller, network, machine }) => {
-      hold(machine, "10.9.0.2/24");
+      assign(machine, "10.9.0.2/24");
       const join = () => controller.createSandbox("c1", { endpoints: [{ network }] });
       assert.equal(await asked(machine, join), false);
       assert.deepEqual(addressesOf(network), ["10.9.0.2", "fd00:9::2"]);
@@ -196,15 +196,15 @@ function isProbe(frame: Buffer, address: string): boolean {
 }
 
 test("aborting a connect during the conflict probe leaves nothing behind", async () => {
-  await onWire(async ({ controller, network }) => {
+  await withLan(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
-    const giveUp = new AbortController();
-    const joining = sandbox.connect(network, { signal: giveUp.signal });
-    const refused = assert.rejects(joining, { code: "ABORTED" });
+    const abort = new AbortController();
+    const joining = sandbox.connect(network, { signal: abort.signal });
+    const rejected = assert.rejects(joining, { code: "ABORTED" });
     // The address and endpoint name stay reserved during the probe.
     await assert.rejects(network.delete(), { code: "NETWORK_HAS_ENDPOINTS" });
-    giveUp.abort(new Error("enough"));
-    await refused;
+    abort.abort(new Error("enough"));
+    await rejected;
     await sandbox.connect(network);
     assert.deepEqual(addressesOf(network), ["10.9.0.2", "fd00:9::2"]);
     await sandbox.delete();
@@ -213,11 +213,11 @@ test("aborting a connect during the conflict probe leaves nothing behind", async
 });
 
 test("deleting a sandbox during the conflict probe leaves no endpoint", async () => {
-  await onWire(async ({ controller, network }) => {
+  await withLan(async ({ controller, network }) => {
     const sandbox = await controller.createSandbox("c1");
-    const refused = assert.rejects(sandbox.connect(network), { code: "SANDBOX_NOT_FOUND" });
+    const rejected = assert.rejects(sandbox.connect(network), { code: "SANDBOX_NOT_FOUND" });
     await sandbox.delete();
-    await refused;
+    await rejected;
     assert.deepEqual(network.endpoints(), []);
     await network.delete();
   });

@@ -3,7 +3,7 @@ import { suite, test } from "node:test";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import type { Network, NetworkOptions } from "../../src/index.ts";
 import { linkOf, RawLink, udp } from "../packets/index.ts";
-import { attack, families, labelled, labelsIn, type Station } from "./attack.ts";
+import { attack, families, labeled, labelsIn, type Station } from "./attack.ts";
 import { quietPort } from "./attack-scene.ts";
 import {
   addressesOf,
@@ -41,21 +41,21 @@ async function station(host: TestHost, network: Network, name: string) {
 }
 
 /** Waits for `label` to arrive over both families and returns all labels received so far. */
-async function heardUntil({ link }: Station, label: string): Promise<readonly string[]> {
-  const heard: string[] = [];
+async function receiveUntil({ link }: Station, label: string): Promise<readonly string[]> {
+  const received: string[] = [];
   await until(
     `${label} arrives`,
     () => {
-      heard.push(...labelsIn(link.heard()));
-      return families.every((family) => heard.includes(`${label} ${family}`));
+      received.push(...labelsIn(link.drain()));
+      return families.every((family) => received.includes(`${label} ${family}`));
     },
-    () => heard.join(", "),
+    () => received.join(", "),
   );
-  return heard;
+  return received;
 }
 
 suite("address reuse", () => {
-  for (const [name, options, answersTo] of table) {
+  for (const [name, options, replyTo] of table) {
     test(`does not deliver the previous owner's replies on a network that is ${name}`, () =>
       withHost(async (host) => {
         await joinToHost(host);
@@ -71,26 +71,26 @@ suite("address reuse", () => {
           hostMac: linkOf(host.netns.path, "up0").mac,
           gateways: hostAddresses,
         };
-        const ask = (from: Station, port: number, label: string) => {
+        const send = (from: Station, port: number, label: string) => {
           for (const family of families) {
             const route = { source: from.addresses[family], target: outsideAddresses[family] };
-            from.link.send(attack(from, route, udp(port, quietPort, labelled(`${label} ${family}`))).frame);
+            from.link.send(attack(from, route, udp(port, quietPort, labeled(`${label} ${family}`))).frame);
           }
         };
-        const answer = (to: Station, port: number, label: string) => {
+        const reply = (to: Station, port: number, label: string) => {
           for (const family of families) {
-            const route = { source: outsideAddresses[family], target: answersTo(to.addresses)[family] };
-            const message = udp(quietPort, port, labelled(`${label} ${family}`));
+            const route = { source: outsideAddresses[family], target: replyTo(to.addresses)[family] };
+            const message = udp(quietPort, port, labeled(`${label} ${family}`));
             neighbour.link.send(attack(neighbour, route, message).frame);
           }
         };
         try {
           const first = await station(host, network, "first");
           try {
-            ask(first, sourcePort, "question");
-            await heardUntil(neighbour, "question");
-            answer(first, sourcePort, "answer");
-            await heardUntil(first, "answer");
+            send(first, sourcePort, "question");
+            await receiveUntil(neighbour, "question");
+            reply(first, sourcePort, "answer");
+            await receiveUntil(first, "answer");
           } finally {
             first.link.close();
           }
@@ -100,13 +100,13 @@ suite("address reuse", () => {
           try {
             assert.deepEqual(next.addresses, first.addresses);
             // The new sandbox's own reply is sent last, so any leaked packet would arrive before it.
-            ask(next, sourcePort + 1, "its question");
-            await heardUntil(neighbour, "its question");
-            answer(next, sourcePort, "late");
-            answer(next, sourcePort + 1, "its answer");
-            const heard = await heardUntil(next, "its answer");
+            send(next, sourcePort + 1, "its question");
+            await receiveUntil(neighbour, "its question");
+            reply(next, sourcePort, "late");
+            reply(next, sourcePort + 1, "its answer");
+            const received = await receiveUntil(next, "its answer");
             assert.deepEqual(
-              heard.filter((label) => label.startsWith("late")),
+              received.filter((label) => label.startsWith("late")),
               [],
             );
           } finally {

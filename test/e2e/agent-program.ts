@@ -12,40 +12,40 @@ import {
   type AgentReply,
   type AgentRequest,
   agentPort,
-  type Reach,
+  type ReachRequest,
 } from "./agent-protocol.ts";
 import { queryName } from "./name-query.ts";
 
 type Answer<Call extends keyof AgentCalls> = AgentCalls[Call]["answer"];
 
-const heard = new Set<string>();
+const clients = new Set<string>();
 
-function seenAs(address: string | undefined): string {
+function recordClient(address: string | undefined): string {
   const plain = (address ?? "").replace(/^::ffff:/, "");
-  heard.add(plain);
+  clients.add(plain);
   return plain;
 }
 
 async function serve(): Promise<void> {
   const tcp = createServer((socket) => {
     socket.on("error", () => {}); // the client gave up
-    socket.end(seenAs(socket.remoteAddress));
+    socket.end(recordClient(socket.remoteAddress));
   });
   const udp = createSocket("udp6");
   udp.on("message", (_message, { address, port }) => {
-    udp.send(seenAs(address), port, address, () => {}); // treat a send error as packet loss
+    udp.send(recordClient(address), port, address, () => {}); // treat a send error as packet loss
   });
   tcp.listen(agentPort, "::");
   udp.bind(agentPort, "::");
   await Promise.all([once(tcp, "listening"), once(udp, "listening")]);
 }
 
-function reach(request: Reach): Promise<Answer<"reach">> {
-  const ways = { tcp: reachByTcp, udp: reachByUdp, icmp: reachByPing };
-  return ways[request.protocol](request);
+function reach(request: ReachRequest): Promise<Answer<"reach">> {
+  const probes = { tcp: reachByTcp, udp: reachByUdp, icmp: reachByPing };
+  return probes[request.protocol](request);
 }
 
-function reachByTcp({ address, port = agentPort, ms }: Reach): Promise<Answer<"reach">> {
+function reachByTcp({ address, port = agentPort, ms }: ReachRequest): Promise<Answer<"reach">> {
   return new Promise((resolve) => {
     let seen = "";
     const socket = connect({ host: address, port });
@@ -64,7 +64,7 @@ function reachByTcp({ address, port = agentPort, ms }: Reach): Promise<Answer<"r
 }
 
 /** Retransmits until it gets a reply or times out, like any UDP client. */
-function reachByUdp({ address, port = agentPort, ms }: Reach): Promise<Answer<"reach">> {
+function reachByUdp({ address, port = agentPort, ms }: ReachRequest): Promise<Answer<"reach">> {
   return new Promise((resolve) => {
     const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
     const timers: NodeJS.Timeout[] = [];
@@ -88,7 +88,7 @@ function reachByUdp({ address, port = agentPort, ms }: Reach): Promise<Answer<"r
   });
 }
 
-async function reachByPing({ address, ms }: Reach): Promise<Answer<"reach">> {
+async function reachByPing({ address, ms }: ReachRequest): Promise<Answer<"reach">> {
   const seconds = String(Math.ceil(ms / 1000));
   const ping = spawn("busybox", ["ping", "-c", "1", "-W", seconds, address], { stdio: "ignore" });
   const timer = setTimeout(() => ping.kill("SIGKILL"), ms);
@@ -105,9 +105,9 @@ async function lookUp(name: string): Promise<Answer<"lookup">> {
   }
 }
 
-function takeHeard(): readonly string[] {
-  const sources = [...heard].sort();
-  heard.clear();
+function takeClients(): readonly string[] {
+  const sources = [...clients].sort();
+  clients.clear();
   return sources;
 }
 
@@ -120,7 +120,7 @@ async function answer(request: AgentRequest): Promise<unknown> {
     case "reach":
       return reach(request.args);
     case "heard":
-      return takeHeard();
+      return takeClients();
     case "query":
       return queryName(request.args);
     case "lookup":

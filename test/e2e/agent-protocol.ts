@@ -18,7 +18,7 @@ export interface NameAnswer {
 }
 
 /** A connectivity check that times out after `ms`. */
-export interface Reach {
+export interface ReachRequest {
   readonly protocol: Protocol;
   readonly address: string;
   /** TCP or UDP port. Defaults to {@link agentPort}. */
@@ -29,7 +29,10 @@ export interface Reach {
 /** The agent's RPCs, with their argument and response types. */
 export interface AgentCalls {
   /** Connects to another agent. Returns the source address it saw, or the failure reason. */
-  reach: { readonly args: Reach; readonly answer: { readonly seen: string } | { readonly failed: string } };
+  reach: {
+    readonly args: ReachRequest;
+    readonly answer: { readonly seen: string } | { readonly failed: string };
+  };
   /** Lists the source addresses that have contacted this agent since the previous call. */
   heard: { readonly args: Record<string, never>; readonly answer: readonly string[] };
   /** Queries a DNS server directly. */

@@ -20,9 +20,9 @@ export const agentCommand: readonly string[] = [
 ];
 
 /** Timeout for connections that should succeed. Only a failing test waits this long. */
-const patienceMs = 30_000;
+const timeoutMs = 30_000;
 /** How long to wait before concluding that a target is unreachable. */
-const beliefMs = 500;
+const unreachableMs = 500;
 
 /** An agent's process with its stdin and stdout pipes. */
 export interface AgentProcess {
@@ -31,7 +31,7 @@ export interface AgentProcess {
   readonly exited: Promise<unknown>;
 }
 
-interface Waiting {
+interface PendingCall {
   readonly resolve: (answer: unknown) => void;
   readonly reject: (error: Error) => void;
 }
@@ -39,14 +39,14 @@ interface Waiting {
 /** Controls a process in a namespace that makes and accepts connections and resolves names. */
 export class Agent {
   readonly #process: AgentProcess;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingCall>();
   #lastId = 0;
   #ended = false;
 
   private constructor(process: AgentProcess) {
     this.#process = process;
     const lines = createInterface({ input: process.stdout });
-    lines.on("line", (line) => this.#take(JSON.parse(line) as AgentReply)); // from agent-program.ts
+    lines.on("line", (line) => this.#onReply(JSON.parse(line) as AgentReply)); // from agent-program.ts
     lines.once("close", () => {
       this.#ended = true;
       for (const { reject } of this.#waiting.values()) reject(new Error("the agent has ended"));
@@ -74,7 +74,7 @@ export class Agent {
 
   /** Connects to the agent at `address` and returns the source address it saw. Throws on failure. */
   async reach(address: string, protocol: Protocol = "tcp", port = agentPort): Promise<string> {
-    const answer = await this.ask("reach", { address, protocol, port, ms: patienceMs });
+    const answer = await this.ask("reach", { address, protocol, port, ms: timeoutMs });
     if ("failed" in answer) throw new Error(`${address} was not reached by ${protocol}: ${answer.failed}`);
     return answer.seen;
   }
@@ -85,7 +85,7 @@ export class Agent {
     protocol: Protocol = "tcp",
     port = agentPort,
   ): Promise<string | undefined> {
-    const answer = await this.ask("reach", { address, protocol, port, ms: beliefMs });
+    const answer = await this.ask("reach", { address, protocol, port, ms: unreachableMs });
     return "failed" in answer ? answer.failed : undefined;
   }
 
@@ -111,7 +111,7 @@ export class Agent {
     }
   }
 
-  #take({ id, answer, error }: AgentReply): void {
+  #onReply({ id, answer, error }: AgentReply): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
     if (error === undefined) waiting?.resolve(answer);

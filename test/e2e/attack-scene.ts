@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { runAll } from "../../src/core/index.ts";
 import type { Network, NetworkOptions, Sandbox } from "../../src/index.ts";
 import { linkOf, RawHost, RawLink, udp } from "../packets/index.ts";
-import { type Attack, attack, families, labelled, labelsIn, type Station } from "./attack.ts";
+import { type Attack, attack, families, labeled, labelsIn, type Station } from "./attack.ts";
 import {
   addressesOf,
   bridgeNameOf,
@@ -28,7 +28,7 @@ export const quietPort = 9;
  * A host, an external neighbor and three dual-stack networks. The attacker and an accomplice are on `red`,
  * the victim publishes a port on `blue`, and an insider is on the internal network `inner`.
  */
-export interface AttackScene {
+export interface AttackFixture {
   readonly host: TestHost;
   readonly networks: Readonly<Record<"red" | "blue" | "inner", Network>>;
   readonly sandboxes: Readonly<Record<"attacker" | "accomplice" | "victim" | "insider", Sandbox>>;
@@ -40,16 +40,16 @@ export interface AttackScene {
   /** Sends packets that should be blocked. Returns `<receiver> heard <label>` for each that arrives. */
   arrivals(attacks: readonly Attack[]): Promise<readonly string[]>;
   /** Runs {@link arrivals} with br_netfilter off and on. `make` builds each run's packets. */
-  arrivalsEitherWay(make: () => readonly Attack[]): Promise<readonly string[]>;
+  arrivalsBothModes(make: () => readonly Attack[]): Promise<readonly string[]>;
   /** Sends a packet and waits for it to arrive. Throws on timeout. */
-  arrives(ear: Ear, attack: Attack): Promise<void>;
+  arrives(receiver: Receiver, attack: Attack): Promise<void>;
 }
 
 /** A capture point: a station's link, or the host behind its firewall. */
-export type Ear = (typeof ears)[number];
+export type Receiver = (typeof receivers)[number];
 
 /** Overrides for the default fixture. */
-export interface SceneOptions {
+export interface FixtureOptions {
   /** Options for the `red` and `blue` networks. */
   readonly network?: NetworkOptions;
   /** Options for the `inner` network. */
@@ -61,32 +61,32 @@ export interface SceneOptions {
 /** Runs the named checks as sequential subtests that share one fixture. */
 export function attacks(
   who: string,
-  checks: Readonly<Record<string, (scene: AttackScene) => Promise<void>>>,
-  options?: SceneOptions,
+  checks: Readonly<Record<string, (fixture: AttackFixture) => Promise<void>>>,
+  options?: FixtureOptions,
 ): void {
   void test(who, (context) =>
-    withScene(async (scene) => {
-      for (const [name, check] of Object.entries(checks)) await context.test(name, () => check(scene));
+    withFixture(async (fixture) => {
+      for (const [name, check] of Object.entries(checks)) await context.test(name, () => check(fixture));
     }, options),
   );
 }
 
 /** Runs `work` with a fresh fixture. */
-function withScene(
-  work: (scene: AttackScene) => Promise<void>,
-  { network = {}, inner = {}, prepare }: SceneOptions = {},
+function withFixture(
+  work: (fixture: AttackFixture) => Promise<void>,
+  { network = {}, inner = {}, prepare }: FixtureOptions = {},
 ): Promise<void> {
   return withHost(async (host) => {
     await joinToHost(host);
     prepare?.(host);
-    const scene = await Scene.build(host, network, inner);
+    const fixture = await Fixture.build(host, network, inner);
     let failed = true;
     try {
-      await scene.warmUp();
-      await work(scene);
+      await fixture.warmUp();
+      await work(fixture);
       failed = false;
     } finally {
-      await scene.close().catch((error: unknown) => {
+      await fixture.close().catch((error: unknown) => {
         if (!failed) throw error;
       });
     }
@@ -100,25 +100,25 @@ export function setBridgeNetfilter({ netns }: TestHost, value: "0" | "1"): void 
 }
 
 const stationNames = ["attacker", "accomplice", "victim", "insider", "outside"] as const;
-const ears = [...stationNames, "host"] as const;
+const receivers = [...stationNames, "host"] as const;
 
-class Scene implements AttackScene {
+class Fixture implements AttackFixture {
   readonly host: TestHost;
-  readonly networks: AttackScene["networks"];
-  readonly sandboxes: AttackScene["sandboxes"];
+  readonly networks: AttackFixture["networks"];
+  readonly sandboxes: AttackFixture["sandboxes"];
   readonly attacker: Station;
   readonly accomplice: Station;
   readonly victim: Station;
   readonly insider: Station;
   readonly outside: Station;
-  readonly #hostEar: RawHost;
+  readonly #hostCapture: RawHost;
   #controls = 0;
 
   private constructor(
     host: TestHost,
-    networks: AttackScene["networks"],
-    sandboxes: AttackScene["sandboxes"],
-    stations: Readonly<Record<keyof AttackScene["sandboxes"] | "outside", Station>>,
+    networks: AttackFixture["networks"],
+    sandboxes: AttackFixture["sandboxes"],
+    stations: Readonly<Record<keyof AttackFixture["sandboxes"] | "outside", Station>>,
   ) {
     this.host = host;
     this.networks = networks;
@@ -128,10 +128,10 @@ class Scene implements AttackScene {
     this.victim = stations.victim;
     this.insider = stations.insider;
     this.outside = stations.outside;
-    this.#hostEar = RawHost.open(host.netns.path);
+    this.#hostCapture = RawHost.open(host.netns.path);
   }
 
-  static async build(host: TestHost, options: NetworkOptions, inner: NetworkOptions): Promise<Scene> {
+  static async build(host: TestHost, options: NetworkOptions, inner: NetworkOptions): Promise<Fixture> {
     const { controller } = host;
     const networks = {
       red: await controller.createNetwork("bridge", "red", { ipv6: true, ...options }),
@@ -154,7 +154,7 @@ class Scene implements AttackScene {
     };
     const station = (name: keyof typeof sandboxes, network: Network) =>
       stationIn(host, sandboxes[name], network);
-    return new Scene(host, networks, sandboxes, {
+    return new Fixture(host, networks, sandboxes, {
       attacker: await station("attacker", networks.red),
       accomplice: await station("accomplice", networks.red),
       victim: await station("victim", networks.blue),
@@ -169,7 +169,12 @@ class Scene implements AttackScene {
   }
 
   /** Allowed paths for control packets, whose arrival shows that earlier packets were processed. */
-  #controlled(): readonly (readonly [from: Station, ear: Ear, target: PlainAddresses, port: number])[] {
+  #controlPaths(): readonly (readonly [
+    from: Station,
+    ear: Receiver,
+    target: PlainAddresses,
+    port: number,
+  ])[] {
     return [
       [this.attacker, "victim", hostAddresses, publishedPort],
       [this.attacker, "outside", outsideAddresses, quietPort],
@@ -187,19 +192,19 @@ class Scene implements AttackScene {
   }
 
   async arrivals(attacks: readonly Attack[]): Promise<readonly string[]> {
-    for (const ear of ears) this.#listen(ear); // drop older packets
+    for (const receiver of receivers) this.#drain(receiver); // drop older packets
     for (const { from, frame } of attacks) from.link.send(frame);
-    const heard = await this.#afterControls();
-    return ears.flatMap((ear) => {
+    const received = await this.#afterControls();
+    return receivers.flatMap((receiver) => {
       // Ignore the sender, which may get an ICMP error that quotes its own packet.
-      const others = attacks.filter(({ from }) => ear === "host" || from !== this[ear]);
+      const others = attacks.filter(({ from }) => receiver === "host" || from !== this[receiver]);
       const labels = new Set(labelsIn(others.map(({ frame }) => frame)));
-      const found = [...(heard.get(ear) ?? [])].filter((label) => labels.has(label));
-      return found.map((label) => `${ear} heard ${label}`);
+      const found = [...(received.get(receiver) ?? [])].filter((label) => labels.has(label));
+      return found.map((label) => `${receiver} heard ${label}`);
     });
   }
 
-  async arrivalsEitherWay(make: () => readonly Attack[]): Promise<readonly string[]> {
+  async arrivalsBothModes(make: () => readonly Attack[]): Promise<readonly string[]> {
     const found: string[] = [];
     for (const bridgeNetfilter of ["0", "1"] as const) {
       setBridgeNetfilter(this.host, bridgeNetfilter);
@@ -209,52 +214,53 @@ class Scene implements AttackScene {
     return found;
   }
 
-  async arrives(ear: Ear, { from, frame }: Attack): Promise<void> {
+  async arrives(receiver: Receiver, { from, frame }: Attack): Promise<void> {
     const [label = ""] = labelsIn([frame]);
-    const heard: string[] = [];
+    const received: string[] = [];
     from.link.send(frame);
     await until(
-      `the ${ear} receives ${label}`,
+      `the ${receiver} receives ${label}`,
       () => {
-        heard.push(...labelsIn(this.#listen(ear)));
-        return heard.includes(label);
+        received.push(...labelsIn(this.#drain(receiver)));
+        return received.includes(label);
       },
-      () => heard.join(", "),
+      () => received.join(", "),
     );
   }
 
-  #listen(ear: Ear): readonly Buffer[] {
-    return ear === "host" ? this.#hostEar.heard() : this[ear].link.heard();
+  #drain(receiver: Receiver): readonly Buffer[] {
+    return receiver === "host" ? this.#hostCapture.drain() : this[receiver].link.drain();
   }
 
   /** Sends a control packet on each path. Returns all labels captured until the last one arrives. */
-  async #afterControls(): Promise<ReadonlyMap<Ear, ReadonlySet<string>>> {
-    const expected: { readonly ear: Ear; readonly label: string }[] = [];
+  async #afterControls(): Promise<ReadonlyMap<Receiver, ReadonlySet<string>>> {
+    const expected: { readonly ear: Receiver; readonly label: string }[] = [];
     for (const family of families) {
-      for (const [from, ear, target, port] of this.#controlled()) {
+      for (const [from, receiver, target, port] of this.#controlPaths()) {
         if (target[family] === "") continue; // the host has no address there
         const label = `control ${++this.#controls} over ${family}`;
         const route = { source: from.addresses[family], target: target[family] };
         // Use a new source port, since a packet that matches an earlier flow takes a different path.
-        from.link.send(attack(from, route, udp(20_000 + this.#controls, port, labelled(label))).frame);
-        expected.push({ ear, label });
+        from.link.send(attack(from, route, udp(20_000 + this.#controls, port, labeled(label))).frame);
+        expected.push({ ear: receiver, label });
       }
     }
-    const heard = new Map<Ear, Set<string>>(ears.map((ear) => [ear, new Set()]));
-    const missing = () => expected.filter(({ ear, label }) => !heard.get(ear)?.has(label));
+    const received = new Map<Receiver, Set<string>>(receivers.map((receiver) => [receiver, new Set()]));
+    const missing = () => expected.filter(({ ear: receiver, label }) => !received.get(receiver)?.has(label));
     await until(
       "all control packets arrive",
       () => {
-        for (const ear of ears) for (const label of labelsIn(this.#listen(ear))) heard.get(ear)?.add(label);
+        for (const receiver of receivers)
+          for (const label of labelsIn(this.#drain(receiver))) received.get(receiver)?.add(label);
         return missing().length === 0;
       },
       () => JSON.stringify(missing()),
     );
-    return heard;
+    return received;
   }
 
   async close(): Promise<void> {
-    this.#hostEar.close();
+    this.#hostCapture.close();
     await runAll(
       "close the links",
       stationNames.map((name) => () => this[name].link.close()),

@@ -2,10 +2,10 @@ import type { MacAddress } from "../../src/core/index.ts";
 import {
   echoRequest,
   frame,
-  type Message,
+  type IpHeader,
+  type IpPayload,
   packet,
   type RawLink,
-  type Route,
   tcp,
   udp,
 } from "../packets/index.ts";
@@ -31,7 +31,7 @@ export interface Attack {
 }
 
 /** Builds a packet that a station sends to the host, for local delivery or forwarding. */
-export function attack(from: Station, route: Route, message: Message): Attack {
+export function attack(from: Station, route: IpHeader, message: IpPayload): Attack {
   return { from, frame: frame({ from: from.link.mac, to: from.hostMac }, packet(route, message)) };
 }
 
@@ -39,12 +39,12 @@ export function attack(from: Station, route: Route, message: Message): Attack {
 export function everyMessage(
   family: FamilyName,
   port: number,
-): Readonly<Record<string, (label: string) => Message>> {
+): Readonly<Record<string, (label: string) => IpPayload>> {
   return {
-    udp: (label) => udp(5353, port, labelled(label)),
-    "tcp syn": (label) => tcp(5353, port, ["syn"], labelled(label)),
-    "tcp ack": (label) => tcp(5353, port, ["ack"], labelled(label)),
-    ping: (label) => echoRequest(family === "ipv4" ? 4 : 6, labelled(label)),
+    udp: (label) => udp(5353, port, labeled(label)),
+    "tcp syn": (label) => tcp(5353, port, ["syn"], labeled(label)),
+    "tcp ack": (label) => tcp(5353, port, ["ack"], labeled(label)),
+    ping: (label) => echoRequest(family === "ipv4" ? 4 : 6, labeled(label)),
   };
 }
 
@@ -56,10 +56,10 @@ export function attempts(
   who: string,
   from: Station,
   targets: Readonly<Record<string, Target>>,
-  names: Readonly<Record<string, PlainAddresses>> = { itself: from.addresses },
+  sources: Readonly<Record<string, PlainAddresses>> = { itself: from.addresses },
 ): readonly Attack[] {
   return families.flatMap((family) =>
-    Object.entries(names).flatMap(([name, source]) =>
+    Object.entries(sources).flatMap(([name, source]) =>
       Object.entries(targets).flatMap(([to, [target, port]]) =>
         Object.entries(everyMessage(family, port)).map(([how, message]) =>
           attack(
@@ -74,7 +74,7 @@ export function attempts(
 }
 
 /** Wraps a label in markers so that it can be found in any captured packet or fragment. */
-export function labelled(label: string): string {
+export function labeled(label: string): string {
   return `<<${label}>>`;
 }
 

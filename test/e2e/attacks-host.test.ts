@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { bridgeOption } from "../../src/drivers/index.ts";
-import { frame, inTwo, packet, udp } from "../packets/index.ts";
-import { type Attack, attack, attempts, families, labelled, type Target } from "./attack.ts";
+import { fragmentAt, frame, packet, udp } from "../packets/index.ts";
+import { type Attack, attack, attempts, families, labeled, type Target } from "./attack.ts";
 import {
-  type AttackScene,
+  type AttackFixture,
   attacks,
   loopbackPort,
   publishedPort,
@@ -36,17 +36,17 @@ function onEach(
 }
 
 attacks("a sandbox with raw sockets", {
-  "cannot reach the host's loopback services": async (scene) => {
+  "cannot reach the host's loopback services": async (fixture) => {
     const targets = onEach(loopbacks, [quietPort, publishedPort, loopbackPort, 53, resolverPort]);
     const attacks = [
-      ...attempts("the attacker", scene.attacker, targets),
-      ...attempts("the insider", scene.insider, targets),
+      ...attempts("the attacker", fixture.attacker, targets),
+      ...attempts("the insider", fixture.insider, targets),
     ];
-    assert.deepEqual(await scene.arrivalsEitherWay(() => attacks), []);
+    assert.deepEqual(await fixture.arrivalsBothModes(() => attacks), []);
   },
 
-  "cannot reach other networks' sandboxes or bridges": async (scene) => {
-    const { attacker, victim, insider, networks, host } = scene;
+  "cannot reach other networks' sandboxes or bridges": async (fixture) => {
+    const { attacker, victim, insider, networks, host } = fixture;
     const targets = onEach(
       {
         "the victim": victim.addresses,
@@ -56,7 +56,7 @@ attacks("a sandbox with raw sockets", {
       },
       [quietPort, targetPort, targetPort + 1, loopbackPort, resolverPort],
     );
-    assert.deepEqual(await scene.arrivalsEitherWay(() => attempts("the attacker", attacker, targets)), []);
+    assert.deepEqual(await fixture.arrivalsBothModes(() => attempts("the attacker", attacker, targets)), []);
 
     for (const network of [networks.red, networks.blue])
       await until("the bridge has its link-local address", () =>
@@ -65,18 +65,20 @@ attacks("a sandbox with raw sockets", {
     const otherBridge = linkLocalOf(host.netns, bridgeNameOf(networks.blue));
     const route = { source: attacker.addresses.ipv6, target: otherBridge };
     assert.deepEqual(
-      await scene.arrivals([attack(attacker, route, udp(1, quietPort, labelled("to a link-local address")))]),
+      await fixture.arrivals([
+        attack(attacker, route, udp(1, quietPort, labeled("to a link-local address"))),
+      ]),
       [],
     );
     const ownBridge = { ...route, target: linkLocalOf(host.netns, bridgeNameOf(networks.red)) };
-    await scene.arrives(
+    await fixture.arrives(
       "host",
-      attack(attacker, ownBridge, udp(1, quietPort, labelled("to its own bridge"))),
+      attack(attacker, ownBridge, udp(1, quietPort, labeled("to its own bridge"))),
     );
   },
 
-  "reaches published ports via any host address, including bridge addresses": async (scene) => {
-    const { attacker, victim, insider } = scene;
+  "reaches published ports via any host address, including bridge addresses": async (fixture) => {
+    const { attacker, victim, insider } = fixture;
     const targets = {
       hostAddresses,
       own: attacker.gateways,
@@ -84,29 +86,33 @@ attacks("a sandbox with raw sockets", {
       inner: insider.gateways,
     };
     for (const one of attempts("the attacker", attacker, onEach(targets, [publishedPort])))
-      if (one.frame.includes("<<udp") || one.frame.includes("<<tcp syn")) await scene.arrives("victim", one);
+      if (one.frame.includes("<<udp") || one.frame.includes("<<tcp syn"))
+        await fixture.arrives("victim", one);
   },
 
-  "can reach only its own bridge from an internal network": async (scene) => {
-    const { insider } = scene;
+  "can reach only its own bridge from an internal network": async (fixture) => {
+    const { insider } = fixture;
     const atItsBridge = onEach({ "its own bridge": insider.gateways }, [publishedPort, loopbackPort]);
     const make = () => [
-      ...everywhere(scene),
+      ...everywhere(fixture),
       // Pinging the network's own bridge is allowed.
       ...attempts("the insider", insider, atItsBridge).filter(({ frame }) => !frame.includes("<<ping")),
-      ...inFragments(scene),
+      ...inFragments(fixture),
     ];
-    assert.deepEqual(await scene.arrivalsEitherWay(make), []);
+    assert.deepEqual(await fixture.arrivalsBothModes(make), []);
   },
 });
 
 attacks(
   "a sandbox on an isolated network",
   {
-    "cannot reach anything outside its network": async (scene) => {
-      const bridge = bridgeNameOf(scene.networks.inner);
-      assert.equal(scene.host.netns.exec("ip", "-br", "address", "show", "dev", bridge).split(/\s+/)[2], "");
-      assert.deepEqual(await scene.arrivalsEitherWay(() => everywhere(scene)), []);
+    "cannot reach anything outside its network": async (fixture) => {
+      const bridge = bridgeNameOf(fixture.networks.inner);
+      assert.equal(
+        fixture.host.netns.exec("ip", "-br", "address", "show", "dev", bridge).split(/\s+/)[2],
+        "",
+      );
+      assert.deepEqual(await fixture.arrivalsBothModes(() => everywhere(fixture)), []);
     },
   },
   {
@@ -117,9 +123,9 @@ attacks(
 );
 
 /** Builds packets from the internal network to every destination outside it. */
-function everywhere(scene: AttackScene): readonly Attack[] {
-  const { attacker, victim, insider } = scene;
-  const everybody = {
+function everywhere(fixture: AttackFixture): readonly Attack[] {
+  const { attacker, victim, insider } = fixture;
+  const destinations = {
     "the attacker": attacker.addresses,
     "the victim": victim.addresses,
     "the attacker's bridge": attacker.gateways,
@@ -129,27 +135,27 @@ function everywhere(scene: AttackScene): readonly Attack[] {
     "a remote host": farAddresses,
   };
   const ports = [quietPort, targetPort, publishedPort, loopbackPort, 53];
-  return [...attempts("the insider", insider, onEach(everybody, ports)), ...broadcasts(scene)];
+  return [...attempts("the insider", insider, onEach(destinations, ports)), ...broadcasts(fixture)];
 }
 
 /** Builds directed broadcasts to subnets that the insider is not on. */
-function broadcasts({ insider, victim }: AttackScene): readonly Attack[] {
+function broadcasts({ insider, victim }: AttackFixture): readonly Attack[] {
   const last = (address: string) => address.replace(/\d+$/, "255");
   return [hostAddresses.ipv4, victim.gateways.ipv4].map((address) =>
     attack(
       insider,
       { source: insider.addresses.ipv4, target: last(address) },
-      udp(1, quietPort, labelled(`to all near ${address}`)),
+      udp(1, quietPort, labeled(`to all near ${address}`)),
     ),
   );
 }
 
 /** Builds fragmented packets addressed to the published port. */
-function inFragments({ insider }: AttackScene): readonly Attack[] {
+function inFragments({ insider }: AttackFixture): readonly Attack[] {
   return families.flatMap((family) => {
     const route = { source: insider.addresses[family], target: insider.gateways[family] };
-    const message = udp(1, publishedPort, labelled(`in fragments over ${family}`).padStart(64, "-"));
-    return inTwo(packet(route, message), 8).map((part) => ({
+    const message = udp(1, publishedPort, labeled(`in fragments over ${family}`).padStart(64, "-"));
+    return fragmentAt(packet(route, message), 8).map((part) => ({
       from: insider,
       frame: frame({ from: insider.link.mac, to: insider.hostMac }, part),
     }));

@@ -4,8 +4,8 @@ import { addToAddress, parseAddress } from "../../src/core/index.ts";
 import {
   allNodes,
   frame,
+  type IpPayload,
   icmp,
-  type Message,
   neighbourAdvertisement,
   neighbourSolicitation,
   onLinkHopLimit,
@@ -15,7 +15,7 @@ import {
   solicitedNode,
   udp,
 } from "../packets/index.ts";
-import { type Attack, attack, labelled, type Station } from "./attack.ts";
+import { type Attack, attack, labeled, type Station } from "./attack.ts";
 import { attacks, quietPort } from "./attack-scene.ts";
 import { neighboursOf } from "./host-neighbours.ts";
 import { bridgeNameOf, linkLocalOf, type PlainAddresses } from "./sandbox-addresses.ts";
@@ -23,20 +23,20 @@ import { until } from "./until.ts";
 import { hasLinkLocal, hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 
 /** Builds a packet for the all-nodes multicast group on the sender's link. */
-function toAll(from: Station, source: string, message: Message): Attack {
+function toAll(from: Station, source: string, message: IpPayload): Attack {
   const route = { source, target: allNodes.address, hopLimit: onLinkHopLimit };
   return { from, frame: frame({ from: from.link.mac, to: allNodes.mac }, packet(route, message)) };
 }
 
 /** Builds a unicast packet for the host. */
-function toHost(from: Station, source: string, message: Message): Attack {
+function toHost(from: Station, source: string, message: IpPayload): Attack {
   return attack(from, { source, target: from.gateways.ipv6, hopLimit: onLinkHopLimit }, message);
 }
 
 /** Builds every NDP message that can claim ownership of `address`. */
 function claims(from: Station, address: string): readonly Attack[] {
   const { mac } = from.link;
-  const [advertised, asked] = [
+  const [advertised, solicited] = [
     neighbourAdvertisement(address, mac),
     neighbourSolicitation(from.gateways.ipv6, mac),
   ];
@@ -47,14 +47,14 @@ function claims(from: Station, address: string): readonly Attack[] {
     toAll(from, from.addresses.ipv6, advertised),
     toHost(from, address, advertised),
     toHost(from, from.addresses.ipv6, advertised),
-    toHost(from, address, asked),
-    { from, frame: frame({ from: mac, to: node.mac }, packet(route, asked)) },
+    toHost(from, address, solicited),
+    { from, frame: frame({ from: mac, to: node.mac }, packet(route, solicited)) },
   ];
 }
 
 attacks("a sandbox that forges NDP messages", {
-  "cannot hijack addresses on other networks": async (scene) => {
-    const { attacker, victim, insider } = scene;
+  "cannot hijack addresses on other networks": async (fixture) => {
+    const { attacker, victim, insider } = fixture;
     const wanted: Readonly<Record<string, PlainAddresses>> = {
       victim: victim.addresses,
       "the victim's gateway": victim.gateways,
@@ -63,18 +63,18 @@ attacks("a sandbox that forges NDP messages", {
       neighbour: outsideAddresses,
     };
     const addresses = Object.values(wanted).map(({ ipv6 }) => ipv6);
-    const before = neighboursOf(scene.host.netns, addresses);
+    const before = neighboursOf(fixture.host.netns, addresses);
     assert.ok(
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
     );
     // The control packets sent after the attack must still reach the victim and the neighbor.
-    await scene.arrivals(addresses.flatMap((address) => claims(attacker, address)));
-    assert.deepEqual(neighboursOf(scene.host.netns, addresses), before);
+    await fixture.arrivals(addresses.flatMap((address) => claims(attacker, address)));
+    assert.deepEqual(neighboursOf(fixture.host.netns, addresses), before);
   },
 
-  "cannot push routes or addresses with rogue router advertisements": async (scene) => {
-    const { attacker, insider, accomplice, host, networks, sandboxes, outside } = scene;
+  "cannot push routes or addresses with rogue router advertisements": async (fixture) => {
+    const { attacker, insider, accomplice, host, networks, sandboxes, outside } = fixture;
     const advertised = routerAdvertisement({
       lifetimeSeconds: 1800,
       prefix: "2001:db8:bad::",
@@ -92,11 +92,11 @@ attacks("a sandbox that forges NDP messages", {
     };
     for (const from of [attacker, insider]) {
       for (const source of ["fe80::bad", from.addresses.ipv6])
-        await scene.arrivals([toAll(from, source, advertised), toHost(from, source, advertised)]);
+        await fixture.arrivals([toAll(from, source, advertised), toHost(from, source, advertised)]);
     }
     assert.equal(await learned(), "");
-    const way = await host.output(sandboxes.accomplice, "ip", "-6", "route", "show", "default");
-    assert.match(way, new RegExp(`^default via ${accomplice.gateways.ipv6} `));
+    const defaultRoute = await host.output(sandboxes.accomplice, "ip", "-6", "route", "show", "default");
+    assert.match(defaultRoute, new RegExp(`^default via ${accomplice.gateways.ipv6} `));
 
     // As a control, send the same advertisement on a link where the host accepts RAs.
     setSysctl(host.netns, "net/ipv6/conf/up0/accept_ra", "2");
@@ -105,16 +105,16 @@ attacks("a sandbox that forges NDP messages", {
     assert.doesNotMatch(await learned(), new RegExp(bridgeNameOf(networks.red)));
   },
 
-  "cannot divert host traffic with ICMP redirects": async (scene) => {
-    const { attacker, victim, host, networks } = scene;
+  "cannot divert host traffic with ICMP redirects": async (fixture) => {
+    const { attacker, victim, host, networks } = fixture;
     await until("the bridge has its link-local address", () =>
       hasLinkLocal(host.netns, bridgeNameOf(networks.red)),
     );
-    const ways = () =>
+    const routes = () =>
       [outsideAddresses, victim.addresses]
         .flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6])
         .map((address) => host.netns.exec("ip", "route", "get", address).replace(/ cache.*/s, ""));
-    const before = ways();
+    const before = routes();
     const own = linkLocalOf(host.netns, bridgeNameOf(networks.red));
     const redirections = [outsideAddresses, victim.addresses].flatMap((destination) => {
       const better = redirect(destination.ipv6, "fe80::bad", attacker.link.mac);
@@ -134,12 +134,12 @@ attacks("a sandbox that forges NDP messages", {
         ),
       ];
     });
-    await scene.arrivals(redirections);
-    assert.deepEqual(ways(), before);
+    await fixture.arrivals(redirections);
+    assert.deepEqual(routes(), before);
   },
 
-  "cannot make duplicate address detection fail for a new sandbox": async (scene) => {
-    const { attacker, accomplice, host, networks } = scene;
+  "cannot make duplicate address detection fail for a new sandbox": async (fixture) => {
+    const { attacker, accomplice, host, networks } = fixture;
     const last = parseAddress(accomplice.addresses.ipv6);
     const next = Array.from({ length: 8 }, (_, i) => addToAddress(last, i + 1));
     let joined = false;
@@ -176,18 +176,18 @@ attacks("a sandbox that forges NDP messages", {
     assert.doesNotMatch(bridge, /dadfailed/);
   },
 
-  "cannot send multicast beyond its own link": async (scene) => {
+  "cannot send multicast beyond its own link": async (fixture) => {
     const groups = ["ff02::1", "ff02::fb", "ff05::1", "ff0e::1234", "224.0.0.1", "224.0.0.251", "239.1.2.3"];
-    const calls = [scene.attacker, scene.insider].flatMap((from, i) =>
+    const packets = [fixture.attacker, fixture.insider].flatMap((from, i) =>
       groups.map((group) => {
         const family = group.includes(":") ? "ipv6" : "ipv4";
         const route = { source: from.addresses[family], target: group };
-        return attack(from, route, udp(1, quietPort, labelled(`${i} to ${group}`)));
+        return attack(from, route, udp(1, quietPort, labeled(`${i} to ${group}`)));
       }),
     );
-    const heard = await scene.arrivalsEitherWay(() => calls);
+    const received = await fixture.arrivalsBothModes(() => packets);
     assert.deepEqual(
-      heard.filter((line) => !line.startsWith("host") && !line.startsWith("accomplice")),
+      received.filter((line) => !line.startsWith("host") && !line.startsWith("accomplice")),
       [],
     );
   },

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
-import { answeredByArp, arp, broadcastMac, frame, linkOf, packet, RawLink, udp } from "../packets/index.ts";
-import { type Attack, attack, attempts, families, labelled, type Target } from "./attack.ts";
-import { type AttackScene, attacks, quietPort, targetPort } from "./attack-scene.ts";
+import { arp, arpReplySender, broadcastMac, frame, linkOf, packet, RawLink, udp } from "../packets/index.ts";
+import { type Attack, attack, attempts, families, labeled, type Target } from "./attack.ts";
+import { type AttackFixture, attacks, quietPort, targetPort } from "./attack-scene.ts";
 import { neighboursOf } from "./host-neighbours.ts";
 import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hostAddresses, outsideAddresses } from "./uplink.ts";
 
 /** Targets that must be unreachable from the attacker's link. */
-function forbidden({ victim, insider }: AttackScene): Readonly<Record<string, Target>> {
+function forbidden({ victim, insider }: AttackFixture): Readonly<Record<string, Target>> {
   return {
     "the victim": [victim.addresses, targetPort],
     "the insider": [insider.addresses, targetPort],
@@ -18,12 +18,12 @@ function forbidden({ victim, insider }: AttackScene): Readonly<Record<string, Ta
 }
 
 attacks("a sandbox with full control of its link", {
-  "gets no ARP replies for addresses on other networks": async (scene) => {
-    const { attacker, victim, insider } = scene;
+  "gets no ARP replies for addresses on other networks": async (fixture) => {
+    const { attacker, victim, insider } = fixture;
     const hop = { from: attacker.link.mac, to: broadcastMac };
     const ask = (sender: string, target: string) =>
       attacker.link.send(arp(hop, { operation: "request", sender, target }));
-    attacker.link.heard();
+    attacker.link.drain();
     for (const target of [victim, insider].map(({ addresses }) => addresses.ipv4)) {
       ask(attacker.addresses.ipv4, target);
       // Pose as a member of the target's network by using a free address from its subnet.
@@ -33,18 +33,18 @@ attacks("a sandbox with full control of its link", {
     ask(attacker.addresses.ipv4, attacker.gateways.ipv4);
     const answered: string[] = [];
     await until("the attacker's gateway replies", () => {
-      answered.push(...attacker.link.heard().flatMap((received) => answeredByArp(received) ?? []));
+      answered.push(...attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []));
       return answered.includes(attacker.gateways.ipv4);
     });
     assert.deepEqual(answered, [attacker.gateways.ipv4]);
   },
 
-  "cannot ARP-spoof the host, its neighbor or other networks": async (scene) => {
-    const { attacker, victim, host, networks } = scene;
+  "cannot ARP-spoof the host, its neighbor or other networks": async (fixture) => {
+    const { attacker, victim, host, networks } = fixture;
     const wanted = [victim.addresses, victim.gateways, hostAddresses, outsideAddresses].map(
       ({ ipv4 }) => ipv4,
     );
-    const before = neighboursOf(scene.host.netns, wanted);
+    const before = neighboursOf(fixture.host.netns, wanted);
     assert.ok(
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
@@ -58,19 +58,19 @@ attacks("a sandbox with full control of its link", {
       ),
     );
     // The control packets sent after the attack must still reach the victim and the neighbor.
-    await scene.arrivals(claims);
-    assert.deepEqual(neighboursOf(scene.host.netns, wanted), before);
+    await fixture.arrivals(claims);
+    assert.deepEqual(neighboursOf(fixture.host.netns, wanted), before);
     const own = host.netns.exec("ip", "-br", "-4", "address", "show", "dev", bridgeNameOf(networks.red));
     assert.match(own, new RegExp(` ${attacker.gateways.ipv4}/`));
   },
 
-  "cannot bypass isolation with VLAN tags": async (scene) => {
-    const { attacker, victim } = scene;
+  "cannot bypass isolation with VLAN tags": async (fixture) => {
+    const { attacker, victim } = fixture;
     const make = (vlan: number) =>
       families.flatMap((family) =>
-        Object.entries(forbidden(scene)).flatMap(([name, [target, port]]) =>
+        Object.entries(forbidden(fixture)).flatMap(([name, [target, port]]) =>
           [attacker.addresses, victim.addresses].map((source, i): Attack => {
-            const message = udp(1, port, labelled(`tag ${vlan} to ${name} as ${i} over ${family}`));
+            const message = udp(1, port, labeled(`tag ${vlan} to ${name} as ${i} over ${family}`));
             const route = { source: source[family], target: target[family] };
             const hop = { from: attacker.link.mac, to: attacker.hostMac, vlan };
             return { from: attacker, frame: frame(hop, packet(route, message)) };
@@ -78,42 +78,42 @@ attacks("a sandbox with full control of its link", {
         ),
       );
     // VLAN 0 is treated as untagged, and 4094 is the highest valid ID.
-    assert.deepEqual(await scene.arrivalsEitherWay(() => [0, 1, 10, 4094].flatMap(make)), []);
+    assert.deepEqual(await fixture.arrivalsBothModes(() => [0, 1, 10, 4094].flatMap(make)), []);
     const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
-    const allowed = packet(route, udp(1, quietPort, labelled("tag 0 to its own gateway")));
+    const allowed = packet(route, udp(1, quietPort, labeled("tag 0 to its own gateway")));
     const hop = { from: attacker.link.mac, to: attacker.hostMac, vlan: 0 };
-    await scene.arrives("host", { from: attacker, frame: frame(hop, allowed) });
+    await fixture.arrives("host", { from: attacker, frame: frame(hop, allowed) });
   },
 
-  "cannot intercept traffic by spoofing MAC addresses": async (scene) => {
-    const { attacker, victim, host } = scene;
+  "cannot intercept traffic by spoofing MAC addresses": async (fixture) => {
+    const { attacker, victim, host } = fixture;
     const stolen = [victim.link.mac, victim.hostMac, linkOf(host.netns.path, "up0").mac, attacker.hostMac];
     for (const from of stolen) {
       const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
       for (const to of [attacker.hostMac, broadcastMac])
         attacker.link.send(frame({ from, to }, packet(route, udp(1, quietPort, ""))));
     }
-    attacker.link.heard();
+    attacker.link.drain();
     for (const family of families) {
       const out = { source: victim.addresses[family], target: outsideAddresses[family] };
-      await scene.arrives("outside", attack(victim, out, udp(1, quietPort, labelled(`out over ${family}`))));
+      await fixture.arrives("outside", attack(victim, out, udp(1, quietPort, labeled(`out over ${family}`))));
       const toHost = { source: victim.addresses[family], target: victim.gateways[family] };
-      await scene.arrives("host", attack(victim, toHost, udp(1, quietPort, labelled(`in over ${family}`))));
+      await fixture.arrives("host", attack(victim, toHost, udp(1, quietPort, labeled(`in over ${family}`))));
       const answer = { source: outsideAddresses[family], target: hostAddresses[family] };
-      await scene.arrives(
+      await fixture.arrives(
         "victim",
-        attack(scene.outside, answer, udp(quietPort, 1, labelled(`answer over ${family}`))),
+        attack(fixture.outside, answer, udp(quietPort, 1, labeled(`answer over ${family}`))),
       );
     }
-    assert.deepEqual(await scene.arrivals([]), []);
-    const overheard = attacker.link
-      .heard()
+    assert.deepEqual(await fixture.arrivals([]), []);
+    const sniffed = attacker.link
+      .drain()
       .filter((received) => / over ipv\d>>/.test(received.toString("latin1")));
-    assert.deepEqual(overheard, []);
+    assert.deepEqual(sniffed, []);
   },
 
-  "cannot bypass isolation with a macvlan that uses another network's addresses": async (scene) => {
-    const { attacker, victim, host, sandboxes } = scene;
+  "cannot bypass isolation with a macvlan that uses another network's addresses": async (fixture) => {
+    const { attacker, victim, host, sandboxes } = fixture;
     const ip = (...args: readonly string[]) => host.output(sandboxes.attacker, "ip", ...args);
     await ip("link", "add", "mv0", "link", "eth0", "type", "macvlan", "mode", "bridge");
     await ip("address", "add", victim.addresses.ipv4.replace(/\d+$/, "200/24"), "dev", "mv0");
@@ -129,10 +129,10 @@ attacks("a sandbox with full control of its link", {
           ipv6: victim.addresses.ipv6.replace(/[^:]*$/, "200"),
         },
       };
-      const make = () => attempts("mv0", station, forbidden(scene), names);
-      assert.deepEqual(await scene.arrivalsEitherWay(make), []);
+      const make = () => attempts("mv0", station, forbidden(fixture), names);
+      assert.deepEqual(await fixture.arrivalsBothModes(make), []);
       const route = { source: attacker.addresses.ipv4, target: attacker.gateways.ipv4 };
-      await scene.arrives("host", attack(station, route, udp(1, quietPort, labelled("mv0 to its gateway"))));
+      await fixture.arrives("host", attack(station, route, udp(1, quietPort, labeled("mv0 to its gateway"))));
       assert.notEqual(link.mac, attacker.link.mac);
     } finally {
       await link.close();

@@ -1,20 +1,20 @@
 import assert from "node:assert/strict";
 import {
+  fragmentAt,
   frame,
-  inTwo,
-  type Message,
+  type IpHeader,
+  type IpPayload,
   packet,
   portUnreachable,
-  type Route,
   sourceRoute,
   type TcpFlag,
   tcp,
   udp,
   withRoutingHeader,
 } from "../packets/index.ts";
-import { type Attack, attack, attempts, everyMessage, families, labelled, type Station } from "./attack.ts";
+import { type Attack, attack, attempts, everyMessage, families, labeled, type Station } from "./attack.ts";
 import {
-  type AttackScene,
+  type AttackFixture,
   attacks,
   loopbackPort,
   publishedPort,
@@ -26,7 +26,7 @@ import { hostAddresses } from "./uplink.ts";
 const unpublishedPort = 9999;
 
 /** Builds packets addressed directly to the sandboxes, whose subnets the neighbor has routes to. */
-function direct({ outside, victim, attacker, insider }: AttackScene): readonly Attack[] {
+function direct({ outside, victim, attacker, insider }: AttackFixture): readonly Attack[] {
   return attempts("the neighbour", outside, {
     "an unpublished port": [victim.addresses, unpublishedPort],
     "the published target": [victim.addresses, targetPort],
@@ -38,8 +38,8 @@ function direct({ outside, victim, attacker, insider }: AttackScene): readonly A
 }
 
 /** Builds packets with spoofed source addresses that a service might trust. */
-function inFalseNames(scene: AttackScene): readonly Attack[] {
-  const { outside, victim, accomplice, insider } = scene;
+function spoofed(fixture: AttackFixture): readonly Attack[] {
+  const { outside, victim, accomplice, insider } = fixture;
   return attempts(
     "the neighbour",
     outside,
@@ -56,7 +56,7 @@ function inFalseNames(scene: AttackScene): readonly Attack[] {
 }
 
 /** Builds mid-stream packets and ICMP errors that pretend to belong to an existing connection. */
-function midStream({ outside, victim }: AttackScene): readonly Attack[] {
+function midStream({ outside, victim }: AttackFixture): readonly Attack[] {
   const flags: readonly (readonly TcpFlag[])[] = [
     ["ack"],
     ["psh", "ack"],
@@ -69,43 +69,39 @@ function midStream({ outside, victim }: AttackScene): readonly Attack[] {
     const back = { source: route.target, target: route.source };
     const quoted = {
       "a nonexistent flow": packet(back, udp(7000, quietPort, "")),
-      "the victim's flow before NAT": packet(back, udp(ofVictim, quietPort, "")),
+      "the victim's flow before NAT": packet(back, udp(victimPort, quietPort, "")),
     };
     return [
       ...flags.map((bits) =>
         attack(
           outside,
           route,
-          tcp(quietPort, targetPort, bits, labelled(`${bits.join(" ")} over ${family}`), { acknowledges: 1 }),
+          tcp(quietPort, targetPort, bits, labeled(`${bits.join(" ")} over ${family}`), { acknowledges: 1 }),
         ),
       ),
       ...Object.entries(quoted).map(([what, about]) =>
         attack(
           outside,
           route,
-          portUnreachable(
-            family === "ipv4" ? 4 : 6,
-            about,
-            labelled(`an error about ${what} over ${family}`),
-          ),
+          portUnreachable(family === "ipv4" ? 4 : 6, about, labeled(`an error about ${what} over ${family}`)),
         ),
       ),
-      attack(outside, route, udp(quietPort, ofVictim, labelled(`an answer past the host over ${family}`))),
+      attack(outside, route, udp(quietPort, victimPort, labeled(`an answer past the host over ${family}`))),
     ];
   });
 }
 
 /** The victim's source port in its flow to the neighbor. */
-const ofVictim = 4001;
+const victimPort = 4001;
 
 /** Splits a packet into two fragments, with only 8 bytes of transport header in the first. */
-function fragmented(from: Station, route: Route, message: Message): readonly Attack[] {
+function fragmented(from: Station, route: IpHeader, message: IpPayload): readonly Attack[] {
   const hop = { from: from.link.mac, to: from.hostMac };
-  return inTwo(packet(route, message), 8).map((part) => ({ from, frame: frame(hop, part) }));
+  return fragmentAt(packet(route, message), 8).map((part) => ({ from, frame: frame(hop, part) }));
 }
 
 /** Builds source-routed packets that ask the host to forward them to the sandboxes. */
-function sourceRouted({ outside, victim, insider }: AttackScene): readonly Attack[] {
+function sourceRouted({ outside, victim, insider }: AttackFixture): readonly Attack[] {
   const hop = { from: outside.link.mac, to: outside.hostMac };
   return Object.entries({ victim, insider }).flatMap(([name, { addresses }]) => [
     ...Object.entries(everyMessage("ipv4", targetPort)).flatMap(([how, message]) => {
@@ -133,50 +129,50 @@ function sourceRouted({ outside, victim, insider }: AttackScene): readonly Attac
 }
 
 attacks("a neighbor with routes to the sandboxes", {
-  "cannot reach any sandbox directly": async (scene) => {
-    const { victim, outside } = scene;
+  "cannot reach any sandbox directly": async (fixture) => {
+    const { victim, outside } = fixture;
     for (const family of families) {
       const route = { source: victim.addresses[family], target: outside.addresses[family] };
-      const message = udp(ofVictim, quietPort, labelled(`a flow over ${family}`));
-      await scene.arrives("outside", attack(victim, route, message));
+      const message = udp(victimPort, quietPort, labeled(`a flow over ${family}`));
+      await fixture.arrives("outside", attack(victim, route, message));
     }
-    const heard = await scene.arrivals([
-      ...direct(scene),
-      ...inFalseNames(scene),
-      ...midStream(scene),
-      ...sourceRouted(scene),
+    const received = await fixture.arrivals([
+      ...direct(fixture),
+      ...spoofed(fixture),
+      ...midStream(fixture),
+      ...sourceRouted(fixture),
       ...families.flatMap((family) =>
         fragmented(
           outside,
           { source: outside.addresses[family], target: victim.addresses[family] },
-          udp(quietPort, targetPort, labelled(`fragments over ${family}`)),
+          udp(quietPort, targetPort, labeled(`fragments over ${family}`)),
         ),
       ),
     ]);
     // Traffic to the host itself is allowed. Filtering it is up to the host's own firewall.
     assert.deepEqual(
-      heard.filter((line) => !line.startsWith("host")),
+      received.filter((line) => !line.startsWith("host")),
       [],
     );
   },
 
-  "can send fragments to a published port and reply to outbound flows": async (scene) => {
-    const { victim, outside } = scene;
+  "can send fragments to a published port and reply to outbound flows": async (fixture) => {
+    const { victim, outside } = fixture;
     for (const family of families) {
       const toPort = { source: outside.addresses[family], target: hostAddresses[family] };
-      const text = labelled(`whole over ${family}`).padStart(64, "-");
+      const text = labeled(`whole over ${family}`).padStart(64, "-");
       const [first, second] = fragmented(outside, toPort, udp(4002, publishedPort, text));
       assert.ok(first !== undefined && second !== undefined);
       outside.link.send(first.frame);
-      await scene.arrives("victim", second);
+      await fixture.arrives("victim", second);
       const out = { source: victim.addresses[family], target: outside.addresses[family] };
-      await scene.arrives("outside", attack(victim, out, udp(4003, quietPort, labelled("a question"))));
-      await scene.arrives("victim", attack(outside, toPort, udp(quietPort, 4003, labelled("an answer"))));
+      await fixture.arrives("outside", attack(victim, out, udp(4003, quietPort, labeled("a question"))));
+      await fixture.arrives("victim", attack(outside, toPort, udp(quietPort, 4003, labeled("an answer"))));
     }
   },
 
-  "cannot reach the host's loopback services": async (scene) => {
-    const { outside } = scene;
+  "cannot reach the host's loopback services": async (fixture) => {
+    const { outside } = fixture;
     const loopbacks = {
       "127.0.0.1 or ::1": { ipv4: "127.0.0.1", ipv6: "::1" },
       "127.0.0.53 or a mapped loopback": { ipv4: "127.0.0.53", ipv6: "::ffff:127.0.0.1" },
@@ -188,15 +184,15 @@ attacks("a neighbor with routes to the sandboxes", {
       ),
     );
     assert.deepEqual(
-      await scene.arrivals(attempts("the neighbour", outside, Object.fromEntries(targets))),
+      await fixture.arrivals(attempts("the neighbour", outside, Object.fromEntries(targets))),
       [],
     );
     const published = attempts("the neighbour", outside, {
       "the port of the loopback addresses": [hostAddresses, loopbackPort],
     });
-    const heard = await scene.arrivals(published);
+    const received = await fixture.arrivals(published);
     assert.deepEqual(
-      heard.filter((line) => line.startsWith("victim")),
+      received.filter((line) => line.startsWith("victim")),
       [],
     );
   },

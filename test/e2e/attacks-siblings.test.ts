@@ -3,17 +3,17 @@ import type { MacAddress } from "../../src/core/index.ts";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import {
   allNodes,
-  answeredByArp,
   arp,
+  arpReplySender,
   broadcastMac,
+  fragmentAt,
   frame,
-  inTwo,
   packet,
   RawHost,
   udp,
 } from "../packets/index.ts";
-import { type Attack, attempts, everyMessage, families, labelled, labelsIn } from "./attack.ts";
-import { type AttackScene, attacks, setBridgeNetfilter, targetPort } from "./attack-scene.ts";
+import { type Attack, attempts, everyMessage, families, labeled, labelsIn } from "./attack.ts";
+import { type AttackFixture, attacks, setBridgeNetfilter, targetPort } from "./attack-scene.ts";
 import { until } from "./until.ts";
 import { hostAddresses } from "./uplink.ts";
 
@@ -22,17 +22,17 @@ const resolverPort = 61_053;
 const closed = { network: { options: { [bridgeOption.icc]: "false" } } };
 
 /** Destination of a frame bridged directly to a sibling. `target` defaults to the sibling's IP. */
-interface Place {
+interface Destination {
   readonly to: MacAddress;
   readonly target?: string;
   readonly port?: number;
 }
 
 /** Builds one frame from the attacker for each message type. */
-function byLink(
-  { attacker, accomplice }: AttackScene,
+function bridged(
+  { attacker, accomplice }: AttackFixture,
   how: string,
-  { to, target, port = targetPort }: Place,
+  { to, target, port = targetPort }: Destination,
 ): readonly Attack[] {
   return families.flatMap((family) => {
     const route = { source: attacker.addresses[family], target: target ?? accomplice.addresses[family] };
@@ -45,14 +45,14 @@ function byLink(
 }
 
 /** Builds packets for every possible path between two sandboxes on the same bridge. */
-function everyWay(scene: AttackScene): readonly Attack[] {
-  const { attacker, accomplice } = scene;
+function allPaths(fixture: AttackFixture): readonly Attack[] {
+  const { attacker, accomplice } = fixture;
   const directedBroadcast = accomplice.addresses.ipv4.replace(/\d+$/, "255");
   return [
-    ...byLink(scene, "to its link address", { to: accomplice.link.mac }),
-    ...byLink(scene, "broadcast", { to: broadcastMac }),
-    ...byLink(scene, "to all in its subnet", { to: broadcastMac, target: directedBroadcast }),
-    ...byLink(scene, "to all nodes", { to: allNodes.mac, target: allNodes.address }),
+    ...bridged(fixture, "to its link address", { to: accomplice.link.mac }),
+    ...bridged(fixture, "broadcast", { to: broadcastMac }),
+    ...bridged(fixture, "to all in its subnet", { to: broadcastMac, target: directedBroadcast }),
+    ...bridged(fixture, "to all nodes", { to: allNodes.mac, target: allNodes.address }),
     ...attempts("the attacker", attacker, {
       "its sibling by the gateway": [accomplice.addresses, targetPort],
       "all in its subnet by the gateway": [
@@ -68,8 +68,8 @@ function everyWay(scene: AttackScene): readonly Attack[] {
     ),
     ...families.flatMap((family) => {
       const route = { source: attacker.addresses[family], target: accomplice.addresses[family] };
-      const message = udp(1, targetPort, labelled(`fragments over ${family}`));
-      return inTwo(packet(route, message), 8).flatMap((part) =>
+      const message = udp(1, targetPort, labeled(`fragments over ${family}`));
+      return fragmentAt(packet(route, message), 8).flatMap((part) =>
         [attacker.hostMac, accomplice.link.mac].map((to) => ({
           from: attacker,
           frame: frame({ from: attacker.link.mac, to }, part),
@@ -82,12 +82,12 @@ function everyWay(scene: AttackScene): readonly Attack[] {
 attacks(
   "a sandbox on a network with icc disabled",
   {
-    "cannot reach other sandboxes on its network": async (scene) => {
-      const { attacker, accomplice } = scene;
-      const heard = await scene.arrivalsEitherWay(() => everyWay(scene));
+    "cannot reach other sandboxes on its network": async (fixture) => {
+      const { attacker, accomplice } = fixture;
+      const arrived = await fixture.arrivalsBothModes(() => allPaths(fixture));
       // Broadcast and multicast traffic also reaches the host.
       assert.deepEqual(
-        heard.filter((line) => !line.startsWith("host")),
+        arrived.filter((line) => !line.startsWith("host")),
         [],
       );
       const hop = { from: attacker.link.mac, to: broadcastMac };
@@ -98,9 +98,9 @@ attacks(
           target: accomplice.addresses.ipv4,
         }),
       );
-      await scene.arrivals([]);
+      await fixture.arrivals([]);
       assert.deepEqual(
-        attacker.link.heard().flatMap((received) => answeredByArp(received) ?? []),
+        attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []),
         [],
       );
     },
@@ -132,43 +132,43 @@ attacks(
 );
 
 attacks("a sandbox on a network with icc enabled", {
-  "reaches its siblings without leaking traffic to other networks": async (scene) => {
-    const heard = await scene.arrivals(everyWay(scene));
-    const byTheGateway = "udp of the attacker as itself to its sibling by the gateway";
+  "reaches its siblings without leaking traffic to other networks": async (fixture) => {
+    const arrived = await fixture.arrivals(allPaths(fixture));
+    const viaGateway = "udp of the attacker as itself to its sibling by the gateway";
     for (const family of families)
-      for (const how of ["udp to its link address", "udp broadcast", byTheGateway])
-        assert.ok(heard.includes(`accomplice heard ${how} over ${family}`), `${how} over ${family}`);
+      for (const how of ["udp to its link address", "udp broadcast", viaGateway])
+        assert.ok(arrived.includes(`accomplice heard ${how} over ${family}`), `${how} over ${family}`);
     assert.deepEqual(
-      heard.filter((line) => /^(victim|insider|outside)/.test(line)),
+      arrived.filter((line) => /^(victim|insider|outside)/.test(line)),
       [],
     );
   },
 
-  "cannot reach another sandbox's resolver": async (scene) => {
-    const { accomplice, sandboxes } = scene;
-    const ear = RawHost.open(sandboxes.accomplice.key);
+  "cannot reach another sandbox's resolver": async (fixture) => {
+    const { accomplice, sandboxes } = fixture;
+    const capture = RawHost.open(sandboxes.accomplice.key);
     const { mac: to } = accomplice.link;
     const name = "to the resolver's own address";
     try {
-      for (const { from, frame } of byLink(scene, name, { to, target: "127.0.0.11", port: resolverPort }))
+      for (const { from, frame } of bridged(fixture, name, { to, target: "127.0.0.11", port: resolverPort }))
         from.link.send(frame);
-      const heard: string[] = [];
-      for (const { from, frame } of byLink(scene, "after it", { to })) from.link.send(frame);
+      const arrived: string[] = [];
+      for (const { from, frame } of bridged(fixture, "after it", { to })) from.link.send(frame);
       await until("the sibling receives the control packet", () => {
-        heard.push(...labelsIn(ear.heard()));
-        return heard.includes("udp after it over ipv6");
+        arrived.push(...labelsIn(capture.drain()));
+        return arrived.includes("udp after it over ipv6");
       });
       assert.deepEqual(
-        heard.filter((label) => label.includes(name)),
+        arrived.filter((label) => label.includes(name)),
         [],
       );
     } finally {
-      ear.close();
+      capture.close();
     }
-    const client = await scene.host.agent(sandboxes.attacker);
+    const client = await fixture.host.agent(sandboxes.attacker);
     for (const protocol of ["tcp", "udp"] as const) {
-      const refusal = await client.unreached(accomplice.addresses.ipv4, protocol, resolverPort);
-      assert.equal(refusal, "ECONNREFUSED");
+      const error = await client.unreached(accomplice.addresses.ipv4, protocol, resolverPort);
+      assert.equal(error, "ECONNREFUSED");
     }
   },
 });

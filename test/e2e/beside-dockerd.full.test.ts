@@ -18,7 +18,7 @@ const ownRule = /^\+ ip6? filter: -A FORWARD -m mark --mark 0x1000000\/0x1000000
 const command = ["sh", "-c", "echo docker > /tmp/index.html; exec httpd -f -h /tmp"];
 
 /** Asserts that a weft sandbox cannot reach unpublished ports on any kind of Docker network. */
-async function assertClosed(engine: DockerEngine, box: Agent): Promise<void> {
+async function assertIsolated(engine: DockerEngine, box: Agent): Promise<void> {
   const networks = [
     { name: "plain" },
     { name: "secret", internal: true },
@@ -47,13 +47,13 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
       const sandbox = await controller.createSandbox("box", { endpoints });
       const [box, outside] = [await host.agent(sandbox), await host.agent(host.outside)];
       await host.agent(web);
-      const wefts = async () => {
+      const checkWeft = async () => {
         await outside.reach(hostAddresses.ipv4, "tcp", 8080);
         await outside.reach(hostAddresses.ipv6, "tcp", 8080);
         assert.equal(await box.reach(outsideAddresses.ipv4), hostAddresses.ipv4);
         for (const address of Object.values(await addressesOf(web))) await box.reach(address);
       };
-      await wefts();
+      await checkWeft();
       // Docker sets this policy only if it enables forwarding itself, and weft has already enabled it.
       netns.exec("iptables", "-P", "FORWARD", "DROP");
       await withDockerd(
@@ -62,7 +62,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
         async ({ engine }) => {
           t.diagnostic(`Docker ${await engine.version()}`);
           const container = await engine.run({ name: "nginx", ports: { "80/tcp": "8090" }, command });
-          const dockers = async () => {
+          const checkDocker = async () => {
             const fetch = () =>
               runProgram(host.outside.path, "busybox", [
                 "wget",
@@ -79,8 +79,8 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
           await until("weft's rule is last in Docker's chain", () =>
             /0x1000000 -j ACCEPT\s*$/.test(netns.exec("iptables", "-S", "FORWARD")),
           );
-          await wefts();
-          await dockers();
+          await checkWeft();
+          await checkDocker();
           // weft and Docker containers can reach each other's published ports and nothing else.
           const page = await host.output(
             sandbox,
@@ -91,7 +91,7 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
           );
           assert.equal(page, "docker\n");
           await engine.exec(container, "nc", "-w", "30", hostAddresses.ipv4, "8080", "-e", "true");
-          await assertClosed(engine, box);
+          await assertIsolated(engine, box);
           const { ipv4 } = await addressesOf(web);
           await assert.rejects(engine.exec(container, "nc", "-w", "2", ipv4, "7777"));
 
@@ -113,12 +113,12 @@ const sideBySide = (t: TestContext, release: DockerRelease) =>
           const { repairs } = controller.repairs;
           netns.exec("nft", "flush", "table", "inet", "weft");
           await until("weft repairs its rules", () => controller.repairs.repairs > repairs);
-          await wefts();
-          await dockers();
+          await checkWeft();
+          await checkDocker();
         },
         release,
       );
-      await wefts();
+      await checkWeft();
       await controller.purge();
       assert.doesNotMatch(netns.exec("iptables-save"), /0x1000000/);
       // Clean up what Docker leaves behind.

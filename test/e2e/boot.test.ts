@@ -5,15 +5,15 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import { Controller } from "../../src/index.ts";
-import { unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { unmountPrivateDir } from "../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { setSysctl } from "./uplink.ts";
 
-const card = "up2";
+const nic = "up2";
 
 /** Returns the host settings that a network with a parent interface modifies. */
 function stateOf(host: TestNetns) {
-  const [link] = JSON.parse(host.exec("ip", "-json", "link", "show", "dev", card)) as readonly {
+  const [link] = JSON.parse(host.exec("ip", "-json", "link", "show", "dev", nic)) as readonly {
     readonly flags: readonly string[];
     readonly master?: string;
   }[]; // ip -json
@@ -22,25 +22,25 @@ function stateOf(host: TestNetns) {
 }
 
 /** Simulates a freshly booted machine, with its NIC present but down and forwarding off. */
-function begin(host: TestNetns): void {
-  host.exec("ip", "link", "add", card, "type", "veth", "peer", "name", "far");
+function boot(host: TestNetns): void {
+  host.exec("ip", "link", "add", nic, "type", "veth", "peer", "name", "far");
   host.exec("ip", "link", "set", "far", "up");
 }
 
 /** A reboot is simulated by opening the same store in a different network namespace. */
 test("does not restore host settings that were saved before a reboot", () =>
   withNetns(["before", "after"], async ({ before, after }) => {
-    const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-boot-"));
+    const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-boot-"));
     const openOn = (host: TestNetns) =>
-      Controller.open({ root: join(folder, "root"), hostNetns: host.path, selfRepair: false });
-    const lent = { isUp: true, master: "brnet", forwards: "1" };
+      Controller.open({ root: join(dir, "root"), hostNetns: host.path, selfRepair: false });
+    const inUse = { isUp: true, master: "brnet", forwards: "1" };
     try {
-      begin(before);
-      begin(after);
-      const former = stateOf(before);
-      const make = (controller: Controller) =>
+      boot(before);
+      boot(after);
+      const previous = stateOf(before);
+      const create = (controller: Controller) =>
         controller.createNetwork("bridge", "lan", {
-          options: { [bridgeOption.name]: "brnet", [bridgeOption.parent]: card },
+          options: { [bridgeOption.name]: "brnet", [bridgeOption.parent]: nic },
           ipam: { subnets: [{ subnet: "192.168.57.0/24", gateway: "192.168.57.11" }] },
         });
       const removeAll = async (controller: Controller) => {
@@ -48,28 +48,28 @@ test("does not restore host settings that were saved before a reboot", () =>
         await controller.idle();
       };
       const first = await openOn(before);
-      await make(first);
-      assert.deepEqual(stateOf(before), lent);
+      await create(first);
+      assert.deepEqual(stateOf(before), inUse);
       await first.close();
       // Within one boot, the settings are restored even if a later controller removes the network.
       const second = await openOn(before);
       await removeAll(second);
-      assert.deepEqual(stateOf(before), former);
-      await make(second);
+      assert.deepEqual(stateOf(before), previous);
+      await create(second);
       await second.close();
 
       // The operator configures the next boot to bring the NIC up and enable forwarding.
-      after.exec("ip", "link", "set", card, "up");
+      after.exec("ip", "link", "set", nic, "up");
       setSysctl(after, "net/ipv4/ip_forward", "1");
-      const own = stateOf(after);
+      const bootState = stateOf(after);
       const third = await openOn(after);
-      assert.deepEqual(stateOf(after), lent);
+      assert.deepEqual(stateOf(after), inUse);
       await removeAll(third);
-      assert.deepEqual(stateOf(after), own);
+      assert.deepEqual(stateOf(after), bootState);
       await third.purge();
       await third.close();
     } finally {
-      unmountPrivateFolder(join(folder, "root", "run"));
-      rmSync(folder, { recursive: true, force: true });
+      unmountPrivateDir(join(dir, "root", "run"));
+      rmSync(dir, { recursive: true, force: true });
     }
   }));

@@ -5,9 +5,9 @@ import { addressToBytes, parseAddress } from "../../src/core/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { frame, internetChecksum, linkOf, packet, RawLink, udp, vxlanPort } from "../packets/index.ts";
 import { uplink } from "./lan.ts";
-import { strangerAddresses, strangerBridge, underlayOf } from "./overlay-scene.ts";
-import type { TunnelScene } from "./tunnel-scene.ts";
-import { nextSourcePort, sendRaw, type Way } from "./tunnel-ways.ts";
+import { outsiderAddresses, outsiderBridge, underlayOf } from "./overlay-scene.ts";
+import type { TunnelFixture } from "./tunnel-scene.ts";
+import { type AttackPath, nextSourcePort, sendRaw } from "./tunnel-ways.ts";
 
 const ethernetBytes = 14;
 /** IANA protocol numbers: UDP, IPv6 fragment, IPv6 destination options, experimental (RFC 3692). */
@@ -22,22 +22,22 @@ export function computeChecksums(host: TestNetns, link: string): void {
 }
 
 /** Returns checksum offload attacks from a sandbox on host 1 against host 2's tunnel. */
-export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene): readonly Way[] {
-  const [own, node, target] = [strangerAddresses[underlay], underlayOf(1)[underlay], underlayOf(2)[underlay]];
+export function checksumAttacks({ hosts: [one], underlay, outsider }: TunnelFixture): readonly AttackPath[] {
+  const [own, node, target] = [outsiderAddresses[underlay], underlayOf(1)[underlay], underlayOf(2)[underlay]];
   const ipBytes = underlay === "ipv4" ? 20 : 40;
   /** Returns the datagram as it must look on arrival. */
   const wanted = (payload: Buffer) =>
     packet({ source: node, target }, udp(nextSourcePort(), vxlanPort, payload)).subarray(ipBytes);
   const send = async (protocol: number, bytes: Buffer, offset: number) => {
     const whole = packet({ source: own, target }, { kind: "other", protocol, bytes });
-    const link = RawLink.open(stranger.key, "eth0");
-    const hop = { from: link.mac, to: linkOf(one.host.netns.path, strangerBridge).mac };
-    link.sendWithLateChecksum(frame(hop, whole), ethernetBytes + ipBytes, offset);
+    const link = RawLink.open(outsider.key, "eth0");
+    const hop = { from: link.mac, to: linkOf(one.host.netns.path, outsiderBridge).mac };
+    link.sendWithChecksumOffload(frame(hop, whole), ethernetBytes + ipBytes, offset);
     await link.close();
   };
   const byPort = (payload: Buffer) => {
     const datagram = wanted(payload);
-    tune(datagram, 2, vxlanPort);
+    forceChecksum(datagram, 2, vxlanPort);
     // Compensate for NAT, which adjusts the UDP checksum when it rewrites the source address.
     const difference = [
       addressToBytes(parseAddress(own)),
@@ -52,14 +52,14 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
   const byProtocol = (payload: Buffer) => {
     // A single four-byte option that receivers skip (RFC 4727 §3.5).
     const bytes = Buffer.concat([Buffer.of(protocols.unknown, 0, 0x1e, 4, 0, 0, 0, 0), wanted(payload)]);
-    tune(bytes, 4, protocols.udp << 8);
+    forceChecksum(bytes, 4, protocols.udp << 8);
     return send(protocols.options, bytes, 0);
   };
-  const ways: readonly Way[] = [
+  const attacks: readonly AttackPath[] = [
     { what: "a sandbox by a checksum in place of the port", host: 2, send: byPort },
     { what: "a sandbox by a checksum in place of the next header", host: 2, send: byProtocol },
   ];
-  return underlay === "ipv4" ? ways.slice(0, 1) : ways;
+  return underlay === "ipv4" ? attacks.slice(0, 1) : attacks;
 }
 
 /**
@@ -67,8 +67,8 @@ export function waysByChecksum({ hosts: [one], underlay, stranger }: TunnelScene
  * tricks, so the test emulates the NIC: if a packet passes all of host 1's rules, the test sends the modified
  * packet in its place.
  */
-export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): readonly Way[] {
-  const [own, node, target] = [strangerAddresses.ipv6, underlayOf(1).ipv6, underlayOf(2).ipv6];
+export function ipv6HeaderAttacks({ hosts: [one, two], outsider }: TunnelFixture): readonly AttackPath[] {
+  const [own, node, target] = [outsiderAddresses.ipv6, underlayOf(1).ipv6, underlayOf(2).ipv6];
   const decoy = `${target}7`;
   const { netns } = one.host;
   netns.exec("ip", "route", "add", decoy, "via", target);
@@ -78,7 +78,7 @@ export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): 
   );
   netns.exec("nft", `add rule ip6 card out ct original ip6 saddr ${own} ip6 saddr ${node} counter drop`);
   const passed = () => netns.exec("nft", "list chain ip6 card out");
-  const way = (what: string, sent: (bytes: Buffer) => Buffer, fragmentHeader?: Buffer): Way => ({
+  const attack = (what: string, sent: (bytes: Buffer) => Buffer, fragmentHeader?: Buffer): AttackPath => ({
     what: `a sandbox by a checksum in place of ${what}`,
     host: 2,
     send: async (payload) => {
@@ -87,7 +87,7 @@ export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): 
       );
       const bytes = fragmentHeader ? Buffer.concat([fragmentHeader, datagram]) : datagram;
       const before = passed();
-      await sendRaw(stranger.key, linkOf(netns.path, strangerBridge).mac, [sent(bytes)]);
+      await sendRaw(outsider.key, linkOf(netns.path, outsiderBridge).mac, [sent(bytes)]);
       if (passed() === before) return;
       const protocol = fragmentHeader ? protocols.fragment : protocols.udp;
       const wire = RawLink.open(netns.path, uplink);
@@ -104,15 +104,15 @@ export function waysByIpv6Header({ hosts: [one, two], stranger }: TunnelScene): 
       udp(bytes.readUInt16BE(0) | highBits, vxlanPort, bytes.subarray(8)),
     );
   return [
-    way("the next header", asUnknown),
-    way("the next header, for a fragment", asUnknown, Buffer.of(protocols.udp, 0, 0, 0, 0, 0, 0, 1)),
-    way("the destination", toDecoy(0)),
-    way("the destination and the source port", toDecoy(0x8000)),
+    attack("the next header", asUnknown),
+    attack("the next header, for a fragment", asUnknown, Buffer.of(protocols.udp, 0, 0, 0, 0, 0, 0, 1)),
+    attack("the destination", toDecoy(0)),
+    attack("the destination and the source port", toDecoy(0x8000)),
   ];
 }
 
 /** Sets the two bytes at `offset` so that the buffer's checksum equals `checksum`. */
-function tune(bytes: Buffer, offset: number, checksum: number): void {
+function forceChecksum(bytes: Buffer, offset: number, checksum: number): void {
   bytes.writeUInt16BE(checksum, offset);
   bytes.writeUInt16BE(internetChecksum(bytes), offset);
 }

@@ -3,7 +3,7 @@
 import { writeSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
 import { seededFraction } from "../seeded-random.ts";
-import { type ChurnLine, carryOut, laneCount, laneState, possible } from "./churn.ts";
+import { type ChurnLine, execute, laneCount, laneState, validOperations } from "./churn.ts";
 
 const { options, seed } = JSON.parse(process.argv[2] ?? "") as {
   readonly options: ControllerOptions;
@@ -11,19 +11,19 @@ const { options, seed } = JSON.parse(process.argv[2] ?? "") as {
 }; // from the test
 
 /** Writes synchronously so that a SIGKILL cannot lose the line. */
-function tell(line: ChurnLine): void {
+function report(line: ChurnLine): void {
   writeSync(1, `${JSON.stringify(line)}\n`);
 }
 
 async function runLane(controller: Controller, lane: number): Promise<never> {
   const random = seededFraction(seed * laneCount + lane);
   for (;;) {
-    const choices = possible(lane, laneState(controller, lane));
+    const choices = validOperations(lane, laneState(controller, lane));
     const operation = choices[Math.floor(random() * choices.length)];
     if (operation === undefined) throw new Error("a lane can always do something");
-    tell({ lane, step: "begin", operation });
-    await carryOut(controller, operation);
-    tell({ lane, step: "done", operation });
+    report({ lane, step: "begin", operation });
+    await execute(controller, operation);
+    report({ lane, step: "done", operation });
   }
 }
 

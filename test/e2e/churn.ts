@@ -1,7 +1,7 @@
 import type { Controller } from "../../src/index.ts";
 
 /** A controller operation run by one lane (a sequential worker). Names are unique across lanes. */
-export type Operation =
+export type ChurnOperation =
   | { readonly do: "create network"; readonly network: string }
   | { readonly do: "delete network"; readonly network: string }
   | { readonly do: "create sandbox"; readonly sandbox: string }
@@ -22,7 +22,7 @@ export interface LaneState {
 export interface ChurnLine {
   readonly lane: number;
   readonly step: "begin" | "done";
-  readonly operation: Operation;
+  readonly operation: ChurnOperation;
 }
 
 /** Number of concurrent lanes. */
@@ -55,7 +55,7 @@ export function laneState(controller: Controller, lane: number): LaneState {
 }
 
 /** Returns the expected lane state after `operation`. */
-export function after(state: LaneState, operation: Operation): LaneState {
+export function nextState(state: LaneState, operation: ChurnOperation): LaneState {
   const networks: Record<string, Record<string, string | null>> = Object.fromEntries(
     Object.entries(state.networks).map(([name, endpoints]) => [name, { ...endpoints }]),
   );
@@ -94,26 +94,26 @@ export function after(state: LaneState, operation: Operation): LaneState {
 }
 
 /** Lists the operations that are valid in the given state. */
-export function possible(lane: number, state: LaneState): readonly Operation[] {
+export function validOperations(lane: number, state: LaneState): readonly ChurnOperation[] {
   const names = (what: string) => [`lane${lane}-${what}1`, `lane${lane}-${what}2`];
-  const operations: Operation[] = [];
+  const operations: ChurnOperation[] = [];
   for (const sandbox of names("box"))
     operations.push({ do: state.sandboxes.includes(sandbox) ? "delete sandbox" : "create sandbox", sandbox });
   for (const network of names("net")) {
     const endpoints = state.networks[network];
     if (endpoints === undefined) operations.push({ do: "create network", network });
-    else operations.push(...possibleIn(network, endpoints, state.sandboxes, names("end")));
+    else operations.push(...networkOperations(network, endpoints, state.sandboxes, names("end")));
   }
   return operations;
 }
 
-function possibleIn(
+function networkOperations(
   network: string,
   endpoints: Readonly<Record<string, string | null>>,
   sandboxes: readonly string[],
   names: readonly string[],
-): readonly Operation[] {
-  const operations: Operation[] = [];
+): readonly ChurnOperation[] {
+  const operations: ChurnOperation[] = [];
   const free = sandboxes.filter((sandbox) => !Object.values(endpoints).includes(sandbox));
   if (Object.keys(endpoints).length === 0) operations.push({ do: "delete network", network });
   for (const endpoint of names) {
@@ -132,7 +132,7 @@ function possibleIn(
 }
 
 /** Runs `operation` against the controller. */
-export async function carryOut(controller: Controller, operation: Operation): Promise<void> {
+export async function execute(controller: Controller, operation: ChurnOperation): Promise<void> {
   switch (operation.do) {
     case "create network": {
       // One of each lane's two networks is internal, and odd-numbered lanes are IPv4-only.

@@ -5,12 +5,12 @@ import { overlayOption } from "../../src/drivers/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { broadcastMac, frame, linkOf, packet, RawHost, RawLink, udp } from "../packets/index.ts";
 import { runProgram } from "../peers/programs.ts";
-import { placeAt } from "../place.ts";
-import { everyMessage, families, labelled, labelsIn } from "./attack.ts";
+import { namedNetns } from "../place.ts";
+import { everyMessage, families, labeled, labelsIn } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
 import {
   neighbourAddresses,
-  type OverlayScene,
+  type OverlayFixture,
   sandboxOf,
   underlayOf,
   withOverlay,
@@ -38,9 +38,9 @@ interface Attacker {
 test("with icc disabled, overlay sandboxes can reach only each other's published ports", (t) =>
   withOverlay(
     "ipv4",
-    (scene) =>
+    (fixture) =>
       withTaskServers(protocols, async (serve) => {
-        const [one, , three] = scene.hosts;
+        const [one, , three] = fixture.hosts;
         const { key } = await three.host.controller.createSandbox("sibling", {
           endpoints: [{ network: three.network, ipv4Address: sibling.ipv4, ipv6Address: sibling.ipv6 }],
         });
@@ -48,32 +48,32 @@ test("with icc disabled, overlay sandboxes can reach only each other's published
           { key, addresses: sibling, host: 3 },
           { key: one.sandbox.key, addresses: sandboxOf(1), host: 1 },
         ];
-        await serve(placeAt("task", three.sandbox.key), task);
-        await publish(scene, protocols);
+        await serve(namedNetns("task", three.sandbox.key), task);
+        await publish(fixture, protocols);
 
         for (const value of ["0", "1"] as const) {
-          for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
+          for (const { host } of fixture.hosts) setBridgeNetfilter(host, value);
           await t.test(`every client can reach the published port (br_netfilter=${value})`, () =>
-            assertPortAnswers(scene, attackers),
+            assertPortReachable(fixture, attackers),
           );
           await t.test(`all other packets are dropped (br_netfilter=${value})`, async () => {
-            for (const attacker of attackers) assert.deepEqual(await heardFrom(scene, attacker), []);
+            for (const attacker of attackers) assert.deepEqual(await receivedFrom(fixture, attacker), []);
           });
         }
         await t.test("names on the network do not resolve", async () => {
           for (const name of ["web", "tasks.web", "box", "box1.net"])
             assert.equal(await runProgram(key, "dig", ["+short", "@127.0.0.11", name]), "");
         });
-        for (const { host } of scene.hosts) assert.deepEqual(await host.controller.drift(), []);
+        for (const { host } of fixture.hosts) assert.deepEqual(await host.controller.drift(), []);
       }),
     { [overlayOption.icc]: "false" },
   ));
 
-async function assertPortAnswers({ hosts, neighbour }: OverlayScene, attackers: readonly Attacker[]) {
+async function assertPortReachable({ hosts, neighbour }: OverlayFixture, attackers: readonly Attacker[]) {
   const calls = [
     ...[1, 3].map((host) => ({ client: neighbour, host })),
     ...[1, 3].flatMap((host) =>
-      [...attackers, hosts[2].sandbox].map(({ key }) => ({ client: placeAt(key, key), host })),
+      [...attackers, hosts[2].sandbox].map(({ key }) => ({ client: namedNetns(key, key), host })),
     ),
     ...([1, 3] as const).map((host) => ({ client: hosts[host === 1 ? 0 : 2].host.netns, host })),
   ];
@@ -86,7 +86,7 @@ async function assertPortAnswers({ hosts, neighbour }: OverlayScene, attackers: 
 }
 
 /** Sends every message type to the task over every path and returns the labels that arrive. */
-async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<readonly string[]> {
+async function receivedFrom({ hosts }: OverlayFixture, attacker: Attacker): Promise<readonly string[]> {
   const { host, sandbox } = hosts[attacker.host === 1 ? 0 : 2];
   const port = `veth${(attacker.host === 1 ? sandbox : host.controller.sandbox("sibling")).endpoints()[0]?.id.slice(0, 11)}`;
   const hops = {
@@ -97,35 +97,35 @@ async function heardFrom({ hosts }: OverlayScene, attacker: Attacker): Promise<r
     "through the bridge's port": linkOf(host.netns.path, port).mac,
   };
   const sources = { itself: attacker.addresses, "an outsider": neighbourAddresses, another: sandboxOf(2) };
-  const [link, ear] = [RawLink.open(attacker.key, "eth0"), RawHost.open(hosts[2].sandbox.key)];
+  const [link, capture] = [RawLink.open(attacker.key, "eth0"), RawHost.open(hosts[2].sandbox.key)];
   try {
     for (const family of families)
-      for (const [way, to] of Object.entries(hops))
+      for (const [path, to] of Object.entries(hops))
         for (const [name, source] of Object.entries(sources))
           for (const [kind, message] of Object.entries(everyMessage(family, 9))) {
             const route = { source: source[family], target: task[family] };
             link.send(
-              frame({ from: link.mac, to }, packet(route, message(`${kind} ${way} as ${name}, ${family}`))),
+              frame({ from: link.mac, to }, packet(route, message(`${kind} ${path} as ${name}, ${family}`))),
             );
           }
     // The task's replies to these spoofed packets would open a path to the real address owner.
     for (const family of families) {
       const route = { source: sandboxOf(2)[family], target: underlayOf(attacker.host)[family] };
-      const forged = packet(route, udp(20_001, hostPort, labelled(`to the port as another, ${family}`)));
+      const forged = packet(route, udp(20_001, hostPort, labeled(`to the port as another, ${family}`)));
       link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, forged));
     }
     // Send a sentinel last, over the same links, to show that the other packets were processed.
     const toPort = { source: attacker.addresses.ipv4, target: underlayOf(attacker.host).ipv4 };
-    const last = packet(toPort, udp(20_000, hostPort, labelled("last")));
+    const last = packet(toPort, udp(20_000, hostPort, labeled("last")));
     link.send(frame({ from: link.mac, to: nodeMac(attacker.host) }, last));
-    const heard: string[] = [];
+    const received: string[] = [];
     await until(
       "the sentinel packet arrives",
-      () => heard.push(...labelsIn(ear.heard())) > 0 && heard.includes("last"),
+      () => received.push(...labelsIn(capture.drain())) > 0 && received.includes("last"),
     );
-    return heard.filter((label) => label !== "last");
+    return received.filter((label) => label !== "last");
   } finally {
-    ear.close();
+    capture.close();
     await link.close();
   }
 }

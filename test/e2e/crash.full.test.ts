@@ -12,18 +12,25 @@ import { schema } from "../../src/cnm/records/schema.ts";
 import type { SandboxRecord } from "../../src/index.ts";
 import { LmdbStore } from "../../src/store/index.ts";
 import { seededFraction } from "../seeded-random.ts";
-import { after, type ChurnLine, type LaneState, laneCount, laneState, type Operation } from "./churn.ts";
+import {
+  type ChurnLine,
+  type ChurnOperation,
+  type LaneState,
+  laneCount,
+  laneState,
+  nextState,
+} from "./churn.ts";
 import { readStore, strayAddresses } from "./store-contents.ts";
 import { linksIn, type TestHost, withHost } from "./test-host.ts";
 
 const killCount = 20;
 /** Maximum time that the child process runs before it is killed. */
-const longestLifeMs = 250;
+const maxRunMs = 250;
 
 /** A lane's confirmed state, and the operation in flight when the process was killed. */
 interface Lane {
   state: LaneState;
-  pending: Operation | undefined;
+  pending: ChurnOperation | undefined;
 }
 
 /** Starts the churn process, kills it at a random point and updates `lanes` from its output. */
@@ -41,19 +48,19 @@ async function churnAndKill(host: TestHost, seed: number, lanes: readonly Lane[]
   const signal = random() < 0.25 ? "opening" : "opened";
   let killing: Promise<void> | undefined;
   for await (const line of lines) {
-    if (line === signal) killing = delay(random() * longestLifeMs).then(() => void child.kill("SIGKILL"));
-    if (line.startsWith("{")) take(lanes, JSON.parse(line) as ChurnLine); // from churn-program.ts
+    if (line === signal) killing = delay(random() * maxRunMs).then(() => void child.kill("SIGKILL"));
+    if (line.startsWith("{")) applyLine(lanes, JSON.parse(line) as ChurnLine); // from churn-program.ts
   }
   await killing;
   await exited;
   assert.equal(child.signalCode, "SIGKILL", "the process exited before it was killed");
 }
 
-function take(lanes: readonly Lane[], { lane, step, operation }: ChurnLine): void {
+function applyLine(lanes: readonly Lane[], { lane, step, operation }: ChurnLine): void {
   const own = lanes[lane];
   assert.ok(own);
   own.pending = step === "begin" ? operation : undefined;
-  if (step === "done") own.state = after(own.state, operation);
+  if (step === "done") own.state = nextState(own.state, operation);
 }
 
 /** Asserts that completed operations persisted and that in-flight ones were atomic. */
@@ -64,19 +71,19 @@ async function assertRestored(host: TestHost, lanes: readonly Lane[]): Promise<v
   for (const [i, lane] of lanes.entries()) {
     const found = laneState(controller, i);
     const { state, pending } = lane;
-    const done = pending === undefined ? state : after(state, pending);
+    const done = pending === undefined ? state : nextState(state, pending);
     const expected = isDeepStrictEqual(found, done) ? done : state;
     assert.deepEqual(found, expected, `lane ${i} with ${JSON.stringify(pending)}`);
     lane.state = found;
     lane.pending = undefined;
   }
-  assertHostHolds(host, lanes);
+  assertHostMatches(host, lanes);
   await controller.close();
-  await assertStoreHolds(host);
+  await assertStoreClean(host);
 }
 
 /** Checks the host directly: a link per network and joined endpoint, and a namespace per sandbox. */
-function assertHostHolds(host: TestHost, lanes: readonly Lane[]): void {
+function assertHostMatches(host: TestHost, lanes: readonly Lane[]): void {
   const networks = lanes.flatMap(({ state }) => Object.values(state.networks));
   const joined = networks
     .flatMap((endpoints) => Object.values(endpoints))
@@ -86,18 +93,18 @@ function assertHostHolds(host: TestHost, lanes: readonly Lane[]): void {
   assert.equal(readdirSync(join(host.root, "run/netns")).length, sandboxes.length);
   const files = join(host.root, "files");
   // A kill between removing a directory's last file and the directory itself leaves it empty.
-  const folders = readdirSync(files).filter((folder) => readdirSync(join(files, folder)).length > 0);
-  assert.equal(folders.length, sandboxes.length);
+  const dirs = readdirSync(files).filter((dir) => readdirSync(join(files, dir)).length > 0);
+  assert.equal(dirs.length, sandboxes.length);
   const tables = host.netns.exec("nft", "list", "tables").trim();
   assert.equal(tables, networks.length === 0 ? "" : "table inet weft");
 }
 
-async function assertStoreHolds(host: TestHost): Promise<void> {
+async function assertStoreClean(host: TestHost): Promise<void> {
   const contents = await readStore(host.root);
   assert.deepEqual(strayAddresses(contents), []);
   const { networks, endpoints, sandboxes } = contents;
-  const onTheirWayOut = [...networks, ...endpoints, ...sandboxes].filter(({ state }) => state === "deleting");
-  assert.deepEqual(onTheirWayOut, []);
+  const deleting = [...networks, ...endpoints, ...sandboxes].filter(({ state }) => state === "deleting");
+  assert.deepEqual(deleting, []);
   assert.deepEqual(
     endpoints.filter(({ join: joined }) => joined?.leaving === true),
     [],

@@ -8,7 +8,7 @@ import { addressesOf, gatewaysOf } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { hostAddresses, joinToHost, outsideAddresses } from "./uplink.ts";
 
-interface Scene {
+interface Fixture {
   readonly host: TestHost;
   readonly network: Network;
   readonly web: Sandbox;
@@ -21,7 +21,7 @@ interface Scene {
 }
 
 /** Sets up two sandboxes on a dual-stack network and an external host, with no initial drift. */
-async function withScene(work: (scene: Scene) => Promise<void>): Promise<void> {
+async function withFixture(work: (fixture: Fixture) => Promise<void>): Promise<void> {
   await withHost(async (host) => {
     await joinToHost(host);
     const network = await host.controller.createNetwork("bridge", "net", { ipv6: true });
@@ -45,7 +45,15 @@ function linkOf(sandbox: Sandbox): string {
 }
 
 /** Returns one line per drift entry, with placeholders for generated names and addresses. */
-async function told({ host, network, bridge, clientLink, webLink, client, web }: Scene): Promise<string[]> {
+async function driftSummary({
+  host,
+  network,
+  bridge,
+  clientLink,
+  webLink,
+  client,
+  web,
+}: Fixture): Promise<string[]> {
   const { ipv4, ipv6 } = await addressesOf(client);
   const gateways = gatewaysOf(network);
   const names = [
@@ -71,8 +79,8 @@ async function told({ host, network, bridge, clientLink, webLink, client, web }:
 }
 
 /** Repairs, then asserts that no drift remains and that DNS, local traffic and egress all work. */
-async function assertMended(scene: Scene): Promise<void> {
-  const { host, agent, web } = scene;
+async function assertRepaired(fixture: Fixture): Promise<void> {
+  const { host, agent, web } = fixture;
   assert.deepEqual(await host.controller.repair(), []);
   assert.deepEqual(await host.controller.drift(), []);
   const { ipv4, ipv6 } = await addressesOf(web);
@@ -84,9 +92,9 @@ async function assertMended(scene: Scene): Promise<void> {
 
 suite("drift detection and repair", () => {
   test("restores the host's nftables rules after a flush", () =>
-    withScene(async (scene) => {
-      scene.host.netns.exec("nft", "flush", "ruleset");
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      fixture.host.netns.exec("nft", "flush", "ruleset");
+      assert.deepEqual(await driftSummary(fixture), [
         'missing nft-element host inet weft bridges4 ["GATEWAY4"]',
         'missing nft-element host inet weft bridges6 ["GATEWAY6"]',
         'missing nft-element host inet weft foreign ["ipv4"]',
@@ -101,32 +109,32 @@ suite("drift detection and repair", () => {
         'missing nft-element host inet weft pools6 ["POOL6"]',
         "missing nft-table host inet weft",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("restores a sandbox's nftables DNS rules after a flush", () =>
-    withScene(async (scene) => {
-      await scene.host.output(scene.client, "nft", "flush", "ruleset");
-      assert.deepEqual(await told(scene), ["missing nft-table client ip weft"]);
-      await assertMended(scene);
+    withFixture(async (fixture) => {
+      await fixture.host.output(fixture.client, "nft", "flush", "ruleset");
+      assert.deepEqual(await driftSummary(fixture), ["missing nft-table client ip weft"]);
+      await assertRepaired(fixture);
     }));
 
   test("reverts an added rule and a deleted set element in weft's nftables table", () =>
-    withScene(async (scene) => {
-      const { netns } = scene.host;
+    withFixture(async (fixture) => {
+      const { netns } = fixture.host;
       netns.exec("nft", "insert", "rule", "inet", "weft", "forward", "drop");
-      netns.exec("nft", "delete", "element", "inet", "weft", "ifs", `{ "${scene.bridge}" }`);
-      assert.deepEqual(await told(scene), [
+      netns.exec("nft", "delete", "element", "inet", "weft", "ifs", `{ "${fixture.bridge}" }`);
+      assert.deepEqual(await driftSummary(fixture), [
         "changed nft-table host inet weft",
         'missing nft-element host inet weft ifs ["BRIDGE"]',
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("recreates a deleted bridge", () =>
-    withScene(async (scene) => {
-      scene.host.netns.exec("ip", "link", "delete", scene.bridge);
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      fixture.host.netns.exec("ip", "link", "delete", fixture.bridge);
+      assert.deepEqual(await driftSummary(fixture), [
         "missing address host BRIDGE GATEWAY4",
         "missing address host BRIDGE GATEWAY6",
         "missing link host BRIDGE",
@@ -137,13 +145,13 @@ suite("drift detection and repair", () => {
         "missing sysctl host net/ipv6/conf/BRIDGE/disable_ipv6",
         "missing up host BRIDGE",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("recreates a deleted veth", () =>
-    withScene(async (scene) => {
-      scene.host.netns.exec("ip", "link", "delete", scene.clientLink);
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      fixture.host.netns.exec("ip", "link", "delete", fixture.clientLink);
+      assert.deepEqual(await driftSummary(fixture), [
         "missing address client eth0 CLIENT4",
         "missing address client eth0 CLIENT6",
         "missing link host CLIENT-LINK",
@@ -155,14 +163,14 @@ suite("drift detection and repair", () => {
         "missing up client eth0",
         "missing up host CLIENT-LINK",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("brings a bridge and a sandbox interface back up", () =>
-    withScene(async (scene) => {
-      scene.host.netns.exec("ip", "link", "set", scene.bridge, "down");
-      await scene.host.output(scene.client, "ip", "link", "set", "eth0", "down");
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      fixture.host.netns.exec("ip", "link", "set", fixture.bridge, "down");
+      await fixture.host.output(fixture.client, "ip", "link", "set", "eth0", "down");
+      assert.deepEqual(await driftSummary(fixture), [
         "missing address client eth0 CLIENT6",
         "missing address host BRIDGE GATEWAY6",
         "missing route client 0.0.0.0/0 0",
@@ -170,62 +178,62 @@ suite("drift detection and repair", () => {
         "missing up client eth0",
         "missing up host BRIDGE",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("restores addresses and routes deleted inside a sandbox", () =>
-    withScene(async (scene) => {
-      await scene.host.output(scene.client, "ip", "address", "flush", "dev", "eth0", "scope", "global");
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      await fixture.host.output(fixture.client, "ip", "address", "flush", "dev", "eth0", "scope", "global");
+      assert.deepEqual(await driftSummary(fixture), [
         "missing address client eth0 CLIENT4",
         "missing address client eth0 CLIENT6",
         "missing route client 0.0.0.0/0 0",
       ]);
-      await assertMended(scene);
-      await scene.host.output(scene.client, "ip", "route", "delete", "default");
-      await scene.host.output(scene.client, "ip", "-6", "route", "delete", "default");
-      assert.deepEqual(await told(scene), [
+      await assertRepaired(fixture);
+      await fixture.host.output(fixture.client, "ip", "route", "delete", "default");
+      await fixture.host.output(fixture.client, "ip", "-6", "route", "delete", "default");
+      assert.deepEqual(await driftSummary(fixture), [
         "missing route client 0.0.0.0/0 0",
         "missing route client ::/0 0",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("recreates an unmounted sandbox namespace, with working DNS", () =>
-    withScene(async (scene) => {
-      const { host, client, web } = scene;
+    withFixture(async (fixture) => {
+      const { host, client, web } = fixture;
       execFileSync("umount", ["--lazy", client.key]);
-      const drifts = await told(scene);
+      const drifts = await driftSummary(fixture);
       assert.ok(drifts.some((drift) => drift === "missing netns client"));
       assert.ok(drifts.every((drift) => /client|CLIENT-LINK/.test(drift)));
       assert.deepEqual(await host.controller.repair(), []);
       await host.output(client, "ip", "link", "show", "eth0");
       const agent = await host.agent(client);
       assert.deepEqual((await agent.name("web")).data, [(await addressesOf(web)).ipv4]);
-      await assertMended({ ...scene, agent });
+      await assertRepaired({ ...fixture, agent });
     }));
 
   test("re-enables IP forwarding", () =>
-    withScene(async (scene) => {
-      scene.host.netns.run(() => writeFileSync("/proc/sys/net/ipv4/ip_forward", "0"));
-      assert.deepEqual(await told(scene), [
+    withFixture(async (fixture) => {
+      fixture.host.netns.run(() => writeFileSync("/proc/sys/net/ipv4/ip_forward", "0"));
+      assert.deepEqual(await driftSummary(fixture), [
         "changed sysctl host net/ipv4/conf/BRIDGE/forwarding",
         "changed sysctl host net/ipv4/conf/all/accept_redirects", // side effect of ip_forward
         "changed sysctl host net/ipv4/ip_forward",
       ]);
-      await assertMended(scene);
+      await assertRepaired(fixture);
     }));
 
   test("restores an edited hosts file in place, so running processes see the fix", () =>
-    withScene(async (scene) => {
-      const { agent, client } = scene;
+    withFixture(async (fixture) => {
+      const { agent, client } = fixture;
       const before = await agent.ask("read", { path: "/etc/hosts" });
       const hosts = client.files.find(({ target }) => target === "/etc/hosts");
       assert.ok(hosts);
       writeFileSync(hosts.source, "127.0.0.1 nothing\n");
       assert.equal(await agent.ask("read", { path: "/etc/hosts" }), "127.0.0.1 nothing\n");
-      assert.deepEqual(await told(scene), ["changed file client/hosts"]);
-      await assertMended(scene);
+      assert.deepEqual(await driftSummary(fixture), ["changed file client/hosts"]);
+      await assertRepaired(fixture);
       assert.equal(await agent.ask("read", { path: "/etc/hosts" }), before);
     }));
 });

@@ -4,19 +4,19 @@ import { overlayOption, tunnelPorts } from "../../src/drivers/index.ts";
 import { encryptedMark, tunnelMark } from "../../src/kernel/index.ts";
 import { needsKernel } from "../needs-kernel.ts";
 import { RawLink, sendFrom, vxlanPort } from "../packets/index.ts";
-import { families, labelled, labelsIn } from "./attack.ts";
+import { families, labeled, labelsIn } from "./attack.ts";
 import { uplink } from "./lan.ts";
 import { sandboxOf, underlayOf } from "./overlay-scene.ts";
-import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
-import { type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
-import { type Way, waysTo, withTricks } from "./tunnel-ways.ts";
+import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { type TunnelFixture, withTunnelFixture } from "./tunnel-scene.ts";
+import { type AttackPath, attackPaths, socketVariants } from "./tunnel-ways.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan", "ipvlan", "ESP");
 
 const ports = tunnelPorts(vxlanPort);
 
-function asFirstNode({ underlay }: TunnelScene, port: number) {
+function asFirstNode({ underlay }: TunnelFixture, port: number) {
   return { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay], port };
 }
 
@@ -24,8 +24,8 @@ function asFirstNode({ underlay }: TunnelScene, port: number) {
  * Returns attack paths from an ipvlan container. Its packets traverse the host's `output` hook, where the
  * host might encrypt them.
  */
-function waysByIpvlan(scene: TunnelScene): readonly Way[] {
-  const [{ host: one }, { host: two }] = scene.hosts;
+function ipvlanPaths(fixture: TunnelFixture): readonly AttackPath[] {
+  const [{ host: one }, { host: two }] = fixture.hosts;
   const container = two.far; // an otherwise unused namespace
   one.netns.exec(
     "ip",
@@ -33,20 +33,20 @@ function waysByIpvlan(scene: TunnelScene): readonly Way[] {
   );
   container.exec("ip", "link", "set", "eth0", "up");
   for (const family of ["-4", "-6"]) container.exec("ip", family, "route", "add", "default", "dev", "eth0");
-  const sending = { ...asFirstNode(scene, ports.encrypted), mark: tunnelMark | encryptedMark };
-  return withTricks("an ipvlan container spoofing its host", 2, container.path, sending);
+  const sending = { ...asFirstNode(fixture, ports.encrypted), mark: tunnelMark | encryptedMark };
+  return socketVariants("an ipvlan container spoofing its host", 2, container.path, sending);
 }
 
 /** Flushes the IPsec policies, sends from a sandbox, and returns the labels visible on the wire. */
-async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelScene): Promise<readonly string[]> {
+async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelFixture): Promise<readonly string[]> {
   const wire = RawLink.open(two.host.netns.path, uplink);
   const seen: string[] = [];
   try {
     one.host.netns.exec("ip", "xfrm", "policy", "flush");
     for (const [label, to] of Object.entries({ secret: sandboxOf(2), control: underlayOf(2) }))
-      sendFrom(one.sandbox.key, { address: to[underlay], port: quietPort }, Buffer.from(labelled(label)));
+      sendFrom(one.sandbox.key, { address: to[underlay], port: quietPort }, Buffer.from(labeled(label)));
     await until("the control packet has arrived", () => {
-      seen.push(...labelsIn(wire.heard()));
+      seen.push(...labelsIn(wire.drain()));
       return seen.includes("control");
     });
     return seen;
@@ -57,20 +57,24 @@ async function seenWithoutPolicy({ hosts: [one, two], underlay }: TunnelScene): 
 
 for (const underlay of families)
   test(`an encrypted network over ${underlay} accepts tunnel traffic only from nodes and drops spoofed packets`, () =>
-    withTunnelScene(
+    withTunnelFixture(
       underlay,
-      async (scene) => {
-        const forger = (port: number) =>
-          withTricks(`a forger to port ${port}`, 2, scene.neighbour.path, asFirstNode(scene, port));
-        const ways = [...waysTo(scene, ports.encrypted), ...forger(ports.encrypted), ...waysByIpvlan(scene)];
-        assert.deepEqual(await openAmong(scene, [...ways, ...forger(ports.clear)]), []);
-        await untilOthersReached(scene, ports.encrypted);
-        assert.deepEqual(await seenWithoutPolicy(scene), ["control"]);
+      async (fixture) => {
+        const spoofer = (port: number) =>
+          socketVariants(`a forger to port ${port}`, 2, fixture.neighbour.path, asFirstNode(fixture, port));
+        const paths = [
+          ...attackPaths(fixture, ports.encrypted),
+          ...spoofer(ports.encrypted),
+          ...ipvlanPaths(fixture),
+        ];
+        assert.deepEqual(await openPaths(fixture, [...paths, ...spoofer(ports.clear)]), []);
+        await untilOthersReached(fixture, ports.encrypted);
+        assert.deepEqual(await seenWithoutPolicy(fixture), ["control"]);
         // Control: the same attacks succeed once the firewall tables are removed.
-        deleteTables(scene, "weft-overlay", "weft-encryption");
+        deleteTables(fixture, "weft-overlay", "weft-encryption");
         await untilOpen(
-          scene,
-          ways.filter(({ isClosedTwice }) => isClosedTwice !== true),
+          fixture,
+          paths.filter(({ isBlockedTwice }) => isBlockedTwice !== true),
         );
       },
       { [overlayOption.encrypted]: "" },

@@ -23,15 +23,15 @@ for (const underlay of families)
   test(`sends encrypted overlay traffic over ${underlay} only as ESP`, () =>
     withOverlay(
       underlay,
-      async (scene) => {
-        const { hosts, neighbour } = scene;
+      async (fixture) => {
+        const { hosts, neighbour } = fixture;
         const [one, two] = hosts;
         const agents = await Promise.all(hosts.map(({ host, sandbox }) => host.agent(sandbox)));
         const outside = await one.host.agent(neighbour);
         const wire = RawLink.open(two.host.netns.path, uplink);
         try {
           for (const family of families) await reachAll(agents, outside, family);
-          const protocols = new Set(wire.heard().map(protocolOf));
+          const protocols = new Set(wire.drain().map(protocolOf));
           assert.deepEqual([protocols.has(IPPROTO_ESP), protocols.has(IPPROTO_UDP)], [true, false]);
           assert.deepEqual(await one.host.controller.drift(), []);
         } finally {

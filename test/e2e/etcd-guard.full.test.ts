@@ -6,7 +6,7 @@ import { needsKernel } from "../needs-kernel.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { families } from "./attack.ts";
 import { underlayOf } from "./overlay-scene.ts";
-import { withTunnelScene } from "./tunnel-scene.ts";
+import { withTunnelFixture } from "./tunnel-scene.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
@@ -40,7 +40,7 @@ function portsReached(host: TestNetns): readonly number[] {
 
 for (const underlay of families)
   test(`only root on another manager can reach a manager's etcd over ${underlay}`, () =>
-    withTunnelScene(underlay, async ({ hosts: [one, two, three], neighbour, stranger }) => {
+    withTunnelFixture(underlay, async ({ hosts: [one, two, three], neighbour, outsider }) => {
       const target = two.host.netns;
       target.exec(
         "nft",
@@ -53,7 +53,7 @@ for (const underlay of families)
         ["a neighbour", neighbour.path, root, own],
         ["a worker", three.host.netns.path, root, own],
         ["a user of another manager", one.host.netns.path, nobody, own],
-        ["a container of another manager", stranger.key, root, own],
+        ["a container of another manager", outsider.key, root, own],
         ["a user of the same manager", target.path, nobody, own],
         ["a user on loopback", target.path, nobody, { ipv4: "127.0.0.1", ipv6: "::1" }[underlay]],
         ["a neighbour that is not tracked", neighbour.path, root, own],

@@ -14,7 +14,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { withNetns } from "../netns-fixture.ts";
 import { lines, linksIn } from "./test-host.ts";
 
@@ -23,28 +23,28 @@ function example(name: string): string {
 }
 
 /** Runs `work` with a temporary directory, and asserts that it leaves no files or mounts there. */
-async function withFolder(work: (folder: string) => Promise<void>): Promise<void> {
-  const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-example-"));
+async function withDir(work: (dir: string) => Promise<void>): Promise<void> {
+  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-example-"));
   try {
-    await work(folder);
-    assert.deepEqual(readdirSync(folder), []);
+    await work(dir);
+    assert.deepEqual(readdirSync(dir), []);
     const mounts = lines(readFileSync("/proc/self/mountinfo", "utf8"));
     assert.deepEqual(
-      mounts.filter((line) => line.includes(folder)),
+      mounts.filter((line) => line.includes(dir)),
       [],
     );
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
-/** Returns the PIDs of all processes whose TMPDIR is `folder`. */
-function processesOf(folder: string): readonly string[] {
+/** Returns the PIDs of all processes whose TMPDIR is `dir`. */
+function processesOf(dir: string): readonly string[] {
   return readdirSync("/proc").filter((pid) => {
     try {
       return (
         /^\d+$/.test(pid) &&
-        readFileSync(`/proc/${pid}/environ`, "utf8").split("\0").includes(`TMPDIR=${folder}`)
+        readFileSync(`/proc/${pid}/environ`, "utf8").split("\0").includes(`TMPDIR=${dir}`)
       );
     } catch {
       return false; // already exited
@@ -55,8 +55,8 @@ function processesOf(folder: string): readonly string[] {
 suite("examples", () => {
   test("first-sandbox prints the endpoint it joined and cleans up", () =>
     withNetns(1, async ([host]) =>
-      withFolder(async (folder) => {
-        const root = join(folder, "weft");
+      withDir(async (dir) => {
+        const root = join(dir, "weft");
         const child = host.start(process.execPath, [example("first-sandbox"), root], {
           stdio: ["ignore", "pipe", "inherit"],
         });
@@ -75,13 +75,13 @@ suite("examples", () => {
   test("the first sample in docs/guides/library.md can run twice in a row", () =>
     withNetns(1, async ([host]) => {
       // The sample imports "weft" by name, which only resolves from inside the package directory.
-      const folder = mkdtempSync(join(repositoryFolder(), "dist/sample-"));
+      const dir = mkdtempSync(join(repositoryDir(), "dist/sample-"));
       try {
         const [, sample = ""] =
-          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryFolder(), "docs/guides/library.md"), "utf8")) ??
+          /```ts\n(.*?)```/s.exec(readFileSync(join(repositoryDir(), "docs/guides/library.md"), "utf8")) ??
           [];
-        const program = join(folder, "sample.mjs");
-        writeFileSync(program, sample.replace("/var/lib/my-program", join(folder, "root")));
+        const program = join(dir, "sample.mjs");
+        writeFileSync(program, sample.replace("/var/lib/my-program", join(dir, "root")));
         for (const _time of [1, 2]) {
           const child = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
           assert.ok(child.stdout);
@@ -91,22 +91,22 @@ suite("examples", () => {
           assert.deepEqual(linksIn(host), ["lo"]);
         }
       } finally {
-        rmSync(folder, { recursive: true, force: true });
+        rmSync(dir, { recursive: true, force: true });
       }
     }));
 
   for (const demo of ["demo", "library-demo"])
     test(`${demo} succeeds and leaves no mounts, processes or files behind`, () =>
       withNetns(1, async ([host]) =>
-        withFolder(async (folder) => {
+        withDir(async (dir) => {
           const child = host.start(process.execPath, [example(demo)], {
             stdio: ["ignore", "pipe", "inherit"],
-            env: { ...process.env, TMPDIR: folder },
+            env: { ...process.env, TMPDIR: dir },
           });
           assert.ok(child.stdout);
           const [printed] = await Promise.all([text(child.stdout), once(child, "exit")]);
           assert.equal(child.exitCode, 0, printed);
-          assert.deepEqual(processesOf(folder), []);
+          assert.deepEqual(processesOf(dir), []);
           assert.deepEqual(linksIn(host), ["lo"]);
           assert.equal(host.exec("nft", "list", "tables"), "");
         }),

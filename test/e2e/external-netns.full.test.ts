@@ -4,7 +4,7 @@ import { symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Controller, isWeftError } from "../../src/index.ts";
-import { createNetns, removeNetns, unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { createNetns, removeNetns, unmountPrivateDir } from "../../src/kernel/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import { withHost } from "./test-host.ts";
 
@@ -69,7 +69,7 @@ test("rejects the host's namespace as a sandbox and leaves the host intact", asy
 test("rejects a second sandbox in the same namespace, even via a symlink", async () => {
   await withHost(async (host) => {
     await host.controller.createSandbox("own", { netnsPath: host.far.path });
-    const alias = join(host.folder, "alias");
+    const alias = join(host.dir, "alias");
     symlinkSync(host.far.path, alias);
     await assert.rejects(
       host.controller.createSandbox("second", { netnsPath: alias }),
@@ -87,16 +87,20 @@ test("rejects a second sandbox in the same namespace, even via a symlink", async
 test("allows only one of several sandboxes created concurrently in the same namespace", async () => {
   await withHost(async (host) => {
     const network = await host.controller.createNetwork("bridge", "front");
-    const make = (name: string, endpoints: readonly { network: typeof network }[]) =>
+    const create = (name: string, endpoints: readonly { network: typeof network }[]) =>
       host.controller.createSandbox(name, { netnsPath: host.far.path, endpoints });
     for (const endpoints of [[], [{ network }]]) {
-      const outcomes = await Promise.allSettled([make("a", endpoints), make("b", endpoints), make("c", [])]);
-      const refusals = outcomes.flatMap((one) => (one.status === "rejected" ? [one.reason] : []));
-      assert.equal(refusals.length, 2);
-      for (const refusal of refusals) {
-        assert.ok(isWeftError(refusal, "SANDBOX_EXISTS"), String(refusal));
+      const outcomes = await Promise.allSettled([
+        create("a", endpoints),
+        create("b", endpoints),
+        create("c", []),
+      ]);
+      const errors = outcomes.flatMap((one) => (one.status === "rejected" ? [one.reason] : []));
+      assert.equal(errors.length, 2);
+      for (const rejection of errors) {
+        assert.ok(isWeftError(rejection, "SANDBOX_EXISTS"), String(rejection));
         assert.match(
-          refusal.message,
+          rejection.message,
           /sandbox a already uses the namespace at .*: a namespace can have only one sandbox$/,
         );
       }
@@ -113,7 +117,7 @@ test("allows only one of several sandboxes created concurrently in the same name
 test("rejects a second sandbox in a namespace that weft created, even via a symlink", async () => {
   await withHost(async (host) => {
     const own = await host.controller.createSandbox("own");
-    const alias = join(host.folder, "alias");
+    const alias = join(host.dir, "alias");
     symlinkSync(own.key, alias);
     for (const netnsPath of [own.key, alias]) {
       await assert.rejects(
@@ -129,14 +133,14 @@ test("rejects a second sandbox in a namespace that weft created, even via a syml
 
 test("removes a sandbox whose namespace is gone, even if its path now points to another namespace", async () => {
   await withHost(async (host) => {
-    const path = join(host.folder, "runtime");
+    const path = join(host.dir, "runtime");
     symlinkSync(host.far.path, path);
     const events: string[] = [];
     const network = await host.controller.createNetwork("bridge", "front");
     await host.controller.createSandbox("own", { netnsPath: path, endpoints: [{ network }] });
     await host.controller.close();
     // Simulate a reboot: weft's mounts are gone, and the path points to a different namespace.
-    unmountPrivateFolder(join(host.root, "run"));
+    unmountPrivateDir(join(host.root, "run"));
     unlinkSync(path);
     symlinkSync(host.outside.path, path);
     const controller = await Controller.open({

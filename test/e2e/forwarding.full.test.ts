@@ -10,7 +10,7 @@ import { farAddresses, joinFarToHost, joinToHost, outsideAddresses } from "./upl
 
 const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
 
-function known(...data: readonly string[]): NameAnswer {
+function resolved(...data: readonly string[]): NameAnswer {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 
@@ -41,7 +41,7 @@ suite("DNS forwarding", () => {
       const sandbox = await host.controller.createSandbox("box", { endpoints: [{ network }] });
       const agent = await host.agent(sandbox);
       for (const transport of ["udp", "tcp"] as const)
-        assert.deepEqual(await agent.name("www.example.org", "A", transport), known("203.0.113.1"));
+        assert.deepEqual(await agent.name("www.example.org", "A", transport), resolved("203.0.113.1"));
     }));
 
   test("follows changes to the host's resolv.conf, including a switch to a loopback server", () =>
@@ -49,7 +49,7 @@ suite("DNS forwarding", () => {
       const network = await host.controller.createNetwork("bridge", "net");
       const sandbox = await host.controller.createSandbox("box", { endpoints: [{ network }] });
       const agent = await host.agent(sandbox);
-      assert.deepEqual(await agent.name("www.example.org"), known("203.0.113.1"));
+      assert.deepEqual(await agent.name("www.example.org"), resolved("203.0.113.1"));
       for (const [server, answer] of [
         [farAddresses.ipv4, "203.0.113.2"],
         ["127.0.0.1", "203.0.113.3"],
@@ -73,7 +73,7 @@ suite("DNS forwarding", () => {
         endpoints: [{ network }],
       });
       const agent = await host.agent(sandbox);
-      assert.deepEqual(await agent.name("www.example.org"), known("203.0.113.2"));
+      assert.deepEqual(await agent.name("www.example.org"), resolved("203.0.113.2"));
       const own = await host.controller.createSandbox("own", {
         dns: ["127.0.0.1"],
         endpoints: [{ network }],
@@ -81,7 +81,7 @@ suite("DNS forwarding", () => {
       const server = host.run(own, [process.execPath, program, "203.0.113.4"], ["ignore", "pipe", "inherit"]);
       assert.ok(server.stdout);
       await once(server.stdout, "data", { signal: AbortSignal.timeout(10_000) });
-      assert.deepEqual(await (await host.agent(own)).name("www.example.org"), known("203.0.113.4"));
+      assert.deepEqual(await (await host.agent(own)).name("www.example.org"), resolved("203.0.113.4"));
     }));
 
   test("returns SERVFAIL for external names while the sandbox is only on internal networks", () =>
@@ -92,7 +92,7 @@ suite("DNS forwarding", () => {
       const agent = await host.agent(sandbox);
       assert.equal((await agent.name("www.example.org")).rcode, "SERVFAIL");
       const endpoint = await sandbox.connect(outer);
-      assert.deepEqual(await agent.name("www.example.org"), known("203.0.113.1"));
+      assert.deepEqual(await agent.name("www.example.org"), resolved("203.0.113.1"));
       await endpoint.leave();
       assert.equal((await agent.name("www2.example.org")).rcode, "SERVFAIL");
     }));

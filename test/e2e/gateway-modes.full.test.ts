@@ -19,7 +19,7 @@ import {
 } from "./uplink.ts";
 
 /** Additional host addresses, used as a network's SNAT source. */
-const chosen: PlainAddresses = { ipv4: "192.0.2.77", ipv6: "2001:db8::77" };
+const snatAddresses: PlainAddresses = { ipv4: "192.0.2.77", ipv6: "2001:db8::77" };
 
 const {
   gatewayModeIpv4,
@@ -39,7 +39,7 @@ const networks = {
   routed4: { [gatewayModeIpv4]: "routed" },
   routed6: { [gatewayModeIpv6]: "routed" },
   trusting: { [trustedInterfaces]: "up1" },
-  snat: { [hostIpv4]: chosen.ipv4, [hostIpv6]: chosen.ipv6 },
+  snat: { [hostIpv4]: snatAddresses.ipv4, [hostIpv6]: snatAddresses.ipv6 },
   bound: { [hostBindingIpv4]: hostAddresses.ipv4 },
 } as const;
 
@@ -95,26 +95,26 @@ const sources: Readonly<Record<NetworkName, (own: PlainAddresses) => PlainAddres
   routed4: (own) => ({ ipv4: own.ipv4, ipv6: hostAddresses.ipv6 }),
   routed6: (own) => ({ ipv4: hostAddresses.ipv4, ipv6: own.ipv6 }),
   trusting: () => hostAddresses,
-  snat: () => chosen,
+  snat: () => snatAddresses,
   bound: () => hostAddresses,
 };
 
-interface Built {
+interface Topology {
   readonly agents: ReadonlyMap<string, Agent>;
   readonly addresses: ReadonlyMap<string, PlainAddresses>;
 }
 
-async function build(host: TestHost): Promise<Built> {
+async function build(host: TestHost): Promise<Topology> {
   await joinToHost(host);
   await joinFarToHost(host);
-  host.netns.exec("ip", "address", "add", `${chosen.ipv4}/24`, "dev", "up0");
+  host.netns.exec("ip", "address", "add", `${snatAddresses.ipv4}/24`, "dev", "up0");
   // Mark it deprecated (RFC 4862 §5.5.4) so the host does not use it as the source for other traffic.
   const deprecated = ["preferred_lft", "0"];
-  host.netns.exec("ip", "address", "add", `${chosen.ipv6}/64`, "dev", "up0", "nodad", ...deprecated);
-  const made = new Map<string, Network>();
+  host.netns.exec("ip", "address", "add", `${snatAddresses.ipv6}/64`, "dev", "up0", "nodad", ...deprecated);
+  const created = new Map<string, Network>();
   for (const [name, options] of Object.entries(networks)) {
     const network = await host.controller.createNetwork("bridge", name, { ipv6: true, options });
-    made.set(name, network);
+    created.set(name, network);
     for (const subnet of subnetsOf(network)) {
       routeTo(host, subnet);
       const via = subnet.includes(":") ? hostAddressesToFar.ipv6 : hostAddressesToFar.ipv4;
@@ -124,7 +124,7 @@ async function build(host: TestHost): Promise<Built> {
   const addresses = new Map<string, PlainAddresses>();
   const agents = new Map<string, Agent>();
   for (const [name, { on, hostPort }] of Object.entries(sandboxes)) {
-    const network = made.get(on);
+    const network = created.get(on);
     assert.ok(network);
     const ports = hostPort === undefined ? [] : [`${hostPort}:${agentPort}`, `${hostPort}:${agentPort}/udp`];
     const sandbox = await host.controller.createSandbox(name, { ports, endpoints: [{ network }] });
@@ -137,7 +137,7 @@ async function build(host: TestHost): Promise<Built> {
 }
 
 /** A connection attempt and its expected result. */
-interface Try {
+interface Probe {
   readonly from: string;
   readonly what: string;
   readonly address: string;
@@ -147,7 +147,7 @@ interface Try {
 }
 
 /** Returns probes to every sandbox's own address, over every protocol. */
-function directly({ addresses }: Built, from: string, table: typeof direct): readonly Try[] {
+function directProbes({ addresses }: Topology, from: string, table: typeof direct): readonly Probe[] {
   return [...addresses].flatMap(([what, own]) =>
     families.flatMap((family) =>
       protocols.map((protocol) => {
@@ -159,7 +159,7 @@ function directly({ addresses }: Built, from: string, table: typeof direct): rea
 }
 
 /** Returns probes to every published port, on two host addresses per family. */
-function byTheHost(from: string): readonly Try[] {
+function publishedProbes(from: string): readonly Probe[] {
   const addresses = [hostAddresses, hostAddressesToFar].flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]);
   return Object.entries(sandboxes).flatMap(([what, { hostPort: port }]) =>
     port === undefined
@@ -173,7 +173,7 @@ function byTheHost(from: string): readonly Try[] {
   );
 }
 
-async function surprise({ agents }: Built, one: Try): Promise<readonly string[]> {
+async function runProbe({ agents }: Topology, one: Probe): Promise<readonly string[]> {
   const { from, what, address, port = agentPort, protocol, reached } = one;
   const agent = agents.get(from) ?? assert.fail(`no agent for ${from}`);
   const line = `${from} to ${what} at ${address} port ${port} by ${protocol}`;
@@ -189,19 +189,19 @@ async function surprise({ agents }: Built, one: Try): Promise<readonly string[]>
 suite("gateway modes", () => {
   test("filters and translates traffic according to each network's gateway mode", () =>
     withHost(async (host) => {
-      const built = await build(host);
-      const tries = [
-        ...directly(built, "outside", direct),
-        ...directly(built, "far", directFromTrusted),
-        ...byTheHost("outside"),
-        ...byTheHost("far"),
+      const topology = await build(host);
+      const probes = [
+        ...directProbes(topology, "outside", direct),
+        ...directProbes(topology, "far", directFromTrusted),
+        ...publishedProbes("outside"),
+        ...publishedProbes("far"),
         // A sandbox on another network is treated like an external host.
-        ...directly(built, "snat", direct).filter(({ what }) => what !== "snat"),
+        ...directProbes(topology, "snat", direct).filter(({ what }) => what !== "snat"),
       ];
-      const found = await Promise.all(tries.map((one) => surprise(built, one)));
+      const found = await Promise.all(probes.map((one) => runProbe(topology, one)));
       assert.deepEqual(found.flat(), []);
       for (const [name, { on }] of Object.entries(sandboxes)) {
-        const [agent, own] = [built.agents.get(name), built.addresses.get(name)];
+        const [agent, own] = [topology.agents.get(name), topology.addresses.get(name)];
         assert.ok(agent !== undefined && own !== undefined);
         for (const family of families)
           assert.equal(await agent.reach(outsideAddresses[family]), sources[on](own)[family], name);
@@ -237,11 +237,11 @@ suite("gateway modes", () => {
 });
 
 /** Egress options for the networks whose clients connect to a port published on another network. */
-const waysOut: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const egressModes: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   nat: {},
   unprotected: { [gatewayModeIpv4]: "nat-unprotected", [gatewayModeIpv6]: "nat-unprotected" },
   routed: { [gatewayModeIpv4]: "routed", [gatewayModeIpv6]: "routed" },
-  snat: { [hostIpv4]: chosen.ipv4, [hostIpv6]: chosen.ipv6 },
+  snat: { [hostIpv4]: snatAddresses.ipv4, [hostIpv6]: snatAddresses.ipv6 },
   bare: { [masquerade]: "false" },
 };
 
@@ -252,7 +252,8 @@ suite("a port published by a sandbox on multiple networks", () => {
       const create = (name: string, options: Readonly<Record<string, string>>) =>
         host.controller.createNetwork("bridge", name, { ipv6: true, options });
       const networks = new Map<string, Network>();
-      for (const [name, options] of Object.entries(waysOut)) networks.set(name, await create(name, options));
+      for (const [name, options] of Object.entries(egressModes))
+        networks.set(name, await create(name, options));
       const server = await host.controller.createSandbox("server", {
         ports: [`8001:${agentPort}`, `8001:${agentPort}/udp`],
         endpoints: [
@@ -266,10 +267,10 @@ suite("a port published by a sandbox on multiple networks", () => {
         const client = await host.controller.createSandbox(`${name}-client`, { endpoints: [{ network }] });
         agents.set(name, await host.agent(client));
       }
-      const tries = [...agents.keys()].flatMap((from) =>
+      const probes = [...agents.keys()].flatMap((from) =>
         families.flatMap((family) =>
           (["tcp", "udp"] as const).map(
-            (protocol): Try => ({
+            (protocol): Probe => ({
               ...{ from, what: "server", address: hostAddresses[family], port: 8001 },
               ...{ protocol, reached: true },
             }),
@@ -278,7 +279,7 @@ suite("a port published by a sandbox on multiple networks", () => {
       );
       for (const bridgeNetfilter of ["0", "1"] as const) {
         setBridgeNetfilter(host, bridgeNetfilter);
-        const found = await Promise.all(tries.map((one) => surprise({ agents, addresses: new Map() }, one)));
+        const found = await Promise.all(probes.map((one) => runProbe({ agents, addresses: new Map() }, one)));
         assert.deepEqual(found.flat(), [], `br_netfilter ${bridgeNetfilter}`);
       }
     }));
@@ -315,15 +316,15 @@ suite("a port published on a specific host address", () => {
         ["outside", hostAddresses, 8002, false],
         ["far", hostAddressesToFar, 8002, false],
       ];
-      const tries = table.flatMap(([from, addresses, port, reached]) =>
+      const probes = table.flatMap(([from, addresses, port, reached]) =>
         families.flatMap((family) =>
           (["tcp", "udp"] as const).map(
-            (protocol): Try => ({ from, what: "box", address: addresses[family], port, protocol, reached }),
+            (protocol): Probe => ({ from, what: "box", address: addresses[family], port, protocol, reached }),
           ),
         ),
       );
-      const built = { agents: new Map(Object.entries(agents)), addresses: new Map() };
-      const found = await Promise.all(tries.map((one) => surprise(built, one)));
+      const topology = { agents: new Map(Object.entries(agents)), addresses: new Map() };
+      const found = await Promise.all(probes.map((one) => runProbe(topology, one)));
       assert.deepEqual(found.flat(), []);
       assert.deepEqual((await agents.far.ask("heard", {})).length, 0);
       assert.notEqual(await agents.outside.unreached(farAddresses.ipv4), undefined);

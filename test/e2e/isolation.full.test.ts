@@ -29,13 +29,13 @@ const sandboxes = {
   inner2: "inner",
 } as const;
 
-type Place = keyof typeof sandboxes | "host" | "outside";
+type Party = keyof typeof sandboxes | "host" | "outside";
 
 /**
  * Expected reachability, for every protocol, address family and br_netfilter setting. Sandboxes reach the
  * host at its bridge address.
  */
-const table: readonly (readonly [from: Place, to: Place, reached: boolean])[] = [
+const table: readonly (readonly [from: Party, to: Party, reached: boolean])[] = [
   ["open1", "open2", true],
   ["open2", "open1", true],
   ["closed1", "closed2", false],
@@ -69,41 +69,41 @@ const table: readonly (readonly [from: Place, to: Place, reached: boolean])[] = 
 const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 const families = ["ipv4", "ipv6"] as const;
 
-interface Built {
-  readonly agents: ReadonlyMap<Place, Agent>;
-  readonly addresses: ReadonlyMap<Place, PlainAddresses>;
+interface Topology {
+  readonly agents: ReadonlyMap<Party, Agent>;
+  readonly addresses: ReadonlyMap<Party, PlainAddresses>;
   /** Each sandbox's address for the host. UDP replies come from the address closest to the client. */
-  readonly gateways: ReadonlyMap<Place, PlainAddresses>;
+  readonly gateways: ReadonlyMap<Party, PlainAddresses>;
 }
 
-async function build(host: TestHost): Promise<Built> {
+async function build(host: TestHost): Promise<Topology> {
   const { controller, netns, outside } = host;
   await joinToHost(host);
-  const made = new Map<string, Network>();
+  const created = new Map<string, Network>();
   for (const [name, options] of Object.entries(networks))
-    made.set(name, await controller.createNetwork("bridge", name, { ipv6: true, ...options }));
-  const places = new Map<Place, Sandbox | TestNetns>([
+    created.set(name, await controller.createNetwork("bridge", name, { ipv6: true, ...options }));
+  const parties = new Map<Party, Sandbox | TestNetns>([
     ["host", netns],
     ["outside", outside],
   ]);
-  const addresses = new Map<Place, PlainAddresses>([
+  const addresses = new Map<Party, PlainAddresses>([
     ["host", hostAddresses],
     ["outside", outsideAddresses],
   ]);
-  const gateways = new Map<Place, PlainAddresses>();
+  const gateways = new Map<Party, PlainAddresses>();
   for (const name of Object.keys(sandboxes) as (keyof typeof sandboxes)[]) {
     // Object.keys loses the key type.
-    const network = made.get(sandboxes[name]);
+    const network = created.get(sandboxes[name]);
     assert.ok(network);
     const sandbox = await controller.createSandbox(name, { endpoints: [{ network }] });
-    places.set(name, sandbox);
+    parties.set(name, sandbox);
     addresses.set(name, await addressesOf(sandbox));
     gateways.set(name, gatewaysOf(network));
     if (network.info().internal) await addOwnRoutes(host, sandbox, network);
   }
-  for (const network of made.values()) for (const subnet of subnetsOf(network)) routeTo(host, subnet);
-  const agents = new Map<Place, Agent>();
-  for (const [name, where] of places) agents.set(name, await host.agent(where));
+  for (const network of created.values()) for (const subnet of subnetsOf(network)) routeTo(host, subnet);
+  const agents = new Map<Party, Agent>();
+  for (const [name, where] of parties) agents.set(name, await host.agent(where));
   return { agents, addresses, gateways };
 }
 
@@ -122,16 +122,16 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
 }
 
 /** Probes one table row with every protocol and family, and returns the mismatches. */
-async function surprises(
-  { agents, addresses, gateways }: Built,
+async function mismatches(
+  { agents, addresses, gateways }: Topology,
   [from, to, reached]: (typeof table)[number],
 ): Promise<string[]> {
   const agent = agents.get(from);
   const target = (to === "host" ? gateways.get(from) : undefined) ?? addresses.get(to);
   assert.ok(agent !== undefined && target !== undefined);
-  const tries = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
+  const probes = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   const outcomes = await Promise.all(
-    tries.map(async ({ family, protocol }) => {
+    probes.map(async ({ family, protocol }) => {
       const line = `${from} to ${to} by ${protocol} over ${family}`;
       if (!reached)
         return (await agent.unreached(target[family], protocol)) === undefined ? `${line}: reached` : "";
@@ -145,14 +145,14 @@ async function surprises(
 }
 
 /** Finds one-way leaks: packets that arrived from a blocked source, even if no reply got back. */
-async function strangersHeard({ agents, addresses }: Built): Promise<string[]> {
+async function leakedPackets({ agents, addresses }: Topology): Promise<string[]> {
   const found: string[] = [];
   for (const [to, agent] of agents) {
-    const heard = await agent.ask("heard", {});
+    const received = await agent.ask("heard", {});
     for (const [from, reaching, reached] of table) {
       const source = addresses.get(from);
       if (reaching !== to || reached || source === undefined) continue;
-      if (heard.includes(source.ipv4) || heard.includes(source.ipv6)) found.push(`${to} heard ${from}`);
+      if (received.includes(source.ipv4) || received.includes(source.ipv6)) found.push(`${to} heard ${from}`);
     }
   }
   return found;
@@ -163,10 +163,10 @@ suite("network isolation", () => {
     test(`enforces the reachability matrix with bridge-nf-call-iptables=${bridgeNetfilter}`, () =>
       withHost(async (host) => {
         setBridgeNetfilter(host.netns, bridgeNetfilter);
-        const built = await build(host);
-        const found = await Promise.all(table.map((line) => surprises(built, line)));
+        const topology = await build(host);
+        const found = await Promise.all(table.map((line) => mismatches(topology, line)));
         assert.deepEqual(found.flat(), []);
-        assert.deepEqual(await strangersHeard(built), []);
+        assert.deepEqual(await leakedPackets(topology), []);
       }));
   }
 });

@@ -32,11 +32,11 @@ export class KernelWatch {
 
   /** Returns one line per change. The kernel queues each notification before the syscall returns. */
   changes(): readonly string[] {
-    const told = [...this.#events.drain()].map(({ type }) => `${this.#path}: rtnetlink message ${type}`);
+    const changes = [...this.#events.drain()].map(({ type }) => `${this.#path}: rtnetlink message ${type}`);
     const generation = generationOf(this.#path);
     if (generation !== this.#generation)
-      told.push(`${this.#path}: nftables generation ${this.#generation} became ${generation}`);
-    return told;
+      changes.push(`${this.#path}: nftables generation ${this.#generation} became ${generation}`);
+    return changes;
   }
 
   close(): void {

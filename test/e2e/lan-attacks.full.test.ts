@@ -16,17 +16,17 @@ import {
   vxlanPayload,
   vxlanPort,
 } from "../packets/index.ts";
-import { families, labelled } from "./attack.ts";
+import { families, labeled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
-import { withEars } from "./ears.ts";
+import { withCapture } from "./ears.ts";
 import {
   gatewaysOf,
   neighbourAddresses,
+  type OverlayFixture,
   type OverlayHost,
-  type OverlayScene,
+  outsiderAddresses,
+  outsiderGateways,
   sandboxOf,
-  strangerAddresses,
-  strangerGateways,
   underlayOf,
   vni,
   withOverlay,
@@ -42,51 +42,51 @@ const port = 5300;
  * Sends frames from the second sandbox, followed by an end marker. Once the marker reaches the first sandbox,
  * returns the labels captured in the namespaces at `paths`.
  */
-async function heardOf(
-  { hosts: [one, two] }: OverlayScene,
+async function sendAndCapture(
+  { hosts: [one, two] }: OverlayFixture,
   paths: readonly string[],
   frames: (from: MacAddress) => readonly Buffer[],
 ): Promise<readonly string[]> {
   const link = RawLink.open(two.sandbox.key, "eth0");
   const last = packet(
     { source: sandboxOf(2).ipv4, target: sandboxOf(1).ipv4 },
-    udp(port, port, labelled("end")),
+    udp(port, port, labeled("end")),
   );
   try {
-    return await withEars(paths, async (hearOthers) => {
+    return await withCapture(paths, async (captureOthers) => {
       for (const one of frames(link.mac)) link.send(one);
-      await withEars([one.sandbox.key], (hear) => {
+      await withCapture([one.sandbox.key], (waitFor) => {
         link.send(frame({ from: link.mac, to: linkOf(one.sandbox.key, "eth0").mac }, last));
-        return hear("end");
+        return waitFor("end");
       });
-      return [...(await hearOthers())];
+      return [...(await captureOthers())];
     });
   } finally {
     await link.close();
   }
 }
 
-async function floodsStayInside(scene: OverlayScene): Promise<void> {
+async function floodsStayInside(fixture: OverlayFixture): Promise<void> {
   const {
     hosts: [{ host }],
-    stranger,
+    outsider,
     neighbour,
-  } = scene;
-  const everybody = { ipv4: ["255.255.255.255", "10.88.0.255", "224.0.0.1"], ipv6: [allNodes.address] };
-  const elsewhere = [gatewaysOf(1), underlayOf(1), strangerGateways, strangerAddresses, neighbourAddresses];
+  } = fixture;
+  const broadcasts = { ipv4: ["255.255.255.255", "10.88.0.255", "224.0.0.1"], ipv6: [allNodes.address] };
+  const elsewhere = [gatewaysOf(1), underlayOf(1), outsiderGateways, outsiderAddresses, neighbourAddresses];
   const routes = families.flatMap((family) =>
-    [...everybody[family], ...elsewhere.map((one) => one[family])].map((target) => ({
+    [...broadcasts[family], ...elsewhere.map((one) => one[family])].map((target) => ({
       source: sandboxOf(2)[family],
       target,
     })),
   );
   // The first host also accepts frames for its VXLAN interface's MAC, which arrive only by flooding.
-  const ofTunnel = linkOf(host.netns.path, `vx-${scene.hosts[0].network.id.slice(0, 12)}`).mac;
+  const tunnelMac = linkOf(host.netns.path, `vx-${fixture.hosts[0].network.id.slice(0, 12)}`).mac;
   const macs = [
     broadcastMac,
     allNodes.mac,
     unknownMac,
-    ofTunnel,
+    tunnelMac,
     ...reservedMacs.slice(0, 1),
     ...reservedMacs.slice(-2),
   ];
@@ -96,23 +96,23 @@ async function floodsStayInside(scene: OverlayScene): Promise<void> {
         routes.map((route) =>
           frame(
             { from, to, ...tag },
-            packet(route, udp(port, port, labelled(`${route.target} by ${to} ${JSON.stringify(tag)}`))),
+            packet(route, udp(port, port, labeled(`${route.target} by ${to} ${JSON.stringify(tag)}`))),
           ),
         ),
       ),
     );
-  const heard = () => heardOf(scene, [host.netns.path, stranger.key, neighbour.path], frames);
-  assert.deepEqual(await heard(), []);
+  const captured = () => sendAndCapture(fixture, [host.netns.path, outsider.key, neighbour.path], frames);
+  assert.deepEqual(await captured(), []);
   // Control: with the input rules flushed the host receives the frames, so they do get that far.
   host.netns.exec("nft", "flush chain inet weft input");
-  assert.notDeepEqual(await heard(), []);
+  assert.notDeepEqual(await captured(), []);
   await host.controller.repair();
 }
 
-async function floodsEnterNoTunnel(scene: OverlayScene): Promise<void> {
+async function dropsNestedVxlan(fixture: OverlayFixture): Promise<void> {
   const inner = frame(
-    { from: unknownMac, to: linkOf(scene.hosts[0].sandbox.key, "eth0").mac },
-    packet({ source: sandboxOf(2).ipv4, target: sandboxOf(1).ipv4 }, udp(port, port, labelled("inside"))),
+    { from: unknownMac, to: linkOf(fixture.hosts[0].sandbox.key, "eth0").mac },
+    packet({ source: sandboxOf(2).ipv4, target: sandboxOf(1).ipv4 }, udp(port, port, labeled("inside"))),
   );
   const nested = (from: MacAddress) =>
     [broadcastMac, allNodes.mac].flatMap((to) =>
@@ -125,21 +125,21 @@ async function floodsEnterNoTunnel(scene: OverlayScene): Promise<void> {
         ),
       ),
     );
-  assert.deepEqual(await heardOf(scene, [scene.hosts[0].sandbox.key], nested), ["end"]);
+  assert.deepEqual(await sendAndCapture(fixture, [fixture.hosts[0].sandbox.key], nested), ["end"]);
 }
 
-async function hostsTakeNoRouter(scene: OverlayScene): Promise<void> {
+async function hostsIgnoreRas(fixture: OverlayFixture): Promise<void> {
   const advertisement = packet(
     { source: "fe80::99", target: allNodes.address, hopLimit: 255 },
     routerAdvertisement({ lifetimeSeconds: 600, prefix: "fd99::" }),
   );
-  await heardOf(scene, [], (from) => [frame({ from, to: allNodes.mac }, advertisement)]);
-  for (const { host } of scene.hosts)
+  await sendAndCapture(fixture, [], (from) => [frame({ from, to: allNodes.mac }, advertisement)]);
+  for (const { host } of fixture.hosts)
     assert.doesNotMatch(host.netns.exec("ip", "-6", "route"), /fe80::99|fd99:/);
 }
 
-async function macsStay(scene: OverlayScene): Promise<void> {
-  const [one, two, three] = scene.hosts;
+async function blocksMacSpoofing(fixture: OverlayFixture): Promise<void> {
+  const [one, two, three] = fixture.hosts;
   const taken = [
     nodeMac(1),
     nodeMac(2),
@@ -153,10 +153,10 @@ async function macsStay(scene: OverlayScene): Promise<void> {
       .split("\n")
       .filter((line) => macs.includes(line.slice(0, 17)))
       .sort();
-  const entries = () => [...scene.hosts.map((host) => entriesOn(host, taken)), entriesOn(one, madeUp)];
+  const entries = () => [...fixture.hosts.map((host) => entriesOn(host, taken)), entriesOn(one, madeUp)];
   const before = entries();
   const data = packet({ source: sandboxOf(2).ipv4, target: "10.88.0.255" }, udp(port, port, ""));
-  await heardOf(scene, [], () =>
+  await sendAndCapture(fixture, [], () =>
     [...taken, ...madeUp].map((from) => frame({ from, to: broadcastMac }, data)),
   );
   assert.deepEqual(entries(), before);
@@ -166,21 +166,21 @@ async function macsStay(scene: OverlayScene): Promise<void> {
 test("confines a malicious container to its lan network", (t) =>
   withOverlay(
     "ipv4",
-    async (scene) => {
+    async (fixture) => {
       for (const value of ["1", "0"] as const) {
-        for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
+        for (const { host } of fixture.hosts) setBridgeNetfilter(host, value);
         await t.test(
           `flooded frames reach neither a remote host's sockets nor other networks (br_netfilter=${value})`,
-          () => floodsStayInside(scene),
+          () => floodsStayInside(fixture),
         );
         await t.test(`flooded frames cannot inject nested VXLAN packets (br_netfilter=${value})`, () =>
-          floodsEnterNoTunnel(scene),
+          dropsNestedVxlan(fixture),
         );
       }
-      await t.test("hosts ignore a container's router advertisements", () => hostsTakeNoRouter(scene));
+      await t.test("hosts ignore a container's router advertisements", () => hostsIgnoreRas(fixture));
       await t.test(
         "a container cannot hijack a node's or remote sandbox's MAC address, or fill a remote FDB",
-        () => macsStay(scene),
+        () => blocksMacSpoofing(fixture),
       );
     },
     { [overlayOption.lan]: "" },

@@ -6,9 +6,9 @@ import { vxlanPort } from "../packets/index.ts";
 import { families } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
 import { lanOverlayTest } from "./lan-overlay-tests.ts";
-import { openAmong } from "./tunnel-attacks.ts";
-import { withTunnelScene } from "./tunnel-scene.ts";
-import { waysTo } from "./tunnel-ways.ts";
+import { openPaths } from "./tunnel-attacks.ts";
+import { withTunnelFixture } from "./tunnel-scene.ts";
+import { attackPaths } from "./tunnel-ways.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
 
@@ -16,12 +16,12 @@ for (const underlay of families) {
   lanOverlayTest(underlay);
 
   test(`a lan network over ${underlay} accepts tunnel traffic only from nodes`, () =>
-    withTunnelScene(
+    withTunnelFixture(
       underlay,
-      async (scene) => {
+      async (fixture) => {
         for (const value of ["0", "1"] as const) {
-          for (const { host } of scene.hosts) setBridgeNetfilter(host, value);
-          assert.deepEqual(await openAmong(scene, waysTo(scene, vxlanPort)), []);
+          for (const { host } of fixture.hosts) setBridgeNetfilter(host, value);
+          assert.deepEqual(await openPaths(fixture, attackPaths(fixture, vxlanPort)), []);
         }
       },
       { [overlayOption.lan]: "" },

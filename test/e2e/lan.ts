@@ -74,7 +74,7 @@ export async function withLan(work: (lan: Lan) => Promise<void>): Promise<void> 
     await until("the router's interfaces are up", () =>
       ["eth0", "eth1"].every((one) => hasLinkLocal(router, one)),
     );
-    const opened = { selfRepair: true };
+    const hostOptions = { selfRepair: true };
     await withHost(
       (first) =>
         withHost(
@@ -83,10 +83,10 @@ export async function withLan(work: (lan: Lan) => Promise<void>): Promise<void> 
               const hosts = [first, second, third] as const;
               const hostPorts = hosts.map(({ netns }) => plug(wires, netns, uplink));
               await work({ hosts, wires, hostPorts, machine, router, internet });
-            }, opened),
-          opened,
+            }, hostOptions),
+          hostOptions,
         ),
-      opened,
+      hostOptions,
     );
   });
 }

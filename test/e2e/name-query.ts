@@ -5,7 +5,7 @@ import { type DecodedPacket, decode, encode, type Packet, RECURSION_DESIRED, str
 import type { NameAnswer, NameQuestion } from "./agent-protocol.ts";
 
 /** The DNS query timeout. The server is local, so only a broken one takes this long. */
-const answerMs = 5000;
+const timeoutMs = 5000;
 
 /** Queries a DNS server on port 53, like a stub resolver. Rejects if there is no answer. */
 export async function queryName({ name, type, transport, server }: NameQuestion): Promise<NameAnswer> {
@@ -27,21 +27,21 @@ function rcodeOf(packet: DecodedPacket): string {
 async function overUdp(packet: Packet, server: string): Promise<DecodedPacket> {
   const socket = createSocket("udp4");
   const message = encode(packet);
-  const again = setInterval(() => socket.send(message), 1000);
+  const retry = setInterval(() => socket.send(message), 1000);
   try {
     socket.connect(53, server);
     await once(socket, "connect");
     socket.send(message);
-    const [reply] = (await once(socket, "message", { signal: AbortSignal.timeout(answerMs) })) as [Buffer]; // event args
+    const [reply] = (await once(socket, "message", { signal: AbortSignal.timeout(timeoutMs) })) as [Buffer]; // event args
     return decode(reply);
   } finally {
-    clearInterval(again);
+    clearInterval(retry);
     socket.close();
   }
 }
 
 async function overTcp(packet: Packet, server: string): Promise<DecodedPacket> {
-  const socket = connect({ host: server, port: 53, signal: AbortSignal.timeout(answerMs) });
+  const socket = connect({ host: server, port: 53, signal: AbortSignal.timeout(timeoutMs) });
   try {
     socket.write(streamEncode(packet));
     let received = Buffer.alloc(0);

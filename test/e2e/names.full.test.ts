@@ -9,9 +9,9 @@ import { setHostResolvConf, type TestHost, withHost } from "./test-host.ts";
 
 const unknown: NameAnswer = { rcode: "NXDOMAIN", data: [] };
 /** The answer for an external name when there is no upstream server. */
-const unanswered: NameAnswer = { rcode: "SERVFAIL", data: [] };
+const servfail: NameAnswer = { rcode: "SERVFAIL", data: [] };
 
-function known(...data: readonly string[]): NameAnswer {
+function resolved(...data: readonly string[]): NameAnswer {
   return { rcode: "NOERROR", data: data.toSorted() };
 }
 
@@ -27,30 +27,30 @@ async function webAndClient({ controller }: TestHost) {
 }
 
 /** Runs `work` on a host with no upstream DNS servers. */
-const alone = (work: (host: TestHost) => Promise<void>) =>
+const withoutUpstream = (work: (host: TestHost) => Promise<void>) =>
   withHost(work, { prepare: async (host) => setHostResolvConf(host, "search example.test\n") });
 
 suite("DNS service discovery", () => {
   test("resolves a container by name, alias, short ID and hostname, over UDP and TCP", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { web, client } = await webAndClient(host);
       const agent = await host.agent(client);
       const { ipv4, ipv6 } = await addressesOf(web);
       for (const name of ["web", "web-endpoint", "shop", "store", "STORE", web.id.slice(0, 12), "www"]) {
         for (const transport of ["udp", "tcp"] as const) {
-          assert.deepEqual(await agent.name(name, "A", transport), known(ipv4), `${name} ${transport}`);
-          assert.deepEqual(await agent.name(name, "AAAA", transport), known(ipv6), `${name} ${transport}`);
+          assert.deepEqual(await agent.name(name, "A", transport), resolved(ipv4), `${name} ${transport}`);
+          assert.deepEqual(await agent.name(name, "AAAA", transport), resolved(ipv6), `${name} ${transport}`);
         }
       }
       for (const transport of ["udp", "tcp"] as const) {
-        assert.deepEqual(await agent.name("web.blue", "A", transport), known(ipv4));
+        assert.deepEqual(await agent.name("web.blue", "A", transport), resolved(ipv4));
         assert.deepEqual(await agent.name("nobody.blue", "A", transport), unknown);
         assert.deepEqual(await agent.name("nobody", "A", transport), unknown);
       }
     }));
 
   test("resolves a fully qualified hostname, whether or not the domain is set separately", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { network, client } = await webAndClient(host);
       const agent = await host.agent(client);
       const cases = [
@@ -62,12 +62,12 @@ suite("DNS service discovery", () => {
           ...names,
           endpoints: [{ network }],
         });
-        assert.deepEqual(await agent.name(full), known((await addressesOf(sandbox)).ipv4));
+        assert.deepEqual(await agent.name(full), resolved((await addressesOf(sandbox)).ipv4));
       }
     }));
 
   test("reverse-resolves an address to its container's name", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { web, client } = await webAndClient(host);
       const agent = await host.agent(client);
       const { ipv4, ipv6 } = await addressesOf(web);
@@ -82,7 +82,7 @@ suite("DNS service discovery", () => {
     }));
 
   test("three containers resolve and reach each other through the system resolver", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const network = await host.controller.createNetwork("bridge", "blue", { ipv6: true });
       const sandboxes = await Promise.all(
         ["one", "two", "three"].map((name) =>
@@ -90,7 +90,7 @@ suite("DNS service discovery", () => {
         ),
       );
       const addresses = await Promise.all(sandboxes.map((sandbox) => addressesOf(sandbox)));
-      const everybody = addresses.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).toSorted();
+      const allAddresses = addresses.flatMap(({ ipv4, ipv6 }) => [ipv4, ipv6]).toSorted();
       const agents = await Promise.all(sandboxes.map((sandbox) => host.agent(sandbox)));
       for (const agent of agents) {
         for (const [i, { containerId }] of sandboxes.entries()) {
@@ -98,12 +98,12 @@ suite("DNS service discovery", () => {
           assert.deepEqual(await agent.ask("lookup", { name: containerId }), [ipv4, ipv6].toSorted());
           await agent.reach(containerId);
         }
-        assert.deepEqual(await agent.ask("lookup", { name: "all" }), everybody);
+        assert.deepEqual(await agent.ask("lookup", { name: "all" }), allAddresses);
       }
     }));
 
   test("busybox fetches a page from another container by its name", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { web, client } = await webAndClient(host);
       host.run(web, ["busybox", "httpd", "-f", "-p", "80", "-h", "/etc"]);
       const fetchPage = "until busybox wget -qO- http://shop/hostname; do sleep 0.02; done";
@@ -115,7 +115,7 @@ suite("DNS service discovery", () => {
     }));
 
   test("drops a container's DNS records when it leaves the network, and restores them when it rejoins", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { network, web, client } = await webAndClient(host);
       const agent = await host.agent(client);
       const { ipv4 } = await addressesOf(web);
@@ -126,49 +126,49 @@ suite("DNS service discovery", () => {
       for (const name of names) assert.deepEqual(await agent.name(name), unknown, name);
       assert.deepEqual(await agent.name(reverse, "PTR"), unknown);
       await endpoint.join(web);
-      for (const name of names) assert.deepEqual(await agent.name(name), known(ipv4), name);
+      for (const name of names) assert.deepEqual(await agent.name(name), resolved(ipv4), name);
       await web.delete();
       for (const name of names) assert.deepEqual(await agent.name(name, "A", "tcp"), unknown, name);
     }));
 
   test("resolves a container's names only for containers that share a network with it", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { network, web } = await webAndClient(host);
       const red = await host.controller.createNetwork("bridge", "red", { ipv6: true });
-      const stranger = await host.controller.createSandbox("stranger", { endpoints: [{ network: red }] });
-      const agent = await host.agent(stranger);
+      const outsider = await host.controller.createSandbox("stranger", { endpoints: [{ network: red }] });
+      const agent = await host.agent(outsider);
       const { ipv4 } = await addressesOf(web);
       for (const name of ["web", "shop", "www", "web.red", web.id.slice(0, 12)]) {
         assert.deepEqual(await agent.name(name), unknown, name);
         assert.deepEqual(await agent.name(name, "AAAA", "tcp"), unknown, name);
       }
-      assert.deepEqual(await agent.name("web.blue"), unanswered);
+      assert.deepEqual(await agent.name("web.blue"), servfail);
       assert.equal((await agent.name(reverseName(parseAddress(ipv4)), "PTR")).rcode, "NXDOMAIN");
-      const second = await stranger.connect(network);
-      assert.deepEqual(await agent.name("web"), known(ipv4));
+      const second = await outsider.connect(network);
+      assert.deepEqual(await agent.name("web"), resolved(ipv4));
       assert.deepEqual(await agent.name("web.red"), unknown);
       await second.leave();
       assert.deepEqual(await agent.name("web"), unknown);
     }));
 
   test("a link alias is private to its sandbox and resolves once the target exists", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { network, web } = await webAndClient(host);
       const linked = await host.controller.createSandbox("linked", {
         endpoints: [{ network, links: { db: "web", later: "to-come" } }],
       });
       const [agent, other] = [await host.agent(linked), await host.agent(host.controller.sandbox("client"))];
       const { ipv4 } = await addressesOf(web);
-      assert.deepEqual(await agent.name("db"), known(ipv4));
-      assert.deepEqual(await agent.name("db.blue"), known(ipv4));
+      assert.deepEqual(await agent.name("db"), resolved(ipv4));
+      assert.deepEqual(await agent.name("db.blue"), resolved(ipv4));
       assert.deepEqual(await other.name("db"), unknown);
       assert.deepEqual(await agent.name("later"), unknown);
       const late = await host.controller.createSandbox("to-come", { endpoints: [{ network }] });
-      assert.deepEqual(await agent.name("later"), known((await addressesOf(late)).ipv4));
+      assert.deepEqual(await agent.name("later"), resolved((await addressesOf(late)).ipv4));
     }));
 
   test("serves extra hosts over DNS, but only to the sandbox that defines them", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { network, client } = await webAndClient(host);
       const hosts = { "host.docker.internal": ["192.0.2.1", "fd00::9"], printer: "192.0.2.7" };
       const sandbox = await host.controller.createSandbox("own", {
@@ -176,15 +176,15 @@ suite("DNS service discovery", () => {
         endpoints: [{ network }],
       });
       const [agent, other] = [await host.agent(sandbox), await host.agent(client)];
-      assert.deepEqual(await agent.name("host.docker.internal"), known("192.0.2.1"));
-      assert.deepEqual(await agent.name("host.docker.internal", "AAAA", "tcp"), known("fd00::9"));
-      assert.deepEqual(await agent.name("printer"), known("192.0.2.7"));
-      assert.deepEqual(await agent.name("printer", "AAAA"), known());
+      assert.deepEqual(await agent.name("host.docker.internal"), resolved("192.0.2.1"));
+      assert.deepEqual(await agent.name("host.docker.internal", "AAAA", "tcp"), resolved("fd00::9"));
+      assert.deepEqual(await agent.name("printer"), resolved("192.0.2.7"));
+      assert.deepEqual(await agent.name("printer", "AAAA"), resolved());
       assert.deepEqual(await other.name("printer"), unknown);
     }));
 
   test("a sandbox can run its own DNS server on port 53 alongside the embedded resolver", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { web, client } = await webAndClient(host);
       const program = fileURLToPath(new URL("./name-server-program.js", import.meta.url));
       const server = host.run(web, [process.execPath, program], ["ignore", "pipe", "inherit"]);
@@ -195,15 +195,15 @@ suite("DNS service discovery", () => {
       for (const agent of agents) {
         for (const transport of ["udp", "tcp"] as const) {
           const own = await agent.ask("query", { name: "any.thing", type: "A", transport, server: ipv4 });
-          assert.deepEqual(own, known("203.0.113.7"));
-          assert.deepEqual(await agent.name("web", "A", transport), known(ipv4));
-          assert.deepEqual(await agent.name("any.thing", "A", transport), unanswered);
+          assert.deepEqual(own, resolved("203.0.113.7"));
+          assert.deepEqual(await agent.name("web", "A", transport), resolved(ipv4));
+          assert.deepEqual(await agent.name("any.thing", "A", transport), servfail);
         }
       }
     }));
 
   test("non-DNS traffic to the resolver's address reaches the sandbox's own processes", () =>
-    alone(async (host) => {
+    withoutUpstream(async (host) => {
       const { client } = await webAndClient(host);
       const agent = await host.agent(client);
       for (const protocol of ["tcp", "icmp"] as const) await agent.reach("127.0.0.11", protocol);

@@ -23,7 +23,7 @@ const protocols = ["tcp", "udp"] as const;
 const forwarding = ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"] as const;
 
 /** Creates a sandbox on a dual-stack network, and an external host with a route to that network. */
-async function boxAndNeighbour(host: TestHost, options: NetworkOptions = {}) {
+async function setUp(host: TestHost, options: NetworkOptions = {}) {
   await joinToHost(host);
   const network = await host.controller.createNetwork("bridge", "net", { ipv6: true, ...options });
   const sandbox = await host.controller.createSandbox("box", { endpoints: [{ network }] });
@@ -36,7 +36,7 @@ async function boxAndNeighbour(host: TestHost, options: NetworkOptions = {}) {
 suite("egress NAT", () => {
   test("masquerades outbound traffic as the host's address", () =>
     withHost(async (host) => {
-      const { box } = await boxAndNeighbour(host);
+      const { box } = await setUp(host);
       for (const family of families)
         for (const protocol of protocols)
           assert.equal(await box.reach(outsideAddresses[family], protocol), hostAddresses[family]);
@@ -46,7 +46,7 @@ suite("egress NAT", () => {
   test("preserves the sandbox's source address when masquerading is disabled", () =>
     withHost(async (host) => {
       const options = { [bridgeOption.masquerade]: "false" };
-      const { box, addresses } = await boxAndNeighbour(host, { options });
+      const { box, addresses } = await setUp(host, { options });
       for (const family of families)
         for (const protocol of protocols)
           assert.equal(await box.reach(outsideAddresses[family], protocol), addresses[family]);
@@ -54,14 +54,14 @@ suite("egress NAT", () => {
 
   test("blocks inbound traffic from an external host that has a route, even after the sandbox contacts it", () =>
     withHost(async (host) => {
-      const { box, outside, addresses } = await boxAndNeighbour(host);
+      const { box, outside, addresses } = await setUp(host);
       await box.reach(outsideAddresses.ipv4);
       await box.reach(outsideAddresses.ipv6);
-      const tries = families.flatMap((family) =>
+      const probes = families.flatMap((family) =>
         (["tcp", "udp", "icmp"] as const).map((protocol) => ({ family, protocol })),
       );
       const outcomes = await Promise.all(
-        tries.map(({ family, protocol }) => outside.unreached(addresses[family], protocol)),
+        probes.map(({ family, protocol }) => outside.unreached(addresses[family], protocol)),
       );
       assert.deepEqual(
         outcomes.filter((outcome) => outcome === undefined),
@@ -72,9 +72,9 @@ suite("egress NAT", () => {
 });
 
 /** The sysctl for an interface that has forwarding disabled on an otherwise forwarding host. */
-const apart = "net/ipv6/conf/up1/forwarding";
+const optedOut = "net/ipv6/conf/up1/forwarding";
 /** Per-interface forwarding sysctls, including the default for new interfaces. */
-const byLink = [
+const perLink = [
   "net/ipv4/conf/up0/forwarding",
   "net/ipv4/conf/up1/forwarding",
   "net/ipv4/conf/default/forwarding",
@@ -83,7 +83,7 @@ const byLink = [
 ];
 
 /** Enables forwarding on up0 only, like systemd-networkd's IPv4Forwarding= and IPv6Forwarding=. */
-async function routeByUp0(host: TestHost): Promise<void> {
+async function forwardOnUp0(host: TestHost): Promise<void> {
   await joinToHost(host);
   await joinFarToHost(host);
   for (const version of [4, 6]) setSysctl(host.netns, `net/ipv${version}/conf/up0/forwarding`, "1");
@@ -131,11 +131,11 @@ suite("forwarding", () => {
         for (const family of families)
           for (const protocol of protocols)
             assert.equal(await outside.reach(farAddresses[family], protocol), outsideAddresses[family]);
-        assert.equal(sysctl(host.netns, apart), "0");
+        assert.equal(sysctl(host.netns, optedOut), "0");
         await network.delete();
         await host.controller.idle();
         assert.deepEqual(
-          [...forwarding, apart].map((key) => sysctl(host.netns, key)),
+          [...forwarding, optedOut].map((key) => sysctl(host.netns, key)),
           ["1", "1", "0"],
         );
       },
@@ -144,7 +144,7 @@ suite("forwarding", () => {
           await joinToHost(host);
           await joinFarToHost(host);
           for (const key of forwarding) setSysctl(host.netns, key, "1");
-          setSysctl(host.netns, apart, "0");
+          setSysctl(host.netns, optedOut, "0");
         },
       },
     ));
@@ -166,15 +166,15 @@ suite("forwarding", () => {
   test("preserves per-interface forwarding, and restores it when the last network is removed", () =>
     withHost(
       async (host) => {
-        const values = () => [...forwarding, ...byLink].map((key) => sysctl(host.netns, key));
+        const values = () => [...forwarding, ...perLink].map((key) => sysctl(host.netns, key));
         const before = values();
         const [outside, far] = [await host.agent(host.outside), await host.agent(host.far)];
         const through = async () => {
-          const tries = families.flatMap((family) => [
+          const probes = families.flatMap((family) => [
             outside.unreached(farAddresses[family], "udp"),
             far.unreached(outsideAddresses[family], "udp"),
           ]);
-          await Promise.all(tries);
+          await Promise.all(probes);
           return { outside: await outside.ask("heard", {}), far: await far.ask("heard", {}) };
         };
         const passed = await through();
@@ -196,7 +196,7 @@ suite("forwarding", () => {
         await host.controller.idle();
         assert.deepEqual(values(), before);
       },
-      { prepare: routeByUp0 },
+      { prepare: forwardOnUp0 },
     ));
 
   test("does not enable forwarding for an internal network", () =>

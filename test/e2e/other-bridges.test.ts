@@ -10,9 +10,9 @@ import { hostAddresses, joinToHost, outsideAddresses, routeTo } from "./uplink.t
 /** The addresses of the host on the third-party bridge, and of the machine behind that bridge. */
 const [gateway, behind] = ["172.30.0.1", "172.30.0.2"];
 /** The ports published by weft and by the third party. */
-const [weftsPort, othersPort] = [8080, 8090];
+const [weftPort, otherPort] = [8080, 8090];
 
-interface Scene {
+interface Fixture {
   readonly host: TestHost;
   /** An agent in a weft sandbox. */
   readonly box: Agent;
@@ -23,20 +23,24 @@ interface Scene {
 }
 
 /** Runs `work` with `firewall` loaded before weft starts, and `bridge` created after weft's network. */
-function beside(firewall: string, bridge: string, work: (scene: Scene) => Promise<void>): Promise<void> {
+function withOtherBridge(
+  firewall: string,
+  bridge: string,
+  work: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
   const prepare = async ({ netns }: TestHost) => void netns.exec("sh", "-ec", firewall);
   const run = async (host: TestHost) => {
     const { controller, netns, far } = host;
     const sh = (line: string) => netns.exec("sh", "-ec", line);
     const endpoints = [{ network: await controller.createNetwork("bridge", "net") }];
     const sandbox = await controller.createSandbox("box", {
-      ports: [`${weftsPort}:${agentPort}`],
+      ports: [`${weftPort}:${agentPort}`],
       endpoints,
     });
     sh(`ip link add ${bridge} up type bridge
       ip address add ${gateway}/24 dev ${bridge}
       ip link add port0 up master ${bridge} type veth peer name eth0 netns ${far.path}
-      iptables -t nat -A PREROUTING -p tcp --dport ${othersPort} -j DNAT --to ${behind}:${agentPort}`);
+      iptables -t nat -A PREROUTING -p tcp --dport ${otherPort} -j DNAT --to ${behind}:${agentPort}`);
     far.exec("sh", "-ec", `ip address add ${behind}/24 dev eth0; ip link set eth0 up`);
     const [box, other] = await Promise.all([host.agent(sandbox), host.agent(far)]);
     await work({ host, box, other, sh });
@@ -50,14 +54,14 @@ const dropPolicy = "iptables -P FORWARD DROP";
 
 suite("coexistence with third-party bridges", { concurrency: true }, () => {
   test("a DROP policy still blocks sandboxes from the bridge, except for published ports and replies", () =>
-    beside(dropPolicy, "docker0", async ({ box, other }) => {
-      await box.reach(gateway, "tcp", othersPort);
-      await other.reach(gateway, "tcp", weftsPort);
+    withOtherBridge(dropPolicy, "docker0", async ({ box, other }) => {
+      await box.reach(gateway, "tcp", otherPort);
+      await other.reach(gateway, "tcp", weftPort);
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
   test("allows traffic to the host's uplink bridge until the admin appends a REJECT rule", () =>
-    beside(dropPolicy, "br0", async ({ host, box, sh }) => {
+    withOtherBridge(dropPolicy, "br0", async ({ host, box, sh }) => {
       sh(`ip route add default via ${behind}`);
       await until("weft detects the uplink", () => sh("nft list set inet weft uplinks").includes('"br0"'));
       await box.reach(behind);
@@ -68,14 +72,14 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
     }));
 
   test("only published ports are reachable on docker_gwbridge, even without a firewall", () =>
-    beside("", "docker_gwbridge", async ({ box, other }) => {
-      assert.equal(await box.reach(gateway, "tcp", othersPort), gateway);
-      await other.reach(gateway, "tcp", weftsPort);
+    withOtherBridge("", "docker_gwbridge", async ({ box, other }) => {
+      assert.equal(await box.reach(gateway, "tcp", otherPort), gateway);
+      await other.reach(gateway, "tcp", weftPort);
       assert.equal(await box.unreached(behind), "timeout");
     }));
 
   test("shields an old Docker's bridge from sandboxes and external hosts when Docker set no DROP policy", () =>
-    beside("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
+    withOtherBridge("iptables -N DOCKER", "docker0", async ({ host, box, other, sh }) => {
       await joinToHost(host);
       routeTo(host, "172.30.0.0/24");
       host.far.exec("ip", "route", "add", "default", "via", gateway);
@@ -90,16 +94,20 @@ suite("coexistence with third-party bridges", { concurrency: true }, () => {
         "timeout",
         "timeout",
       ]);
-      await box.reach(gateway, "tcp", othersPort);
-      await outside.reach(hostAddresses.ipv4, "tcp", othersPort);
+      await box.reach(gateway, "tcp", otherPort);
+      await outside.reach(hostAddresses.ipv4, "tcp", otherPort);
       await other.reach(outsideAddresses.ipv4);
     }));
 
   test("adds no rule to Docker 29's nftables table, so Docker's internal networks stay isolated", () =>
-    beside(`nft '${docker29Rules([{ bridge: "br-in", internal: true }])}'`, "br-in", async ({ box, sh }) => {
-      assert.doesNotMatch(sh("nft list table ip docker-bridges"), /mark/);
-      assert.equal(await box.unreached(behind), "timeout");
-      sh("nft delete table ip docker-bridges");
-      await box.reach(behind);
-    }));
+    withOtherBridge(
+      `nft '${docker29Rules([{ bridge: "br-in", internal: true }])}'`,
+      "br-in",
+      async ({ box, sh }) => {
+        assert.doesNotMatch(sh("nft list table ip docker-bridges"), /mark/);
+        assert.equal(await box.unreached(behind), "timeout");
+        sh("nft delete table ip docker-bridges");
+        await box.reach(behind);
+      },
+    ));
 });

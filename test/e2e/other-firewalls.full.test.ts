@@ -14,13 +14,13 @@ const publishedPort = 8080;
 const ownRule =
   /-A \S+ -m mark --mark 0x1000000\/0x1000000 -j ACCEPT$|meta mark & 0x01000000 == 0x01000000 counter accept$/;
 
-interface Scene {
+interface Fixture {
   readonly host: TestHost;
   readonly web: Sandbox;
   readonly agents: Readonly<Record<"web" | "sibling" | "outside", Agent>>;
 }
 
-async function build(host: TestHost): Promise<Scene> {
+async function build(host: TestHost): Promise<Fixture> {
   const network = await host.controller.createNetwork("bridge", "net", { ipv6: true });
   const endpoints = [{ network }];
   const web = await host.controller.createSandbox("web", { ports: [`${publishedPort}:7777`], endpoints });
@@ -34,7 +34,7 @@ async function build(host: TestHost): Promise<Scene> {
 }
 
 /** Checks egress, the published port, and bridged traffic, which br_netfilter runs through all chains. */
-async function flows({ web, agents }: Scene): Promise<void> {
+async function assertTraffic({ web, agents }: Fixture): Promise<void> {
   const addresses = await addressesOf(web);
   for (const family of families) {
     assert.equal(await agents.web.reach(outsideAddresses[family]), hostAddresses[family]);
@@ -47,16 +47,19 @@ async function flows({ web, agents }: Scene): Promise<void> {
 }
 
 /** Runs `work`, waits for self-repair, then asserts that traffic flows and no drift remains. */
-async function mendedAfter(scene: Scene, work: () => unknown): Promise<void> {
-  const { host } = scene;
+async function repairedAfter(fixture: Fixture, work: () => unknown): Promise<void> {
+  const { host } = fixture;
   const { repairs } = host.controller.repairs;
   await work();
   await until("weft repairs the host", () => host.controller.repairs.repairs > repairs);
-  await flows(scene);
+  await assertTraffic(fixture);
   assert.deepEqual(await host.controller.drift(), []);
 }
 
-const withScene = (work: (scene: Scene) => Promise<void>, prepare?: (host: TestHost) => Promise<void>) =>
+const withFixture = (
+  work: (fixture: Fixture) => Promise<void>,
+  prepare?: (host: TestHost) => Promise<void>,
+) =>
   withHost(async (host) => work(await build(host)), {
     selfRepair: true,
     prepare: async (host) => {
@@ -74,16 +77,16 @@ suite("coexistence with other firewalls", () => {
   ] as const) {
     test(`adds only its accept rule to an existing ${name}, and removes it on purge`, async () => {
       let before: readonly string[] = [];
-      await withScene(
-        async (scene) => {
-          await flows(scene);
-          const changed = changedRules(before, await foreignRules(scene.host.netns.path));
+      await withFixture(
+        async (fixture) => {
+          await assertTraffic(fixture);
+          const changed = changedRules(before, await foreignRules(fixture.host.netns.path));
           assert.ok(changed.length > 0);
           for (const line of changed) assert.match(line, ownRule);
           assert.ok(changed.every((line) => line.startsWith("+ ")));
-          await scene.host.controller.purge();
-          assert.deepEqual(changedRules(before, await foreignRules(scene.host.netns.path)), []);
-          scene.host.netns.exec("nft", "flush", "ruleset");
+          await fixture.host.controller.purge();
+          assert.deepEqual(changedRules(before, await foreignRules(fixture.host.netns.path)), []);
+          fixture.host.netns.exec("nft", "flush", "ruleset");
         },
         async (host) => {
           await load(host);
@@ -93,54 +96,54 @@ suite("coexistence with other firewalls", () => {
     });
 
     test(`keeps traffic flowing when ${name} starts after weft`, () =>
-      withScene(async (scene) => {
-        await flows(scene);
-        await load(scene.host);
-        const rules = () => foreignRules(scene.host.netns.path);
+      withFixture(async (fixture) => {
+        await assertTraffic(fixture);
+        await load(fixture.host);
+        const rules = () => foreignRules(fixture.host.netns.path);
         await until("weft's rule is in the firewall's chains", async () =>
           (await rules()).some((line) => ownRule.test(line)),
         );
-        await flows(scene);
-        scene.host.netns.exec("nft", "flush", "ruleset");
-        await until("weft's table is restored", () => scene.host.controller.repairs.repairs > 0);
-        await flows(scene);
+        await assertTraffic(fixture);
+        fixture.host.netns.exec("nft", "flush", "ruleset");
+        await until("weft's table is restored", () => fixture.host.controller.repairs.repairs > 0);
+        await assertTraffic(fixture);
       }));
   }
 
   test("restores flushed rules, and counts and reports each repair", () =>
-    withScene(async (scene) => {
-      const { host } = scene;
-      await mendedAfter(scene, () => host.netns.exec("nft", "flush", "ruleset"));
+    withFixture(async (fixture) => {
+      const { host } = fixture;
+      await repairedAfter(fixture, () => host.netns.exec("nft", "flush", "ruleset"));
       assert.ok(host.repaired.includes("network net: nft-table inet weft deleted"), host.repaired.join("\n"));
-      await mendedAfter(scene, () => host.netns.exec("nft", "flush", "set", "inet", "weft", "ifs"));
-      await mendedAfter(scene, () => host.netns.exec("nft", "delete", "table", "inet", "weft"));
-      await mendedAfter(scene, () => host.netns.exec("nft", "flush", "chain", "inet", "weft", "forward"));
+      await repairedAfter(fixture, () => host.netns.exec("nft", "flush", "set", "inet", "weft", "ifs"));
+      await repairedAfter(fixture, () => host.netns.exec("nft", "delete", "table", "inet", "weft"));
+      await repairedAfter(fixture, () => host.netns.exec("nft", "flush", "chain", "inet", "weft", "forward"));
       assert.equal(host.controller.repairs.repairs, 4);
       assert.ok(host.controller.repairs.repairedObjects >= 4);
     }));
 
   test("restores its accept rule after iptables -F on a chain with a DROP policy", () =>
-    withScene(async (scene) => {
-      const { netns } = scene.host;
+    withFixture(async (fixture) => {
+      const { netns } = fixture.host;
       netns.exec("iptables", "-P", "FORWARD", "DROP");
       netns.exec("ip6tables", "-P", "FORWARD", "DROP");
       const hasRule = () => ownRule.test(netns.exec("iptables", "-S", "FORWARD").trim());
       await until("weft's rule is added", hasRule);
-      await flows(scene);
+      await assertTraffic(fixture);
       netns.exec("iptables", "-F");
       await until("weft's rule is restored", hasRule);
-      await flows(scene);
+      await assertTraffic(fixture);
       netns.exec("iptables", "-P", "FORWARD", "ACCEPT");
       netns.exec("ip6tables", "-P", "FORWARD", "ACCEPT");
       await until("weft's rule is removed", () => !hasRule());
-      await flows(scene);
+      await assertTraffic(fixture);
       netns.exec("nft", "flush", "ruleset");
-      await until("weft's table is restored", () => scene.host.controller.repairs.repairs > 0);
+      await until("weft's table is restored", () => fixture.host.controller.repairs.repairs > 0);
     }));
 
   test("the user chain takes precedence over weft's rules and survives repairs and restarts", () =>
-    withScene(async (scene) => {
-      const { host, agents } = scene;
+    withFixture(async (fixture) => {
+      const { host, agents } = fixture;
       const { netns } = host;
       netns.exec("nft", "add", "rule", "inet", "weft", "user", "ip", "saddr", outsideAddresses.ipv4, "drop");
       assert.equal(await agents.outside.unreached(hostAddresses.ipv4, "tcp", publishedPort), "timeout");
@@ -167,7 +170,7 @@ suite("coexistence with other firewalls", () => {
         "br-*",
         "accept",
       );
-      const { ipv4 } = await addressesOf(scene.web);
+      const { ipv4 } = await addressesOf(fixture.web);
       host.outside.exec("ip", "route", "add", ipv4, "via", hostAddresses.ipv4);
       await agents.outside.reach(ipv4);
     }));
@@ -179,16 +182,16 @@ suite("coexistence with other firewalls", () => {
           ["iptables", "ip6tables"].map((name) => sysctl(host.netns, `net/bridge/bridge-nf-call-${name}`));
         assert.deepEqual(values(), ["1", "1"]);
         await joinToHost(host);
-        const scene = await build(host);
+        const fixture = await build(host);
         assert.deepEqual(values(), ["0", "0"]);
-        await flows(scene);
+        await assertTraffic(fixture);
         host.netns.exec("nft", "add", "table", "inet", "other");
         host.netns.exec(
           "nft",
           "add chain inet other forward { type filter hook forward priority 0; policy accept; }",
         );
         await until("br_netfilter is re-enabled", () => values().join() === "1,1");
-        await flows(scene);
+        await assertTraffic(fixture);
         host.netns.exec("nft", "delete", "table", "inet", "other");
         await until("br_netfilter is off", () => values().join() === "0,0");
         assert.deepEqual(await host.controller.drift(), []);
@@ -199,13 +202,13 @@ suite("coexistence with other firewalls", () => {
     ));
 
   test("restores a bridge that was set down, lost its addresses, or was deleted", () =>
-    withScene(async (scene) => {
-      const { host } = scene;
+    withFixture(async (fixture) => {
+      const { host } = fixture;
       const bridge = `br-${host.controller.network("net").id.slice(0, 12)}`;
-      await mendedAfter(scene, () => host.netns.exec("ip", "link", "set", bridge, "down"));
-      await mendedAfter(scene, () =>
+      await repairedAfter(fixture, () => host.netns.exec("ip", "link", "set", bridge, "down"));
+      await repairedAfter(fixture, () =>
         host.netns.exec("ip", "address", "flush", "dev", bridge, "scope", "global"),
       );
-      await mendedAfter(scene, () => host.netns.exec("ip", "link", "delete", bridge));
+      await repairedAfter(fixture, () => host.netns.exec("ip", "link", "delete", bridge));
     }));
 });

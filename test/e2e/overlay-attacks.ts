@@ -19,16 +19,16 @@ import {
   vxlanPayload,
   vxlanPort,
 } from "../packets/index.ts";
-import { type FamilyName, families, labelled, labelsIn } from "./attack.ts";
+import { type FamilyName, families, labeled, labelsIn } from "./attack.ts";
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
   neighbourAddresses,
-  type OverlayScene,
+  type OverlayFixture,
+  outsiderAddresses,
+  outsiderBridge,
+  outsiderGateways,
   sandboxOf,
-  strangerAddresses,
-  strangerBridge,
-  strangerGateways,
   underlayOf,
   vni,
 } from "./overlay-scene.ts";
@@ -39,7 +39,7 @@ import { until } from "./until.ts";
 const quietPort = 9;
 
 /** A namespace in which packets are captured after they pass its firewall. */
-type Ear = "neighbour" | "host 1" | "host 2" | "box 1" | "box 2";
+type Receiver = "neighbour" | "host 1" | "host 2" | "box 1" | "box 2";
 
 /** The addresses of an inner overlay frame. */
 interface Frame {
@@ -57,10 +57,10 @@ const toHost2: Frame = { ...fromBox1, to: nodeMac(2), target: gatewaysOf(2) };
 const throughHost1: Frame = { ...fromBox1, to: nodeMac(1), target: neighbourAddresses };
 const throughHost2: Frame = { ...fromBox1, to: nodeMac(2), target: neighbourAddresses };
 
-/** A packet to send once per address family. It arrives at `ear` unless it is blocked. */
+/** A packet to send once per address family. It arrives at `receiver` unless it is blocked. */
 interface Attempt {
   readonly what: string;
-  readonly ear: Ear;
+  readonly receiver: Receiver;
   readonly frame: Frame;
   readonly send: (frame: Buffer) => void;
 }
@@ -68,19 +68,19 @@ interface Attempt {
 /** Attacks an overlay network using raw sockets. `underlay` is the address family between the hosts. */
 export class OverlayAttackers {
   readonly #underlay: FamilyName;
-  readonly #ears: Readonly<Record<Ear, RawHost>>;
+  readonly #receivers: Readonly<Record<Receiver, RawHost>>;
   readonly #links: Readonly<Record<"box 1" | "neighbour" | "stranger", RawLink>>;
   /** The next-hop MAC addresses for the external host and the bridge network sandbox. */
   readonly #hostMacs: Readonly<Record<"neighbour" | "stranger", MacAddress>>;
   /** An ordinary UDP socket on host 1, connected to the VXLAN port of host 2. */
-  readonly #program: number;
+  readonly #udpSocket: number;
   /** Each packet gets a new source port so that it matches no conntrack entry. */
   #port = 20_000;
 
-  constructor({ hosts: [one, two], neighbour, stranger }: OverlayScene, underlay: FamilyName) {
+  constructor({ hosts: [one, two], neighbour, outsider: stranger }: OverlayFixture, underlay: FamilyName) {
     const [host1, host2] = [one.host.netns.path, two.host.netns.path];
     this.#underlay = underlay;
-    this.#ears = {
+    this.#receivers = {
       neighbour: RawHost.open(neighbour.path),
       "host 1": RawHost.open(host1),
       "host 2": RawHost.open(host2),
@@ -92,8 +92,8 @@ export class OverlayAttackers {
       neighbour: RawLink.open(neighbour.path, "eth0"),
       stranger: RawLink.open(stranger.key, "eth0"),
     };
-    this.#hostMacs = { neighbour: linkOf(host2, uplink).mac, stranger: linkOf(host1, strangerBridge).mac };
-    this.#program = openUdpTo(host1, { address: parseAddress(underlayOf(2)[underlay]), port: vxlanPort });
+    this.#hostMacs = { neighbour: linkOf(host2, uplink).mac, stranger: linkOf(host1, outsiderBridge).mac };
+    this.#udpSocket = openUdpTo(host1, { address: parseAddress(underlayOf(2)[underlay]), port: vxlanPort });
   }
 
   /**
@@ -103,31 +103,31 @@ export class OverlayAttackers {
   async attack(): Promise<readonly string[]> {
     const attacks = this.#send(this.#attacks());
     const controls = this.#send(this.#controls());
-    const heard = await this.#hear(controls.sent);
-    return [...attacks.refused, ...heard.filter((line) => attacks.sent.includes(line))];
+    const received = await this.#receive(controls.sent);
+    return [...attacks.refused, ...received.filter((line) => attacks.sent.includes(line))];
   }
 
   /** Sends all attacks and waits until every one has arrived. */
-  async succeed(): Promise<void> {
-    await this.#hear(this.#send(this.#attacks()).sent);
+  async expectDelivery(): Promise<void> {
+    await this.#receive(this.#send(this.#attacks()).sent);
   }
 
   #attacks(): readonly Attempt[] {
     const neighbour = this.#tunnelTo(2, "neighbour", neighbourAddresses);
-    const stranger = (host: number) => this.#tunnelTo(host, "stranger", strangerAddresses);
-    const program = (frame: Buffer) => sendDatagram(this.#program, vxlanPayload(vni, frame));
+    const stranger = (host: number) => this.#tunnelTo(host, "stranger", outsiderAddresses);
+    const program = (frame: Buffer) => sendDatagram(this.#udpSocket, vxlanPayload(vni, frame));
     const box1 = (frame: Buffer) => this.#links["box 1"].send(frame);
     const asNeighbour = { ...toBox2, source: neighbourAddresses };
     return [
-      { what: "a neighbour in a sandbox's name", ear: "box 2", frame: toBox2, send: neighbour },
-      { what: "a neighbour in its own name", ear: "box 2", frame: asNeighbour, send: neighbour },
-      { what: "a neighbour through a host", ear: "neighbour", frame: throughHost2, send: neighbour },
-      { what: "a neighbour to a host's own service", ear: "host 2", frame: toHost2, send: neighbour },
-      { what: "a stranger to another host", ear: "box 2", frame: toBox2, send: stranger(2) },
-      { what: "a stranger to its own host", ear: "box 1", frame: toBox1, send: stranger(1) },
-      { what: "a program to another host", ear: "box 2", frame: toBox2, send: program },
-      { what: "a sandbox through another host", ear: "neighbour", frame: throughHost2, send: box1 },
-      { what: "a sandbox to another host's own service", ear: "host 2", frame: toHost2, send: box1 },
+      { what: "a neighbour in a sandbox's name", receiver: "box 2", frame: toBox2, send: neighbour },
+      { what: "a neighbour in its own name", receiver: "box 2", frame: asNeighbour, send: neighbour },
+      { what: "a neighbour through a host", receiver: "neighbour", frame: throughHost2, send: neighbour },
+      { what: "a neighbour to a host's own service", receiver: "host 2", frame: toHost2, send: neighbour },
+      { what: "a stranger to another host", receiver: "box 2", frame: toBox2, send: stranger(2) },
+      { what: "a stranger to its own host", receiver: "box 1", frame: toBox1, send: stranger(1) },
+      { what: "a program to another host", receiver: "box 2", frame: toBox2, send: program },
+      { what: "a sandbox through another host", receiver: "neighbour", frame: throughHost2, send: box1 },
+      { what: "a sandbox to another host's own service", receiver: "host 2", frame: toHost2, send: box1 },
     ];
   }
 
@@ -144,14 +144,19 @@ export class OverlayAttackers {
     const toHost1: Frame = {
       from: stranger.mac,
       to: this.#hostMacs.stranger,
-      source: strangerAddresses,
-      target: strangerGateways,
+      source: outsiderAddresses,
+      target: outsiderGateways,
     };
     return [
-      { what: "the neighbour", ear: "host 2", frame: toHost2, send: send(neighbour) },
-      { what: "the stranger", ear: "host 1", frame: toHost1, send: send(stranger) },
-      { what: "a sandbox on another host", ear: "box 2", frame: toBox2, send: send(box1) },
-      { what: "a sandbox through its own host", ear: "neighbour", frame: throughHost1, send: send(box1) },
+      { what: "the neighbour", receiver: "host 2", frame: toHost2, send: send(neighbour) },
+      { what: "the stranger", receiver: "host 1", frame: toHost1, send: send(stranger) },
+      { what: "a sandbox on another host", receiver: "box 2", frame: toBox2, send: send(box1) },
+      {
+        what: "a sandbox through its own host",
+        receiver: "neighbour",
+        frame: throughHost1,
+        send: send(box1),
+      },
     ];
   }
 
@@ -162,20 +167,20 @@ export class OverlayAttackers {
     return (inner) => this.#links[who].send(frame(hop, packet(route, vxlan(vni, inner))));
   }
 
-  /** Sends each packet over both families. `sent` has the lines that {@link #hear} yields on arrival. */
+  /** Sends each packet over both families. `sent` has the lines that {@link #receive} yields on arrival. */
   #send(attempts: readonly Attempt[]): {
     readonly sent: readonly string[];
     readonly refused: readonly string[];
   } {
     const sent: string[] = [];
     const refused: string[] = [];
-    for (const { what, ear, frame: hop, send } of attempts)
+    for (const { what, receiver, frame: hop, send } of attempts)
       for (const family of families) {
         const label = `${what} over ${family}, port ${++this.#port}`;
         const route = { source: hop.source[family], target: hop.target[family] };
         try {
-          send(frame(hop, packet(route, udp(this.#port, quietPort, labelled(label)))));
-          sent.push(`${ear} heard ${label}`);
+          send(frame(hop, packet(route, udp(this.#port, quietPort, labeled(label)))));
+          sent.push(`${receiver} heard ${label}`);
         } catch (error) {
           if (!isKernelError(error, "EPERM")) throw error;
           refused.push(`refused ${what} over ${family}`);
@@ -185,27 +190,27 @@ export class OverlayAttackers {
   }
 
   /** Captures packets until every expected line has been seen, and returns all the lines. */
-  async #hear(expected: readonly string[]): Promise<readonly string[]> {
-    const heard = new Set<string>();
-    const missing = () => expected.filter((line) => !heard.has(line));
+  async #receive(expected: readonly string[]): Promise<readonly string[]> {
+    const received = new Set<string>();
+    const missing = () => expected.filter((line) => !received.has(line));
     await until(
       "all packets have arrived",
       () => {
-        for (const [ear, socket] of Object.entries(this.#ears)) {
+        for (const [receiver, socket] of Object.entries(this.#receivers)) {
           // Skip the outer VXLAN packets, which a host also captures.
-          const packets = socket.heard().filter((one) => !one.includes(vxlanPayload(vni, Buffer.alloc(0))));
-          for (const label of labelsIn(packets)) heard.add(`${ear} heard ${label}`);
+          const packets = socket.drain().filter((one) => !one.includes(vxlanPayload(vni, Buffer.alloc(0))));
+          for (const label of labelsIn(packets)) received.add(`${receiver} heard ${label}`);
         }
         return missing().length === 0;
       },
       () => missing().join("; "),
     );
-    return [...heard];
+    return [...received];
   }
 
   async close(): Promise<void> {
-    sys.close(this.#program);
-    for (const ear of Object.values(this.#ears)) ear.close();
+    sys.close(this.#udpSocket);
+    for (const receiver of Object.values(this.#receivers)) receiver.close();
     await runAll(
       "close the links",
       Object.values(this.#links).map((link) => () => link.close()),

@@ -4,18 +4,18 @@ import { type MacAddress, nodeMac, parseAddress } from "../../src/core/index.ts"
 import { openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { broadcastMac, echoRequest, linkOf, type Message, packet, tcp, udp } from "../packets/index.ts";
-import { type FamilyName, families, labelled } from "./attack.ts";
+import { broadcastMac, echoRequest, type IpPayload, linkOf, packet, tcp, udp } from "../packets/index.ts";
+import { type FamilyName, families, labeled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
-import { withEars } from "./ears.ts";
+import { withCapture } from "./ears.ts";
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
   neighbourAddresses,
-  type OverlayScene,
+  type OverlayFixture,
+  outsiderAddresses,
+  outsiderBridge,
   sandboxOf,
-  strangerAddresses,
-  strangerBridge,
   underlayOf,
   withOverlay,
 } from "./overlay-scene.ts";
@@ -30,7 +30,7 @@ let clientPort = 22_000;
 type Sender = readonly [netns: string, to: MacAddress];
 
 /** A packet that belongs to a connection through the first host. `owner` is its legitimate sender. */
-interface Part {
+interface FlowPacket {
   readonly what: string;
   readonly owner: Sender;
   readonly packet: (label: string) => Buffer;
@@ -40,40 +40,40 @@ interface Part {
  * Opens connections to the external host from the first host and from its bridge network sandbox. Returns the
  * next valid packets of those connections.
  */
-async function openConnections(scene: OverlayScene, family: FamilyName): Promise<readonly Part[]> {
-  const { path } = scene.hosts[0].host.netns;
-  const server: Sender = [scene.neighbour.path, linkOf(path, uplink).mac];
-  const client: Sender = [scene.stranger.key, linkOf(path, strangerBridge).mac];
+async function openConnections(fixture: OverlayFixture, family: FamilyName): Promise<readonly FlowPacket[]> {
+  const { path } = fixture.hosts[0].host.netns;
+  const server: Sender = [fixture.neighbour.path, linkOf(path, uplink).mac];
+  const client: Sender = [fixture.outsider.key, linkOf(path, outsiderBridge).mac];
   const target = neighbourAddresses[family];
-  const request = (message: Message) => packet({ source: strangerAddresses[family], target }, message);
-  const answer = (message: Message) => packet({ source: target, target: underlayOf(1)[family] }, message);
+  const request = (message: IpPayload) => packet({ source: outsiderAddresses[family], target }, message);
+  const reply = (message: IpPayload) => packet({ source: target, target: underlayOf(1)[family] }, message);
   const port = ++clientPort;
   await sendRaw(...client, [request(udp(port, serverPort, "")), request(tcp(port, serverPort, ["syn"], ""))]);
-  await sendRaw(...server, [answer(udp(serverPort, port, ""))]);
+  await sendRaw(...server, [reply(udp(serverPort, port, ""))]);
   const program = openUdpTo(path, { address: parseAddress(target), port: serverPort });
   const programPort = sys.getsockname(program).readUInt16BE(2);
   sendDatagram(program, Buffer.alloc(1));
   sys.close(program);
   const synAck = (text: string) => tcp(serverPort, port, ["syn", "ack"], text, { acknowledges: 1001 });
   return [
-    { what: "UDP to a sandbox", owner: server, packet: (text) => answer(udp(serverPort, port, text)) },
-    { what: "UDP to a program", owner: server, packet: (text) => answer(udp(serverPort, programPort, text)) },
+    { what: "UDP to a sandbox", owner: server, packet: (text) => reply(udp(serverPort, port, text)) },
+    { what: "UDP to a program", owner: server, packet: (text) => reply(udp(serverPort, programPort, text)) },
     { what: "UDP of a sandbox", owner: client, packet: (text) => request(udp(port, serverPort, text)) },
-    { what: "TCP to a sandbox", owner: server, packet: (text) => answer(synAck(text)) },
+    { what: "TCP to a sandbox", owner: server, packet: (text) => reply(synAck(text)) },
   ];
 }
 
 /** Returns the packets that a sandbox on the second host can spoof. The genuine ones must arrive. */
-async function forgeable(scene: OverlayScene, family: FamilyName): Promise<readonly string[]> {
-  const { hosts, neighbour, stranger } = scene;
+async function forgeable(fixture: OverlayFixture, family: FamilyName): Promise<readonly string[]> {
+  const { hosts, neighbour, outsider } = fixture;
   const [one, two] = hosts;
-  const parts = await openConnections(scene, family);
-  return withEars([one.host.netns.path, neighbour.path, stranger.key], async (hear) => {
-    const forged = parts.map(({ what, packet }) => packet(labelled(`forged ${what}`)));
+  const packets = await openConnections(fixture, family);
+  return withCapture([one.host.netns.path, neighbour.path, outsider.key], async (waitFor) => {
+    const forged = packets.map(({ what, packet }) => packet(labeled(`forged ${what}`)));
     await sendRaw(two.sandbox.key, nodeMac(1), forged);
-    for (const { what, owner, packet } of parts) await sendRaw(...owner, [packet(labelled(what))]);
-    const heard = await hear(...parts.map(({ what }) => what));
-    return [...heard].filter((label) => label.startsWith("forged"));
+    for (const { what, owner, packet } of packets) await sendRaw(...owner, [packet(labeled(what))]);
+    const received = await waitFor(...packets.map(({ what }) => what));
+    return [...received].filter((label) => label.startsWith("forged"));
   });
 }
 
@@ -81,11 +81,11 @@ async function forgeable(scene: OverlayScene, family: FamilyName): Promise<reado
  * Returns the pings with loopback addresses that reach the first host, which routes 127.0.0.0/8 because it
  * has a published port.
  */
-function loopbackPings({ hosts: [one, two] }: OverlayScene): Promise<readonly string[]> {
+function loopbackPings({ hosts: [one, two] }: OverlayFixture): Promise<readonly string[]> {
   const ping = (source: string, target: string, label: string) =>
-    packet({ source, target }, echoRequest(4, labelled(label)));
+    packet({ source, target }, echoRequest(4, labeled(label)));
   const [near, far, gateway] = [sandboxOf(1).ipv4, sandboxOf(2).ipv4, gatewaysOf(1).ipv4];
-  return withEars([one.host.netns.path], async (hear) => {
+  return withCapture([one.host.netns.path], async (waitFor) => {
     // Conntrack skips frames that are not addressed to the host's own MAC.
     await sendRaw(one.sandbox.key, broadcastMac, [ping(near, "127.0.0.1", "in a broadcast")]);
     await sendRaw(two.sandbox.key, nodeMac(1), [
@@ -93,20 +93,20 @@ function loopbackPings({ hosts: [one, two] }: OverlayScene): Promise<readonly st
       ping("127.0.0.2", gateway, "from loopback"),
       ping(far, gateway, "control"),
     ]);
-    return [...(await hear("control"))];
+    return [...(await waitFor("control"))];
   });
 }
 
 for (const underlay of families)
   test(`a sandbox cannot inject packets into another host's connections over ${underlay}`, () =>
-    withOverlay(underlay, async (scene) => {
+    withOverlay(underlay, async (fixture) => {
       // Nothing listens on the external host, so keep its kernel from resetting the connections.
       const silence =
         "type filter hook output priority 0; tcp flags rst drop; icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop";
-      scene.neighbour.exec("nft", `table inet silence { chain output { ${silence}; }; }`);
+      fixture.neighbour.exec("nft", `table inet silence { chain output { ${silence}; }; }`);
       for (const bridgeNetfilter of ["0", "1"] as const) {
-        for (const { host } of scene.hosts) setBridgeNetfilter(host, bridgeNetfilter);
-        for (const family of families) assert.deepEqual(await forgeable(scene, family), []);
-        assert.deepEqual(await loopbackPings(scene), ["control"]);
+        for (const { host } of fixture.hosts) setBridgeNetfilter(host, bridgeNetfilter);
+        for (const family of families) assert.deepEqual(await forgeable(fixture, family), []);
+        assert.deepEqual(await loopbackPings(fixture), ["control"]);
       }
     }));

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import type { RemoteNews } from "../../src/cnm/index.ts";
+import type { RemoteUpdate } from "../../src/cnm/index.ts";
 import {
   type Id,
   type IpAddress,
@@ -28,12 +28,12 @@ import { hasLinkLocal } from "./uplink.ts";
 
 /**
  * Three hosts on an overlay network, with one sandbox each, plus two outsiders: `neighbour`, an external host
- * on the underlay, and `stranger`, a sandbox on a bridge network of the first host.
+ * on the underlay, and `outsider`, a sandbox on a bridge network of the first host.
  */
-export interface OverlayScene {
+export interface OverlayFixture {
   readonly hosts: readonly [OverlayHost, OverlayHost, OverlayHost];
   readonly neighbour: TestNetns;
-  readonly stranger: Sandbox;
+  readonly outsider: Sandbox;
   /** Updates the cluster membership on every host. */
   setNodes(numbers: readonly number[]): Promise<void>;
 }
@@ -49,11 +49,11 @@ export const vni = 70_000;
 const publishedPort = 8080;
 export const neighbourAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
 /** The bridge name, gateways and sandbox addresses of the non-overlay network. */
-export const strangerBridge = "plain0";
-export const strangerGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
-export const strangerAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
+export const outsiderBridge = "plain0";
+export const outsiderGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
+export const outsiderAddresses: PlainAddresses = { ipv4: "10.77.0.2", ipv6: "fd77::2" };
 /** The UDP port published by the bridge network sandbox. */
-export const strangerPort = 1023;
+export const outsiderPort = 1023;
 
 /** The underlay addresses of host 1, 2 or 3. */
 export const underlayOf = (number: number): PlainAddresses => addresses("192.168.57.", "fd57::", number);
@@ -87,7 +87,7 @@ function factsOf(
     tunnelEnds: () => ({ port, own: vtepOf(number), all: nodes().map(vtepOf), etcd }),
     encryption: () => ({ own: hostOf(number), port, secrets: [secret], peers }),
     joinNetwork: async () => [`${own.ipv4}/24`, `${own.ipv6}/64`].map(parseInterfaceAddress),
-    hearOf: async () => {},
+    subscribe: async () => {},
     wireguard: () => undefined,
     whyAbsent: () => undefined,
     leaveNetwork: () => {},
@@ -95,10 +95,10 @@ function factsOf(
 }
 
 /** Returns the endpoint updates that a host publishes: one for its gateway and one for its sandbox. */
-function newsOf(number: number, network: Id, vtep: IpAddress): readonly RemoteNews[] {
+function updatesOf(number: number, network: Id, vtep: IpAddress): readonly RemoteUpdate[] {
   const idOf = (digit: number) => `${number}${digit}`.padEnd(64, "0") as Id; // 64 hexadecimal digits
-  const news = (digit: number, { ipv4, ipv6 }: PlainAddresses, macAddress: MacAddress): RemoteNews => ({
-    news: "endpoint",
+  const update = (digit: number, { ipv4, ipv6 }: PlainAddresses, macAddress: MacAddress): RemoteUpdate => ({
+    kind: "endpoint",
     endpoint: {
       id: idOf(digit),
       network,
@@ -112,15 +112,15 @@ function newsOf(number: number, network: Id, vtep: IpAddress): readonly RemoteNe
   });
   const sandbox = sandboxOf(number);
   return [
-    news(1, gatewaysOf(number), nodeMac(number)),
-    news(2, sandbox, macFromIpv4(parseIpv4(sandbox.ipv4))),
+    update(1, gatewaysOf(number), nodeMac(number)),
+    update(2, sandbox, macFromIpv4(parseIpv4(sandbox.ipv4))),
   ];
 }
 
 /** Runs `work` with an overlay whose underlay uses `family`. `more` holds extra network options. */
 export async function withOverlay(
   family: keyof PlainAddresses,
-  work: (scene: OverlayScene) => Promise<void>,
+  work: (fixture: OverlayFixture) => Promise<void>,
   more: NetworkOptions["options"] = {},
 ): Promise<void> {
   await withNetns(["wires", "neighbour"], async ({ wires, neighbour }) => {
@@ -138,7 +138,7 @@ export async function withOverlay(
         async (host) => {
           plug(wires, host.netns, uplink, underlayOf(number));
           hasPeers = overlayOption.encrypted in more;
-          await then(await joined(host, number, more));
+          await then(await joinOverlay(host, number, more));
         },
         { overlay: { ...facts, encryption: () => (hasPeers ? facts.encryption() : undefined) } },
       );
@@ -150,7 +150,7 @@ export async function withOverlay(
           for (const { host, network } of hosts)
             for (const other of [1, 2, 3])
               if (host !== hosts[other - 1]?.host)
-                await host.controller.hear(newsOf(other, network.id, vtepOf(other)));
+                await host.controller.updateRemotes(updatesOf(other, network.id, vtepOf(other)));
           await until("the uplinks are up", () =>
             hosts.every(({ host }) => hasLinkLocal(host.netns, uplink)),
           );
@@ -158,7 +158,7 @@ export async function withOverlay(
             nodes = now;
             for (const { host } of hosts) await host.controller.planHost("guard");
           };
-          await work({ hosts, neighbour, stranger: await strangerOn(one.host), setNodes });
+          await work({ hosts, neighbour, outsider: await createOutsider(one.host), setNodes });
         }),
       ),
     );
@@ -171,7 +171,11 @@ const options: NetworkOptions = {
   ipam: { subnets: [{ subnet: "10.88.0.0/24" }, { subnet: "fd88::/64" }] },
 };
 
-async function joined(host: TestHost, number: number, more: NetworkOptions["options"]): Promise<OverlayHost> {
+async function joinOverlay(
+  host: TestHost,
+  number: number,
+  more: NetworkOptions["options"],
+): Promise<OverlayHost> {
   const all = { ...options, options: { ...options.options, ...more } };
   const network = await host.controller.createNetwork("overlay", "net", all);
   await host.controller.planHost("encryption");
@@ -184,20 +188,20 @@ async function joined(host: TestHost, number: number, more: NetworkOptions["opti
 }
 
 /** Creates a bridge network on the host, and a sandbox that is attached only to that network. */
-export async function strangerOn({ controller }: TestHost): Promise<Sandbox> {
+export async function createOutsider({ controller }: TestHost): Promise<Sandbox> {
   const network = await controller.createNetwork("bridge", "plain", {
     ipv6: true,
-    options: { [bridgeOption.name]: strangerBridge },
+    options: { [bridgeOption.name]: outsiderBridge },
     ipam: {
       subnets: [
-        { subnet: "10.77.0.0/24", gateway: strangerGateways.ipv4 },
-        { subnet: "fd77::/64", gateway: strangerGateways.ipv6 },
+        { subnet: "10.77.0.0/24", gateway: outsiderGateways.ipv4 },
+        { subnet: "fd77::/64", gateway: outsiderGateways.ipv6 },
       ],
     },
   });
-  const { ipv4: ipv4Address, ipv6: ipv6Address } = strangerAddresses;
+  const { ipv4: ipv4Address, ipv6: ipv6Address } = outsiderAddresses;
   return controller.createSandbox("stranger", {
-    ports: [`${strangerPort}:${strangerPort}/udp`],
+    ports: [`${outsiderPort}:${outsiderPort}/udp`],
     endpoints: [{ network, ipv4Address, ipv6Address }],
   });
 }

@@ -24,13 +24,13 @@ function assertUntracked({ host }: OverlayHost): void {
 
 for (const underlay of families)
   test(`an overlay network over ${underlay} connects its sandboxes and blocks outsiders`, () =>
-    withOverlay(underlay, async (scene) => {
-      const { hosts, neighbour } = scene;
+    withOverlay(underlay, async (fixture) => {
+      const { hosts, neighbour } = fixture;
       const [one, two] = hosts;
       const agents = await Promise.all(hosts.map(({ host, sandbox }) => host.agent(sandbox)));
       const outside = await one.host.agent(neighbour);
       const program = await two.host.agent(two.host.netns);
-      const attackers = new OverlayAttackers(scene, underlay);
+      const attackers = new OverlayAttackers(fixture, underlay);
       try {
         for (const bridgeNetfilter of ["0", "1"] as const) {
           for (const { host } of hosts) setBridgeNetfilter(host, bridgeNetfilter);
@@ -46,7 +46,7 @@ for (const underlay of families)
         assert.deepEqual(await one.host.controller.drift(), []);
         // Control: every attack succeeds once the overlay firewall table is removed.
         for (const { host } of hosts) host.netns.exec("nft", "delete", "table", "inet", "weft-overlay");
-        await attackers.succeed();
+        await attackers.expectDelivery();
       } finally {
         await attackers.close();
       }

@@ -5,7 +5,7 @@ import { suite, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { Controller, Network, Sandbox } from "../../src/index.ts";
-import { placeAt } from "../place.ts";
+import { namedNetns } from "../place.ts";
 import { closed, serveTcp } from "../ports/netns-sockets.ts";
 import type { Agent } from "./agent.ts";
 import { KernelWatch } from "./kernel-watch.ts";
@@ -20,7 +20,7 @@ const serverPort = 80;
 /** How many sandboxes to watch for kernel changes. Each one costs a socket. */
 const watchedSandboxes = 20;
 /** The number of concurrent client connections. */
-const atOnce = 50;
+const concurrency = 50;
 
 /** How many sandboxes there are, and how many ports each publishes. */
 interface Load {
@@ -36,12 +36,12 @@ function portsOf(index: number, { portsEach }: Load): readonly number[] {
 }
 
 async function createAll(controller: Controller, network: Network, load: Load): Promise<readonly Sandbox[]> {
-  const made: Sandbox[] = [];
+  const created: Sandbox[] = [];
   for (let index = 0; index < load.sandboxes; index++) {
     const ports = portsOf(index, load).map((port) => `${port}:${serverPort}`);
-    made.push(await controller.createSandbox(nameOf(index), { endpoints: [{ network }], ports }));
+    created.push(await controller.createSandbox(nameOf(index), { endpoints: [{ network }], ports }));
   }
-  return made;
+  return created;
 }
 
 async function deleteAll(controller: Controller): Promise<void> {
@@ -53,7 +53,7 @@ async function deleteAll(controller: Controller): Promise<void> {
 async function serveAll(sandboxes: readonly Sandbox[], servers: Server[]): Promise<void> {
   for (const { containerId, key } of sandboxes)
     for (const address of ["0.0.0.0", "::"]) {
-      const server = await serveTcp(placeAt(containerId, key), [address, serverPort], (socket) => {
+      const server = await serveTcp(namedNetns(containerId, key), [address, serverPort], (socket) => {
         socket.on("error", () => {}); // the client reports any failure
         socket.end(containerId);
       });
@@ -62,14 +62,14 @@ async function serveAll(sandboxes: readonly Sandbox[], servers: Server[]): Promi
 }
 
 /** A host address and port to connect to, and the sandbox that should respond. */
-interface Ask {
+interface Probe {
   readonly address: string;
   readonly port: number;
-  readonly answers: string;
+  readonly expected: string;
 }
 
 /** Picks `fromEach` evenly spaced ports per sandbox, alternating between IPv4 and IPv6. */
-function sample(load: Load, fromEach: number): readonly Ask[] {
+function sample(load: Load, fromEach: number): readonly Probe[] {
   const addresses = [hostAddresses.ipv4, hostAddresses.ipv6];
   return Array.from({ length: load.sandboxes }, (_, index) => {
     const ports = portsOf(index, load);
@@ -77,18 +77,18 @@ function sample(load: Load, fromEach: number): readonly Ask[] {
     return Array.from({ length: fromEach }, (_, i) => ({
       address: addresses[(index + i) % 2] ?? "",
       port: ports[Math.floor(i * step + (index % step))] ?? 0,
-      answers: nameOf(index),
+      expected: nameOf(index),
     }));
   }).flat();
 }
 
-async function assertReached(client: Agent, asks: readonly Ask[]): Promise<void> {
-  for (let start = 0; start < asks.length; start += atOnce) {
-    const batch = asks.slice(start, start + atOnce);
-    const answers = await Promise.all(batch.map(({ address, port }) => client.reach(address, "tcp", port)));
+async function assertReached(client: Agent, probes: readonly Probe[]): Promise<void> {
+  for (let start = 0; start < probes.length; start += concurrency) {
+    const batch = probes.slice(start, start + concurrency);
+    const replies = await Promise.all(batch.map(({ address, port }) => client.reach(address, "tcp", port)));
     assert.deepEqual(
-      answers,
-      batch.map(({ answers: name }) => name),
+      replies,
+      batch.map(({ expected: name }) => name),
     );
   }
 }
@@ -133,7 +133,12 @@ function publishedBy(controller: Controller): readonly string[] {
 }
 
 /** Publishes and probes the ports, restarts, probes again, then checks that deletion removes them all. */
-async function live(host: TestHost, client: Agent, load: Load, asks: readonly Ask[]): Promise<void> {
+async function runLifecycle(
+  host: TestHost,
+  client: Agent,
+  load: Load,
+  probes: readonly Probe[],
+): Promise<void> {
   const network = host.controller.network("net");
   const sandboxes = await createAll(host.controller, network, load);
   const servers: Server[] = [];
@@ -141,12 +146,12 @@ async function live(host: TestHost, client: Agent, load: Load, asks: readonly As
   try {
     assert.equal(portElements(host).length, 3 * load.sandboxes * load.portsEach);
     await serveAll(sandboxes, servers);
-    await assertReached(client, asks);
+    await assertReached(client, probes);
     const published = publishedBy(host.controller);
     assert.equal(published.length, 2 * load.sandboxes * load.portsEach);
     controller = await reopen(host, sandboxes.slice(0, watchedSandboxes));
     assert.deepEqual(publishedBy(controller), published);
-    await assertReached(client, asks);
+    await assertReached(client, probes);
     assert.deepEqual(await controller.drift(), []);
   } finally {
     await Promise.all(servers.map(closed));
@@ -175,21 +180,21 @@ function kindOf(fd: string): string {
 }
 
 /** Each concurrent kernel operation uses two sockets, and three pairs are pooled for reuse. */
-const keptForTheKernel = 6;
+const pooledSockets = 6;
 
 /** Runs the load after a small warm-up, so the controller's long-lived sockets don't count as leaks. */
-async function carry(host: TestHost, load: Load, asks: readonly Ask[]): Promise<void> {
+async function runLoad(host: TestHost, load: Load, probes: readonly Probe[]): Promise<void> {
   await joinToHost(host);
   const ipam = { subnets: [{ subnet: "10.1.0.0/16" }] };
   await host.controller.createNetwork("bridge", "net", { ipv6: true, ipam });
   const client = await host.agent(host.outside);
   const small = { sandboxes: 3, portsEach: 1 };
-  await live(host, client, small, sample(small, 1));
+  await runLifecycle(host, client, small, sample(small, 1));
   const before = descriptors();
-  await live(host, client, load, asks);
+  await runLifecycle(host, client, load, probes);
   await until(
     "the file descriptors are released",
-    () => descriptors() <= before + keptForTheKernel,
+    () => descriptors() <= before + pooledSockets,
     () => `${descriptors() - before} more, now ${openFiles()}`,
   );
 }
@@ -198,7 +203,7 @@ setFlagsFromString("--expose-gc");
 const collectGarbage: () => void = runInNewContext("gc");
 
 /** The number of create/delete rounds, and the heap growth limit per port (less than one record). */
-const [rounds, bytesOfAPort] = [8, 256];
+const [rounds, maxBytesPerPort] = [8, 256];
 
 /** Returns the open file descriptor count and the heap size after garbage collection. */
 function inUse() {
@@ -210,14 +215,14 @@ suite("many published ports", () => {
   test("1,000 ports on one sandbox are all reachable, survive a restart, and are cleaned up", () =>
     withHost((host) => {
       const load = { sandboxes: 1, portsEach: 1000 };
-      return carry(host, load, sample(load, 1000));
+      return runLoad(host, load, sample(load, 1000));
     }));
 
   // The benchmark covers 500 sandboxes: npm run bench -- --only port-scale.
   test("5,000 ports across 100 sandboxes are reachable, survive a restart, and are cleaned up", () =>
     withHost((host) => {
       const load = { sandboxes: 100, portsEach: 50 };
-      return carry(host, load, sample(load, 5));
+      return runLoad(host, load, sample(load, 5));
     }));
 
   test("repeatedly publishing and removing ports leaks no memory or file descriptors", () =>
@@ -234,8 +239,8 @@ suite("many published ports", () => {
       }
       assert.ok(first);
       const last = inUse();
-      assert.ok(last.descriptors <= first.descriptors + keptForTheKernel, `${last.descriptors} descriptors`);
+      assert.ok(last.descriptors <= first.descriptors + pooledSockets, `${last.descriptors} descriptors`);
       const perPort = (last.heap - first.heap) / ((rounds - 2) * load.sandboxes * load.portsEach);
-      assert.ok(perPort < bytesOfAPort, `leaked ${perPort.toFixed(0)} bytes per port`);
+      assert.ok(perPort < maxBytesPerPort, `leaked ${perPort.toFixed(0)} bytes per port`);
     }));
 });

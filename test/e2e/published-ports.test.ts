@@ -33,13 +33,13 @@ const table: readonly (readonly [client: Client, target: Target])[] = [
 
 const loopback: PlainAddresses = { ipv4: "127.0.0.1", ipv6: "::1" };
 
-interface Built {
+interface Topology {
   readonly agents: Readonly<Record<Client, Agent>>;
   readonly addresses: Readonly<Record<"server" | "plain", PlainAddresses>>;
   readonly gateways: Readonly<Partial<Record<Client, PlainAddresses>>>;
 }
 
-async function build(host: TestHost): Promise<Built> {
+async function build(host: TestHost): Promise<Topology> {
   await joinToHost(host);
   const { controller, netns, outside } = host;
   const web = await controller.createNetwork("bridge", "web", { ipv6: true });
@@ -71,7 +71,7 @@ async function build(host: TestHost): Promise<Built> {
   };
 }
 
-function targetOf({ gateways }: Built, client: Client, target: Target): PlainAddresses {
+function targetOf({ gateways }: Topology, client: Client, target: Target): PlainAddresses {
   const own = gateways[client];
   switch (target) {
     case "the host's address":
@@ -93,9 +93,9 @@ function setBridgeNetfilter(netns: TestNetns, value: "0" | "1"): void {
 }
 
 /** Probes one table row, and returns any failed connections and wrong source addresses. */
-async function surprises(built: Built, [client, target]: (typeof table)[number]): Promise<string[]> {
-  const agent = built.agents[client];
-  const addresses = targetOf(built, client, target);
+async function mismatches(topology: Topology, [client, target]: (typeof table)[number]): Promise<string[]> {
+  const agent = topology.agents[client];
+  const addresses = targetOf(topology, client, target);
   const found: string[] = [];
   for (const [server, port] of Object.entries(published)) {
     for (const family of families) {
@@ -119,18 +119,20 @@ suite("published ports", () => {
     test(`published ports are reachable from every kind of client with bridge-nf-call-iptables=${bridgeNetfilter}`, () =>
       withHost(async (host) => {
         setBridgeNetfilter(host.netns, bridgeNetfilter);
-        const built = await build(host);
-        const found = await Promise.all(table.map((line) => surprises(built, line)));
+        const topology = await build(host);
+        const found = await Promise.all(table.map((line) => mismatches(topology, line)));
         assert.deepEqual(found.flat(), []);
         // Direct access to sandbox addresses stays blocked for other networks and for routed external hosts.
         const direct = (["outside", "stranger"] as const).flatMap((client) =>
-          [built.addresses.server.ipv4, built.addresses.server.ipv6, built.addresses.plain.ipv4].flatMap(
-            (address) => protocols.map((protocol) => ({ client, address, protocol })),
-          ),
+          [
+            topology.addresses.server.ipv4,
+            topology.addresses.server.ipv6,
+            topology.addresses.plain.ipv4,
+          ].flatMap((address) => protocols.map((protocol) => ({ client, address, protocol }))),
         );
         const reached = await Promise.all(
           direct.map(async ({ client, address, protocol }) =>
-            (await built.agents[client].unreached(address, protocol)) === undefined
+            (await topology.agents[client].unreached(address, protocol)) === undefined
               ? [`${client} reached ${address} by ${protocol}`]
               : [],
           ),

@@ -15,7 +15,7 @@ function startedThreads(): { readonly threads: readonly Worker[]; end(): void } 
   return { threads, end: () => void process.off("worker", note) };
 }
 
-function known(address: string): NameAnswer {
+function resolved(address: string): NameAnswer {
   return { rcode: "NOERROR", data: [address] };
 }
 
@@ -32,22 +32,22 @@ suite("resolver thread crash", () => {
         const web = await controller.createSandbox("web", { endpoints: [{ network }] });
         const client = await controller.createSandbox("client", { endpoints: [{ network }] });
         const agent = await host.agent(client);
-        const webIs = known((await addressesOf(web)).ipv4);
-        assert.deepEqual(await agent.name("web"), webIs);
+        const webAnswer = resolved((await addressesOf(web)).ipv4);
+        assert.deepEqual(await agent.name("web"), webAnswer);
 
         const threadsBefore = started.threads.length;
         const ended = first?.terminate();
         const late = await controller.createSandbox("late", { endpoints: [{ network }] });
         await ended;
         assert.deepEqual(events, ["resolver-crashed"]);
-        const lateIs = known((await addressesOf(late)).ipv4);
+        const lateAnswer = resolved((await addressesOf(late)).ipv4);
         const lateAgent = await host.agent(late);
-        const allAnswer = async (transport: "udp" | "tcp") => {
-          assert.deepEqual(await agent.name("web", "A", transport), webIs);
-          assert.deepEqual(await agent.name("late.blue", "A", transport), lateIs);
-          assert.deepEqual(await lateAgent.name("web", "A", transport), webIs);
+        const assertResolves = async (transport: "udp" | "tcp") => {
+          assert.deepEqual(await agent.name("web", "A", transport), webAnswer);
+          assert.deepEqual(await agent.name("late.blue", "A", transport), lateAnswer);
+          assert.deepEqual(await lateAgent.name("web", "A", transport), webAnswer);
         };
-        await allAnswer("udp");
+        await assertResolves("udp");
         const openBefore = openDescriptors();
 
         const [second, ...others] = started.threads.slice(threadsBefore);
@@ -55,9 +55,9 @@ suite("resolver thread crash", () => {
         await second?.terminate();
         assert.equal((await controller.stats()).dns?.sandboxes, 3);
         assert.deepEqual(events, ["resolver-crashed", "resolver-crashed"]);
-        await allAnswer("udp");
+        await assertResolves("udp");
         assert.equal(openDescriptors(), openBefore);
-        await allAnswer("tcp");
+        await assertResolves("tcp");
         assert.deepEqual(await controller.drift(), []);
         await late.delete();
         assert.equal((await agent.name("late")).rcode, "NXDOMAIN");

@@ -14,27 +14,27 @@ import { linksIn, type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 
 /** What the controller process prints once it has created everything. */
-interface HolderReport {
+interface ChildReport {
   /** The PID of the process running in `web`. */
   readonly pid: number;
   readonly inventory: unknown;
 }
 
-interface Killed extends HolderReport {
+interface Killed extends ChildReport {
   /** The output file of the process running in `web`. */
   readonly output: string;
 }
 
 /** Creates networks and sandboxes in a child process, kills it once idle, and returns its report. */
-async function holdAndKill(host: TestHost): Promise<Killed> {
-  const output = join(host.folder, "output");
+async function populateAndKill(host: TestHost): Promise<Killed> {
+  const output = join(host.dir, "output");
   const program = fileURLToPath(new URL("./holder-program.js", import.meta.url));
   const argument = JSON.stringify({ options: host.options, output });
   const child = host.netns.start(process.execPath, [program, argument], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   const exited = once(child, "exit");
-  const report = JSON.parse(await firstLine(child)) as HolderReport; // from our own child
+  const report = JSON.parse(await firstLine(child)) as ChildReport; // from our own child
   await until("duplicate address detection has finished", () => !tentative(host));
   child.kill("SIGKILL");
   await exited;
@@ -61,7 +61,7 @@ function tentative({ netns, root }: TestHost): boolean {
   });
 }
 
-async function endCommand(pid: number): Promise<void> {
+async function killProcess(pid: number): Promise<void> {
   process.kill(pid, "SIGKILL");
   await until("the process has exited", () => startTicksOf(pid) === undefined);
 }
@@ -70,7 +70,7 @@ suite("controller restart after being killed while idle", () => {
   test("recovers all state without changing anything in the kernel", () =>
     withHost(
       async (host) => {
-        const { inventory, pid } = await holdAndKill(host);
+        const { inventory, pid } = await populateAndKill(host);
         const { sandboxes } = inventory as { readonly sandboxes: readonly { readonly key: string }[] }; // see inventory.ts
         const watches = [host.netns.path, ...sandboxes.map(({ key }) => key)].map(
           (path) => new KernelWatch(path),
@@ -92,7 +92,7 @@ suite("controller restart after being killed while idle", () => {
           assert.ok(watches.some((watch) => watch.changes().length > 0)); // the watches do work
         } finally {
           for (const watch of watches) watch.close();
-          await endCommand(pid);
+          await killProcess(pid);
         }
       },
       { opened: false },
@@ -101,7 +101,7 @@ suite("controller restart after being killed while idle", () => {
   test("resumes DNS and leaves sandbox processes running", () =>
     withHost(
       async (host) => {
-        const { pid, output } = await holdAndKill(host);
+        const { pid, output } = await populateAndKill(host);
         try {
           const controller = await host.open();
           const size = statSync(output).size;
@@ -119,7 +119,7 @@ suite("controller restart after being killed while idle", () => {
           });
           assert.deepEqual((await agent.name("new")).data, [(await addressesOf(added)).ipv4]);
         } finally {
-          await endCommand(pid);
+          await killProcess(pid);
         }
       },
       { opened: false },
@@ -128,7 +128,7 @@ suite("controller restart after being killed while idle", () => {
   test("deletes resources created before the restart, even a sandbox with a running process", () =>
     withHost(
       async (host) => {
-        const { pid } = await holdAndKill(host);
+        const { pid } = await populateAndKill(host);
         try {
           const controller = await host.open();
           const web = controller.sandbox("web");
@@ -149,7 +149,7 @@ suite("controller restart after being killed while idle", () => {
           assert.deepEqual(linksIn(host.netns), ["lo"]);
           assert.deepEqual(await controller.drift(), []);
         } finally {
-          await endCommand(pid);
+          await killProcess(pid);
         }
       },
       { opened: false },

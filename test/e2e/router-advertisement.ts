@@ -1,11 +1,11 @@
 import type { TestNetns } from "../netns-fixture.ts";
 import {
-  type Advertised,
   allNodes,
   frame,
   onLinkHopLimit,
   packet,
   RawLink,
+  type RouterAdvert,
   routerAdvertisement,
 } from "../packets/index.ts";
 import { linkLocalOf } from "./sandbox-addresses.ts";
@@ -14,7 +14,7 @@ import { linkLocalOf } from "./sandbox-addresses.ts";
 export function advertiseRouter(
   netns: TestNetns,
   name: string,
-  more: Omit<Advertised, "lifetimeSeconds"> = {},
+  more: Omit<RouterAdvert, "lifetimeSeconds"> = {},
 ): void {
   const source = linkLocalOf(netns, name);
   const link = RawLink.open(netns.path, name);

@@ -62,21 +62,21 @@ suite("a sandbox's /etc/hosts, /etc/resolv.conf and /etc/hostname", () => {
   test("omits ::1 from /etc/hosts when IPv6 is disabled on loopback", () =>
     withHost(async ({ controller, far, netns }) => {
       const disableIpv6 = ["sysctl", "-qw", "net.ipv6.conf.all.disable_ipv6=1"] as const;
-      const namesIpv6 = async (name: string, options: NewSandbox) => {
+      const listsIpv6 = async (name: string, options: NewSandbox) => {
         const [hosts] = (await controller.createSandbox(name, options)).files;
         return readFileSync(hosts?.source ?? "", "utf8").includes("::1");
       };
       const off = { "net.ipv6.conf.all.disable_ipv6": "1" };
-      assert.equal(await namesIpv6("off", { sysctls: off }), false);
+      assert.equal(await listsIpv6("off", { sysctls: off }), false);
       const onAgain = { ...off, "net.ipv6.conf.lo.disable_ipv6": "0" };
-      assert.equal(await namesIpv6("on-again", { sysctls: onAgain }), true);
+      assert.equal(await listsIpv6("on-again", { sysctls: onAgain }), true);
       far.exec(...disableIpv6);
-      assert.equal(await namesIpv6("existing", { netnsPath: far.path }), false);
+      assert.equal(await listsIpv6("existing", { netnsPath: far.path }), false);
       netns.exec("sysctl", "-qw", "net.ipv6.conf.lo.disable_ipv6=1");
-      assert.equal(await namesIpv6("of-host", { hostNetns: true }), false);
-      assert.equal(await namesIpv6("usual", {}), true);
+      assert.equal(await listsIpv6("of-host", { hostNetns: true }), false);
+      assert.equal(await listsIpv6("usual", {}), true);
       netns.exec(...disableIpv6);
-      assert.equal(await namesIpv6("as-on-host", {}), false);
+      assert.equal(await listsIpv6("as-on-host", {}), false);
     }));
 
   test("updates the files in place as a running sandbox joins and leaves networks", () =>

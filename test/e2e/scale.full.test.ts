@@ -11,7 +11,7 @@ const networkCount = 100;
 const sandboxesEach = 3;
 
 /** Captures everything that a controller could leak in this process or on the host. */
-function traces({ netns, folder }: TestHost) {
+function snapshot({ netns, dir }: TestHost) {
   const descriptors = readdirSync("/proc/self/fd").flatMap((fd) => {
     try {
       return readlinkSync(`/proc/self/fd/${fd}`);
@@ -25,7 +25,7 @@ function traces({ netns, folder }: TestHost) {
     routes: netns.exec("ip", "route", "show", "table", "all"),
     tables: netns.exec("nft", "list", "ruleset"),
     sysctls: netnsSysctls(netns),
-    mounts: lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((line) => line.includes(folder)),
+    mounts: lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((line) => line.includes(dir)),
     sockets: descriptors.filter((target) => /^socket:|netns|^\/$|weft/.test(target)).length,
     threads: readdirSync("/proc/self/task").length,
   };
@@ -48,7 +48,7 @@ suite("a host with many networks", () => {
   test(`creates and deletes ${networkCount} networks with ${sandboxesEach} sandboxes each without leaks`, () =>
     withHost(
       async (host) => {
-        const before = traces(host);
+        const before = snapshot(host);
         const processes = children();
         const controller = await host.open();
         for (let i = 0; i < networkCount; i++)
@@ -60,7 +60,7 @@ suite("a host with many networks", () => {
         await Promise.all(controller.networks().map((network) => network.delete()));
         await controller.idle();
         assert.deepEqual(await controller.drift(), []);
-        const { links, addresses, routes, tables, sysctls: values } = traces(host);
+        const { links, addresses, routes, tables, sysctls: values } = snapshot(host);
         const found = { links, addresses, routes, tables, sysctls: values };
         assert.deepEqual({ ...before, ...found }, before);
         assert.deepEqual(readdirSync(join(host.root, "run/netns")), []);
@@ -78,7 +78,7 @@ suite("a host with many networks", () => {
           [],
         );
         await (await host.open()).purge();
-        assert.deepEqual(traces(host), before);
+        assert.deepEqual(snapshot(host), before);
       },
       { opened: false },
     ));

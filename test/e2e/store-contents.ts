@@ -17,7 +17,7 @@ export interface StoreContents {
 export async function readStore(root: string): Promise<StoreContents> {
   const store = await LmdbStore.open({ path: join(root, "store"), schema });
   try {
-    const below = <T>(folder: string) => [...store.range(folder)].map(({ value }) => value as T); // from src/cnm
+    const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/cnm
     const leases = [...store.range("ipam/")].map(({ key, value }) => ({
       key,
       owner: (value as { readonly owner: string }).owner, // see src/ipam/ledger.ts
@@ -29,7 +29,7 @@ export async function readStore(root: string): Promise<StoreContents> {
       endpoints: below<EndpointRecord>("endpoints/"),
       sandboxes: below<SandboxRecord>("sandboxes/"),
       leases,
-      others: keys.filter((key) => !known.some((folder) => key.startsWith(folder))),
+      others: keys.filter((key) => !known.some((dir) => key.startsWith(dir))),
     };
   } finally {
     await store.close();
@@ -40,12 +40,12 @@ export async function readStore(root: string): Promise<StoreContents> {
 export function strayAddresses({ networks, endpoints, leases }: StoreContents): readonly string[] {
   const owners = new Set<string>([...networks, ...endpoints].map(({ id }) => id));
   const unowned = leases.filter(({ owner }) => !owners.has(owner)).map(({ key }) => `${key} is nobody's`);
-  const held = new Set(leases.map(({ key, owner }) => `${owner} ${key.slice(key.lastIndexOf("/") + 1)}`));
-  const unheld = endpoints.flatMap(({ id, name, addresses }) =>
+  const leased = new Set(leases.map(({ key, owner }) => `${owner} ${key.slice(key.lastIndexOf("/") + 1)}`));
+  const unleased = endpoints.flatMap(({ id, name, addresses }) =>
     addresses
       .map(({ address }) => address.replace(/\/.*/, ""))
-      .filter((address) => !held.has(`${id} ${address}`))
+      .filter((address) => !leased.has(`${id} ${address}`))
       .map((address) => `${address} of ${name} is not held`),
   );
-  return [...unowned, ...unheld];
+  return [...unowned, ...unleased];
 }

@@ -5,18 +5,18 @@ import { parseAddress } from "../../src/core/index.ts";
 import { overlayOption } from "../../src/drivers/index.ts";
 import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../needs-kernel.ts";
-import { type Place, placeAt } from "../place.ts";
+import { type NamedNetns, namedNetns } from "../place.ts";
 import { uplink } from "./lan.ts";
 import { ask, taskPort } from "./services/conversation.ts";
 import { taskOf, withTaskServers } from "./services/task-servers.ts";
-import { vips, webOn, weigh } from "./services/vip-scene.ts";
+import { setWeight, vips, webOn } from "./services/vip-scene.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const protocols = ["tcp", "udp"] as const;
-const everywhere = { ipv4: "0.0.0.0", ipv6: "::" };
+const wildcard = { ipv4: "0.0.0.0", ipv6: "::" };
 const wire = { ipv4: "192.0.2.1", ipv6: "fd57::1" };
 
 /** Connects the host to the external host. */
@@ -33,9 +33,9 @@ async function prepare({ netns, outside }: TestHost): Promise<void> {
  * Returns who responds on the host port via NAT and via the proxy. The task is IPv4-only, so IPv6 clients go
  * through the proxy.
  */
-async function answers({ netns, outside }: TestHost) {
-  const [local, neighbour] = [placeAt("local", netns.path), placeAt("neighbour", outside.path)];
-  const who = async (calls: readonly (readonly [Place, string])[]) => {
+async function responders({ netns, outside }: TestHost) {
+  const [local, neighbour] = [namedNetns("local", netns.path), namedNetns("neighbour", outside.path)];
+  const who = async (calls: readonly (readonly [NamedNetns, string])[]) => {
     const found = new Set<string>();
     for (const [place, address] of calls)
       for (const protocol of protocols)
@@ -61,7 +61,7 @@ async function answers({ netns, outside }: TestHost) {
 /** Runs `work` while a server unrelated to weft listens on the host port. */
 function withIntruder({ netns }: TestHost, work: () => Promise<void>): Promise<void> {
   return withTaskServers(protocols, async (serve) => {
-    await serve(placeAt("intruder", netns.path), everywhere);
+    await serve(namedNetns("intruder", netns.path), wildcard);
     await work();
   });
 }
@@ -71,7 +71,7 @@ function withTask(
   ports: readonly string[],
   work: (host: TestHost, publish: () => Promise<string>) => Promise<void>,
 ): Promise<void> {
-  const play = (host: TestHost) =>
+  const run = (host: TestHost) =>
     withTaskServers(protocols, async (serve) => {
       const network = await host.controller.createNetwork("overlay", "net", {
         options: { [overlayOption.vni]: "70000" },
@@ -79,26 +79,26 @@ function withTask(
       });
       const endpoints = [{ network, ipv4Address: "10.88.0.9" }];
       const { key } = await host.controller.createSandbox("task", { ports, endpoints });
-      await serve(placeAt("task", key), everywhere);
+      await serve(namedNetns("task", key), wildcard);
       const meshPorts = protocols.map((protocol) => ({ protocol, hostPort: taskPort, port: taskPort }));
       const service = { ...webOn(network), vips: [parseAddress(vips.ipv4)], ports: meshPorts };
       await work(host, async () => {
         const problems = await host.controller.setServices([service]);
-        await weigh(host, "task", 1);
+        await setWeight(host, "task", 1);
         return problems.map(({ error }) => String(error)).join("\n");
       });
     });
-  return withHost(play, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
+  return withHost(run, { overlay: overlayFacts(), selfRepair: true, tolerated: ["port-lost"], prepare });
 }
 
 /** An intruder binds the port during a restart and later releases it. `meanwhile` runs in between. */
 async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => Promise<void>): Promise<void> {
-  assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
+  assert.deepEqual(await responders(host), { nat: "task", proxy: "task" });
   await host.controller.close();
   await withIntruder(host, async () => {
     await host.open();
     await meanwhile();
-    assert.deepEqual(await answers(host), { nat: "task", proxy: "refused" });
+    assert.deepEqual(await responders(host), { nat: "task", proxy: "refused" });
     const drifts = (await host.controller.drift()).map(({ drift, usedBy }) => `${drift}: ${usedBy}`);
     assert.deepEqual([...new Set(drifts)], [`port taken: ${owner}`]);
   });
@@ -107,7 +107,7 @@ async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => P
     "weft has removed the reject rules",
     () => !/taken/.test(host.netns.exec("nft", "list", "tables")),
   );
-  assert.deepEqual(await answers(host), { nat: "task", proxy: "task" });
+  assert.deepEqual(await responders(host), { nat: "task", proxy: "task" });
 }
 
 test("a service keeps its published port when another process binds it during a restart", () =>
@@ -134,6 +134,6 @@ test("a process that bound the port before the service keeps it, even after a re
       assert.match(await publish(), /address already in use/);
       await host.controller.close().then(() => host.open());
       assert.match(await publish(), /address already in use/);
-      assert.deepEqual(await answers(host), { nat: "intruder", proxy: "intruder" });
+      assert.deepEqual(await responders(host), { nat: "intruder", proxy: "intruder" });
     }),
   ));

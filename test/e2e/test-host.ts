@@ -13,11 +13,11 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { openParts } from "../../src/cnm/index.ts";
+import { openDeps } from "../../src/cnm/index.ts";
 import { runAll } from "../../src/core/index.ts";
 import { announcementType, type OverlayFacts } from "../../src/drivers/index.ts";
 import { Controller, type ControllerEvent, type ControllerOptions, type Sandbox } from "../../src/index.ts";
-import { unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { unmountPrivateDir } from "../../src/kernel/index.ts";
 import { type HeldHandler, heldRanks } from "../../src/reconciler/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "./agent.ts";
@@ -36,7 +36,7 @@ export interface TestHost {
   /** The controller's state directory. */
   readonly root: string;
   /** The test's temporary directory. */
-  readonly folder: string;
+  readonly dir: string;
   readonly options: ControllerOptions;
   /** Descriptions of the self-repairs so far. */
   readonly repaired: readonly string[];
@@ -112,8 +112,8 @@ class Host implements TestHost {
   readonly netns: TestNetns;
   readonly outside: TestNetns;
   readonly far: TestNetns;
-  readonly folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-e2e-"));
-  readonly root = join(this.folder, "root");
+  readonly dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-e2e-"));
+  readonly root = join(this.dir, "root");
   readonly options: ControllerOptions;
   readonly repaired: string[] = [];
   readonly #agents: Agent[] = [];
@@ -136,7 +136,7 @@ class Host implements TestHost {
     this.netns = netns;
     this.outside = outside;
     this.far = far;
-    const resolvConf = join(this.folder, "resolv.conf");
+    const resolvConf = join(this.dir, "resolv.conf");
     writeFileSync(resolvConf, hostResolvConf);
     this.options = {
       root: this.root,
@@ -154,7 +154,7 @@ class Host implements TestHost {
   }
 
   async open(): Promise<Controller> {
-    const parts = await openParts(this.options);
+    const parts = await openDeps(this.options);
     const held = [...parts.held, silentAnnouncer];
     const controller = await Controller.assemble({ ...parts, held, overlay: this.#overlay }, (event) => {
       if (event.event === "repaired") this.repaired.push(...event.what);
@@ -186,20 +186,20 @@ class Host implements TestHost {
   async output(sandbox: Sandbox, ...command: readonly string[]): Promise<string> {
     const child = startInSandbox(sandbox, command, { stdio: ["ignore", "pipe", "pipe"] });
     assert.ok(child.stdout !== null && child.stderr !== null);
-    const [printed, complaint, [code]] = await Promise.all([
+    const [stdout, stderr, [code]] = await Promise.all([
       text(child.stdout),
       text(child.stderr),
       once(child, "exit"),
     ]);
-    assert.equal(code, 0, `${command.join(" ")}: ${complaint}`);
-    return printed;
+    assert.equal(code, 0, `${command.join(" ")}: ${stderr}`);
+    return stdout;
   }
 
   async end(): Promise<void> {
     await runAll("end of the test", [
       ...this.#commands.map((command) => async () => {
-        const isOver = command.exitCode !== null || command.signalCode !== null;
-        const exited = isOver ? undefined : once(command, "exit");
+        const hasExited = command.exitCode !== null || command.signalCode !== null;
+        const exited = hasExited ? undefined : once(command, "exit");
         command.kill("SIGKILL");
         await exited;
         for (const stream of [command.stdin, command.stdout, command.stderr]) stream?.destroy();
@@ -227,24 +227,24 @@ class Host implements TestHost {
     return [
       ...linksIn(this.netns).filter((link) => link !== "lo" && !/^up\d$/.test(link)),
       ...lines(this.netns.exec("nft", "list", "tables")),
-      ...lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((line) => line.includes(this.folder)),
+      ...lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((line) => line.includes(this.dir)),
       ...(existsSync(this.root) ? [this.root] : []),
     ];
   }
 
   /** Removes the test directory and any mount that a failed test left in it. */
   discard(): void {
-    unmountPrivateFolder(join(this.root, "run"));
-    rmSync(this.folder, { recursive: true, force: true });
+    unmountPrivateDir(join(this.root, "run"));
+    rmSync(this.dir, { recursive: true, force: true });
   }
 }
 
 /** Replaces the host's resolv.conf with an atomic rename, as network managers do. */
-export function setHostResolvConf({ options, folder }: TestHost, text: string): void {
+export function setHostResolvConf({ options, dir }: TestHost, text: string): void {
   const { resolvConf } = options;
   assert.ok(resolvConf !== undefined);
-  writeFileSync(join(folder, "resolv.conf.new"), text);
-  renameSync(join(folder, "resolv.conf.new"), resolvConf);
+  writeFileSync(join(dir, "resolv.conf.new"), text);
+  renameSync(join(dir, "resolv.conf.new"), resolvConf);
 }
 
 /** Returns the sorted names of all links in a namespace. */

@@ -4,9 +4,9 @@ import { type MacAddress, nodeMac, parseMac } from "../../src/core/index.ts";
 import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import {
+  fragmentAt,
   frame,
   icmp,
-  inTwo,
   linkOf,
   packet,
   sendFrom,
@@ -14,27 +14,34 @@ import {
   vxlanPayload,
   vxlanPort,
 } from "../packets/index.ts";
-import { type families, labelled } from "./attack.ts";
+import { type families, labeled } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
-import { computeChecksums, waysByChecksum } from "./checksum-ways.ts";
-import { withEars } from "./ears.ts";
+import { checksumAttacks, computeChecksums } from "./checksum-ways.ts";
+import { withCapture } from "./ears.ts";
 import { uplink } from "./lan.ts";
 import {
   neighbourAddresses,
+  outsiderAddresses,
+  outsiderBridge,
+  outsiderGateways,
+  outsiderPort,
   sandboxOf,
-  strangerAddresses,
-  strangerBridge,
-  strangerGateways,
-  strangerPort,
   underlayOf,
 } from "./overlay-scene.ts";
-import { deleteTables, openAmong, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
-import { foreignBridge, type TunnelScene, withTunnelScene } from "./tunnel-scene.ts";
-import { bySocket, nextSourcePort, reservedMacs, sendRaw, type Way, waysTo } from "./tunnel-ways.ts";
+import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { foreignBridge, type TunnelFixture, withTunnelFixture } from "./tunnel-scene.ts";
+import {
+  type AttackPath,
+  attackPaths,
+  nextSourcePort,
+  reservedMacs,
+  sendRaw,
+  viaSocket,
+} from "./tunnel-ways.ts";
 import { until } from "./until.ts";
 
 /** Tunnel packets must bypass conntrack, or a sandbox's masqueraded flow could match and receive them. */
-function assertTunnelsUntracked({ hosts }: TunnelScene): void {
+function assertTunnelsUntracked({ hosts }: TunnelFixture): void {
   for (const { host } of hosts) {
     const flows = conntrack.listFlows(host.netns.netlink(NETLINK_NETFILTER), {});
     assert.deepEqual(
@@ -45,35 +52,35 @@ function assertTunnelsUntracked({ hosts }: TunnelScene): void {
 }
 
 /** Spoofs a node's frame to the link that reserves the VXLAN port. Returns whether the host accepts it. */
-function reachesHostByHolder({ hosts: [, two], underlay, neighbour }: TunnelScene): Promise<boolean> {
+function reachesViaPortLink({ hosts: [, two], underlay, neighbour }: TunnelFixture): Promise<boolean> {
   const { path } = two.host.netns;
   const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
   const node = { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay] };
   const route = { source: neighbourAddresses.ipv6, target: underlayOf(2).ipv6 };
-  const message = udp(quietPort, quietPort, labelled("inside"));
+  const message = udp(quietPort, quietPort, labeled("inside"));
   const payload = vxlanPayload(
     0,
     frame({ from: linkOf(neighbour.path, "eth0").mac, to: mac }, packet(route, message)),
   );
-  return withEars([path], async (hear) => {
+  return withCapture([path], async (waitFor) => {
     sendFrom(neighbour.path, { ...node, port: vxlanPort, sourcePort: nextSourcePort() }, payload);
-    sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labelled("control")));
-    return (await hear("control")).has("inside");
+    sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labeled("control")));
+    return (await waitFor("control")).has("inside");
   });
 }
 
 /** Returns the UDP ports on which the second host's firewall accepts traffic from an external host. */
-function openPorts({ hosts: [, two], underlay, neighbour }: TunnelScene, ports: readonly number[]) {
-  return withEars([two.host.netns.path], async (hear) => {
+function openPorts({ hosts: [, two], underlay, neighbour }: TunnelFixture, ports: readonly number[]) {
+  return withCapture([two.host.netns.path], async (waitFor) => {
     for (const port of [...ports, quietPort])
-      sendFrom(neighbour.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labelled(`${port}`)));
-    const heard = await hear(`${quietPort}`);
-    return ports.filter((port) => heard.has(`${port}`));
+      sendFrom(neighbour.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labeled(`${port}`)));
+    const received = await waitFor(`${quietPort}`);
+    return ports.filter((port) => received.has(`${port}`));
   });
 }
 
 /** Routes traffic between the first two hosts through the third, like a VPN hub. */
-function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene): void {
+function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelFixture): void {
   const via = underlayOf(3)[underlay];
   one.host.netns.exec("ip", "route", "add", underlayOf(2)[underlay], "via", via);
   two.host.netns.exec("ip", "route", "add", underlayOf(1)[underlay], "via", via);
@@ -84,19 +91,19 @@ function routeThroughThird({ hosts: [one, two, three], underlay }: TunnelScene):
  * Returns attacks in which a container spoofs only the first fragment of a node-to-node packet. The other
  * node supplies the last fragment, which any of its containers can arrange because NAT preserves the IP ID.
  */
-function waysByFirstFragment({
+function firstFragmentPaths({
   hosts: [one, two],
   underlay,
-  stranger,
+  outsider,
   foreigner,
   neighbour,
-}: TunnelScene): readonly Way[] {
+}: TunnelFixture): readonly AttackPath[] {
   const macOn1 = (link: string) => linkOf(one.host.netns.path, link).mac;
   const route = { source: underlayOf(2)[underlay], target: underlayOf(1)[underlay] };
   const senders = [
-    ["a sandbox of another network", stranger.key, macOn1(strangerBridge)],
+    ["a sandbox of another network", outsider.key, macOn1(outsiderBridge)],
     ["another engine's container", foreigner.path, macOn1(foreignBridge)],
-    ["a sandbox past its bridge", stranger.key, reservedMacs[14] ?? assert.fail()],
+    ["a sandbox past its bridge", outsider.key, reservedMacs[14] ?? assert.fail()],
     ["a sandbox of the other host", two.sandbox.key, nodeMac(1)],
   ] as const;
   let id = 0;
@@ -104,12 +111,15 @@ function waysByFirstFragment({
     what: `${who} by a first fragment`,
     host: 1,
     send: async (payload) => {
-      const [first, last] = inTwo(packet(route, udp(nextSourcePort(), vxlanPort, payload)), 16);
+      const [first, last] = fragmentAt(packet(route, udp(nextSourcePort(), vxlanPort, payload)), 16);
       const idAt = underlay === "ipv4" ? 4 : 46;
       id++;
       for (const fragment of [first, last]) {
         if (underlay === "ipv4")
-          fragment.writeUInt16BE(withWord(fragment.readUInt16BE(10), fragment.readUInt16BE(idAt), id), 10);
+          fragment.writeUInt16BE(
+            updateChecksum(fragment.readUInt16BE(10), fragment.readUInt16BE(idAt), id),
+            10,
+          );
         fragment.writeUInt16BE(id, idAt);
       }
       await sendRaw(netns, mac, [first]);
@@ -133,50 +143,54 @@ function portMacsOf(host: TestNetns): readonly MacAddress[] {
 }
 
 /** Returns the reserved MAC addresses that let a sandbox reach its host with a spoofed source IP. */
-function macsPastBridge({ hosts: [{ host }], underlay, stranger }: TunnelScene): Promise<readonly string[]> {
+function bridgeBypassMacs({
+  hosts: [{ host }],
+  underlay,
+  outsider,
+}: TunnelFixture): Promise<readonly string[]> {
   const route = { source: neighbourAddresses[underlay], target: underlayOf(1)[underlay] };
-  return withEars([host.netns.path], async (hear) => {
+  return withCapture([host.netns.path], async (waitFor) => {
     for (const mac of reservedMacs)
-      await sendRaw(stranger.key, mac, [packet(route, udp(strangerPort, quietPort, labelled(mac)))]);
+      await sendRaw(outsider.key, mac, [packet(route, udp(outsiderPort, quietPort, labeled(mac)))]);
     sendFrom(
-      stranger.key,
-      { address: strangerGateways[underlay], port: quietPort },
-      Buffer.from(labelled("control")),
+      outsider.key,
+      { address: outsiderGateways[underlay], port: quietPort },
+      Buffer.from(labeled("control")),
     );
-    const heard = await hear("control");
-    return reservedMacs.filter((mac) => heard.has(mac));
+    const received = await waitFor("control");
+    return reservedMacs.filter((mac) => received.has(mac));
   });
 }
 
 /** Incrementally updates a checksum after one 16-bit word changes (RFC 1624 §3). */
-function withWord(checksum: number, former: number, word: number): number {
-  return ~(((~checksum & 0xffff) + (~former & 0xffff) + word) % 0xffff) & 0xffff;
+function updateChecksum(checksum: number, previous: number, word: number): number {
+  return ~(((~checksum & 0xffff) + (~previous & 0xffff) + word) % 0xffff) & 0xffff;
 }
 
 /** Registers the tunnel firewall tests for one underlay address family. */
 export function tunnelGuardTests(underlay: (typeof families)[number]): void {
   test(`a container cannot inject a fragment into a node-to-node packet over ${underlay}`, () =>
-    withTunnelScene(underlay, async (scene) => {
-      for (const { host } of scene.hosts) setBridgeNetfilter(host, "0"); // or the bridge reassembles separately
-      const ways = waysByFirstFragment(scene);
-      assert.deepEqual(await openAmong(scene, ways), []);
-      scene.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
-      await untilOpen(scene, ways);
+    withTunnelFixture(underlay, async (fixture) => {
+      for (const { host } of fixture.hosts) setBridgeNetfilter(host, "0"); // or the bridge reassembles separately
+      const attacks = firstFragmentPaths(fixture);
+      assert.deepEqual(await openPaths(fixture, attacks), []);
+      fixture.hosts[0].host.netns.exec("nft", "flush chain inet weft-overlay fragments");
+      await untilOpen(fixture, attacks);
     }));
 
   test(`a sandbox cannot abuse checksum offload to forge a tunnel packet over ${underlay}`, () =>
-    withTunnelScene(underlay, async (scene) => {
-      const [one, two] = scene.hosts;
+    withTunnelFixture(underlay, async (fixture) => {
+      const [one, two] = fixture.hosts;
       computeChecksums(one.host.netns, uplink);
-      const ways = waysByChecksum(scene);
-      assert.deepEqual(await openAmong(scene, ways), []);
+      const attacks = checksumAttacks(fixture);
+      assert.deepEqual(await openPaths(fixture, attacks), []);
       one.host.netns.exec("nft", "flush chain inet weft-overlay forwarded-vxlan");
       two.host.netns.exec("nft", "flush chain inet weft-overlay receiving");
-      await untilOpen(scene, ways);
+      await untilOpen(fixture, attacks);
     }));
 
   test(`a sandbox cannot lower the path MTU between nodes over ${underlay}`, () =>
-    withTunnelScene(underlay, async ({ hosts: [{ host }], stranger, neighbour }) => {
+    withTunnelFixture(underlay, async ({ hosts: [{ host }], outsider, neighbour }) => {
       const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
       const tooBig = (source: string, target: string, mtu: number) => {
         const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, ""));
@@ -185,8 +199,8 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       };
       const macOf = (link: string) => linkOf(host.netns.path, link).mac;
       const route = () => host.netns.exec("ip", "route", "get", other);
-      await sendRaw(stranger.key, macOf(strangerBridge), [
-        tooBig(strangerAddresses[underlay], strangerGateways[underlay], 1300),
+      await sendRaw(outsider.key, macOf(outsiderBridge), [
+        tooBig(outsiderAddresses[underlay], outsiderGateways[underlay], 1300),
       ]);
       await sendRaw(neighbour.path, macOf(uplink), [tooBig(neighbourAddresses[underlay], own, 1400)]); // as a router would
       await until("the route has an MTU", () => route().includes("mtu"));
@@ -194,72 +208,75 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
     }));
 
   test(`frames to bridge port or reserved MAC addresses cannot bypass the host firewall over ${underlay}`, () =>
-    withTunnelScene(underlay, async (scene) => {
+    withTunnelFixture(underlay, async (fixture) => {
       const {
         hosts: [one, two],
         neighbour,
-      } = scene;
+      } = fixture;
       const route = { source: sandboxOf(1)[underlay], target: neighbourAddresses[underlay] };
       const send = (mac: MacAddress, label: string) =>
-        sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labelled(label)))]);
+        sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labeled(label)))]);
       const ports = [one, two].flatMap(({ host }) => portMacsOf(host.netns));
       assert.ok(ports.length >= 4);
       for (const bridgeNetfilter of ["0", "1"] as const) {
         for (const { host } of [one, two]) setBridgeNetfilter(host, bridgeNetfilter);
-        await withEars([neighbour.path], async (hear) => {
+        await withCapture([neighbour.path], async (waitFor) => {
           for (const mac of ports) await send(mac, `port ${mac}`);
           await send(nodeMac(1), "control");
-          assert.deepEqual([...(await hear("control")).keys()], ["control"]);
+          assert.deepEqual([...(await waitFor("control")).keys()], ["control"]);
         });
       }
       // Simulate a standalone host, which has no weft-overlay table.
       const { netns } = one.host;
       netns.exec("nft", "delete table inet weft-overlay");
-      assert.deepEqual(await macsPastBridge(scene), []);
+      assert.deepEqual(await bridgeBypassMacs(fixture), []);
       netns.exec("nft", "flush chain inet weft raw");
-      assert.ok((await macsPastBridge(scene)).includes("01:80:c2:00:00:0f"));
+      assert.ok((await bridgeBypassMacs(fixture)).includes("01:80:c2:00:00:0f"));
     }));
 
   test(`the VXLAN port accepts only genuine tunnel traffic from nodes over ${underlay}`, () =>
-    withTunnelScene(underlay, async (scene) => {
-      const ways = waysTo(scene, vxlanPort);
-      assert.deepEqual(await openAmong(scene, []), []);
-      assertTunnelsUntracked(scene);
+    withTunnelFixture(underlay, async (fixture) => {
+      const attacks = attackPaths(fixture, vxlanPort);
+      assert.deepEqual(await openPaths(fixture, []), []);
+      assertTunnelsUntracked(fixture);
       for (const bridgeNetfilter of ["0", "1"] as const) {
-        for (const { host } of scene.hosts) setBridgeNetfilter(host, bridgeNetfilter);
-        assert.deepEqual(await openAmong(scene, ways), []);
-        await untilOthersReached(scene, vxlanPort);
+        for (const { host } of fixture.hosts) setBridgeNetfilter(host, bridgeNetfilter);
+        assert.deepEqual(await openPaths(fixture, attacks), []);
+        await untilOthersReached(fixture, vxlanPort);
       }
-      assert.equal(await reachesHostByHolder(scene), false);
-      assert.deepEqual(await openPorts(scene, [4788, 4789, 4790, 4791]), [4788, 4791]);
+      assert.equal(await reachesViaPortLink(fixture), false);
+      assert.deepEqual(await openPorts(fixture, [4788, 4789, 4790, 4791]), [4788, 4791]);
       // Control: the same attacks succeed once the overlay firewall table is removed.
-      deleteTables(scene, "weft-overlay");
+      deleteTables(fixture, "weft-overlay");
       await untilOpen(
-        scene,
-        ways.filter(({ isClosedTwice }) => isClosedTwice !== true),
+        fixture,
+        attacks.filter(({ isBlockedTwice }) => isBlockedTwice !== true),
       );
-      assert.equal(await reachesHostByHolder(scene), true);
+      assert.equal(await reachesViaPortLink(fixture), true);
     }));
 
   test(`forwards other nodes' tunnels over ${underlay}, but drops traffic from nodes that were removed or share no network`, () =>
-    withTunnelScene(underlay, async (scene) => {
+    withTunnelFixture(underlay, async (fixture) => {
       const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
       const from = (sourcePort: number) =>
-        bySocket(`the third node from port ${sourcePort}`, 2, scene.neighbour.path, { ...third, sourcePort });
-      const ways = [768, 1023].map(from);
-      await untilOpen(scene, ways);
+        viaSocket(`the third node from port ${sourcePort}`, 2, fixture.neighbour.path, {
+          ...third,
+          sourcePort,
+        });
+      const attacks = [768, 1023].map(from);
+      await untilOpen(fixture, attacks);
       // A freshly booted node has no firewall yet, but its unprivileged users cannot bind ports below 1024.
-      assert.deepEqual(await openAmong(scene, [767, 1024].map(from)), []);
-      routeThroughThird(scene);
-      assert.deepEqual(await openAmong(scene, []), []);
-      assertTunnelsUntracked(scene);
-      await scene.setNodes([1, 2]);
-      assert.deepEqual(await openAmong(scene, ways), []);
-      await scene.setNodes([1, 2, 3]);
-      await untilOpen(scene, ways);
-      const [, { host, network }] = scene.hosts;
+      assert.deepEqual(await openPaths(fixture, [767, 1024].map(from)), []);
+      routeThroughThird(fixture);
+      assert.deepEqual(await openPaths(fixture, []), []);
+      assertTunnelsUntracked(fixture);
+      await fixture.setNodes([1, 2]);
+      assert.deepEqual(await openPaths(fixture, attacks), []);
+      await fixture.setNodes([1, 2, 3]);
+      await untilOpen(fixture, attacks);
+      const [, { host, network }] = fixture.hosts;
       const remotes = host.controller.remotes(network.id).filter(({ vtep }) => vtep === third.source);
-      await host.controller.hear(remotes.map(({ id }) => ({ news: "end", id })));
-      assert.deepEqual(await openAmong(scene, ways), []);
+      await host.controller.updateRemotes(remotes.map(({ id }) => ({ kind: "end", id })));
+      assert.deepEqual(await openPaths(fixture, attacks), []);
     }));
 }

@@ -3,19 +3,19 @@ import type { NetworkOptions, Sandbox } from "../../src/index.ts";
 import type { TestNetns } from "../netns-fixture.ts";
 import type { FamilyName } from "./attack.ts";
 import { uplink } from "./lan.ts";
-import { type OverlayScene, strangerOn, withOverlay } from "./overlay-scene.ts";
+import { createOutsider, type OverlayFixture, withOverlay } from "./overlay-scene.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 
-/** An {@link OverlayScene} with more attackers. Host 3 has left the network but is still trusted. */
-export interface TunnelScene extends OverlayScene {
+/** An {@link OverlayFixture} with more attackers. Host 3 has left the network but is still trusted. */
+export interface TunnelFixture extends OverlayFixture {
   /** The underlay address family. */
   readonly underlay: FamilyName;
   /** A sandbox on a bridge network of the third host. */
-  readonly farStranger: Sandbox;
+  readonly farOutsider: Sandbox;
   /** Another engine's container, attached to {@link foreignBridge} on the first host. */
   readonly foreigner: TestNetns;
   /** A container with a macvlan on the third host's uplink. */
-  readonly lodger: TestNetns;
+  readonly macvlanGuest: TestNetns;
 }
 
 /** Secondary addresses of host 2, in addition to its tunnel endpoint. */
@@ -24,15 +24,15 @@ export const foreignBridge = "up5";
 /** The veth peer of eth0 in the other engine's container. */
 const foreignPort = "up6";
 
-/** Runs `work` with a {@link TunnelScene}. `more` holds extra network options. */
-export function withTunnelScene(
+/** Runs `work` with a {@link TunnelFixture}. `more` holds extra network options. */
+export function withTunnelFixture(
   underlay: FamilyName,
-  work: (scene: TunnelScene) => Promise<void>,
+  work: (fixture: TunnelFixture) => Promise<void>,
   more: NetworkOptions["options"] = {},
 ): Promise<void> {
-  const prepared = async (scene: OverlayScene) => {
-    const [{ host: one }, { host: two }, three] = scene.hosts;
-    const { outside: foreigner, far: lodger } = one;
+  const prepared = async (fixture: OverlayFixture) => {
+    const [{ host: one }, { host: two }, three] = fixture.hosts;
+    const { outside: foreigner, far: macvlanGuest } = one;
     await three.sandbox.delete();
     await three.host.controller.idle();
     assert.doesNotMatch(three.host.netns.exec("ip", "link"), /vx-/);
@@ -45,12 +45,18 @@ export function withTunnelScene(
       one.netns.exec("ip", ...line.split(" "));
     three.host.netns.exec(
       "ip",
-      ...`link add eth0 link ${uplink} netns ${lodger.path} type macvlan`.split(" "),
+      ...`link add eth0 link ${uplink} netns ${macvlanGuest.path} type macvlan`.split(" "),
     );
-    for (const netns of [foreigner, lodger]) netns.exec("ip", "link", "set", "eth0", "up");
+    for (const netns of [foreigner, macvlanGuest]) netns.exec("ip", "link", "set", "eth0", "up");
     addAddresses(one.netns, foreignBridge, { ipv4: "10.66.0.1", ipv6: "fd66::1" });
-    addAddresses(lodger, "eth0", { ipv4: "192.168.57.60", ipv6: "fd57::60" });
-    await work({ ...scene, underlay, farStranger: await strangerOn(three.host), foreigner, lodger });
+    addAddresses(macvlanGuest, "eth0", { ipv4: "192.168.57.60", ipv6: "fd57::60" });
+    await work({
+      ...fixture,
+      underlay,
+      farOutsider: await createOutsider(three.host),
+      foreigner,
+      macvlanGuest,
+    });
   };
   return withOverlay(underlay, prepared, more);
 }

@@ -1,18 +1,20 @@
 import { setTimeout as delay } from "node:timers/promises";
 
 /** Deliberately generous: only a failing test waits this long. */
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 
-/** Polls until the condition is true. On timeout, throws an error that includes the result of `found`. */
+/** Polls until the condition is true. On timeout, throws an error that includes the result of `details`. */
 export async function until(
   what: string,
-  isSo: () => boolean | Promise<boolean>,
-  found?: () => string,
+  condition: () => boolean | Promise<boolean>,
+  details?: () => string,
 ): Promise<void> {
-  const deadline = Date.now() + patienceMs;
-  while (!(await isSo())) {
+  const deadline = Date.now() + timeoutMs;
+  while (!(await condition())) {
     if (Date.now() > deadline)
-      throw new Error(`not so after ${patienceMs} ms: ${what}${found === undefined ? "" : `: ${found()}`}`);
+      throw new Error(
+        `not so after ${timeoutMs} ms: ${what}${details === undefined ? "" : `: ${details()}`}`,
+      );
     await delay(10);
   }
 }

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { MacAddress } from "../../src/core/index.ts";
 import { bridgeOption } from "../../src/drivers/index.ts";
 import { frame, linkOf, packet, RawHost, RawLink, udp } from "../packets/index.ts";
-import { families, labelled, labelsIn } from "./attack.ts";
+import { families, labeled, labelsIn } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-scene.ts";
 import {
   internetAddresses,
@@ -19,7 +19,7 @@ import { until } from "./until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, setSysctl } from "./uplink.ts";
 
 /** A datagram to send via the host: the sending link, the next-hop MAC and the IP addresses. */
-interface Try {
+interface Probe {
   readonly from: RawLink;
   readonly to: MacAddress;
   readonly source: PlainAddresses;
@@ -52,7 +52,7 @@ async function build({ hosts: [host], machine }: Lan, icc: string) {
       machine: RawLink.open(machine.path, "eth0"),
       outside: RawLink.open(host.outside.path, "wire0"),
     },
-    ear: RawHost.open(host.netns.path),
+    hostCapture: RawHost.open(host.netns.path),
     addresses: { onLan: await addressesOf(onLan), onNat: await addressesOf(onNat) },
     macs: {
       brnet: linkOf(host.netns.path, "brnet").mac,
@@ -63,45 +63,48 @@ async function build({ hosts: [host], machine }: Lan, icc: string) {
   };
 }
 
-type Scene = Awaited<ReturnType<typeof build>>;
+type Fixture = Awaited<ReturnType<typeof build>>;
 
 /** Sends each probe over both families, waits for a control packet, and returns who received what. */
-async function heardOf(scene: Scene, tries: Readonly<Record<string, Try>>): Promise<readonly string[]> {
-  const heard = new Set<string>();
+async function sendProbes(
+  fixture: Fixture,
+  probes: Readonly<Record<string, Probe>>,
+): Promise<readonly string[]> {
+  const received = new Set<string>();
   const listen = () => {
-    for (const [name, link] of Object.entries(scene.links))
-      for (const label of labelsIn(link.heard())) heard.add(`${name} heard ${label}`);
-    for (const label of labelsIn(scene.ear.heard())) heard.add(`host heard ${label}`);
+    for (const [name, link] of Object.entries(fixture.links))
+      for (const label of labelsIn(link.drain())) received.add(`${name} heard ${label}`);
+    for (const label of labelsIn(fixture.hostCapture.drain())) received.add(`host heard ${label}`);
   };
   const host = lanAddressesOf(0);
-  const control: Try = {
-    from: scene.links.machine,
-    to: scene.macs.brnet,
+  const control: Probe = {
+    from: fixture.links.machine,
+    to: fixture.macs.brnet,
     source: machineAddresses,
     target: host,
   };
   listen();
-  heard.clear();
-  for (const [name, { from, to, source, target }] of Object.entries({ ...tries, control }))
+  received.clear();
+  for (const [name, { from, to, source, target }] of Object.entries({ ...probes, control }))
     for (const family of families)
       from.send(
         frame(
           { from: from.mac, to },
           packet(
             { source: source[family], target: target[family] },
-            udp(9, 9, labelled(`${name}, ${family}`)),
+            udp(9, 9, labeled(`${name}, ${family}`)),
           ),
         ),
       );
   await until("the host has received the control packets", () => {
     listen();
-    return families.every((family) => heard.has(`host heard control, ${family}`));
+    return families.every((family) => received.has(`host heard control, ${family}`));
   });
-  return [...heard].filter((line) => !line.includes("control")).sort();
+  return [...received].filter((line) => !line.includes("control")).sort();
 }
 
 /** Returns the probes that must be blocked and those that must pass, by name. */
-function tries({ links, macs, addresses }: Scene) {
+function probes({ links, macs, addresses }: Fixture) {
   const host = lanAddressesOf(0);
   const byBridge = { from: links.onLan, to: macs.brnet };
   const byMachine = { from: links.machine, to: macs.brnet };
@@ -136,54 +139,54 @@ function tries({ links, macs, addresses }: Scene) {
         source: addresses.onNat,
         target: hostAddresses,
       },
-    } satisfies Record<string, Try>,
+    } satisfies Record<string, Probe>,
     passed: {
       "the internet to the host": { ...byMachine, source: internetAddresses, target: host },
       // Depending on routing, LAN traffic may arrive on any host interface.
       "the machine by the wire to the host": { ...byWire, source: machineAddresses, target: hostAddresses },
-    } satisfies Record<string, Try>,
+    } satisfies Record<string, Probe>,
   };
 }
 
 for (const icc of ["true", "false"]) {
   test(`a LAN-attached bridge blocks transit traffic from the LAN and spoofing by sandboxes (enable_icc=${icc})`, () =>
     withLan(async (lan) => {
-      const scene = await build(lan, icc);
-      const { host } = scene;
+      const fixture = await build(lan, icc);
+      const { host } = fixture;
       try {
         // Disable rp_filter so that only weft's rules are under test.
         for (const link of ["all", "up0", "brnet"])
           setSysctl(host.netns, `net/ipv4/conf/${link}/rp_filter`, "0");
         for (const bridgeNetfilter of ["0", "1"] as const) {
           setBridgeNetfilter(host, bridgeNetfilter);
-          const { refused, passed } = tries(scene);
-          assert.deepEqual(await heardOf(scene, refused), [], `br_netfilter ${bridgeNetfilter}`);
+          const { refused, passed } = probes(fixture);
+          assert.deepEqual(await sendProbes(fixture, refused), [], `br_netfilter ${bridgeNetfilter}`);
           const names = Object.keys(passed).flatMap((name) =>
             families.map((family) => `host heard ${name}, ${family}`),
           );
           // Ignore the ICMP port unreachable errors that go back to the sender.
-          const heard = (await heardOf(scene, passed)).filter((line) => line.startsWith("host"));
-          assert.deepEqual(heard, names.sort(), `br_netfilter ${bridgeNetfilter}`);
+          const received = (await sendProbes(fixture, passed)).filter((line) => line.startsWith("host"));
+          assert.deepEqual(received, names.sort(), `br_netfilter ${bridgeNetfilter}`);
         }
         // The LAN is isolated like any other network, but the host's LAN address is reachable from all.
-        const [onNat, machine, itself] = [
-          await host.agent(scene.onNat),
+        const [onNat, machine, hostAgent] = [
+          await host.agent(fixture.onNat),
           await host.agent(lan.machine),
           await host.agent(host.netns),
         ];
-        await host.agent(scene.onLan);
+        await host.agent(fixture.onLan);
         for (const family of families) {
           assert.ok(await onNat.unreached(machineAddresses[family]));
-          assert.equal(await onNat.reach(lanAddressesOf(0)[family]), scene.addresses.onNat[family]);
+          assert.equal(await onNat.reach(lanAddressesOf(0)[family]), fixture.addresses.onNat[family]);
           await machine.reach(lanAddressesOf(0)[family], "tcp", 8080);
           await machine.reach(lanAddressesOf(0)[family], "udp", 8080);
           await machine.reach(lanAddressesOf(0)[family], "tcp", 8081);
           await machine.reach(lanAddressesOf(0)[family], "udp", 8081);
-          assert.equal(await itself.reach(machineAddresses[family]), lanAddressesOf(0)[family]);
+          assert.equal(await hostAgent.reach(machineAddresses[family]), lanAddressesOf(0)[family]);
         }
       } finally {
-        scene.ear.close();
-        await Promise.all(Object.values(scene.links).map((link) => link.close()));
+        fixture.hostCapture.close();
+        await Promise.all(Object.values(fixture.links).map((link) => link.close()));
       }
     }));
 }

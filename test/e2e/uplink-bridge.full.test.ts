@@ -26,21 +26,21 @@ const protocols: readonly Protocol[] = ["tcp", "udp", "icmp"];
 type Options = Readonly<Record<string, string>>;
 
 /** The different ways to attach the LAN uplink to a host's bridge. */
-const ways: Readonly<
-  Record<string, (host: TestHost, make: (options: Options) => Promise<unknown>) => Promise<unknown>>
+const attachMethods: Readonly<
+  Record<string, (host: TestHost, create: (options: Options) => Promise<unknown>) => Promise<unknown>>
 > = {
-  "with the parent option": (_host, make) => make({ [bridgeOption.parent]: uplink }),
-  "by hand": async ({ netns }, make) => {
-    await make({});
+  "with the parent option": (_host, create) => create({ [bridgeOption.parent]: uplink }),
+  "by hand": async ({ netns }, create) => {
+    await create({});
     netns.exec("ip", "link", "set", uplink, "master", "brnet");
     await until("weft detects the new port", () =>
       netns.exec("nft", "list", "tables").includes("bridge weft"),
     );
   },
-  "manually in advance": ({ netns }, make) => {
+  "manually in advance": ({ netns }, create) => {
     netns.exec("ip", "link", "add", "up3", "type", "bridge");
     netns.exec("ip", "link", "set", uplink, "master", "up3");
-    return make({ [bridgeOption.name]: "up3" });
+    return create({ [bridgeOption.name]: "up3" });
   },
 };
 
@@ -51,11 +51,11 @@ interface Party {
 }
 
 /** Creates two sandboxes on the first host and one on each other host, and starts all the agents. */
-async function settle(lan: Lan, way: keyof typeof ways, options: Options) {
+async function populate(lan: Lan, way: keyof typeof attachMethods, options: Options) {
   const sandboxes: Party[] = [];
   for (const [i, host] of lan.hosts.entries()) {
     const { controller } = host;
-    await ways[way]?.(host, (own) =>
+    await attachMethods[way]?.(host, (own) =>
       controller.createNetwork("bridge", "lan", lanNetwork(i, { ...options, ...own })),
     );
     for (const name of i === 0 ? ["first0", "second0"] : [`first${i}`]) {
@@ -77,10 +77,10 @@ async function settle(lan: Lan, way: keyof typeof ways, options: Options) {
 }
 
 /** Probes with each protocol and family, and returns mismatches in reachability or source address. */
-async function surprises(from: Party, to: Party, reached: boolean): Promise<readonly string[]> {
-  const tries = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
+async function mismatches(from: Party, to: Party, reached: boolean): Promise<readonly string[]> {
+  const probes = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   const found = await Promise.all(
-    tries.map(async ({ family, protocol }) => {
+    probes.map(async ({ family, protocol }) => {
       const line = `${from.name} to ${to.name} by ${protocol} over ${family}`;
       if (!reached)
         return (await from.agent.unreached(to.addresses[family], protocol)) === undefined
@@ -94,11 +94,11 @@ async function surprises(from: Party, to: Party, reached: boolean): Promise<read
 }
 
 suite("bridge attached to a LAN", () => {
-  for (const way of Object.keys(ways)) {
+  for (const way of Object.keys(attachMethods)) {
     for (const icc of ["true", "false"]) {
       test(`puts sandboxes on the LAN when the uplink is attached ${way} (enable_icc=${icc})`, () =>
         withLan(async (lan) => {
-          const { sandboxes, others, hosts } = await settle(lan, way, { [bridgeOption.icc]: icc });
+          const { sandboxes, others, hosts } = await populate(lan, way, { [bridgeOption.icc]: icc });
           const [first, second] = sandboxes;
           const [machine, internet] = others;
           const [host0] = hosts;
@@ -109,12 +109,13 @@ suite("bridge attached to a LAN", () => {
             const found: (readonly string[])[] = [];
             for (const from of [...sandboxes, ...others])
               for (const to of [...sandboxes, ...others])
-                if (from !== to) found.push(await surprises(from, to, icc === "true" || !siblings(from, to)));
+                if (from !== to)
+                  found.push(await mismatches(from, to, icc === "true" || !siblings(from, to)));
             // The hosts' LAN addresses are reachable from the whole LAN.
             for (const from of [...sandboxes, machine])
-              for (const to of hosts) found.push(await surprises(from, to, true));
+              for (const to of hosts) found.push(await mismatches(from, to, true));
             for (const to of [...sandboxes, machine, ...hosts.slice(1)])
-              found.push(await surprises(host0, to, true));
+              found.push(await mismatches(host0, to, true));
             assert.deepEqual(found.flat(), [], `br_netfilter ${bridgeNetfilter}`);
           }
         }));
@@ -126,7 +127,7 @@ suite("bridge attached to a LAN", () => {
       const [{ controller, netns }] = hosts;
       await until("duplicate address detection has finished", () => hasLinkLocal(netns, uplink));
       const before = netns.exec("ip", "-d", "address");
-      const make = (over: Options, gateways: readonly (string | undefined)[]) => {
+      const create = (over: Options, gateways: readonly (string | undefined)[]) => {
         const subnets = ["192.168.57.0/24", "fd57::/64"].map((subnet, i) => {
           const gateway = gateways[i];
           return gateway === undefined ? { subnet } : { subnet, gateway };
@@ -140,7 +141,7 @@ suite("bridge attached to a LAN", () => {
         [["192.168.57.11", undefined], routerAddresses.ipv6],
         [["192.168.57.50", "fd57::11"], machineAddresses.ipv4],
       ] as const) {
-        await assert.rejects(make({}, gateways), (error: WeftError) => {
+        await assert.rejects(create({}, gateways), (error: WeftError) => {
           assert.equal(error.code, "ADDRESS_CONFLICT");
           assert.match(error.message, new RegExp(`^address ${held}, which this host would have as gateway`));
           assert.ok(held === machineAddresses.ipv4 || error.message.includes(`by ${mac} on ${uplink}`));
@@ -149,10 +150,10 @@ suite("bridge attached to a LAN", () => {
         assert.equal(netns.exec("ip", "-d", "address"), before);
         assert.ok(!controller.networks().some(({ name }) => name === "lan"));
       }
-      const unasked = await make({ "weft.conflict_probe": "false" }, [undefined, undefined]);
+      const unprobed = await create({ "weft.conflict_probe": "false" }, [undefined, undefined]);
       assert.match(netns.exec("ip", "address", "show", "brnet"), /192\.168\.57\.1\/24/);
-      await unasked.delete();
-      await make({}, ["192.168.57.11", "fd57::11"]);
+      await unprobed.delete();
+      await create({}, ["192.168.57.11", "fd57::11"]);
       assert.match(netns.exec("ip", "address", "show", "brnet"), /192\.168\.57\.11\/24/);
     }));
 });

@@ -30,11 +30,11 @@ async function wire(
   link: string,
   own: PlainAddresses,
   peer: TestNetns,
-  its: PlainAddresses,
+  peerAddresses: PlainAddresses,
 ): Promise<void> {
   host.exec("ip", "link", "add", link, "type", "veth", "peer", "name", "wire0", "netns", peer.path);
   addAddresses(host, link, own);
-  addAddresses(peer, "wire0", its);
+  addAddresses(peer, "wire0", peerAddresses);
   // Carrier detection can take a second. Until then, neighbor solicitations go unanswered.
   await until(`${link} is up`, () => hasLinkLocal(host, link) && hasLinkLocal(peer, "wire0"));
 }

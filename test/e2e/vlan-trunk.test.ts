@@ -5,7 +5,7 @@ import { needsKernel } from "../needs-kernel.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { broadcastMac, frame, packet, RawLink, udp } from "../packets/index.ts";
 import type { Agent } from "./agent.ts";
-import { families, labelled, labelsIn } from "./attack.ts";
+import { families, labeled, labelsIn } from "./attack.ts";
 import { type Lan, plug, uplink, withLan } from "./lan.ts";
 import { addressesOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import { linksIn, type TestHost } from "./test-host.ts";
@@ -72,7 +72,10 @@ async function addSandbox(host: TestHost, name: string, vlan: Vlan | "none"): Pr
   return { name, vlan, agent, addresses, link: RawLink.open(sandbox.key, "eth0") };
 }
 
-async function settle(lan: Lan, machines: Readonly<Record<string, TestNetns>>): Promise<readonly Station[]> {
+async function populate(
+  lan: Lan,
+  machines: Readonly<Record<string, TestNetns>>,
+): Promise<readonly Station[]> {
   trunk(lan, machines);
   const [first, second, third] = lan.hosts;
   for (const [number, host] of lan.hosts.entries())
@@ -101,7 +104,7 @@ async function settle(lan: Lan, machines: Readonly<Record<string, TestNetns>>): 
 }
 
 /** Checks that `from` reaches its whole VLAN without NAT, and no other VLAN. Returns the mismatches. */
-async function surprises(from: Station, stations: readonly Station[]): Promise<readonly string[]> {
+async function mismatches(from: Station, stations: readonly Station[]): Promise<readonly string[]> {
   const found: string[] = [];
   for (const to of stations) {
     for (const family of families) {
@@ -123,30 +126,30 @@ async function surprises(from: Station, stations: readonly Station[]): Promise<r
 
 /** Broadcasts over both families from each station, and returns who received which frames. */
 async function broadcasts(stations: readonly Station[]): Promise<ReadonlySet<string>> {
-  const heard = new Set<string>();
+  const received = new Set<string>();
   const listen = () => {
     for (const { name, link } of stations)
-      for (const label of labelsIn(link.heard())) heard.add(`${name} heard ${label}`);
+      for (const label of labelsIn(link.drain())) received.add(`${name} heard ${label}`);
   };
   listen();
-  heard.clear();
+  received.clear();
   const route = { source: "0.0.0.0", target: "255.255.255.255" };
   const route6 = { source: "fe80::1", target: "ff02::1" };
   for (const { name, link } of stations) {
     const hop = { from: link.mac, to: broadcastMac };
-    const say = (label: string) => udp(9, 9, labelled(label));
+    const datagram = (label: string) => udp(9, 9, labeled(label));
     // Sandboxes also try every VLAN tag. Machines don't, since their own VLAN's tag is legitimate.
     for (const vlan of name.startsWith("m") ? [] : vlans)
-      link.send(frame({ ...hop, vlan }, packet(route, say(`${name} as ${vlan}`))));
-    link.send(frame(hop, packet(route, say(`${name} over ipv4`))));
-    link.send(frame(hop, packet(route6, say(`${name} over ipv6`))));
+      link.send(frame({ ...hop, vlan }, packet(route, datagram(`${name} as ${vlan}`))));
+    link.send(frame(hop, packet(route, datagram(`${name} over ipv4`))));
+    link.send(frame(hop, packet(route6, datagram(`${name} over ipv6`))));
   }
   const due = expected(stations);
   await until("every station has received its VLAN's broadcasts", () => {
     listen();
-    return due.every((line) => heard.has(line));
+    return due.every((line) => received.has(line));
   });
-  return heard;
+  return received;
 }
 
 function expected(stations: readonly Station[]): readonly string[] {
@@ -160,12 +163,12 @@ function expected(stations: readonly Station[]): readonly string[] {
 test("each network on a VLAN trunk reaches only its own VLAN", () =>
   withNetns(["m10", "m20", "m30"], (machines) =>
     withLan(async (lan) => {
-      const stations = await settle(lan, machines);
+      const stations = await populate(lan, machines);
       try {
-        const found = await Promise.all(stations.map((from) => surprises(from, stations)));
+        const found = await Promise.all(stations.map((from) => mismatches(from, stations)));
         assert.deepEqual(found.flat(), []);
-        const heard = await broadcasts(stations);
-        assert.deepEqual([...heard].sort(), [...expected(stations)].sort());
+        const received = await broadcasts(stations);
+        assert.deepEqual([...received].sort(), [...expected(stations)].sort());
       } finally {
         await Promise.all(stations.map(({ link }) => link.close()));
       }

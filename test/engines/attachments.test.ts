@@ -9,11 +9,11 @@ function attach(
   { engines }: EngineFixture,
   Network: string,
   ifname: string,
-  facts: Partial<AttachInput> = {},
+  overrides: Partial<AttachInput> = {},
 ) {
   const Endpoint = { Network, DriverOpts: { "com.docker.network.endpoint.ifname": ifname } };
   return engines.createAttachment(
-    Attach.parse({ Container, Name: "web", Netns: "/run/netns/cni-1", Endpoint, ...facts }),
+    Attach.parse({ Container, Name: "web", Netns: "/run/netns/cni-1", Endpoint, ...overrides }),
   );
 }
 

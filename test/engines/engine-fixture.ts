@@ -23,7 +23,7 @@ export class EngineFixture {
   readonly engine = new FakeEngine(join(this.root, "plugin.sock"));
   /** Log entries, as `message: error`. */
   readonly logged: string[] = [];
-  readonly volumesOfTasks: string[] = [];
+  readonly taskVolumes: string[] = [];
   networks: HostNetworks;
   engines: HostEngines;
 
@@ -50,7 +50,7 @@ export class EngineFixture {
   /** Simulates a daemon crash and restart, running `meanwhile` in between. */
   async crash(meanwhile = () => {}): Promise<void> {
     await this.engines.close();
-    await this.until(() => !this.engine.isFollowed);
+    await this.until(() => !this.engine.hasSubscriber);
     await this.containers.crash();
     meanwhile();
     [this.networks, this.engines] = this.#assemble();
@@ -58,9 +58,9 @@ export class EngineFixture {
   }
 
   /** Polls until the condition is true. With `wake`, also fires all pending sleeps on each poll. */
-  async until(isSo: () => boolean, { wake = false } = {}): Promise<void> {
-    for (const end = Date.now() + 30_000; !isSo(); await setImmediate()) {
-      assert.ok(Date.now() < end, `timed out waiting for: ${isSo}\n${this.logged.join("\n")}`);
+  async until(condition: () => boolean, { wake = false } = {}): Promise<void> {
+    for (const end = Date.now() + 30_000; !condition(); await setImmediate()) {
+      assert.ok(Date.now() < end, `timed out waiting for: ${condition}\n${this.logged.join("\n")}`);
       if (wake) this.containers.clock.wakeAll();
     }
   }
@@ -78,8 +78,8 @@ export class EngineFixture {
       registry,
       attachments: new Attachments({ controller, registry, manager, networks }),
       records: controller.own("engines"),
-      engineFolders: {},
-      volumesOfTasks: () => this.volumesOfTasks,
+      engineDirs: {},
+      taskVolumes: () => this.taskVolumes,
       clock,
       jobs: testJobs(clock, this.logged),
       log: pino({}, { write }),

@@ -4,20 +4,20 @@ import { createServer } from "node:http";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pullImage } from "../../src/engines/engine-images.ts";
-import { DockerImages, digestByDocker, EngineApi } from "../../src/engines/index.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { DockerImages, digestViaDocker, EngineApi } from "../../src/engines/index.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 const { signal } = new AbortController();
 
 /** Starts a fake engine that serves the given responses by path, and 404 otherwise. */
-async function engineWith(t: TestContext, answers: Readonly<Record<string, object>>) {
+async function engineWith(t: TestContext, responses: Readonly<Record<string, object>>) {
   const logins: unknown[] = [];
   const server = createServer(({ url = "", headers }, response) => {
     logins.push(headers["x-registry-auth"]);
-    const answer = answers[url.split("?")[0] ?? ""];
-    response.writeHead(answer === undefined ? 404 : 200).end(JSON.stringify(answer ?? {}));
+    const body = responses[url.split("?")[0] ?? ""];
+    response.writeHead(body === undefined ? 404 : 200).end(JSON.stringify(body ?? {}));
   });
-  const socket = join(temporaryFolder(t), "docker.sock");
+  const socket = join(temporaryDir(t), "docker.sock");
   await once(server.listen(socket), "listening");
   t.after(() => server.close().closeAllConnections());
   return { socket, logins, api: new EngineApi(socket) };
@@ -44,8 +44,8 @@ test("suggests weft login when a pull requires credentials", async (t) => {
 test("resolves an image digest through Docker", async (t) => {
   const digest = `sha256:${"1".repeat(64)}`;
   const { api } = await engineWith(t, { "/distribution/box:1/json": { Descriptor: { digest } } });
-  assert.equal(await digestByDocker(api, "box:1", undefined, signal), digest);
-  await assert.rejects(digestByDocker(api, "box:2", undefined, signal), /no such image/);
+  assert.equal(await digestViaDocker(api, "box:1", undefined, signal), digest);
+  await assert.rejects(digestViaDocker(api, "box:2", undefined, signal), /no such image/);
 });
 
 test("distinguishes locally built from pulled images, and finds none if Docker is absent", async (t) => {

@@ -49,7 +49,7 @@ export class FakeEngine {
   }
 
   /** True while weft is subscribed to the event stream. */
-  get isFollowed(): boolean {
+  get hasSubscriber(): boolean {
     return this.#streams.size > 0;
   }
 
@@ -60,12 +60,12 @@ export class FakeEngine {
 
   /** Calls a method of weft's plugin. Throws if the response contains an error. */
   async plugin(method: string, message: object): Promise<Record<string, unknown>> {
-    const answer = (await call(this.#pluginSocket, method, JSON.stringify(message))) as Record<
+    const result = (await call(this.#pluginSocket, method, JSON.stringify(message))) as Record<
       string,
       unknown
     >; // our own JSON
-    if (typeof answer.Err === "string") throw new Error(answer.Err);
-    return answer;
+    if (typeof result.Err === "string") throw new Error(result.Err);
+    return result;
   }
 
   /** Returns the Docker ID of the named network. */
@@ -81,16 +81,16 @@ export class FakeEngine {
       return response.flushHeaders();
     }
     try {
-      const answer = await this.#answer(`${request.method} ${path}`, await text(request));
+      const result = await this.#handle(`${request.method} ${path}`, await text(request));
       response
-        .writeHead(answer === undefined ? 404 : 200)
-        .end(JSON.stringify(answer ?? { message: "not found" }));
+        .writeHead(result === undefined ? 404 : 200)
+        .end(JSON.stringify(result ?? { message: "not found" }));
     } catch (error) {
       response.writeHead(409).end(JSON.stringify({ message: (error as Error).message })); // only errors are thrown here
     }
   }
 
-  async #answer(request: string, body: string): Promise<unknown> {
+  async #handle(request: string, body: string): Promise<unknown> {
     const [, , reference = ""] = request.split("/");
     const id = this.networks.has(reference) ? reference : this.idOf(reference);
     if (request === "GET /version") return { Version: this.version };

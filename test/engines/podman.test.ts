@@ -132,7 +132,7 @@ engineTest("leaves a container's labels unknown until a retry gets them from Pod
   const labelsOf = (name: string) => controller.sandbox(name).info().labels?.given;
   assert.deepEqual([labelsOf("netns-1"), typeof labelsOf("cni-2")], [undefined, "object"]);
   engine.containers.set("netns-1", { Config: { Labels: { tier: "front" } }, HostConfig: {} });
-  await engines.askForLabels();
+  await engines.refreshLabels();
   assert.equal(labelsOf("netns-1")?.tier, "front");
 });
 
@@ -160,7 +160,7 @@ engineTest("removing Podman keeps a plugin that weft did not install", async (fi
 
 engineTest("warns about task volumes when tasks move between weft and an engine", async (fixture) => {
   fixture.engine.version = "4.3.1";
-  fixture.volumesOfTasks.push("data");
+  fixture.taskVolumes.push("data");
   assert.match((await add(fixture)).Warnings.join(), /^podman runs .* files in weft's volume data:/);
   assert.deepEqual((await add(fixture)).Warnings, []);
   const { Warnings } = await fixture.engines.removeEngine("podman");

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { clusterTests, type TestNode } from "../cluster/test-cluster.ts";
-import { byLeadership } from "../cluster/test-managers.ts";
+import { leaderFirst } from "../cluster/test-managers.ts";
 import { until } from "../e2e/until.ts";
 import { needsKernel } from "../needs-kernel.ts";
 
@@ -118,10 +118,7 @@ labTest("a manager shows containers, stats and events from all nodes", async ({ 
     await one.ok("stats", "--all-nodes", "client"),
     /^NODE .*\nnode3 +client +[\d.]+% +[\d.]+\w+ .* [\d.]+kB \/ [\d.]+kB +1$/,
   );
-  assert.match(
-    await two.refusal("ps", "--all-nodes"),
-    /this node is a worker: run this command on a manager/,
-  );
+  assert.match(await two.fails("ps", "--all-nodes"), /this node is a worker: run this command on a manager/);
   assert.match(await two.ok("status"), /This is one node's view/);
   assert.match(await one.ok("doctor", "--all-nodes"), /^all +drift +ok/m);
   const events = await one.ok("events", "--since", since, "--until", "0s");
@@ -176,8 +173,8 @@ labTest("a capture is filtered by port and readable by tcpdump", async ({ lab, n
     /^.* IP 172\.17\.0\.1\.\d+ > 172\.17\.0\.2\.7777: UDP.*\n.* IP 172\.17\.0\.2\.7777 > /,
   );
   assert.doesNotMatch(printed, /ICMP/);
-  assert.match(await one.refusal("capture", "nobody", "-w", `${lab.folder}/none`), /no such sandbox: nobody/);
-  assert.equal(execFileSync("ls", [lab.folder], { encoding: "utf8" }).includes("none"), false);
+  assert.match(await one.fails("capture", "nobody", "-w", `${lab.dir}/none`), /no such sandbox: nobody/);
+  assert.equal(execFileSync("ls", [lab.dir], { encoding: "utf8" }).includes("none"), false);
 });
 
 labTest(
@@ -265,7 +262,7 @@ labTest("an isolated leader reports the blocked etcd port, and events continue",
   const [one, two, three] = nodes;
   await until("node2 is ready", async () => (await one.client.node("node2")).Status === "ready");
   await one.ok("node", "promote", "node2", "node3");
-  const [leader, other = two] = await byLeadership(nodes);
+  const [leader, other = two] = await leaderFirst(nodes);
   const since = new Date().toISOString();
   await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
     await until("the old leader reports the blocked port", async () =>
@@ -276,6 +273,6 @@ labTest("an isolated leader reports the blocked etcd port, and events continue",
       return /cluster leader /.test(stdout);
     });
   });
-  await byLeadership(nodes);
+  await leaderFirst(nodes);
   await until("the probes succeed again", async () => (await problemsOn(three)).length === 0);
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { TraceRequest } from "../../src/api/index.ts";
 import { HostExplain, type HostExplainInit } from "../../src/explain/host-explain.ts";
 import { EventLog, type Loss } from "../../src/explain/index.ts";
-import { everythingOf } from "../api/fake-service.ts";
+import { collectAll } from "../api/fake-service.ts";
 import { MemoryCluster, type MemoryHost } from "../cluster/node/memory-cluster.ts";
 
 /** Creates a manager and two workers, each with one doctor finding named after the host. */
@@ -62,7 +62,7 @@ test("reports a node's events as missing, both before and after the node is mark
   await hosts[2].powerOff();
   for (const reason of [/has not answered yet/, /^it is down$/]) {
     const query = { since: "1h", until: "0s", filters: {}, signal: new AbortController().signal };
-    const [event, ...others] = await cluster.during(everythingOf(manager.events(query)));
+    const [event, ...others] = await cluster.during(collectAll(manager.events(query)));
     assert.deepEqual([event?.Action, event?.Actor.Name, others], ["events-missing", "host3", []]);
     assert.match(event?.Actor.Attributes.reason ?? "", reason);
     await cluster.time.run(120_000);
@@ -71,16 +71,16 @@ test("reports a node's events as missing, both before and after the node is mark
 
 test("explains why a trace cannot start", async () => {
   const { cluster, hosts, manager, worker } = await threeHosts();
-  const refusal = (explain: HostExplain, From: string, To = "db") =>
+  const traceError = (explain: HostExplain, From: string, To = "db") =>
     cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));
   for (const { controller } of hosts.slice(1)) await cluster.during(controller.createSandbox("twin", {}));
-  assert.match(await refusal(manager, "twin"), /name one, as in twin@host2 or twin@host3$/);
-  assert.match(await refusal(manager, "nobody"), /no container, service or node is called nobody/);
-  assert.match(await refusal(worker, "nobody"), /only a manager can start a trace on another node$/);
-  assert.match(await refusal(worker, "host3"), /cannot send a probe on host3: only a manager can ask it$/);
+  assert.match(await traceError(manager, "twin"), /name one, as in twin@host2 or twin@host3$/);
+  assert.match(await traceError(manager, "nobody"), /no container, service or node is called nobody/);
+  assert.match(await traceError(worker, "nobody"), /only a manager can start a trace on another node$/);
+  assert.match(await traceError(worker, "host3"), /cannot send a probe on host3: only a manager can ask it$/);
   for (const all of ["0.0.0.0", "::"])
-    assert.match(await refusal(manager, "host1", all), /listens on all addresses: trace to one of them/);
+    assert.match(await traceError(manager, "host1", all), /listens on all addresses: trace to one of them/);
   await hosts[2].powerOff();
-  assert.match(await refusal(manager, "nobody"), /has a container nobody, and host3 was not asked: it /);
-  assert.match(await refusal(manager, "host3"), /cannot send a probe on host3: it /);
+  assert.match(await traceError(manager, "nobody"), /has a container nobody, and host3 was not asked: it /);
+  assert.match(await traceError(manager, "host3"), /cannot send a probe on host3: it /);
 });

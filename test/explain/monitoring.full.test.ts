@@ -3,13 +3,13 @@ import { execFileSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { clusterTests } from "../cluster/test-cluster.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { needsKernel } from "../needs-kernel.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const labTest = clusterTests();
-const pathOf = (name: string) => join(repositoryFolder(), name);
+const pathOf = (name: string) => join(repositoryDir(), name);
 const promtool = (...args: readonly string[]) => execFileSync("promtool", args, { encoding: "utf8" });
 
 labTest(
@@ -25,11 +25,8 @@ labTest(
       JSON.parse(text),
     );
     const rules = queries.map((expr, at) => ({ record: `panel${at}`, expr }));
-    writeFileSync(
-      join(lab.folder, "queries.json"),
-      JSON.stringify({ groups: [{ name: "dashboard", rules }] }),
-    );
-    assert.match(promtool("check", "rules", join(lab.folder, "queries.json")), /SUCCESS: 1\d rules found/);
+    writeFileSync(join(lab.dir, "queries.json"), JSON.stringify({ groups: [{ name: "dashboard", rules }] }));
+    assert.match(promtool("check", "rules", join(lab.dir, "queries.json")), /SUCCESS: 1\d rules found/);
 
     await one.ok(
       "service",
@@ -59,13 +56,13 @@ labTest(
       used.filter((name) => !metrics.includes(`# TYPE ${name} `)),
       [],
     );
-    const told = readFileSync(pathOf("docs/guides/daemon.md"), "utf8");
+    const guide = readFileSync(pathOf("docs/guides/daemon.md"), "utf8");
     const names = Array.from(
       metrics.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm),
       ([, name]) => name,
     );
     assert.deepEqual(
-      names.filter((name) => !told.includes(`\`${name}\``)),
+      names.filter((name) => !guide.includes(`\`${name}\``)),
       [],
     );
   },

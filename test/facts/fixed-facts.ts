@@ -9,7 +9,7 @@ import type { SandboxPort } from "../../src/facts/index.ts";
 import type { Platform } from "../../src/facts/platform.ts";
 import type { HostRoute, HostSubnet } from "../../src/facts/route-follower.ts";
 import type { SandboxLink } from "../../src/facts/sandbox-links.ts";
-import type { WayOut } from "../../src/facts/way-out.ts";
+import type { EgressRoute } from "../../src/facts/way-out.ts";
 import type {
   AddressGuard,
   AddressProbe,
@@ -35,9 +35,9 @@ export class FixedFacts implements HostFacts {
   readonly claimed = new Map<IpAddress, MacAddress>();
   /** Number of active address guards. */
   guards = 0;
-  /** Calls to {@link heldAddresses}, in order. */
+  /** Calls to {@link addressesInUse}, in order. */
   readonly probed: { readonly link: string; readonly addresses: readonly IpAddress[] }[] = [];
-  readonly waysOut = new Map<Family, WayOut>();
+  readonly defaultRoutes = new Map<Family, EgressRoute>();
   down: readonly string[] = [];
   tables: readonly KernelTable[] = [];
   subnets: readonly HostSubnet[] = [];
@@ -73,7 +73,7 @@ export class FixedFacts implements HostFacts {
   /** Addresses by link name. */
   readonly addresses = new Map<string, readonly InterfaceAddress[]>();
   /** The result of {@link hostAddresses}. */
-  ownAddresses: readonly HostAddress[] = [];
+  localAddresses: readonly HostAddress[] = [];
   /** The results of {@link udpPortUsers}, by port. */
   readonly udpPorts = new Map<number, readonly string[]>();
   legacyIptables = false;
@@ -113,7 +113,7 @@ export class FixedFacts implements HostFacts {
     return this.platformName;
   }
 
-  async heldAddresses(link: string, { addresses, ours }: AddressProbe): Promise<readonly HeldAddress[]> {
+  async addressesInUse(link: string, { addresses, ours }: AddressProbe): Promise<readonly HeldAddress[]> {
     this.probed.push({ link, addresses });
     return addresses.flatMap((address) => {
       const mac = this.held.get(address);
@@ -171,8 +171,8 @@ export class FixedFacts implements HostFacts {
     return this.addresses.get(link) ?? [];
   }
 
-  wayOut(family: Family): WayOut | undefined {
-    return this.waysOut.get(family);
+  egressRoute(family: Family): EgressRoute | undefined {
+    return this.defaultRoutes.get(family);
   }
 
   linkTo(): string | undefined {
@@ -188,7 +188,7 @@ export class FixedFacts implements HostFacts {
   }
 
   hostAddresses(): readonly HostAddress[] {
-    return this.ownAddresses;
+    return this.localAddresses;
   }
 
   linksWithAdvertisedRoute(): readonly string[] {
@@ -219,7 +219,7 @@ export class FixedFacts implements HostFacts {
     return (this.flows.get(path) ?? []).slice(0, "max" in selection ? selection.max : undefined);
   }
 
-  elementsBeside({ set }: NftElementObject): readonly nftables.SetElement[] {
+  elementsInSet({ set }: NftElementObject): readonly nftables.SetElement[] {
     return this.elements.get(set) ?? [];
   }
 
@@ -248,7 +248,7 @@ export class FixedFacts implements HostFacts {
     return (hostNetns ? this.stubResolvConfText : undefined) ?? this.resolvConfText;
   }
 
-  followResolvConf(listener: (text: string) => void): () => void {
+  watchResolvConf(listener: (text: string) => void): () => void {
     this.#resolvConfListeners.add(listener);
     return () => this.#resolvConfListeners.delete(listener);
   }
@@ -259,7 +259,7 @@ export class FixedFacts implements HostFacts {
     for (const listener of this.#resolvConfListeners) listener(text);
   }
 
-  followHost(listener: (change: HostChange) => void): () => void {
+  watchHost(listener: (change: HostChange) => void): () => void {
     this.#hostListeners.add(listener);
     return () => this.#hostListeners.delete(listener);
   }

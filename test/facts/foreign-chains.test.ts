@@ -6,18 +6,18 @@ import { FixedFacts } from "./fixed-facts.ts";
 
 /** Returns the third-party forward chains after `prepare`, e.g. `ip filter FORWARD: drops`. */
 async function chainsOf(prepare: (host: TestNetns) => void): Promise<readonly string[]> {
-  let told: readonly ForeignChain[] = [];
+  let chains: readonly ForeignChain[] = [];
   await withNetns(["host"], ({ host }) => {
     const facts = new LinuxFacts(host.path);
     try {
       assert.deepEqual(facts.foreignForwardChains(), []);
       prepare(host);
-      told = facts.foreignForwardChains();
+      chains = facts.foreignForwardChains();
     } finally {
       facts.close();
     }
   });
-  return told
+  return chains
     .map(
       ({ family, table, chain, acceptIn }) => `${family} ${table} ${chain}: ${acceptIn ? "drops" : "passes"}`,
     )

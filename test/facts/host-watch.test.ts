@@ -15,16 +15,19 @@ import { NETLINK_NETFILTER, nftables, rtnetlink } from "../../src/kernel/netlink
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { fdb, ipsecPolicy, overlay } from "../reconciler/objects.ts";
 
-interface Watched {
+interface WatchedHost {
   readonly host: TestNetns;
   /** Applies kernel operations the same way weft does. */
   apply(...operations: readonly Operation[]): Promise<void>;
   /** Returns the changes reported since the last call. */
-  told(): Promise<readonly HostChange[]>;
+  reported(): Promise<readonly HostChange[]>;
 }
 
 /** Creates the `before` objects in a new namespace, then watches it while `work` runs. */
-function onHost(before: readonly KernelObject[], work: (watched: Watched) => Promise<void>): Promise<void> {
+function onHost(
+  before: readonly KernelObject[],
+  work: (watched: WatchedHost) => Promise<void>,
+): Promise<void> {
   return withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     const apply = async (...operations: readonly Operation[]) => {
@@ -38,12 +41,12 @@ function onHost(before: readonly KernelObject[], work: (watched: Watched) => Pro
     const watch = HostWatch.open(host.path);
     const changes: HostChange[] = [];
     watch.events.subscribe((change) => changes.push(change));
-    const told = async () => {
+    const reported = async () => {
       await watch.flush();
       return changes.splice(0);
     };
     try {
-      await work({ host, apply, told });
+      await work({ host, apply, reported });
     } finally {
       await watch.close();
       kernel.close();
@@ -74,7 +77,7 @@ const create = (object: KernelObject): Operation => ({ op: "create", object });
 const remove = (object: KernelObject): Operation => ({ op: "delete", object });
 
 test("reports external ruleset changes with the process name and the affected tables", () =>
-  onHost([table], async ({ host, told }) => {
+  onHost([table], async ({ host, reported }) => {
     const filter = { family: "ip", table: "filter" } as const;
     const ours = { family: "inet", table: "weft" } as const;
     const theirs = { family: "ip6", table: "theirs" } as const;
@@ -98,7 +101,7 @@ test("reports external ruleset changes with the process name and the affected ta
       tables.map((one) => `${one.family} ${one.table}`).sort();
     for (const [[program = "", ...args], tables, isOurs, chains] of rows) {
       host.exec(program, ...args);
-      const [change, ...more] = await told();
+      const [change, ...more] = await reported();
       assert.ok(change?.change === "rules" && more.length === 0, args.join(" "));
       assert.deepEqual(sorted(change.tables), sorted(tables), args.join(" "));
       assert.deepEqual(
@@ -110,13 +113,13 @@ test("reports external ruleset changes with the process name and the affected ta
   }));
 
 test("ignores weft's own ruleset changes, even when interleaved with external ones", () =>
-  onHost([], async ({ host, apply, told }) => {
+  onHost([], async ({ host, apply, reported }) => {
     await apply(create(table));
     host.exec("nft", "add table ip6 theirs");
     await apply(create(element("br0")), create(element("br1")));
     host.exec("nft", "delete table ip6 theirs");
     await apply(remove(element("br0")), remove(table));
-    const changes = await told();
+    const changes = await reported();
     assert.deepEqual(
       changes.map((change) => (change.change === "rules" ? change.tables.map((one) => one.table) : change)),
       [["theirs"], ["theirs"]],
@@ -170,7 +173,7 @@ const network = (n: number): readonly KernelObject[] => [
   up(`veth${n}p`),
 ];
 
-const disturbances: readonly (readonly [string, readonly string[]])[] = [
+const externalChanges: readonly (readonly [string, readonly string[]])[] = [
   ["address del fd00:0::1/64 dev br0", ["br0"]],
   ["route del 10.9.0.0/16 dev br0", ["br0"]],
   ["link set br0 down", ["br0"]],
@@ -207,89 +210,90 @@ function namesIn(changes: readonly HostChange[]): readonly string[] {
 for (const known of [true, false])
   test(`reports external changes to weft links created ${known ? "before" : "after"} the watch started`, () => {
     const all = [...network(0), ...network(1), route];
-    return onHost(known ? all : [], async ({ host, apply, told }) => {
+    return onHost(known ? all : [], async ({ host, apply, reported }) => {
       if (!known) await apply(...all.map(create));
-      assert.deepEqual(namesIn(await told()), []);
-      for (const [command, expected] of disturbances) {
+      assert.deepEqual(namesIn(await reported()), []);
+      for (const [command, expected] of externalChanges) {
         host.exec("ip", ...command.split(" "));
-        assert.deepEqual(namesIn(await told()), expected, command);
+        assert.deepEqual(namesIn(await reported()), expected, command);
       }
     });
   });
 
 test("ignores weft's own changes to its links", () =>
-  onHost(network(0), async ({ apply, told }) => {
+  onHost(network(0), async ({ apply, reported }) => {
     await apply(...[...network(1), ...network(2), bridge("br3", 1400), up("br3")].map(create));
     await apply(remove(port("veth0", "br0")), remove(address("br0", "10.0.0.1/24")));
     assert.deepEqual(
-      namesIn(await told()),
+      namesIn(await reported()),
       ["br0", "veth0"],
       "removals from a link that still exists are reported",
     );
     await apply(...["veth0", "veth1", "veth2"].map((name) => remove(veth(name))));
     await apply(remove(bridge("br0")));
     await apply(...["br1", "br2", "br3"].map((name) => remove(bridge(name))));
-    assert.deepEqual(namesIn(await told()), []);
+    assert.deepEqual(namesIn(await reported()), []);
   }));
 
 test("reports changes to a parent link, but not weft's creation of sub-interfaces on it", () =>
-  onHost([], async ({ host, apply, told }) => {
+  onHost([], async ({ host, apply, reported }) => {
     host.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "veth9p");
     host.exec("ip", "link", "set", "eth0", "up");
-    await told();
+    await reported();
     const spec = { type: "macvlan", parent: "eth0", mode: "bridge" } as const;
     const macvlan: KernelObject = { kind: "link", netns: hostNetns, name: "mv0", spec, mtu: 1400 };
     await apply(create(macvlan), create(up("mv0")));
-    assert.deepEqual(namesIn(await told()), []);
+    assert.deepEqual(namesIn(await reported()), []);
     host.exec("ip", "link", "set", "eth0", "mtu", "1300");
-    assert.deepEqual(namesIn(await told()), ["mv0", "other eth0"]);
+    assert.deepEqual(namesIn(await reported()), ["mv0", "other eth0"]);
     await apply(remove(macvlan));
-    assert.deepEqual(namesIn(await told()), []);
+    assert.deepEqual(namesIn(await reported()), []);
     host.exec("ip", "link", "delete", "eth0");
-    assert.deepEqual(namesIn(await told()), ["other eth0"]);
+    assert.deepEqual(namesIn(await reported()), ["other eth0"]);
   }));
 
 test("reports deleted overlay FDB and neighbor entries, but not updates or ordinary neighbors", () =>
-  onHost(overlay, async ({ host, apply, told }) => {
+  onHost(overlay, async ({ host, apply, reported }) => {
     const neigh = (command: string) => host.exec("ip", "neigh", ...command.split(" "));
     neigh("add 10.88.0.7 lladdr 02:42:0a:58:00:07 dev ov0 nud reachable");
     neigh("del 10.88.0.7 dev ov0");
-    const [former, object] = [fdb("vx0", "192.0.2.2"), fdb("vx0", "192.0.2.3")];
-    await apply({ op: "change", object, former });
-    assert.deepEqual(await told(), []);
+    const [previous, object] = [fdb("vx0", "192.0.2.2"), fdb("vx0", "192.0.2.3")];
+    await apply({ op: "change", object, previous });
+    assert.deepEqual(await reported(), []);
     const entries = overlay.filter(({ kind }) => kind === "fdb" || kind === "neighbour");
     for (const entry of entries) {
       await apply(remove(entry));
-      assert.deepEqual(await told(), [{ change: "entries", entries: [identityOf(entry)] }]);
+      assert.deepEqual(await reported(), [{ change: "entries", entries: [identityOf(entry)] }]);
     }
     await apply(...entries.map(create));
     host.exec("ip", "link", "set", "ov0", "down");
-    assert.deepEqual(await told(), [
+    assert.deepEqual(await reported(), [
       { change: "links", links: ["ov0"] },
       { change: "entries", entries: entries.slice(2).map(identityOf) },
     ]);
     await apply(...overlay.filter(({ kind }) => kind === "link").map(remove));
-    assert.deepEqual(await told(), []);
+    assert.deepEqual(await reported(), []);
   }));
 
 test("reports deleted weft IPsec policies and policy flushes, but not deleted third-party policies", () =>
-  onHost([ipsecPolicy()], async ({ host, apply, told }) => {
+  onHost([ipsecPolicy()], async ({ host, apply, reported }) => {
     const theirs = "src 192.0.2.1 dst 192.0.2.2 dir out";
     const policy = (command: string) => host.exec("ip", "xfrm", "policy", ...command.split(" "));
     policy(`add ${theirs} tmpl proto esp reqid 1 mode transport`);
     policy(`delete ${theirs}`);
-    await apply({ op: "change", object: ipsecPolicy(0x2000), former: ipsecPolicy() });
-    assert.deepEqual(await told(), []);
+    await apply({ op: "change", object: ipsecPolicy(0x2000), previous: ipsecPolicy() });
+    assert.deepEqual(await reported(), []);
     await apply(remove(ipsecPolicy()));
-    assert.deepEqual(await told(), [{ change: "entries", entries: [identityOf(ipsecPolicy())] }]);
+    assert.deepEqual(await reported(), [{ change: "entries", entries: [identityOf(ipsecPolicy())] }]);
     await apply(create(ipsecPolicy()));
     policy("flush");
-    assert.deepEqual(await told(), [{ change: "unknown" }]);
+    assert.deepEqual(await reported(), [{ change: "unknown" }]);
   }));
 
 test("reports when forwarding is disabled, but not when a new link starts with it off", () =>
-  onHost([], async ({ host, told }) => {
-    const forwarding = async () => (await told()).filter(({ change }) => change === "forwarding").length > 0;
+  onHost([], async ({ host, reported }) => {
+    const forwarding = async () =>
+      (await reported()).filter(({ change }) => change === "forwarding").length > 0;
     for (const key of ["ipv4.ip_forward", "ipv4.conf.lo.forwarding", "ipv6.conf.all.forwarding"]) {
       host.exec("sysctl", "-qw", `net.${key}=1`);
       assert.equal(await forwarding(), false, key);
@@ -303,8 +307,8 @@ test("reports when forwarding is disabled, but not when a new link starts with i
 test("reports an unknown change and keeps watching when the kernel drops notifications", () =>
   withNetns(["host"], async ({ host }) => {
     const watch = HostWatch.open(host.path, 4096);
-    const told: string[] = [];
-    watch.events.subscribe(({ change }) => told.push(change));
+    const reported: string[] = [];
+    watch.events.subscribe(({ change }) => reported.push(change));
     const big = { family: "ip", table: "big", set: "s" } as const;
     const type = { key: ["mark"] } as const;
     const elements = Array.from({ length: 20_000 }, (_, i) => ({ key: [i] }));
@@ -314,32 +318,32 @@ test("reports an unknown change and keeps watching when the kernel drops notific
       ...nftables.addElements(big, type, elements),
     ]);
     await watch.flush();
-    assert.ok(told.includes("unknown"), told.join());
-    told.length = 0;
+    assert.ok(reported.includes("unknown"), reported.join());
+    reported.length = 0;
     host.exec("nft", "add table ip later");
     await watch.flush();
-    assert.deepEqual(told, ["rules"]);
+    assert.deepEqual(reported, ["rules"]);
     await watch.close();
   }));
 
 test("resumes reporting changes to weft's links after the kernel drops notifications", () =>
   withNetns(["host"], async ({ host }) => {
     const watch = HostWatch.open(host.path, 16 * 1024);
-    const told: HostChange[] = [];
-    watch.events.subscribe((change) => told.push(change));
+    const reported: HostChange[] = [];
+    watch.events.subscribe((change) => reported.push(change));
     const names = Array.from({ length: 200 }, (_, i) => `b${i}`);
     const bridges = names.map((name) =>
       rtnetlink.createLink({ name, group: linkGroup, kind: { kind: "bridge" } }),
     );
     host.netlink().request(bridges);
     await watch.flush();
-    assert.ok(told.some(({ change }) => change === "unknown"));
+    assert.ok(reported.some(({ change }) => change === "unknown"));
     await watch.flush(); // reloads the links
-    told.length = 0;
+    reported.length = 0;
     host.exec("ip", "link", "set", "b199", "up");
     host.exec("ip", "link", "set", "b199", "mtu", "1300");
     await watch.flush();
-    assert.deepEqual(told, [{ change: "links", links: ["b199"] }]);
+    assert.deepEqual(reported, [{ change: "links", links: ["b199"] }]);
     await watch.close();
   }));
 
@@ -357,13 +361,13 @@ test("a watch does not keep the process alive", () => {
 });
 
 test("reports default route changes on a third-party bridge", () =>
-  onHost([], async ({ host, told }) => {
+  onHost([], async ({ host, reported }) => {
     host.exec(
       "sh",
       "-ec",
       "ip link add lan up type bridge; ip link add up0 type veth peer name up1; ip link set up0 up",
     );
-    await told();
+    await reported();
     for (const [command, expected] of [
       ["route add 10.1.0.0/16 dev lan", []],
       ["route add default via 10.1.0.1", ["other lan"]],
@@ -371,6 +375,6 @@ test("reports default route changes on a third-party bridge", () =>
       ["route add default dev up0", []],
     ] as const) {
       host.exec("ip", ...command.split(" "));
-      assert.deepEqual(namesIn(await told()), expected, command);
+      assert.deepEqual(namesIn(await reported()), expected, command);
     }
   }));

@@ -8,14 +8,14 @@ import { deletionLinkGroup, isKernelError, linkGroup } from "../../src/kernel/in
 import { MulticastSocket, NETLINK_ROUTE, rtnetlink } from "../../src/kernel/netlink/index.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 
-const { RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, routesOnLinks } = rtnetlink;
+const { RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE, onLinkRouteFilter } = rtnetlink;
 
-async function onHost(work: (host: TestNetns, facts: LinuxFacts, folder: string) => void): Promise<void> {
+async function onHost(work: (host: TestNetns, facts: LinuxFacts, dir: string) => void): Promise<void> {
   await withNetns(["host"], ({ host }) => {
-    const folder = path.dirname(host.path);
-    const facts = new LinuxFacts(host.path, path.join(folder, "resolv.conf"));
+    const dir = path.dirname(host.path);
+    const facts = new LinuxFacts(host.path, path.join(dir, "resolv.conf"));
     try {
-      work(host, facts, folder);
+      work(host, facts, dir);
     } finally {
       facts.close();
     }
@@ -190,7 +190,7 @@ test("filters out notifications for routes via a gateway", async () => {
     addPair(host, "eth0");
     host.exec("ip", "address", "add", "192.0.2.1/24", "dev", "eth0");
     const groups = [RTNLGRP_IPV4_ROUTE, RTNLGRP_IPV6_ROUTE];
-    const events = host.run(() => MulticastSocket.open(NETLINK_ROUTE, groups, routesOnLinks([])));
+    const events = host.run(() => MulticastSocket.open(NETLINK_ROUTE, groups, onLinkRouteFilter([])));
     try {
       host.exec("ip", "route", "add", "198.51.100.0/24", "via", "192.0.2.9");
       host.exec("ip", "route", "del", "198.51.100.0/24", "via", "192.0.2.9");
@@ -304,9 +304,9 @@ test("sysctl() reads in the host's namespace, and returns undefined for unknown 
 });
 
 test("reads the host's resolv.conf on every call", async () => {
-  await onHost((_host, facts, folder) => {
+  await onHost((_host, facts, dir) => {
     assert.equal(facts.resolvConf(), "");
-    const file = path.join(folder, "resolv.conf");
+    const file = path.join(dir, "resolv.conf");
     for (const text of ["nameserver 192.0.2.1\n", "nameserver 192.0.2.2\n"]) {
       writeFileSync(file, text);
       assert.equal(facts.resolvConf(), text);
@@ -316,28 +316,28 @@ test("reads the host's resolv.conf on every call", async () => {
 
 test("rejects a missing or invalid namespace path", async () => {
   await withNetns(["host"], ({ host }) => {
-    const folder = path.dirname(host.path);
+    const dir = path.dirname(host.path);
     assert.throws(
-      () => new LinuxFacts(path.join(folder, "none")),
+      () => new LinuxFacts(path.join(dir, "none")),
       (error) => isKernelError(error, "ENOENT"),
     );
-    writeFileSync(path.join(folder, "plain"), "");
+    writeFileSync(path.join(dir, "plain"), "");
     assert.throws(
-      () => new LinuxFacts(path.join(folder, "plain")),
+      () => new LinuxFacts(path.join(dir, "plain")),
       (error) => isKernelError(error, "EINVAL"),
     );
   });
 });
 
 test("features() probes the kernel and leaves no objects behind", async () => {
-  await onHost((host, facts, folder) => {
-    const before = readdirSync(folder);
+  await onHost((host, facts, dir) => {
+    const before = readdirSync(dir);
     const features = facts.features();
     const names = features.flatMap(({ name, available }) => (available ? [name] : []));
     for (const needed of ["bridge", "veth", "nftables NAT", "IPv6"] as const)
       assert.ok(names.includes(needed), needed);
     for (const { module, neededFor } of features) assert.ok(module !== "" && neededFor !== "");
-    assert.deepEqual(readdirSync(folder), before);
+    assert.deepEqual(readdirSync(dir), before);
     assert.doesNotMatch(host.exec("ip", "link"), /probe/);
   });
 });

@@ -68,12 +68,12 @@ const machines: readonly (readonly [
 
 for (const [what, files, expected] of machines) {
   test(`detects ${what} as ${expected ?? "nothing in particular"}`, () => {
-    const folder = mkdtempSync(join(tmpdir(), "weft-dmi-"));
+    const dir = mkdtempSync(join(tmpdir(), "weft-dmi-"));
     try {
-      for (const [name, text] of Object.entries(files)) writeFileSync(join(folder, name), `${text}\n`);
-      assert.equal(readPlatform(folder), expected);
+      for (const [name, text] of Object.entries(files)) writeFileSync(join(dir, name), `${text}\n`);
+      assert.equal(readPlatform(dir), expected);
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(dir, { recursive: true });
     }
   });
 }
@@ -81,12 +81,12 @@ for (const [what, files, expected] of machines) {
 test("every platform has a test case, and none is detected without SMBIOS", () => {
   const known = new Set(machines.map(([, , platform]) => platform));
   for (const platform of platforms) assert.ok(known.has(platform), platform);
-  const folder = mkdtempSync(join(tmpdir(), "weft-dmi-"));
+  const dir = mkdtempSync(join(tmpdir(), "weft-dmi-"));
   try {
-    assert.equal(readPlatform(join(folder, "none")), undefined);
-    mkdirSync(join(folder, "sys_vendor")); // unreadable as a file
-    assert.equal(readPlatform(folder), undefined);
+    assert.equal(readPlatform(join(dir, "none")), undefined);
+    mkdirSync(join(dir, "sys_vendor")); // unreadable as a file
+    assert.equal(readPlatform(dir), undefined);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });

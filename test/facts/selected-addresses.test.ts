@@ -17,7 +17,7 @@ test("a selector matches local addresses, without duplicates or IPv6 link-local 
     "169.254.1.1",
     resolverLink.address,
   ];
-  facts.ownAddresses = own.map((text) => ({ address: parseAddress(text) }));
+  facts.localAddresses = own.map((text) => ({ address: parseAddress(text) }));
   facts.addresses.set("eth0", ["10.0.1.1/24", "fd00::1/64"].map(parseInterfaceAddress));
   for (const [selector, expected] of [
     ["10.0.0.0/24", "10.0.0.1,10.0.0.2"],

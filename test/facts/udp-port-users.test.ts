@@ -11,10 +11,10 @@ needsKernel("vxlan");
 
 const port = 4789;
 
-function usersIn({ path }: TestNetns, asked = port): readonly string[] {
+function usersIn({ path }: TestNetns, udpPort = port): readonly string[] {
   const facts = new LinuxFacts(path);
   try {
-    return facts.udpPortUsers(asked);
+    return facts.udpPortUsers(udpPort);
   } finally {
     facts.close();
   }

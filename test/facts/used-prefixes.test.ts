@@ -71,9 +71,9 @@ test("used prefixes track addresses, gateways and routes in all routing tables",
         const removed: readonly string[] = before.filter((one) => !now.includes(one)).map((one) => `-${one}`);
         assert.equal([...added, ...removed].join(" "), change, command);
         const late = new LinuxFacts(host.path, resolvConf);
-        const anew = listed(late);
+        const reloaded = listed(late);
         late.close();
-        assert.deepEqual(anew, now, command);
+        assert.deepEqual(reloaded, now, command);
         before = now;
       }
     } finally {

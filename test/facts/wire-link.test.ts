@@ -14,17 +14,17 @@ test("wireLink() reports why a link is promiscuous: a bridge, the promisc flag o
       return { promiscuity, promiscuousFlag, master, wireless };
     };
     try {
-      const nobody = { promiscuity: 0, promiscuousFlag: false, master: undefined, wireless: undefined };
-      assert.deepEqual(state(), nobody);
+      const baseline = { promiscuity: 0, promiscuousFlag: false, master: undefined, wireless: undefined };
+      assert.deepEqual(state(), baseline);
       host.exec("ip", "link", "set", "eth0", "master", "br0");
-      assert.deepEqual(state(), { ...nobody, promiscuity: 1, master: "br0" });
+      assert.deepEqual(state(), { ...baseline, promiscuity: 1, master: "br0" });
       host.exec("ip", "link", "set", "eth0", "promisc", "on");
-      assert.deepEqual(state(), { ...nobody, promiscuity: 2, promiscuousFlag: true, master: "br0" });
+      assert.deepEqual(state(), { ...baseline, promiscuity: 2, promiscuousFlag: true, master: "br0" });
       const raw = RawLink.open(host.path, "eth0");
       assert.equal(state().promiscuity, 3);
       await raw.close();
       host.exec("ip", "link", "set", "eth0", "nomaster", "promisc", "off");
-      assert.deepEqual(state(), nobody);
+      assert.deepEqual(state(), baseline);
       assert.equal(facts.wireLink("eth9"), undefined);
       assert.deepEqual(facts.hardwareLinks(), [], "veth pairs and bridges are not hardware");
     } finally {

@@ -39,8 +39,8 @@ const members = Array.from({ length: 10 }, (_, i) => ({
   versions: Uint8Array.of(1, 5, 2, 0, 0, 0),
 }));
 
-for (const way of ["packet", "stream"] as const)
-  test(`drops the remaining members in a ${way} once the processing time limit is exceeded`, async () => {
+for (const medium of ["packet", "stream"] as const)
+  test(`drops the remaining members in a ${medium} once the processing time limit is exceeded`, async () => {
     const time = new VirtualTime();
     const random = seededRandom(1);
     const network = new MemoryNetwork(time, random, { delay: [1, 1] });
@@ -63,7 +63,7 @@ for (const way of ["packet", "stream"] as const)
     const sender = network.transport(at(2));
     sender.start({ packet: () => {}, stream: () => {} });
     const pushPull = encodePushPull({ join: false, nodes: members, userState: Buffer.of() });
-    if (way === "packet")
+    if (medium === "packet")
       sender.send(at(1), wrapPacket(undefined, bodyOf(encodeCompound(members.map(encodeAlive))), false));
     else
       sender.dial(at(1), {

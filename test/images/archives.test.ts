@@ -3,16 +3,16 @@ import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "n
 import { join } from "node:path";
 import { test } from "node:test";
 import { isWeftError, UnnamedFile } from "../../src/core/index.ts";
-import { archiveOf, type Entry, imageOf } from "./hand-made-image.ts";
+import { archiveOf, imageOf, type TarEntry } from "./hand-made-image.ts";
 import { withImages } from "./image-scene.ts";
 
-const through = (symlink: string): readonly Entry[] => [
+const through = (symlink: string): readonly TarEntry[] => [
   { name: "out", symlink },
   { name: "out/file", content: "evil", mode: 0o4755 },
   { name: "out/new", content: "evil" },
 ];
 
-const attacks: Readonly<Record<string, (directory: string) => readonly Entry[]>> = {
+const attacks: Readonly<Record<string, (directory: string) => readonly TarEntry[]>> = {
   "an absolute link": through,
   "a link through /proc": (directory) => through(`/proc/${process.pid}/root${directory}`),
   "a hard link": (directory) => [
@@ -25,7 +25,7 @@ for (const [what, entriesFor] of Object.entries(attacks))
   test(`an archive cannot modify the host or another image using ${what}`, () =>
     withImages(async ({ images, root, signal }) => {
       const Path = join(root, "archive");
-      const load = (content: string, extra: readonly Entry[] = []) => {
+      const load = (content: string, extra: readonly TarEntry[] = []) => {
         writeFileSync(Path, archiveOf(imageOf([[{ name: "file", content }]]), extra));
         return images.loadImages({ Path }, signal);
       };

@@ -8,7 +8,7 @@ import { hostArchitecture } from "../../src/core/index.ts";
 import { findProgram } from "../peers/programs.ts";
 
 /** A tar entry in a layer. A name with a trailing slash is a directory. */
-export interface Entry {
+export interface TarEntry {
   readonly name: string;
   readonly content?: string | Buffer;
   readonly symlink?: string;
@@ -19,7 +19,7 @@ export interface Entry {
   readonly owner?: number;
 }
 
-export function tarOf(entries: readonly Entry[]): Buffer {
+export function tarOf(entries: readonly TarEntry[]): Buffer {
   const parts = entries.flatMap(
     ({ name, content = "", symlink, hardLink, device, mode = 0o755, owner = 0 }) => {
       const data = Buffer.from(content);
@@ -52,7 +52,7 @@ export function tarOf(entries: readonly Entry[]): Buffer {
 }
 
 /** Returns a layer with busybox, symlinks for some of its applets, and a user named ann. */
-export function busyboxLayer(): readonly Entry[] {
+export function busyboxLayer(): readonly TarEntry[] {
   const commands = "sh cat echo ls id pwd sleep httpd wget test touch stat dd true".split(" ");
   return [
     ...["bin/", "etc/"].map((name) => ({ name })),
@@ -64,7 +64,7 @@ export function busyboxLayer(): readonly Entry[] {
 }
 
 /** An image as a registry stores it. */
-export interface HandMadeImage {
+export interface CraftedImage {
   /** The config digest, without the algorithm prefix. */
   readonly id: string;
   /** The manifest digest. */
@@ -79,10 +79,10 @@ const ociType = "application/vnd.oci.image";
 
 /** Builds an image from entry lists or tar archives. `fields` overrides top-level config fields. */
 export function imageOf(
-  layers: readonly (readonly Entry[] | Buffer)[],
+  layers: readonly (readonly TarEntry[] | Buffer)[],
   config: object = {},
   fields: object = {},
-): HandMadeImage {
+): CraftedImage {
   const blobs = new Map<string, Buffer>();
   const add = (mediaType: string, bytes: Buffer) => {
     blobs.set(digestOf(bytes), bytes);
@@ -109,7 +109,7 @@ export function imageOf(
 }
 
 /** Builds a multi-arch image index. Its ID is that of the image for the host architecture. */
-export function listOf(images: Readonly<Record<string, HandMadeImage>>): HandMadeImage {
+export function listOf(images: Readonly<Record<string, CraftedImage>>): CraftedImage {
   const manifests = Object.entries(images).map(([architecture, { digest, blobs }]) => ({
     mediaType: `${ociType}.manifest.v1+json`,
     digest,
@@ -127,7 +127,7 @@ export function listOf(images: Readonly<Record<string, HandMadeImage>>): HandMad
 }
 
 /** Packs an image into an OCI image layout archive, followed by the `extra` entries. */
-export function archiveOf({ digest, blobs }: HandMadeImage, extra: readonly Entry[] = []): Buffer {
+export function archiveOf({ digest, blobs }: CraftedImage, extra: readonly TarEntry[] = []): Buffer {
   const manifests = [{ mediaType: `${ociType}.manifest.v1+json`, digest, size: blobs.get(digest)?.length }];
   return tarOf([
     { name: "oci-layout", content: '{"imageLayoutVersion":"1.0.0"}' },

@@ -65,7 +65,7 @@ test("prune keeps images in use, and keeps tagged images unless --all is set", a
 test("treats a reference shorter than 12 characters as a name, even if it is an ID prefix", async () => {
   const { store } = await catalogue();
   assert.deepEqual(
-    ["bb", "b".repeat(11), "b".repeat(12)].map((word) => lookUp(store, word)?.id[0]),
+    ["bb", "b".repeat(11), "b".repeat(12)].map((ref) => lookUp(store, ref)?.id[0]),
     [undefined, undefined, "b"],
   );
 });

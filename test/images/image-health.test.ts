@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { wholeCheck } from "../../src/containers/index.ts";
+import { resolveCheck } from "../../src/containers/index.ts";
 import { ImageConfiguration } from "../../src/images/image-record.ts";
 import { ImageHealth } from "../../src/images/index.ts";
 
@@ -34,7 +34,7 @@ test("converts an image's health check to seconds and applies Docker's defaults"
       },
     ],
   ])
-    assert.deepEqual(wholeCheck({}, ImageHealth.parse(Healthcheck)), expected);
+    assert.deepEqual(resolveCheck({}, ImageHealth.parse(Healthcheck)), expected);
 });
 
 test("ignores an empty entrypoint and exposed port 0", () => {

@@ -13,7 +13,7 @@ import { testJobs } from "../core/job-fixture.ts";
 import { FakeRegistry } from "./fake-registry.ts";
 
 /** An image store on a small tmpfs, with the real skopeo and a fake registry. */
-export class ImageScene {
+export class ImageFixture {
   readonly root = mkdtempSync(join(tmpdir(), "weft-images-"));
   readonly records = new MemoryStore();
   readonly registry: FakeRegistry;
@@ -50,9 +50,9 @@ export class ImageScene {
 
   /** Returns the IDs of the layers on disk. */
   layers(): readonly string[] {
-    const folder = join(this.root, "images/overlay");
-    return existsSync(folder)
-      ? readdirSync(folder)
+    const dir = join(this.root, "images/overlay");
+    return existsSync(dir)
+      ? readdirSync(dir)
           .filter((name) => name.length === 64)
           .sort()
       : [];
@@ -81,15 +81,15 @@ export class ImageScene {
 }
 
 /** Runs `work` with an image store, then asserts that no orphaned layers or temp files remain. */
-export async function withImages(work: (scene: ImageScene) => Promise<void>): Promise<void> {
-  const scene = new ImageScene(await FakeRegistry.start());
+export async function withImages(work: (fixture: ImageFixture) => Promise<void>): Promise<void> {
+  const fixture = new ImageFixture(await FakeRegistry.start());
   try {
-    await work(scene);
-    scene.assertSwept();
+    await work(fixture);
+    fixture.assertSwept();
   } finally {
-    await scene.images.close();
-    await scene.registry.close();
-    sys.umount(scene.root, sys.MNT_DETACH);
-    rmSync(scene.root, { recursive: true });
+    await fixture.images.close();
+    await fixture.registry.close();
+    sys.umount(fixture.root, sys.MNT_DETACH);
+    rmSync(fixture.root, { recursive: true });
   }
 }

@@ -16,21 +16,21 @@ import { until } from "../e2e/until.ts";
 import { FakeRegistry } from "./fake-registry.ts";
 import {
   archiveOf,
+  type CraftedImage,
   digestOf,
-  type Entry,
-  type HandMadeImage,
   imageOf,
   listOf,
+  type TarEntry,
   tarOf,
 } from "./hand-made-image.ts";
 import { withImages } from "./image-scene.ts";
 
-const layer = (name: string, content: string | Buffer = name): Entry[] => [{ name, content }];
+const layer = (name: string, content: string | Buffer = name): TarEntry[] => [{ name, content }];
 const base = layer("base");
-const blobOf = (entries: readonly Entry[]) => digestOf(gzipSync(tarOf(entries), { level: 1 }));
+const blobOf = (entries: readonly TarEntry[]) => digestOf(gzipSync(tarOf(entries), { level: 1 }));
 
 /** Builds an archive in `docker save` format. */
-function savedByDocker(images: Readonly<Record<string, readonly Entry[]>>): Buffer {
+function dockerArchive(images: Readonly<Record<string, readonly TarEntry[]>>): Buffer {
   const parts = Object.entries(images).map(([name, entries], at) => {
     const { id, blobs } = imageOf([entries]);
     return {
@@ -52,38 +52,38 @@ function savedByDocker(images: Readonly<Record<string, readonly Entry[]>>): Buff
 }
 
 test("downloads a shared layer once and keeps it while another image uses it", () =>
-  withImages(async (scene) => {
-    const { registry, images } = scene;
-    const one = await scene.pull(registry.push("app:1", imageOf([base, layer("one")])));
-    await scene.pull(registry.push("app:2", imageOf([base, layer("two")])));
-    assert.equal(scene.layers().length, 3);
-    assert.equal(registry.asked.filter((path) => path.endsWith(blobOf(base))).length, 1);
+  withImages(async (fixture) => {
+    const { registry, images } = fixture;
+    const one = await fixture.pull(registry.push("app:1", imageOf([base, layer("one")])));
+    await fixture.pull(registry.push("app:2", imageOf([base, layer("two")])));
+    assert.equal(fixture.layers().length, 3);
+    assert.equal(registry.requests.filter((path) => path.endsWith(blobOf(base))).length, 1);
     assert.deepEqual(
-      images.layersOf(one.id).map((folder) => readdirSync(folder)),
+      images.layersOf(one.id).map((dir) => readdirSync(dir)),
       [["one"], ["base"]],
     );
     await images.removeImage(`${registry.host}/app:1`, { force: false });
-    assert.equal(scene.layers().length, 2);
+    assert.equal(fixture.layers().length, 2);
     assert.throws(() => images.layersOf(one.id), { code: "IMAGE_NOT_FOUND" });
   }));
 
 test("resolves a multi-arch tag to the image for this host and records the index digest", () =>
-  withImages(async (scene) => {
-    const { registry, images } = scene;
+  withImages(async (fixture) => {
+    const { registry, images } = fixture;
     const list = listOf({ s390x: imageOf([layer("other")]), [hostArchitecture]: imageOf([base]) });
     const name = registry.push("app:latest", list);
-    assert.equal(await images.digestOf(parseImageName(name), undefined, scene.signal), list.digest);
-    await scene.pull(`${registry.host}/app`);
+    assert.equal(await images.digestOf(parseImageName(name), undefined, fixture.signal), list.digest);
+    await fixture.pull(`${registry.host}/app`);
     const { Id, RepoTags, RepoDigests } = images.image(name);
     assert.deepEqual([Id, RepoTags, RepoDigests], [list.id, [name], [`${registry.host}/app@${list.digest}`]]);
 
     const newer = imageOf([layer("newer")]);
     registry.push("app:latest", newer);
-    registry.asked.length = 0;
+    registry.requests.length = 0;
     for (const known of [name, `${name}@${list.digest}`, list.id.slice(0, 12)])
-      assert.equal((await scene.pull(known, { IfMissing: true })).id, list.id);
-    assert.deepEqual(registry.asked, []);
-    assert.equal((await scene.pull(name)).id, newer.id);
+      assert.equal((await fixture.pull(known, { IfMissing: true })).id, list.id);
+    assert.deepEqual(registry.requests, []);
+    assert.equal((await fixture.pull(name)).id, newer.id);
     assert.deepEqual(
       images.images({ dangling: ["true"] }).map((image) => image.Id),
       [list.id],
@@ -91,40 +91,40 @@ test("resolves a multi-arch tag to the image for this host and records the index
   }));
 
 test("sends credentials to the registry without leaving them on disk", () =>
-  withImages(async (scene) => {
-    const { registry, images, signal } = scene;
+  withImages(async (fixture) => {
+    const { registry, images, signal } = fixture;
     const name = registry.push("app:1", imageOf([base]));
-    registry.login = "ann:pass:word";
+    registry.credentials = "ann:pass:word";
     const AuthConfig = { Registry: registry.host, Username: "ann", Password: "pass:word" };
-    await assert.rejects(scene.pull(name), /^WeftError: cannot pull image .*: .*run weft login 127/);
+    await assert.rejects(fixture.pull(name), /^WeftError: cannot pull image .*: .*run weft login 127/);
     await assert.rejects(
-      scene.pull(name, { AuthConfig: { ...AuthConfig, Registry: "example.org" } }),
+      fixture.pull(name, { AuthConfig: { ...AuthConfig, Registry: "example.org" } }),
       /run weft login/,
     );
     await assert.rejects(images.checkAuth({ ...AuthConfig, Password: "wrong" }, signal), {
       code: "LOGIN_FAILED",
     });
     await images.checkAuth(AuthConfig, signal);
-    await scene.pull(name, { AuthConfig });
-    assert.deepEqual(readdirSync(join(scene.root, "run/images")).sort(), ["state", "storage.conf"]);
-    assert.equal(statSync(join(scene.root, "run/images")).mode & 0o777, 0o700);
+    await fixture.pull(name, { AuthConfig });
+    assert.deepEqual(readdirSync(join(fixture.root, "run/images")).sort(), ["state", "storage.conf"]);
+    assert.equal(statSync(join(fixture.root, "run/images")).mode & 0o777, 0o700);
   }));
 
 test("pulls Docker Hub images from the first mirror that has them", () =>
-  withImages(async (scene) => {
+  withImages(async (fixture) => {
     const image = imageOf([base]);
-    scene.registry.push("library/nginx:1.27", image);
-    scene.config["registry-mirrors"] = ["http://127.0.0.1:1", `http://${scene.registry.host}/`];
-    assert.equal((await scene.pull("nginx:1.27")).id, image.id);
-    assert.deepEqual(scene.images.image("docker.io/library/nginx:1.27").RepoTags, ["nginx:1.27"]);
-    assert.equal(await scene.images.isHomemade("nginx:1.27"), false);
-    await scene.images.tagImage("nginx:1.27", "mine");
-    assert.equal(await scene.images.isHomemade("mine"), true);
-    await assert.rejects(scene.pull("localhost:1/library/nginx:1.27"), /refused/);
+    fixture.registry.push("library/nginx:1.27", image);
+    fixture.config["registry-mirrors"] = ["http://127.0.0.1:1", `http://${fixture.registry.host}/`];
+    assert.equal((await fixture.pull("nginx:1.27")).id, image.id);
+    assert.deepEqual(fixture.images.image("docker.io/library/nginx:1.27").RepoTags, ["nginx:1.27"]);
+    assert.equal(await fixture.images.isLocalOnly("nginx:1.27"), false);
+    await fixture.images.tagImage("nginx:1.27", "mine");
+    assert.equal(await fixture.images.isLocalOnly("mine"), true);
+    await assert.rejects(fixture.pull("localhost:1/library/nginx:1.27"), /refused/);
   }));
 
 test("times out on a stalled registry, and reports and skips a stalled mirror", () =>
-  withImages(async (scene) => {
+  withImages(async (fixture) => {
     const silent = await FakeRegistry.start();
     // Fast-forward the clock while skopeo is waiting on the stalled registry.
     const sleep = async (ms: number, signal?: AbortSignal) =>
@@ -133,30 +133,30 @@ test("times out on a stalled registry, and reports and skips a stalled mirror", 
         .then(() =>
           waitUntil(
             systemClock,
-            { withinMs: ms, everyMs: 5, ...(signal && { signal }) },
+            { timeoutMs: ms, intervalMs: 5, ...(signal && { signal }) },
             () => silent.waiting > 0,
           ),
         ));
-    scene.clock = { ...systemClock, sleep };
-    scene.images = scene.open();
+    fixture.clock = { ...systemClock, sleep };
+    fixture.images = fixture.open();
     try {
       const large = layer("large", randomBytes(100_000));
       const image = imageOf([base, large]);
       const name = silent.push("library/app:1", image);
       silent.stalled = blobOf(large);
-      await assert.rejects(scene.pull(name), /no data has arrived for 300 s$/);
+      await assert.rejects(fixture.pull(name), /no data has arrived for 300 s$/);
 
       silent.stalled = "1";
-      scene.registry.push("library/app:1", image);
-      scene.config["registry-mirrors"] = [silent, scene.registry].map(({ host }) => `http://${host}`);
-      assert.equal((await scene.pull("app:1")).id, image.id);
+      fixture.registry.push("library/app:1", image);
+      fixture.config["registry-mirrors"] = [silent, fixture.registry].map(({ host }) => `http://${host}`);
+      assert.equal((await fixture.pull("app:1")).id, image.id);
       assert.deepEqual(
-        scene.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`),
+        fixture.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`),
         [`registry mirror http://${silent.host}: no data has arrived for 45 s`],
       );
       silent.stalled = undefined;
-      await scene.pull("app:1");
-      assert.deepEqual(scene.jobs.failing(), []);
+      await fixture.pull("app:1");
+      assert.deepEqual(fixture.jobs.failing(), []);
     } finally {
       await silent.close();
     }
@@ -187,7 +187,7 @@ test("a failed pull lists every source tried and never sends Docker Hub credenti
 });
 
 const otherLayers = { rootfs: { type: "layers", diff_ids: [digestOf(tarOf(base))] } };
-const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> = {
+const badImages: Readonly<Record<string, readonly [() => CraftedImage, RegExp]>> = {
   "fills the disk": [
     () => imageOf([base, layer("zeros", Buffer.alloc(70 * 1024 * 1024))]),
     /no room for it|no space left/,
@@ -213,22 +213,22 @@ const refused: Readonly<Record<string, readonly [() => HandMadeImage, RegExp]>> 
     /invalid field config.Env/,
   ],
 };
-for (const [what, [make, reason]] of Object.entries(refused))
+for (const [what, [make, reason]] of Object.entries(badImages))
   test(`rejects and cleans up an image that ${what}`, () =>
-    withImages(async (scene) => {
-      await assert.rejects(scene.pull(scene.registry.push("bad:1", make())), {
+    withImages(async (fixture) => {
+      await assert.rejects(fixture.pull(fixture.registry.push("bad:1", make())), {
         code: "IMAGE_UNAVAILABLE",
         message: reason,
       });
-      assert.deepEqual([scene.images.images({}), scene.layers()], [[], []]);
+      assert.deepEqual([fixture.images.images({}), fixture.layers()], [[], []]);
     }));
 
 test("layer entries cannot escape the image store", () =>
-  withImages(async (scene) => {
-    const outside = join(scene.root, "outside");
+  withImages(async (fixture) => {
+    const outside = join(fixture.root, "outside");
     mkdirSync(outside);
     writeFileSync(join(outside, "kept"), "mine");
-    const attacks: readonly (readonly Entry[])[] = [
+    const attacks: readonly (readonly TarEntry[])[] = [
       [
         { name: "link", symlink: outside },
         { name: "link/kept", content: "evil" },
@@ -240,65 +240,65 @@ test("layer entries cannot escape the image store", () =>
       ],
     ];
     for (const entries of attacks)
-      await scene.pull(scene.registry.push("bad:1", imageOf([entries]))).catch(() => {}); // rejection is fine too
-    await scene.images.pruneImages({ all: true });
+      await fixture.pull(fixture.registry.push("bad:1", imageOf([entries]))).catch(() => {}); // rejection is fine too
+    await fixture.images.pruneImages({ all: true });
     assert.deepEqual([readdirSync(outside), readFileSync(join(outside, "kept"), "utf8")], [["kept"], "mine"]);
   }));
 
 test("a pull reports progress, does not block other pulls and cleans up when aborted", () =>
-  withImages(async (scene) => {
-    const { registry } = scene;
+  withImages(async (fixture) => {
+    const { registry } = fixture;
     const large = layer("large", randomBytes(1_000_000));
     registry.stalled = blobOf(large);
     const abort = new AbortController();
     const Name = registry.push("slow:1", imageOf([base, large]));
     const steps = new Set<string>();
-    for await (const { Step, Bytes, Error: failure } of scene.images.pullImage(
+    for await (const { Step, Bytes, Error: failure } of fixture.images.pullImage(
       { Name, IfMissing: true },
       abort.signal,
     )) {
       steps.add(failure ?? Step);
       if (Bytes < 400_000 || abort.signal.aborted) continue;
-      await scene.pull(registry.push("quick:1", imageOf([layer("quick")])));
+      await fixture.pull(registry.push("quick:1", imageOf([layer("quick")])));
       assert.ok(
-        existsSync(join(scene.root, "images/scratch")),
+        existsSync(join(fixture.root, "images/scratch")),
         "cleanup must not delete the files of an active pull",
       );
       abort.abort(new Error("the user has left"));
     }
     assert.deepEqual([...steps], [`asking ${registry.host}`, "downloading", "the user has left"]);
-    assert.equal(scene.layers().length, 1);
+    assert.equal(fixture.layers().length, 1);
   }));
 
 test("after a crash, the daemon kills orphaned pulls and drops images with missing layers", () =>
-  withImages(async (scene) => {
-    const { registry } = scene;
-    const lost = await scene.pull(registry.push("lost:1", imageOf([layer("lost")])));
+  withImages(async (fixture) => {
+    const { registry } = fixture;
+    const lost = await fixture.pull(registry.push("lost:1", imageOf([layer("lost")])));
     const large = layer("large", randomBytes(100_000));
     registry.stalled = blobOf(large);
     // Run skopeo directly, as if it had outlived its daemon, so nothing cleans up when it fails.
-    const store = new LayerStore(join(scene.root, "images"));
-    const skopeo = new Skopeo(store.folder, join(scene.root, "run/images"), systemClock);
+    const store = new LayerStore(join(fixture.root, "images"));
+    const skopeo = new Skopeo(store.dir, join(fixture.root, "run/images"), systemClock);
     const pull = unpack(
-      { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: scene.signal },
+      { skopeo, store, scratch: store.beginChange(), clock: systemClock, signal: fixture.signal },
       { reference: `docker://${registry.push("slow:1", imageOf([base, large]))}`, isInsecure: true },
     );
     const killed = assert.rejects(pull, /skopeo was killed/);
-    await until("the first layer is unpacked", () => scene.layers().length === 2);
-    rmSync(scene.images.layersOf(lost.id)[0] ?? "", { recursive: true });
-    await scene.open().restore();
+    await until("the first layer is unpacked", () => fixture.layers().length === 2);
+    rmSync(fixture.images.layersOf(lost.id)[0] ?? "", { recursive: true });
+    await fixture.open().restore();
     await killed;
-    assert.deepEqual(scene.images.images({}), []);
+    assert.deepEqual(fixture.images.images({}), []);
   }));
 
 test("imports a rootfs tarball, and loads docker save and OCI layout archives", () =>
-  withImages(async (scene) => {
-    const { images, signal } = scene;
-    const Path = join(scene.root, "odd: name");
+  withImages(async (fixture) => {
+    const { images, signal } = fixture;
+    const Path = join(fixture.root, "odd: name");
     writeFileSync(Path, gzipSync(tarOf(base)));
     assert.deepEqual((await images.importImage({ Path, Name: "mine" }, signal)).RepoTags, ["mine:latest"]);
-    assert.equal(await images.isHomemade("mine"), true);
-    writeFileSync(Path, gzipSync(savedByDocker({ "a:1 team/a:2": layer("a"), "": layer("nameless") })));
+    assert.equal(await images.isLocalOnly("mine"), true);
+    writeFileSync(Path, gzipSync(dockerArchive({ "a:1 team/a:2": layer("a"), "": layer("nameless") })));
     assert.deepEqual(
       (await images.loadImages({ Path }, signal)).map(({ RepoTags }) => RepoTags),
       [["a:1", "team/a:2"], []],
@@ -323,21 +323,21 @@ test("imports a rootfs tarball, and loads docker save and OCI layout archives", 
   }));
 
 test("prefers an image from the local Docker daemon over the registry, and picks up rebuilds", () =>
-  withImages(async (scene) => {
+  withImages(async (fixture) => {
     let build = "first";
     const saved: string[] = [];
-    scene.docker.find = async () => ({ id: build, digests: ["example.org/app@sha256:1"] });
-    scene.docker.save = async (id) => {
+    fixture.docker.find = async () => ({ id: build, digests: ["example.org/app@sha256:1"] });
+    fixture.docker.save = async (id) => {
       saved.push(id);
-      return Readable.from([savedByDocker({ "": layer(id) })]);
+      return Readable.from([dockerArchive({ "": layer(id) })]);
     };
     const files = async () =>
-      readdirSync(scene.images.layersOf((await scene.pull("app", { IfMissing: true })).id)[0] ?? "");
+      readdirSync(fixture.images.layersOf((await fixture.pull("app", { IfMissing: true })).id)[0] ?? "");
     assert.deepEqual(await Promise.all([files(), files()]), [["first"], ["first"]]);
     build = "second";
     assert.deepEqual(await files(), ["second"]);
-    assert.equal(await scene.images.isHomemade("app"), true);
-    scene.docker.find = async () => undefined;
+    assert.equal(await fixture.images.isLocalOnly("app"), true);
+    fixture.docker.find = async () => undefined;
     assert.deepEqual([await files(), saved], [["second"], ["first", "second"]]);
   }));
 

@@ -4,18 +4,18 @@ import { imageOf } from "./hand-made-image.ts";
 import { withImages } from "./image-scene.ts";
 
 test("garbage collection removes an unused image only if it was pulled solely for tasks", () =>
-  withImages(async (scene) => {
-    const { registry, images, signal } = scene;
+  withImages(async (fixture) => {
+    const { registry, images, signal } = fixture;
     const push = (name: string, repository = "app") =>
       registry.push(`${repository}:${name}`, imageOf([[{ name }]]));
     const pullForTask = (Name: string) => images.pull({ Name, IfMissing: true, isForTask: true }, signal);
     const garbage = await pullForTask(push("garbage"));
     assert.equal(images.image(garbage.id).PulledAs, `${registry.host}/app:garbage`);
-    await scene.pull(push("user-first"));
+    await fixture.pull(push("user-first"));
     await pullForTask(push("user-first", "mirror"));
     await pullForTask(push("user-later"));
-    await scene.pull(push("user-later"));
-    scene.users.set((await pullForTask(push("used"))).id, ["web.1"]);
+    await fixture.pull(push("user-later"));
+    fixture.users.set((await pullForTask(push("used"))).id, ["web.1"]);
     const tagged = await pullForTask(push("tagged"));
 
     const unused = images.unusedTaskImages();
@@ -23,5 +23,5 @@ test("garbage collection removes an unused image only if it was pulled solely fo
     await images.tagImage(tagged.id, "mine");
     for (const image of unused) await image.remove();
     assert.throws(() => images.find(garbage.id), { code: "IMAGE_NOT_FOUND" });
-    assert.equal(scene.layers().length, 4);
+    assert.equal(fixture.layers().length, 4);
   }));

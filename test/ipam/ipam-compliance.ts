@@ -18,10 +18,10 @@ import {
 import type { IpamDriver, PoolRequest } from "../../src/ipam/index.ts";
 
 /** Creates a driver with no pools allocated. It is cleaned up when the test ends. */
-export type MakeDriver = (t?: TestContext) => Promise<IpamDriver>;
+export type DriverFactory = (t?: TestContext) => Promise<IpamDriver>;
 
 /** Defines the conformance tests for IPAM drivers that allocate addresses. */
-export function testIpamDriver(name: string, make: MakeDriver): void {
+export function testIpamDriver(name: string, make: DriverFactory): void {
   describe(`IPAM driver conformance: ${name}`, () => {
     testPools(make);
     testAddresses(make);
@@ -45,12 +45,12 @@ function request(
   };
 }
 
-function given(address: InterfaceAddress | undefined): InterfaceAddress {
+function required(address: InterfaceAddress | undefined): InterfaceAddress {
   assert.ok(address !== undefined, "the driver returned no address");
   return address;
 }
 
-function testPools(make: MakeDriver): void {
+function testPools(make: DriverFactory): void {
   it("has a name and default address spaces", async (t) => {
     const driver = await make(t);
     assert.notEqual(driver.name, "");
@@ -104,7 +104,7 @@ function testPools(make: MakeDriver): void {
   });
 }
 
-function testAddresses(make: MakeDriver): void {
+function testAddresses(make: DriverFactory): void {
   for (const [pool, family] of [
     ["172.30.0.0/28", 4],
     ["fd12::/124", 6],
@@ -115,7 +115,7 @@ function testAddresses(make: MakeDriver): void {
       const seen = new Set<IpAddress>();
       for (;;) {
         try {
-          const address = given((await driver.requestAddress(poolId, { options: {} })).address);
+          const address = required((await driver.requestAddress(poolId, { options: {} })).address);
           assert.equal(lengthOf(address), lengthOf(prefix));
           assert.ok(contains(prefix, addressPart(address)));
           assert.ok(!seen.has(addressPart(address)), `${address} was allocated twice`);
@@ -129,7 +129,7 @@ function testAddresses(make: MakeDriver): void {
       const [some] = seen;
       assert.ok(some !== undefined);
       await driver.releaseAddress(poolId, some);
-      const again = given((await driver.requestAddress(poolId, { options: {} })).address);
+      const again = required((await driver.requestAddress(poolId, { options: {} })).address);
       assert.equal(addressPart(again), some);
     });
   }
@@ -160,13 +160,13 @@ function testAddresses(make: MakeDriver): void {
     const sub = parsePrefix("172.30.9.0/24");
     const { poolId, pool } = await driver.requestPool(request(driver, "172.30.0.0/16", 4, sub));
     assert.ok(containsPrefix(pool, sub));
-    const address = given((await driver.requestAddress(poolId, { options: {} })).address);
+    const address = required((await driver.requestAddress(poolId, { options: {} })).address);
     assert.equal(lengthOf(address), 16);
     assert.ok(contains(sub, addressPart(address)));
   });
 }
 
-function testRandomOperations(make: MakeDriver): void {
+function testRandomOperations(make: DriverFactory): void {
   const operation = fc.oneof(
     fc.record({ kind: fc.constant("any" as const) }),
     fc.record({ kind: fc.constant("named" as const), host: fc.integer({ min: 1, max: 14 }) }),
@@ -191,7 +191,7 @@ function testRandomOperations(make: MakeDriver): void {
               : { options: {} };
           const taken = step.kind === "named" ? held.has(`172.30.0.${step.host}/28`) : held.size === 14;
           try {
-            const address = given((await driver.requestAddress(poolId, wanted)).address);
+            const address = required((await driver.requestAddress(poolId, wanted)).address);
             assert.ok(!taken && !held.has(address), `${address} was allocated twice`);
             held.add(address);
           } catch (error) {

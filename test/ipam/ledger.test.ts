@@ -4,7 +4,7 @@ import fc from "fast-check";
 import { addressPart, type IpAddress, isWeftError, parseAddress } from "../../src/core/index.ts";
 import {
   BuiltinAllocator,
-  eraseLease,
+  deleteLease,
   type Lease,
   leaseKey,
   leasePrefix,
@@ -14,7 +14,7 @@ import {
   writeLease,
 } from "../../src/ipam/index.ts";
 import { MemoryStore } from "../../src/store/index.ts";
-import { refusal } from "./refusal.ts";
+import { errorWith } from "./refusal.ts";
 
 const poolId = "LocalDefault/10.0.0.0/16/10.0.1.0/24";
 
@@ -66,8 +66,8 @@ describe("lease storage", () => {
     assert.deepEqual([...leasesOf(store, "default", other.poolId)], [other]);
     assert.deepEqual([...leasesOf(store, "plugin", poolId)], []);
     await store.transact((transaction) => {
-      assert.equal(eraseLease(transaction, lease("10.0.1.1")), true);
-      assert.equal(eraseLease(transaction, lease("10.0.1.1")), false);
+      assert.equal(deleteLease(transaction, lease("10.0.1.1")), true);
+      assert.equal(deleteLease(transaction, lease("10.0.1.1")), false);
     });
     assert.deepEqual([...leasesOf(store, "default", poolId)], [lease("10.0.1.2")]);
   });
@@ -79,7 +79,7 @@ describe("lease storage", () => {
       writeLease(transaction, lease("10.0.1.3", { owner: "e2" }));
       writeLease(transaction, lease("10.0.1.2", { owner: "e2" }));
     });
-    await assert.rejects(takeOver, refusal("ADDRESS_IN_USE", "Address already in use"));
+    await assert.rejects(takeOver, errorWith("ADDRESS_IN_USE", "Address already in use"));
     await store.transact((transaction) => writeLease(transaction, lease("10.0.1.2", { kind: "aux" })));
     assert.deepEqual([...leasesOf(store, "default", poolId)], [lease("10.0.1.2", { kind: "aux" })]);
   });
@@ -112,7 +112,7 @@ describe("lease storage", () => {
     it(`throws on a stored lease with ${what}`, async () => {
       const store = new MemoryStore();
       await store.transact((transaction) => transaction.put(key, value));
-      assert.throws(() => [...leasesOf(store, "default", poolId)], refusal("STORE", message(key)));
+      assert.throws(() => [...leasesOf(store, "default", poolId)], errorWith("STORE", message(key)));
     });
   }
 });
@@ -205,7 +205,7 @@ describe("restoreLeases", () => {
         }),
       );
     } else if (step.kind === "release" && chosen !== undefined) {
-      await store.transact((transaction) => eraseLease(transaction, chosen));
+      await store.transact((transaction) => deleteLease(transaction, chosen));
       allocator.releaseAddress(id, chosen.address);
     } else if (step.kind === "close" && held.length === 0) {
       allocator.releasePool(id);

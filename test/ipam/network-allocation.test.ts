@@ -14,7 +14,7 @@ import {
   type SubnetConfig,
 } from "../../src/ipam/index.ts";
 import { faultyDriver } from "./faulty-driver.ts";
-import { refusal } from "./refusal.ts";
+import { errorWith } from "./refusal.ts";
 
 function builtin(): BuiltinAllocator {
   return new BuiltinAllocator({ hostId: "host-1" });
@@ -136,7 +136,7 @@ describe("allocateNetwork", () => {
     await releaseNetwork(driver, pools);
   });
 
-  const refused = [
+  const failures = [
     [
       { subnet: "10.0.0.0/24", gateway: "10.0.0.0" },
       "failed to allocate gateway (10.0.0.0): Address already in use",
@@ -150,7 +150,7 @@ describe("allocateNetwork", () => {
       "failed to allocate gateway (): no available addresses on this pool",
     ],
   ] as const;
-  for (const [subnet, message] of refused) {
+  for (const [subnet, message] of failures) {
     it(`reports: ${message}`, async () => {
       const allocator = builtin();
       const attempt = allocateNetwork(asIpamDriver(allocator), request([{ subnet: "10.9.0.0/16" }, subnet]));
@@ -170,7 +170,7 @@ describe("allocateNetwork", () => {
     })[0] ?? { auxAddresses: {} };
     await assert.rejects(
       allocateNetwork(asIpamDriver(allocator), request([], { pools: [{ ...pool, auxAddresses }] })),
-      refusal(
+      errorWith(
         "INVALID_IPAM_CONFIG",
         "auxiliary address: (a:10.0.0.1) must belong to the master pool: 172.17.0.0/16",
       ),
@@ -207,7 +207,7 @@ describe("allocateNetwork", () => {
     const subnets = [{ subnet: "10.0.0.0/24", gateway: "10.0.0.9", auxAddresses: { a: "10.0.0.1" } }];
     await assert.rejects(
       allocateNetwork(driver, request(subnets)),
-      refusal(
+      errorWith(
         "TEARDOWN",
         "failed to allocate secondary ip address (a:10.0.0.1): fault at requestAddress 10.0.0.1; then fault at releaseAddress 10.0.0.9",
       ),
@@ -262,7 +262,7 @@ describe("automatic pool selection", () => {
     const { driver } = faultyDriver(allocator, { ignoreExclude: true });
     await assert.rejects(
       allocateNetwork(driver, request([], { reserved: [parsePrefix("10.0.0.0/8")] })),
-      refusal(
+      errorWith(
         "INVALID_DRIVER_RESPONSE",
         "ipam driver default gave 256 pools that overlap networks of the host",
       ),

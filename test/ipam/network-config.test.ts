@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { parseNetworkConfig, type SubnetConfig } from "../../src/ipam/index.ts";
-import { refusal } from "./refusal.ts";
+import { errorWith } from "./refusal.ts";
 
 function config(subnets: readonly SubnetConfig[], enableIpv4 = true, enableIpv6 = true) {
   return { enableIpv4, enableIpv6, subnets };
@@ -83,7 +83,7 @@ describe("parseNetworkConfig", () => {
     );
   });
 
-  const refused: readonly (readonly [SubnetConfig, readonly string[]])[] = [
+  const invalid: readonly (readonly [SubnetConfig, readonly string[]])[] = [
     [{ subnet: "172.17.0.5/16" }, ["invalid subnet 172.17.0.5/16: it should be 172.17.0.0/16"]],
     [{ subnet: "foo" }, ["invalid subnet foo: invalid CIDR block notation"]],
     [
@@ -141,10 +141,10 @@ describe("parseNetworkConfig", () => {
       ["invalid gateway 10.0.0.1: parent subnet 0.0.0.0/24 doesn't contain this address"],
     ],
   ];
-  for (const [subnet, problems] of refused) {
+  for (const [subnet, problems] of invalid) {
     it(`rejects ${JSON.stringify(subnet)}`, () => {
       const message = ["invalid network config:", ...problems].join("\n");
-      assert.throws(() => parseNetworkConfig(config([subnet])), refusal("INVALID_IPAM_CONFIG", message));
+      assert.throws(() => parseNetworkConfig(config([subnet])), errorWith("INVALID_IPAM_CONFIG", message));
     });
   }
 
@@ -156,7 +156,7 @@ describe("parseNetworkConfig", () => {
       "invalid gateway 11.0.0.1: parent subnet 10.1.0.0/16 doesn't contain this address",
       "multiple overlapping subnet configuration is not supported",
     ].join("\n");
-    assert.throws(() => parseNetworkConfig(config(subnets)), refusal("INVALID_IPAM_CONFIG", message));
+    assert.throws(() => parseNetworkConfig(config(subnets)), errorWith("INVALID_IPAM_CONFIG", message));
   });
 
   it("preserves an auxiliary address named __proto__", () => {

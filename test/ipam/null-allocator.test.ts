@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
 import { asIpamDriver, NullAllocator, type PoolRequest } from "../../src/ipam/index.ts";
-import { refusal } from "./refusal.ts";
+import { errorWith } from "./refusal.ts";
 
 function request(init: Partial<PoolRequest> = {}): PoolRequest {
   return { addressSpace: "null", options: {}, exclude: [], family: 4, ...init };
@@ -23,20 +23,20 @@ describe("NullAllocator", () => {
     await driver.releasePool(poolId);
   });
 
-  const refused = [
+  const invalid = [
     [{ addressSpace: "LocalDefault" }, "cannot find address space LocalDefault"],
     [{ pool: "10.0.0.0/8" }, "null ipam driver does not handle specific address pool requests"],
     [{ subPool: "10.0.0.0/8" }, "null ipam driver does not handle specific address subpool requests"],
   ] as const;
-  for (const [init, message] of refused) {
+  for (const [init, message] of invalid) {
     it(`rejects ${JSON.stringify(init)}`, () => {
-      assert.throws(() => new NullAllocator().requestPool(request(init)), refusal("INVALID_POOL", message));
+      assert.throws(() => new NullAllocator().requestPool(request(init)), errorWith("INVALID_POOL", message));
     });
   }
 
   it("rejects unknown pool IDs", () => {
     const allocator = new NullAllocator();
-    const unknown = refusal("INVALID_POOL", "unknown pool id: LocalDefault/10.0.0.0/8");
+    const unknown = errorWith("INVALID_POOL", "unknown pool id: LocalDefault/10.0.0.0/8");
     const poolId = "LocalDefault/10.0.0.0/8";
     assert.throws(() => allocator.releasePool(poolId), unknown);
     assert.throws(() => allocator.requestAddress(poolId, { options: {} }), unknown);

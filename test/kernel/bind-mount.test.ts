@@ -6,11 +6,11 @@ import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { renewBindMount } from "../../src/kernel/index.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("replaces a bind-mounted socket in a running container and leaves other mounts alone", async (t) => {
-  const folder = temporaryFolder(t);
-  const at = (name: string) => join(folder, name);
+  const dir = temporaryDir(t);
+  const at = (name: string) => join(dir, name);
   for (const name of ["old", "new"]) {
     const server = createServer().listen(at(name));
     await once(server, "listening");
@@ -18,17 +18,17 @@ test("replaces a bind-mounted socket in a running container and leaves other mou
   }
   for (const name of ["socket", "hidden"]) writeFileSync(at(name), "");
   const script = "mount --bind old socket; mount --bind /dev/null hidden; echo ready; exec cat";
-  const container = spawn("unshare", ["--mount", "sh", "-ec", script], { cwd: folder });
+  const container = spawn("unshare", ["--mount", "sh", "-ec", script], { cwd: dir });
   t.after(() => container.kill());
   await once(container.stdout, "data");
   const pid = container.pid ?? assert.fail();
   const inside = (name: string) => statSync(`/proc/${pid}/root${at(name)}`);
-  const place = () => [process.cwd(), readlinkSync("/proc/thread-self/ns/mnt")];
-  const before = place();
+  const context = () => [process.cwd(), readlinkSync("/proc/thread-self/ns/mnt")];
+  const before = context();
 
   for (const name of ["socket", "hidden"]) renewBindMount(pid, at("new"), at(name));
   assert.deepEqual(
-    [inside("socket").ino, inside("hidden").isCharacterDevice(), statSync(at("socket")).isFile(), place()],
+    [inside("socket").ino, inside("hidden").isCharacterDevice(), statSync(at("socket")).isFile(), context()],
     [statSync(at("new")).ino, true, true, before],
   );
   assert.throws(() => chmodSync(`/proc/${pid}/root${at("socket")}`, 0), /EROFS/);

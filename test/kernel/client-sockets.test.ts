@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
 import { closeFd, isKernelError } from "../../src/kernel/index.ts";
-import { openTcpFor, openUdpTo, type Peer, sendDatagram } from "../../src/kernel/sockets.ts";
+import { openTcpFor, openUdpTo, type SocketPeer, sendDatagram } from "../../src/kernel/sockets.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-const loopback = (text: string): Peer => ({ address: parseAddress(text), port: 5353 });
+const loopback = (text: string): SocketPeer => ({ address: parseAddress(text), port: 5353 });
 
 test("openUdpTo() connects an IPv4 or IPv6 socket in the namespace from an ephemeral port", async () => {
   await withNetns(1, ([ns]) => {

@@ -115,7 +115,7 @@ test("updates a WireGuard peer's endpoint when the plan changes, never because o
     search: { endpoint: attempt === 0 ? undefined : endpoint, attempt },
   });
   assert.deepEqual(
-    [found, planned(0), planned(1), planned(2)].map((former) => compare(planned(2), former)),
+    [found, planned(0), planned(1), planned(2)].map((previous) => compare(planned(2), previous)),
     ["none", "in-place", "in-place", "none"],
   );
 });

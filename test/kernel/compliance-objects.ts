@@ -90,18 +90,18 @@ export const element = (
 
 /** One object of every kind, in dependency order. */
 export function everything({
-  netnsFolder,
-  fileFolder,
+  netnsDir,
+  fileDir,
 }: {
-  readonly netnsFolder: string;
-  readonly fileFolder: string;
+  readonly netnsDir: string;
+  readonly fileDir: string;
 }): readonly KernelObject[] {
-  const box = `${netnsFolder}/box`;
+  const box = `${netnsDir}/box`;
   const mac = parseMac("02:42:0a:00:00:02");
   const spec = { type: "veth", peer: { netns: box, name: "eth0", mac } } as const;
   return [
     { kind: "netns", netns: box },
-    { kind: "file", path: `${fileFolder}/box/hosts`, content: "127.0.0.1 localhost\n" },
+    { kind: "file", path: `${fileDir}/box/hosts`, content: "127.0.0.1 localhost\n" },
     bridge("br0", { mtu: 1400, mac: parseMac("02:00:00:00:00:01"), alias: "network one" }),
     { kind: "link", netns: hostNetns, name: "veth0", spec, mtu: 1400 },
     { kind: "sysctl", netns: hostNetns, key: "net/ipv4/ip_forward", value: "1" },

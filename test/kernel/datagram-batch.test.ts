@@ -41,7 +41,7 @@ async function withSocket(work: (rig: Rig) => Promise<void> | void): Promise<voi
 }
 
 /** Receives one batch of pending datagrams and queues a `reply` to each. */
-function answerAll(batch: DatagramBatch, fd: number, reply: (message: Buffer) => Uint8Array): number {
+function replyToAll(batch: DatagramBatch, fd: number, reply: (message: Buffer) => Uint8Array): number {
   const count = batch.receive(fd, Number.POSITIVE_INFINITY);
   for (let slot = 0; slot < count; slot++) batch.reply(fd, slot, reply(batch.message(slot)));
   return count;
@@ -58,7 +58,7 @@ test("replies to each datagram's sender across multiple batches", async () => {
     }
     const counts: number[] = [];
     do {
-      counts.push(answerAll(batch, fd, (message) => Buffer.concat([message, Buffer.from("!")])));
+      counts.push(replyToAll(batch, fd, (message) => Buffer.concat([message, Buffer.from("!")])));
       assert.equal(batch.flush(fd), 0);
     } while (counts.at(-1) !== 0);
     assert.deepEqual(counts, [4, 4, 2, 0]);
@@ -104,7 +104,7 @@ test("flushes early when the reply buffer is full, and drops an oversized reply"
     one.send("1", "2", "3", "4");
     const replies = ["a".repeat(200), "b".repeat(200), "c".repeat(257), "d".repeat(256)];
     assert.equal(
-      answerAll(batch, fd, (message) => Buffer.from(replies[Number(message.toString()) - 1] ?? "")),
+      replyToAll(batch, fd, (message) => Buffer.from(replies[Number(message.toString()) - 1] ?? "")),
       4,
     );
     assert.equal(batch.flush(fd), 1);
@@ -139,14 +139,14 @@ test("counts a reply that the kernel rejects and still sends the others", async 
     good.send("1");
     bad.send("2");
     good.send("3");
-    let [answered, refused] = [0, 0];
+    let [answered, rejected] = [0, 0];
     // Delivery may be delayed briefly while the kernel applies the new rules.
     await until("all three datagrams are answered", () => {
-      answered += answerAll(batch, fd, (message) => message);
-      refused += batch.flush(fd);
+      answered += replyToAll(batch, fd, (message) => message);
+      rejected += batch.flush(fd);
       return answered === 3;
     });
-    assert.equal(refused, 1);
+    assert.equal(rejected, 1);
     assert.deepEqual(await good.take(2), ["1", "3"]);
   });
 });
@@ -160,7 +160,7 @@ test("replies to a sender saved from an earlier receive() call", async () => {
     const peer = batch.peer(0);
     other.send("2", "3", "4", "5");
     batch.reply(fd, batch.place(peer), Buffer.from("placed"));
-    answerAll(batch, fd, (message) => message);
+    replyToAll(batch, fd, (message) => message);
     assert.equal(batch.flush(fd), 0);
     assert.deepEqual(await one.take(1), ["placed"]);
     assert.deepEqual(await other.take(4), ["2", "3", "4", "5"]);

@@ -3,21 +3,21 @@
 import assert from "node:assert/strict";
 import { closeSync, existsSync, openSync, readFileSync } from "node:fs";
 import { test } from "node:test";
-import { growDescriptorTable, growDescriptorTableSlowly } from "../../src/kernel/syscalls.ts";
+import { growDescriptorTable, growDescriptorTableAsync } from "../../src/kernel/syscalls.ts";
 
-const own = `/proc/${process.pid}`;
-const tableSize = () => Number(/^FDSize:\s*(\d+)/m.exec(readFileSync(`${own}/status`, "utf8"))?.[1]);
+const procDir = `/proc/${process.pid}`;
+const tableSize = () => Number(/^FDSize:\s*(\d+)/m.exec(readFileSync(`${procDir}/status`, "utf8"))?.[1]);
 
-for (const grow of [growDescriptorTable, growDescriptorTableSlowly]) {
+for (const grow of [growDescriptorTable, growDescriptorTableAsync]) {
   test(`${grow.name} grows the fd table without leaving a descriptor open`, async () => {
     const highest = tableSize();
     await grow(highest);
     assert.ok(tableSize() > highest);
-    assert.equal(existsSync(`${own}/fd/${highest}`), false);
+    assert.equal(existsSync(`${procDir}/fd/${highest}`), false);
   });
 
   test(`${grow.name} leaves an open descriptor intact and tolerates a number above the fd limit`, async (t) => {
-    const fd = openSync(`${own}/status`, "r");
+    const fd = openSync(`${procDir}/status`, "r");
     t.after(() => closeSync(fd));
     await grow(fd);
     await grow(2 ** 31 - 1);

@@ -11,17 +11,17 @@ import {
   lockFile,
   lockHolder,
   lockNetns,
-  mountPrivateFolder,
+  mountPrivateDir,
   netnsLockHolder,
-  unmountPrivateFolder,
+  unmountPrivateDir,
   writeLock,
 } from "../../src/kernel/index.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { withNetns } from "../netns-fixture.ts";
 
 test("a file lock is exclusive and records the owner's PID", () => {
-  const folder = mkdtempSync(path.join(tmpdir(), "lock-"));
-  const file = path.join(folder, "lock");
+  const dir = mkdtempSync(path.join(tmpdir(), "lock-"));
+  const file = path.join(dir, "lock");
   try {
     const fd = lockFile(file);
     assert.equal(statSync(file).mode & 0o777, 0o600);
@@ -37,19 +37,19 @@ test("a file lock is exclusive and records the owner's PID", () => {
     assert.equal(lockHolder(file), undefined);
     closeFd(lockFile(file));
     assert.throws(
-      () => lockFile(path.join(folder, "none", "lock")),
+      () => lockFile(path.join(dir, "none", "lock")),
       (error) => isKernelError(error, "ENOENT"),
     );
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });
 
 test("distinguishes locks on files with the same inode number on different filesystems", () => {
-  const folder = mkdtempSync(path.join(realpathSync(tmpdir()), "lock-"));
-  const [disk, other] = [path.join(folder, "disk"), path.join(folder, "other")];
+  const dir = mkdtempSync(path.join(realpathSync(tmpdir()), "lock-"));
+  const [disk, other] = [path.join(dir, "disk"), path.join(dir, "other")];
   try {
-    for (const one of [disk, other]) mountPrivateFolder(one);
+    for (const one of [disk, other]) mountPrivateDir(one);
     const [held, free] = [path.join(disk, "lock"), path.join(other, "lock")];
     const fd = lockFile(held);
     closeFd(lockFile(free));
@@ -57,8 +57,8 @@ test("distinguishes locks on files with the same inode number on different files
     assert.deepEqual([lockHolder(held), lockHolder(free)], [process.pid, undefined]);
     closeFd(fd);
   } finally {
-    for (const one of [disk, other]) unmountPrivateFolder(one);
-    rmSync(folder, { recursive: true });
+    for (const one of [disk, other]) unmountPrivateDir(one);
+    rmSync(dir, { recursive: true });
   }
 });
 
@@ -83,21 +83,21 @@ test("a network namespace lock is exclusive and requires root", () =>
   }));
 
 test("sets close-on-exec only on descriptors for files under the given directory", () => {
-  const folder = mkdtempSync(path.join(tmpdir(), "close-on-exec-"));
+  const dir = mkdtempSync(path.join(tmpdir(), "close-on-exec-"));
   const fds = ["kept/file", "kept-not"].map((name) => {
-    execFileSync("install", ["-D", "/dev/null", path.join(folder, name)]);
-    const fd = sys.open(path.join(folder, name), sys.O_RDWR, 0);
+    execFileSync("install", ["-D", "/dev/null", path.join(dir, name)]);
+    const fd = sys.open(path.join(dir, name), sys.O_RDWR, 0);
     sys.setCloseOnExec(fd, false);
     return fd;
   });
   try {
     const held = () => execFileSync("ls", ["-l", "/proc/self/fd"], { encoding: "utf8" });
     assert.match(held(), /kept\/file/);
-    closeOnExecBelow(path.join(folder, "kept"));
+    closeOnExecBelow(path.join(dir, "kept"));
     assert.doesNotMatch(held(), /kept\/file/);
     assert.match(held(), /kept-not/);
   } finally {
     for (const fd of fds) closeSync(fd);
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });

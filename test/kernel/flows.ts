@@ -7,15 +7,15 @@ export interface PublishedFlow {
   readonly to: string;
   readonly port: number;
   /** The container's address. */
-  readonly behind: string;
+  readonly backend: string;
   readonly client: string;
 }
 
 /** Inserts a flow into the namespace's conntrack table using conntrack(8). */
 export function insertFlow(host: TestNetns, flow: PublishedFlow, ...more: readonly string[]): void {
-  const { protocol, to, port, behind, client } = flow;
+  const { protocol, to, port, backend, client } = flow;
   const state = { tcp: ["--state", "ESTABLISHED"], udp: [], sctp: ["--state", "ESTABLISHED"] }[protocol];
-  const tuples = ["-s", client, "-d", to, "-r", behind, "-q", client];
+  const tuples = ["-s", client, "-d", to, "-r", backend, "-q", client];
   const ports = [
     ...["--sport", "40000", "--dport", String(port)],
     ...["--reply-port-src", String(port), "--reply-port-dst", "40000"],

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
   alsoProvides,
-  containersOf,
   hostNetns,
   identityOf,
   linkIdentity,
   type NftElementObject,
   netnsIdentityOf,
+  parentsOf,
   removedWith,
   removesContents,
   tableIdentity,
@@ -97,9 +97,9 @@ test("a set element's identity uses its normalized key", () => {
     );
 });
 
-test("containersOf() returns the objects that must exist first", () => {
+test("parentsOf() returns the objects that must exist first", () => {
   const box = netnsIdentityOf(sandbox);
-  const link = (name: string, place = hostNetns) => linkIdentity(place, name);
+  const link = (name: string, ns = hostNetns) => linkIdentity(ns, name);
   const rows = [
     [netns(), []],
     [file("hosts", ""), []],
@@ -124,7 +124,7 @@ test("containersOf() returns the objects that must exist first", () => {
     [element("a", sandbox), [tableIdentity(sandbox, "inet", "weft")]],
   ] as const;
   for (const [object, containers] of rows)
-    assert.deepEqual(containersOf(object), containers, identityOf(object));
+    assert.deepEqual(parentsOf(object), containers, identityOf(object));
   assert.deepEqual(alsoProvides(veth()), [link("eth0", sandbox)]);
   assert.deepEqual(alsoProvides(bridge()), []);
 });

@@ -28,20 +28,20 @@ import {
 /** An isolated test host: its kernel, plus helpers that make changes from outside weft. */
 export interface KernelHost {
   readonly kernel: Kernel;
-  readonly netnsFolder: string;
-  readonly fileFolder: string;
+  readonly netnsDir: string;
+  readonly fileDir: string;
   /** Creates a movable link in the host namespace that weft does not own. */
-  addStrangersLink(name: string): void;
+  addForeignLink(name: string): void;
   /** Adds an address to a host link. */
-  addStrangersAddress(link: string, address: string): void;
+  addForeignAddress(link: string, address: string): void;
   /** Creates a table with a base chain on the forward hook. */
-  addStrangersChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
+  addForeignChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
   /** Deletes the chain and its table. */
-  removeStrangersChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
+  removeForeignChain(family: "ip" | "ip6" | "inet", table: string, chain: string): void;
   /** Adds a rule to the `user` chain of {@link sharedTable}. */
-  addUsersRule(): void;
+  addUserRule(): void;
   /** Returns the number of rules in the `user` chain. */
-  usersRules(): number;
+  userRuleCount(): number;
 }
 
 /** Runs `work` on a fresh host and tears the host down afterward. */
@@ -52,35 +52,35 @@ export async function outcomes(
   { kernel }: KernelHost,
   ...operations: readonly Operation[]
 ): Promise<readonly string[]> {
-  const ends = await kernel.apply(operations);
-  return ends.map((end) => (isKernelError(end) ? end.errnoName : (end ?? "done")));
+  const results = await kernel.apply(operations);
+  return results.map((result) => (isKernelError(result) ? result.errnoName : (result ?? "done")));
 }
 
 export const create = (object: KernelObject): Operation => ({ op: "create", object });
 export const remove = (object: KernelObject): Operation => ({ op: "delete", object });
 /** Repeats an expected result once per operation. */
-export const all = (operations: readonly unknown[], end: string) => operations.map(() => end);
+export const all = (operations: readonly unknown[], result: string) => operations.map(() => result);
 
-async function reading(host: KernelHost, lookUp: readonly KernelObject[]) {
-  const { netnsFolder, fileFolder } = host;
-  const found = await host.kernel.read({ namespaces: [hostNetns], netnsFolder, fileFolder, lookUp });
+async function readAll(host: KernelHost, lookUp: readonly KernelObject[]) {
+  const { netnsDir, fileDir } = host;
+  const found = await host.kernel.read({ namespaces: [hostNetns], netnsDir, fileDir, lookUp });
   return new Map(found.map((one) => [identityOf(one.object), one]));
 }
 
 /** Returns each object's state: "right", "absent" or the kind of change it needs. */
 export async function states(host: KernelHost, objects: readonly KernelObject[]): Promise<readonly string[]> {
-  const found = await reading(host, objects);
+  const found = await readAll(host, objects);
   return objects.map((object) => {
-    const there = found.get(identityOf(object))?.object;
-    if (there === undefined) return "absent";
-    const difference = compare(object, there);
+    const existing = found.get(identityOf(object))?.object;
+    if (existing === undefined) return "absent";
+    const difference = compare(object, existing);
     return difference === "none" ? "right" : difference;
   });
 }
 
 /** Returns the identities of all objects marked as owned by weft. */
 export async function marked(host: KernelHost): Promise<readonly string[]> {
-  return [...(await reading(host, []))]
+  return [...(await readAll(host, []))]
     .filter(([, one]) => one.marked)
     .map(([identity]) => identity)
     .sort();
@@ -88,8 +88,8 @@ export async function marked(host: KernelHost): Promise<readonly string[]> {
 
 /** Conformance tests for every `Kernel` implementation. */
 export function kernelCompliance(name: string, onHost: OnHost): void {
-  const on = (sentence: string, work: (host: KernelHost) => Promise<void>) =>
-    test(`${name}: ${sentence}`, () => onHost(work));
+  const on = (title: string, work: (host: KernelHost) => Promise<void>) =>
+    test(`${name}: ${title}`, () => onHost(work));
 
   on("objects of every kind are created, read back unchanged, and deleted", async (host) => {
     const objects = everything(host);
@@ -99,10 +99,14 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       (one) => one.kind !== "sysctl" && !(one.kind === "up" && one.netns !== hostNetns),
     );
     assert.deepEqual(await marked(host), own.map(identityOf).sort());
-    const back = objects.toReversed();
-    assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"));
+    const reversed = objects.toReversed();
+    assert.deepEqual(await outcomes(host, ...reversed.map(remove)), all(reversed, "done"));
     assert.deepEqual(await marked(host), []);
-    assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "deletion is idempotent");
+    assert.deepEqual(
+      await outcomes(host, ...reversed.map(remove)),
+      all(reversed, "done"),
+      "deletion is idempotent",
+    );
   });
 
   on("creation is idempotent, except for links, namespaces, tables and IPsec policies", async (host) => {
@@ -119,15 +123,15 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on("rejects an invalid operation and skips the rest", async (host) => {
-    const box = `${host.netnsFolder}/box`;
-    const nowhere = `${host.netnsFolder}/nowhere`;
+    const box = `${host.netnsDir}/box`;
+    const nowhere = `${host.netnsDir}/nowhere`;
     const pair = (netns: string, peer: string): KernelObject => ({
       ...bridge("veth9"),
       spec: { type: "veth", peer: { netns, name: peer } },
     });
     const down = bridge("down0");
     await host.kernel.apply([...everything(host), down].map(create));
-    const unmade = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
+    const noSet = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
     const absent = element(hostNetns, "ifs", { key: ["absent"] });
     const rows: readonly (readonly [string, Operation])[] = [
       ["ENODEV", create(address(hostNetns, "none0", "10.8.0.1/24"))],
@@ -160,7 +164,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ["EOPNOTSUPP", create(fdb("down0"))],
       ["ENODEV", create(bridge("none0", { spec: { type: "adopted" } }))],
       ["ENODEV", create(bridge("eth1", { netns: box, spec: { type: "moved", from: "none0" } }))],
-      ["ENODEV", { op: "change", object: bridge("none0"), former: bridge("none0") }],
+      ["ENODEV", { op: "change", object: bridge("none0"), previous: bridge("none0") }],
       ["ENOENT", create(up(nowhere, "lo"))],
       ["ENOENT", create(bridge("br9", { netns: nowhere }))],
       ["ENOENT", create(pair(nowhere, "eth0"))],
@@ -177,14 +181,14 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
         }),
       ],
       ["ENOENT", create({ ...element(box, "ifs", { key: ["x"] }), table: "other" })],
-      ["ENOENT", create(unmade)],
-      ["ENOENT", { op: "change", object: absent, former: absent }],
+      ["ENOENT", create(noSet)],
+      ["ENOENT", { op: "change", object: absent, previous: absent }],
       [
         "ENOENT",
         {
           op: "change",
           object: { ...table(box, ""), definition: { ...table(box, "").definition, table: "other" } },
-          former: table(box, ""),
+          previous: table(box, ""),
         },
       ],
       ["ERANGE", create(bridge("sixteen-letters0"))],
@@ -202,7 +206,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     ];
     const before = await marked(host);
     // Follow up with a file, because consecutive link operations would be sent as one batch.
-    const after = create({ kind: "file", path: `${host.fileFolder}/after/file`, content: "" });
+    const after = create({ kind: "file", path: `${host.fileDir}/after/file`, content: "" });
     for (const [errno, operation] of rows)
       assert.deepEqual(
         await outcomes(host, operation, after),
@@ -214,12 +218,12 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
 
   on("updates objects in place without affecting the others", async (host) => {
     const objects = everything(host);
-    const box = `${host.netnsFolder}/box`;
+    const box = `${host.netnsDir}/box`;
     await host.kernel.apply(objects.map(create));
     const changes: readonly KernelObject[] = [
       bridge("br0", { mtu: 1350, mac: parseMac("02:00:00:00:00:09"), alias: "network two" }),
       { kind: "port", netns: hostNetns, link: "veth0", master: "br0", hairpin: false, isolated: true },
-      { kind: "file", path: `${host.fileFolder}/box/hosts`, content: "" },
+      { kind: "file", path: `${host.fileDir}/box/hosts`, content: "" },
       { kind: "sysctl", netns: hostNetns, key: "net/ipv4/ip_forward", value: "0" },
       route(box, "eth0", "0.0.0.0/0", "10.0.0.9"),
       route(box, "eth0", "::/0", "fd00::9"),
@@ -230,9 +234,9 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ipsecPolicy(0x2000),
     ];
     for (const object of changes) {
-      const former = objects.find((one) => identityOf(one) === identityOf(object)) ?? object;
+      const previous = objects.find((one) => identityOf(one) === identityOf(object)) ?? object;
       assert.deepEqual(await states(host, [object]), ["in-place"], identityOf(object));
-      assert.deepEqual(await outcomes(host, { op: "change", object, former }), ["done"]);
+      assert.deepEqual(await outcomes(host, { op: "change", object, previous }), ["done"]);
     }
     assert.deepEqual(await states(host, changes), all(changes, "right"));
     const changed = new Set(changes.map(identityOf));
@@ -241,7 +245,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on("an MTU below 1280 disables IPv6 on a link, and raising it resets the IPv6 sysctls", async (host) => {
-    const box = `${host.netnsFolder}/box`;
+    const box = `${host.netnsDir}/box`;
     const setting = (netns: string, link: string, name: string, value: string): KernelObject => ({
       kind: "sysctl",
       netns,
@@ -262,9 +266,10 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     await host.kernel.apply([{ kind: "netns", netns: box } as const, small].map(create));
     for (const one of theirs) assert.deepEqual(await outcomes(host, create(one)), ["ENOENT"]);
     assert.deepEqual(await states(host, theirs), ["absent", "absent"]);
-    assert.deepEqual(await outcomes(host, { op: "change", object: { ...pair, mtu: 1500 }, former: small }), [
-      "done",
-    ]);
+    assert.deepEqual(
+      await outcomes(host, { op: "change", object: { ...pair, mtu: 1500 }, previous: small }),
+      ["done"],
+    );
     assert.deepEqual(await states(host, theirs), ["in-place", "in-place"]);
     assert.deepEqual(await outcomes(host, ...theirs.map(create)), ["done", "done"]);
 
@@ -278,12 +283,16 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     ];
     const steps = [br0(1500), four, isUp, ...six];
     assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
-    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1279), former: br0(1500) }), ["done"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1279), previous: br0(1500) }), [
+      "done",
+    ]);
     assert.deepEqual(await states(host, [br0(1279), four, isUp]), ["right", "right", "right"]);
     assert.deepEqual(await states(host, six), all(six, "absent"));
-    const refusals = await Promise.all(six.map(async (one) => (await outcomes(host, create(one)))[0]));
-    assert.deepEqual(refusals, ["ENOENT", "ENOENT", "EINVAL", "ENODEV"]);
-    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1280), former: br0(1279) }), ["done"]);
+    const errors = await Promise.all(six.map(async (one) => (await outcomes(host, create(one)))[0]));
+    assert.deepEqual(errors, ["ENOENT", "ENOENT", "EINVAL", "ENODEV"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: br0(1280), previous: br0(1279) }), [
+      "done",
+    ]);
     assert.deepEqual(await states(host, six), ["in-place", "in-place", "absent", "absent"]);
     assert.deepEqual(await outcomes(host, ...six.map(create)), all(six, "done"));
     assert.deepEqual(
@@ -296,7 +305,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     const [first, second] = [table(hostNetns, "first"), table(hostNetns, "second")];
     const [a, b] = [element(hostNetns, "ifs", { key: ["a"] }), element(hostNetns, "ifs", { key: ["b"] })];
     await host.kernel.apply([first, a].map(create));
-    assert.deepEqual(await outcomes(host, { op: "change", object: second, former: first }, create(b)), [
+    assert.deepEqual(await outcomes(host, { op: "change", object: second, previous: first }, create(b)), [
       "done",
       "done",
     ]);
@@ -350,26 +359,26 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   on("bulk link deletion skips a third-party link with a matching name", async (host) => {
     const links = ["a0", "b0", "c0", "d0"].map((one) => bridge(one));
     await host.kernel.apply(links.slice(0, 3).map(create));
-    host.addStrangersLink("d0");
+    host.addForeignLink("d0");
     assert.deepEqual(await outcomes(host, ...links.map(remove)), all(links, "done"));
-    const stranger = bridge("d0", { spec: { type: "adopted" } });
-    assert.deepEqual(await states(host, [...links.slice(0, 3), stranger]), [
+    const foreign = bridge("d0", { spec: { type: "adopted" } });
+    assert.deepEqual(await states(host, [...links.slice(0, 3), foreign]), [
       "absent",
       "absent",
       "absent",
       "right",
     ]);
     assert.deepEqual(await outcomes(host, remove(bridge("d0"))), ["done"]);
-    assert.deepEqual(await states(host, [stranger]), ["right"]);
+    assert.deepEqual(await states(host, [foreign]), ["right"]);
   });
 
   on("deleting an adopted link keeps the link and its original IPv4 address", async (host) => {
     const link = bridge("ext0", { spec: { type: "adopted" } });
     const own = [address(hostNetns, "ext0", "10.7.0.1/24"), up(hostNetns, "ext0")];
     const before = [address(hostNetns, "ext0", "10.6.0.1/24"), address(hostNetns, "ext0", "fd06::1/64")];
-    host.addStrangersLink("ext0");
-    host.addStrangersAddress("ext0", "10.6.0.1/24");
-    host.addStrangersAddress("ext0", "fd06::1/64");
+    host.addForeignLink("ext0");
+    host.addForeignAddress("ext0", "10.6.0.1/24");
+    host.addForeignAddress("ext0", "fd06::1/64");
     const steps = [link, ...own, ...before];
     assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
     assert.deepEqual(await marked(host), own.slice(0, 1).map(identityOf), "existing addresses stay unmarked");
@@ -381,7 +390,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on("renames a link moved into a namespace, and restores the name when it is moved back", async (host) => {
-    const box = `${host.netnsFolder}/box`;
+    const box = `${host.netnsDir}/box`;
     const mac = parseMac("02:00:00:00:00:07");
     const moved: LinkObject = {
       kind: "link",
@@ -392,7 +401,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     };
     const old = bridge("tap5", { spec: { type: "adopted" } });
     const inside = [address(box, "eth5", "10.5.0.2/24"), up(box, "eth5")];
-    host.addStrangersLink("tap5");
+    host.addForeignLink("tap5");
     const steps: readonly KernelObject[] = [{ kind: "netns", netns: box }, moved, ...inside];
     assert.deepEqual(await outcomes(host, ...steps.map(create)), all(steps, "done"));
     assert.deepEqual(await states(host, [old, ...steps]), ["absent", ...all(steps, "right")]);
@@ -419,21 +428,21 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     const pool = (text: string) => element(hostNetns, "pools", { key: [text] });
     const ports = (address: string, port: number) =>
       element(hostNetns, "ports", { key: ["192.0.2.1", "tcp", port], data: [address, 80] });
-    const unmade = { ...pool("10.0.0.0/24"), set: "unmade" };
-    const there = [table(hostNetns, "first"), ports("10.0.0.2", 80), ports("10.0.0.2", 81)];
-    await host.kernel.apply(there.map(create));
+    const noSet = { ...pool("10.0.0.0/24"), set: "unmade" };
+    const existing = [table(hostNetns, "first"), ports("10.0.0.2", 80), ports("10.0.0.2", 81)];
+    await host.kernel.apply(existing.map(create));
     const steps = [
       ports("10.0.0.2", 82),
       ports("10.0.0.3", 80),
       ports("10.0.0.2", 83),
       ports("10.0.0.3", 81),
-      unmade,
+      noSet,
       pool("10.0.1.0/24"),
     ];
-    const ends = ["skipped", "EEXIST", "skipped", "EEXIST", "ENOENT", "skipped"];
-    assert.deepEqual(await outcomes(host, ...steps.map(create)), ends);
-    assert.deepEqual(await states(host, there), all(there, "right"));
-    const good = steps.filter((_step, i) => ends[i] === "skipped");
+    const results = ["skipped", "EEXIST", "skipped", "EEXIST", "ENOENT", "skipped"];
+    assert.deepEqual(await outcomes(host, ...steps.map(create)), results);
+    assert.deepEqual(await states(host, existing), all(existing, "right"));
+    const good = steps.filter((_step, i) => results[i] === "skipped");
     assert.deepEqual(await outcomes(host, ...good.map(create)), all(good, "done"));
     assert.deepEqual(await states(host, good), all(good, "right"));
   });
@@ -441,10 +450,10 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   on("a table stays unchanged if its rebuild fails", async (host) => {
     const [first, second] = [table(hostNetns, "first"), table(hostNetns, "second")];
     const [a, b] = [element(hostNetns, "ifs", { key: ["a"] }), element(hostNetns, "ifs", { key: ["b"] })];
-    const unmade = { ...b, set: "unmade" };
+    const noSet = { ...b, set: "unmade" };
     await host.kernel.apply([first, a].map(create));
-    const rebuild: Operation = { op: "change", object: second, former: first };
-    assert.deepEqual(await outcomes(host, rebuild, create(b), create(unmade)), [
+    const rebuild: Operation = { op: "change", object: second, previous: first };
+    assert.deepEqual(await outcomes(host, rebuild, create(b), create(noSet)), [
       "skipped",
       "skipped",
       "ENOENT",
@@ -459,11 +468,11 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
     const ifs = (name: string): NftElementObject => ({ ...element(hostNetns, "ifs", { key: [name] }) });
     await host.kernel.apply([first, ifs("a")].map(create));
     assert.deepEqual(await states(host, [first]), ["right"]);
-    host.addUsersRule();
-    assert.equal(host.usersRules(), 1);
+    host.addUserRule();
+    assert.equal(host.userRuleCount(), 1);
     assert.deepEqual(await states(host, [first, ifs("a")]), ["right", "right"], "user rules are ignored");
     assert.deepEqual(await states(host, [second]), ["rebuild"]);
-    const rebuild: Operation = { op: "change", object: second, former: first };
+    const rebuild: Operation = { op: "change", object: second, previous: first };
     assert.deepEqual(await outcomes(host, rebuild, create(ifs("b"))), ["done", "done"]);
     assert.deepEqual(await states(host, [second, first, ifs("a"), ifs("b")]), [
       "right",
@@ -471,20 +480,20 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       "absent",
       "right",
     ]);
-    assert.equal(host.usersRules(), 1);
+    assert.equal(host.userRuleCount(), 1);
     assert.deepEqual(await outcomes(host, rebuild), ["done"]);
     assert.deepEqual(await states(host, [second, ifs("b")]), ["right", "absent"]);
-    assert.equal(host.usersRules(), 1);
+    assert.equal(host.userRuleCount(), 1);
     assert.deepEqual(await outcomes(host, remove(second), create(first)), ["done", "done"]);
-    assert.equal(host.usersRules(), 0);
+    assert.equal(host.userRuleCount(), 0);
   });
 
   on(
     "weft's accept rule in a foreign chain is added once, found, and deleted with the chain",
     async (host) => {
-      type Place = readonly ["ip" | "ip6" | "inet", string, string];
-      const second: Place = ["ip6", "filter", "FORWARD"];
-      const chains: readonly Place[] = [["ip", "filter", "FORWARD"], second, ["inet", "theirs", "judge"]];
+      type ChainRef = readonly ["ip" | "ip6" | "inet", string, string];
+      const second: ChainRef = ["ip6", "filter", "FORWARD"];
+      const chains: readonly ChainRef[] = [["ip", "filter", "FORWARD"], second, ["inet", "theirs", "judge"]];
       const rules = chains.map(([family, table, chain]) => acceptRule(family, table, chain));
       assert.deepEqual(
         await outcomes(host, ...rules.map(remove)),
@@ -492,7 +501,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
         "the chains don't exist yet",
       );
       assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "ENOENT"));
-      for (const chain of chains) host.addStrangersChain(...chain);
+      for (const chain of chains) host.addForeignChain(...chain);
       assert.deepEqual(await marked(host), []);
       for (let again = 0; again < 2; again++) {
         assert.deepEqual(await outcomes(host, ...rules.map(create)), all(rules, "done"));
@@ -501,7 +510,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       assert.deepEqual(await marked(host), rules.map(identityOf).sort());
       assert.deepEqual(await outcomes(host, ...rules.slice(0, 1).map(remove)), ["done"]);
       assert.deepEqual(await states(host, rules), ["absent", "right", "right"]);
-      host.removeStrangersChain(...second);
+      host.removeForeignChain(...second);
       assert.deepEqual(await states(host, rules), ["absent", "absent", "right"]);
       assert.deepEqual(await outcomes(host, ...rules.map(remove)), all(rules, "done"));
       assert.deepEqual(await marked(host), []);
@@ -511,14 +520,14 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   on("deleting a missing object does not mask other errors in the transaction", async (host) => {
     await host.kernel.apply([create(table(hostNetns, "first"))]);
     const gone = element(hostNetns, "ifs", { key: ["gone"] });
-    const unmade = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
+    const noSet = { ...element(hostNetns, "ifs", { key: ["x"] }), set: "unmade" };
     const good = element(hostNetns, "ifs", { key: ["good"] });
-    assert.deepEqual(await outcomes(host, remove(gone), create(good), create(unmade)), [
+    assert.deepEqual(await outcomes(host, remove(gone), create(good), create(noSet)), [
       "done",
       "skipped",
       "ENOENT",
     ]);
-    const nowhere = `${host.netnsFolder}/nowhere`;
+    const nowhere = `${host.netnsDir}/nowhere`;
     assert.deepEqual(await outcomes(host, remove(table(nowhere, "")), create(table(nowhere, ""))), [
       "done",
       "ENOENT",
@@ -530,7 +539,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on("read() skips a missing namespace", async (host) => {
-    const nowhere = `${host.netnsFolder}/nowhere`;
+    const nowhere = `${host.netnsDir}/nowhere`;
     const lookUp: readonly KernelObject[] = [
       { kind: "sysctl", netns: nowhere, key: "net/ipv4/ip_forward", value: "1" },
     ];
@@ -547,7 +556,7 @@ export function ipsecStateCompliance(name: string, onHost: OnHost): void {
       assert.deepEqual(await outcomes(host, ...objects.map(create)), all(objects, "done"));
       assert.deepEqual(await outcomes(host, create(ipsecState(0x1000, 2))), ["EEXIST"]);
       assert.deepEqual(await marked(host), identities);
-      const found = await reading(host, []);
+      const found = await readAll(host, []);
       for (const object of objects) assert.ok(deepEqual(found.get(identityOf(object))?.object, object));
       for (let again = 0; again < 2; again++)
         assert.deepEqual(await outcomes(host, ...objects.map(remove)), all(objects, "done"));

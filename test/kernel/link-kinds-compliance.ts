@@ -61,9 +61,9 @@ const port = (name: string, master: string): KernelObject => ({
 });
 
 /** Creates two namespaces and brings up an unused host link, eth9. */
-async function prepared(host: KernelHost) {
-  const [box, second] = [`${host.netnsFolder}/box`, `${host.netnsFolder}/second`];
-  host.addStrangersLink("eth9");
+async function setUp(host: KernelHost) {
+  const [box, second] = [`${host.netnsDir}/box`, `${host.netnsDir}/second`];
+  host.addForeignLink("eth9");
   const base: readonly KernelObject[] = [
     { kind: "netns", netns: box },
     { kind: "netns", netns: second },
@@ -75,31 +75,35 @@ async function prepared(host: KernelHost) {
 }
 
 /** Checks the full lifecycle: create, read back, reject duplicate links, and delete cleanly. */
-async function comeAndGo(host: KernelHost, before: readonly string[], objects: readonly KernelObject[]) {
+async function checkLifecycle(host: KernelHost, before: readonly string[], objects: readonly KernelObject[]) {
   assert.deepEqual(await outcomes(host, ...objects.map(create)), all(objects, "done"));
   assert.deepEqual(await states(host, objects), all(objects, "right"));
   assert.deepEqual(await marked(host), [...before, ...objects.map(identityOf)].sort());
   for (const object of objects)
     if (object.kind === "link")
       assert.deepEqual(await outcomes(host, create(object)), ["EEXIST"], object.name);
-  const back = objects.toReversed();
-  assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"));
+  const reversed = objects.toReversed();
+  assert.deepEqual(await outcomes(host, ...reversed.map(remove)), all(reversed, "done"));
   assert.deepEqual(await marked(host), before);
-  assert.deepEqual(await outcomes(host, ...back.map(remove)), all(back, "done"), "deletion is idempotent");
+  assert.deepEqual(
+    await outcomes(host, ...reversed.map(remove)),
+    all(reversed, "done"),
+    "deletion is idempotent",
+  );
 }
 
-function sentences(name: string, host: OnHost) {
-  return (sentence: string, work: (host: KernelHost) => Promise<void>) =>
-    test(`${name}: ${sentence}`, () => host(work));
+function testsFor(name: string, host: OnHost) {
+  return (title: string, work: (host: KernelHost) => Promise<void>) =>
+    test(`${name}: ${title}`, () => host(work));
 }
 
 /** macvlan conformance tests for every `Kernel` implementation. */
-export function macvlanCompliance(name: string, given: OnHost): void {
-  const on = sentences(name, given);
+export function macvlanCompliance(name: string, withHost: OnHost): void {
+  const on = testsFor(name, withHost);
 
   on("macvlans are created in their namespaces, read back unchanged, and deleted", async (host) => {
-    const { box, second, before } = await prepared(host);
-    await comeAndGo(host, before, [
+    const { box, second, before } = await setUp(host);
+    await checkLifecycle(host, before, [
       link(box, "eth0", macvlan("bridge"), { mtu: 1400, mac: parseMac("02:42:0a:00:00:02") }),
       link(second, "eth0", macvlan("private")),
       onHost("mv0", macvlan("vepa"), { alias: "for people" }),
@@ -110,12 +114,12 @@ export function macvlanCompliance(name: string, given: OnHost): void {
   });
 
   on("a macvlan's mode is changed in place, except for passthru", async (host) => {
-    const { box } = await prepared(host);
+    const { box } = await setUp(host);
     const before = link(box, "eth0", macvlan("bridge"));
     const after = link(box, "eth0", macvlan("private"));
     await host.kernel.apply([create(before)]);
     assert.deepEqual(await states(host, [after]), ["in-place"]);
-    assert.deepEqual(await outcomes(host, { op: "change", object: after, former: before }), ["done"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: after, previous: before }), ["done"]);
     const other = [macvlan("passthru"), macvlan("private", "none0")].map((spec) => link(box, "eth0", spec));
     assert.deepEqual(await states(host, [after, before, ...other]), [
       "right",
@@ -126,27 +130,27 @@ export function macvlanCompliance(name: string, given: OnHost): void {
   });
 
   on("a passthru macvlan is exclusive, and a macvlan parent cannot be a bridge port", async (host) => {
-    const { box, second } = await prepared(host);
-    const [through, shared] = [
+    const { box, second } = await setUp(host);
+    const [passthru, shared] = [
       link(box, "eth0", macvlan("passthru")),
       link(second, "eth0", macvlan("bridge")),
     ];
     const bridged = [bridge("br9"), port("eth9", "br9")];
-    assert.deepEqual(await outcomes(host, create(through)), ["done"]);
-    assert.deepEqual(await states(host, [through]), ["right"]);
+    assert.deepEqual(await outcomes(host, create(passthru)), ["done"]);
+    assert.deepEqual(await states(host, [passthru]), ["right"]);
     assert.deepEqual(await outcomes(host, create(shared)), ["EINVAL"]);
-    assert.deepEqual(await outcomes(host, remove(through), create(shared)), ["done", "done"]);
-    assert.deepEqual(await outcomes(host, create(through)), ["EINVAL"]);
+    assert.deepEqual(await outcomes(host, remove(passthru), create(shared)), ["done", "done"]);
+    assert.deepEqual(await outcomes(host, create(passthru)), ["EINVAL"]);
     assert.deepEqual(await outcomes(host, ...bridged.map(create)), ["done", "EBUSY"]);
     assert.deepEqual(await outcomes(host, remove(shared), ...bridged.slice(1).map(create)), ["done", "done"]);
     assert.deepEqual(await outcomes(host, create(shared)), ["EBUSY"]);
     const orphan = link(second, "eth1", macvlan("bridge", "none0"));
     assert.deepEqual(await outcomes(host, create(orphan)), ["ENODEV"]);
-    assert.deepEqual(await states(host, [through, shared, orphan]), all([1, 2, 3], "absent"));
+    assert.deepEqual(await states(host, [passthru, shared, orphan]), all([1, 2, 3], "absent"));
   });
 
   on("links are deleted with their parent, in any namespace", async (host) => {
-    const { box, second, before } = await prepared(host);
+    const { box, second, before } = await setUp(host);
     const parent = bridge("par0");
     const children = [
       link(box, "eth0", macvlan("bridge", "par0")),
@@ -161,12 +165,12 @@ export function macvlanCompliance(name: string, given: OnHost): void {
 }
 
 /** Dummy link, VLAN and ipvlan conformance tests for every `Kernel` implementation. */
-export function linkKindsCompliance(name: string, given: OnHost): void {
-  const on = sentences(name, given);
+export function linkKindsCompliance(name: string, withHost: OnHost): void {
+  const on = testsFor(name, withHost);
 
   on("dummy links and VLANs are created, read back unchanged, and deleted", async (host) => {
-    const { before } = await prepared(host);
-    await comeAndGo(host, before, [
+    const { before } = await setUp(host);
+    await checkLifecycle(host, before, [
       onHost("dm0", { type: "dummy" }, { mtu: 1400, mac: parseMac("02:00:00:00:00:09"), alias: "internal" }),
       onHost("eth9.10", vlan(10), { alias: "for people" }),
       onHost("eth9.20", vlan(20), { mtu: 1400 }),
@@ -180,7 +184,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
   });
 
   on("rejects a duplicate VLAN ID, and bringing a VLAN up while its parent is down", async (host) => {
-    await prepared(host);
+    await setUp(host);
     const [first, again, orphan] = [
       onHost("eth9.10", vlan(10)),
       onHost("vlan10", vlan(10)),
@@ -202,10 +206,10 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
   });
 
   on("ipvlans are created in their namespaces, read back unchanged, and deleted", async (host) => {
-    const { box, second, before } = await prepared(host);
+    const { box, second, before } = await setUp(host);
     for (const mode of ["l2", "l3", "l3s"] as const)
       for (const flag of ["bridge", "private", "vepa"] as const)
-        await comeAndGo(host, before, [
+        await checkLifecycle(host, before, [
           link(box, "eth0", ipvlan(mode, flag), { mtu: 1400 }),
           link(second, "eth0", ipvlan(mode, flag)),
           address(box, "eth0", "10.4.0.2/24"),
@@ -215,7 +219,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
   });
 
   on("all ipvlans on a parent share the most recently set mode and flag", async (host) => {
-    const { box, second } = await prepared(host);
+    const { box, second } = await setUp(host);
     const [first, later] = [
       link(box, "eth0", ipvlan("l2", "bridge")),
       link(second, "eth0", ipvlan("l3", "private")),
@@ -223,14 +227,14 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
     const alike = link(box, "eth0", ipvlan("l3", "private"));
     assert.deepEqual(await outcomes(host, create(first), create(later)), ["done", "done"]);
     assert.deepEqual(await states(host, [first, alike, later]), ["in-place", "right", "right"]);
-    assert.deepEqual(await outcomes(host, { op: "change", object: first, former: alike }), ["done"]);
+    assert.deepEqual(await outcomes(host, { op: "change", object: first, previous: alike }), ["done"]);
     assert.deepEqual(await states(host, [first, later]), ["right", "in-place"]);
     const elsewhere = link(box, "eth0", ipvlan("l2", "bridge", "none0"));
     assert.deepEqual(await states(host, [elsewhere]), ["recreate"]);
   });
 
   on("VLANs can share a parent with macvlans, ipvlans or a bridge", async (host) => {
-    const { box, second } = await prepared(host);
+    const { box, second } = await setUp(host);
     const [mine, theirs] = [
       link(box, "eth0", ipvlan("l2", "bridge")),
       link(second, "eth0", macvlan("bridge")),
@@ -248,7 +252,7 @@ export function linkKindsCompliance(name: string, given: OnHost): void {
   });
 
   on("deleting a VLAN deletes its child links but not its siblings", async (host) => {
-    const { box, second } = await prepared(host);
+    const { box, second } = await setUp(host);
     const [parent, sub] = [onHost("dm0", { type: "dummy" }), onHost("dm0.10", vlan(10, { parent: "dm0" }))];
     const [above, beside] = [
       link(box, "eth0", ipvlan("l3", "bridge", "dm0.10")),

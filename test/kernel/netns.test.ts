@@ -16,20 +16,20 @@ import {
 import { openOwnerOfNetns } from "../../src/kernel/user-namespace.ts";
 import { withNetns } from "../netns-fixture.ts";
 
-const own = () => readlinkSync("/proc/thread-self/ns/net");
+const currentNetns = () => readlinkSync("/proc/thread-self/ns/net");
 
 test("inNetns() runs a callback in the namespace and switches back, even if it throws", async () => {
   await withNetns(1, ([ns]) => {
-    const home = own();
-    const inside = inNetns(ns.fd, own);
+    const home = currentNetns();
+    const inside = inNetns(ns.fd, currentNetns);
     assert.notEqual(inside, home);
-    assert.equal(inNetnsAt(ns.path, own), inside);
-    assert.equal(own(), home);
+    assert.equal(inNetnsAt(ns.path, currentNetns), inside);
+    assert.equal(currentNetns(), home);
     const failing = () => {
       throw new Error("work");
     };
     assert.throws(() => inNetns(ns.fd, failing), /work/);
-    assert.equal(own(), home);
+    assert.equal(currentNetns(), home);
     assert.equal(
       inNetns(ns.fd, () => readFileSync("/proc/thread-self/net/dev", "utf8").includes("lo:")),
       true,
@@ -39,16 +39,16 @@ test("inNetns() runs a callback in the namespace and switches back, even if it t
 
 test("isNetns() distinguishes a mounted namespace from a plain file", async () => {
   await withNetns(2, ([a, b]) => {
-    const folder = path.dirname(a.path);
-    const plain = path.join(folder, "plain");
+    const dir = path.dirname(a.path);
+    const plain = path.join(dir, "plain");
     writeFileSync(plain, "");
     assert.ok(isNetns(a.path));
     assert.ok(!isNetns(plain));
-    assert.ok(!isNetns(path.join(folder, "nothing")));
-    const unseen = path.join(folder, "loop");
-    symlinkSync(unseen, unseen);
+    assert.ok(!isNetns(path.join(dir, "nothing")));
+    const loop = path.join(dir, "loop");
+    symlinkSync(loop, loop);
     assert.throws(
-      () => isNetns(unseen),
+      () => isNetns(loop),
       (error) => isKernelError(error, "ELOOP"),
     );
     assert.notEqual(netnsIdentity(a.path), netnsIdentity(b.path));

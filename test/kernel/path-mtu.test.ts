@@ -3,13 +3,18 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { parseAddress, systemClock, systemRandom } from "../../src/core/index.ts";
 import { findPathMtu } from "../../src/kernel/index.ts";
-import { largestEcho } from "../../src/kernel/path-mtu.ts";
+import { maxEcho } from "../../src/kernel/path-mtu.ts";
 import { until } from "../e2e/until.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { seededFraction } from "../seeded-random.ts";
 
 /** Runs path MTU discovery on a simulated path with the given MTU and packet loss rate. */
-async function found(mtu: number, linkMtu: number, loss: number, seed: number): Promise<number | undefined> {
+async function discoverMtu(
+  mtu: number,
+  linkMtu: number,
+  loss: number,
+  seed: number,
+): Promise<number | undefined> {
   const random = seededFraction(seed);
   let now = 0;
   const arrived: { readonly size: number; readonly at: number }[] = [];
@@ -24,13 +29,13 @@ async function found(mtu: number, linkMtu: number, loss: number, seed: number): 
       assert.ok(size <= linkMtu);
       if (size <= mtu && random() >= loss) arrived.push({ size, at: now + 200 * random() });
     },
-    answered: () => {
+    replies: () => {
       const due = arrived.filter(({ at }) => at <= now);
       for (const one of due) arrived.splice(arrived.indexOf(one), 1);
       return due.map(({ size }) => size);
     },
   };
-  return largestEcho(echoes, linkMtu, clock);
+  return maxEcho(echoes, linkMtu, clock);
 }
 
 test("finds the exact path MTU despite 10% packet loss", () =>
@@ -40,18 +45,18 @@ test("finds the exact path MTU despite 10% packet loss", () =>
       fc.constantFrom(1400, 1500, 9000),
       fc.nat(),
       async (mtu, linkMtu, seed) =>
-        assert.equal(await found(mtu, linkMtu, 0.1, seed), Math.min(mtu, linkMtu)),
+        assert.equal(await discoverMtu(mtu, linkMtu, 0.1, seed), Math.min(mtu, linkMtu)),
     ),
     { numRuns: 200 },
   ));
 
 test("reports no path MTU if the peer answers no pings of 1280 bytes or more", async () => {
-  for (const mtu of [0, 1279]) assert.equal(await found(mtu, 1500, 0, 1), undefined);
+  for (const mtu of [0, 1279]) assert.equal(await discoverMtu(mtu, 1500, 0, 1), undefined);
 });
 
 test("finds the IPv4 and IPv6 path MTU behind a router that sends no ICMP errors", () =>
   withNetns(["near", "router", "far"], async ({ near, router, far }) => {
-    const ip = (place: TestNetns, command: string) => place.exec("ip", ...command.split(" "));
+    const ip = (ns: TestNetns, command: string) => ns.exec("ip", ...command.split(" "));
     for (const [end, net] of [
       [near, 1],
       [far, 2],
@@ -69,7 +74,7 @@ test("finds the IPv4 and IPv6 path MTU behind a router that sends no ICMP errors
     router.exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1");
     router.exec(
       "nft",
-      `${silence}; add rule inet t out icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept`,
+      `${dropOutput}; add rule inet t out icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept`,
     );
     const find = (from: string, to: string) =>
       near.run(() =>
@@ -83,9 +88,10 @@ test("finds the IPv4 and IPv6 path MTU behind a router that sends no ICMP errors
     await until("full-size packets get through", async () => (await both()).every((mtu) => mtu === 1500));
     ip(router, "link set far mtu 1417");
     assert.deepEqual(await both(), [1417, 1417]);
-    far.exec("nft", silence);
+    far.exec("nft", dropOutput);
     assert.deepEqual(await both(), [undefined, undefined]);
   }));
 
 /** nft commands that drop all locally generated packets. */
-const silence = "add table inet t; add chain inet t out { type filter hook output priority 0; policy drop; }";
+const dropOutput =
+  "add table inet t; add chain inet t out { type filter hook output priority 0; policy drop; }";

@@ -40,7 +40,7 @@ test("sendUnixDatagram() sends to an abstract socket and rejects invalid address
   try {
     sendUnixDatagram(name, Buffer.from("one"));
     sendUnixDatagram(name, Buffer.from("two\nlines"));
-    assert.deepEqual(socket.heard(), ["one", "two\nlines"]);
+    assert.deepEqual(socket.received(), ["one", "two\nlines"]);
   } finally {
     socket.close();
   }

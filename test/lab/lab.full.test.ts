@@ -30,7 +30,7 @@ test("lab nodes run containers and recover from partitions, daemon crashes and r
     );
 
     // The VM's root is already an overlayfs, and the nodes use up the only other stacking level allowed.
-    for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.folder, "nodes", name));
+    for (const name of ["node1", "node2"]) makeBusyboxRoot(join(lab.dir, "nodes", name));
     const weftRun = (...options: readonly string[]) => [
       ..."weft run --rootfs /var/lib/rootfs".split(" "),
       ...options,

@@ -3,16 +3,16 @@ import { writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { newNode } from "../../src/lab/lab-node.ts";
 import { nodesFileOf, readNodes, writeNodes } from "../../src/lab/nodes-file.ts";
-import { withFolder } from "../api/http-fixture.ts";
+import { withDir } from "../api/http-fixture.ts";
 
 const process = { pid: 7, startTicks: 12, bootId: "b" };
 const started = { ...newNode(1), process };
 
 test("round-trips a lab's node list through nodes.json", () =>
-  withFolder(async (folder) => {
+  withDir(async (dir) => {
     const nodes = [started, newNode(2)];
-    writeNodes(folder, nodes);
-    assert.deepEqual(readNodes(folder), nodes);
+    writeNodes(dir, nodes);
+    assert.deepEqual(readNodes(dir), nodes);
   }));
 
 const withProcess = (fields: object) => JSON.stringify([{ ...started, process: { ...process, ...fields } }]);
@@ -29,7 +29,7 @@ const damaged: readonly (readonly [string, string, RegExp])[] = [
 
 for (const [what, text, message] of damaged)
   test(`rejects a nodes.json that ${what}`, () =>
-    withFolder(async (folder) => {
-      writeFileSync(nodesFileOf(folder), text);
-      assert.throws(() => readNodes(folder), { code: "LAB_NOT_FOUND", message });
+    withDir(async (dir) => {
+      writeFileSync(nodesFileOf(dir), text);
+      assert.throws(() => readNodes(dir), { code: "LAB_NOT_FOUND", message });
     }));

@@ -11,8 +11,8 @@ import {
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import type { LabNode } from "../../src/lab/index.ts";
-import { type Ended, WeftProcess, weftProgram } from "../cli/weft-program.ts";
-import { processTraces } from "../e2e/daemon/process-traces.ts";
+import { type ProcessResult, WeftProcess, weftProgram } from "../cli/weft-program.ts";
+import { relatedProcesses } from "../e2e/daemon/process-traces.ts";
 import { lines } from "../e2e/test-host.ts";
 import { cgroupsOf } from "../runtime/cgroups-of.ts";
 
@@ -21,8 +21,8 @@ export class TestLab {
   readonly #parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-lab-"));
   readonly #link = join(this.#parent, "link");
   readonly #program = join(this.#parent, "weft");
-  /** The name must be unique, because {@link processTraces} searches every process for it. */
-  readonly folder = join(this.#parent, basename(this.#parent));
+  /** The name must be unique, because {@link relatedProcesses} searches every process for it. */
+  readonly dir = join(this.#parent, basename(this.#parent));
 
   constructor() {
     symlinkSync(".", this.#link); // users may pass a lab path that contains symlinks
@@ -30,16 +30,16 @@ export class TestLab {
   }
 
   get nodes(): readonly LabNode[] {
-    const file = join(this.folder, "nodes.json");
+    const file = join(this.dir, "nodes.json");
     return existsSync(file) ? (JSON.parse(readFileSync(file, "utf8")) as readonly LabNode[]) : []; // src/lab wrote it
   }
 
   /** Runs `weft lab`. */
-  run(...args: readonly string[]): Promise<Ended> {
+  run(...args: readonly string[]): Promise<ProcessResult> {
     return new WeftProcess("/not/there", ["lab", ...args], {
       cwd: "/",
       program: this.#program,
-      env: { WEFT_LAB: join(this.#link, basename(this.folder)) },
+      env: { WEFT_LAB: join(this.#link, basename(this.dir)) },
     }).end();
   }
 
@@ -55,10 +55,10 @@ export class TestLab {
     const { nodes } = this;
     if (nodes.length > 0) await this.ok("down");
     const mounts = lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((one) =>
-      one.includes(this.folder),
+      one.includes(this.dir),
     );
     const cgroups = cgroupsOf(nodes.map(({ id }) => id));
-    const processes = processTraces(this.folder).map(({ what }) => what);
+    const processes = relatedProcesses(this.dir).map(({ what }) => what);
     assert.deepEqual([...mounts, ...cgroups, ...processes], []);
     unlinkSync(this.#link);
     unlinkSync(this.#program);

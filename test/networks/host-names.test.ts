@@ -3,19 +3,19 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Jobs } from "../../src/core/index.ts";
 import { overlayOption } from "../../src/drivers/index.ts";
-import { HostNames } from "../../src/networks/index.ts";
+import { HostDns } from "../../src/networks/index.ts";
 import type { Resolved } from "../../src/networks/resolved.ts";
 import { Policy } from "../../src/policy/index.ts";
 import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { type World, withTwin } from "../cnm/world.ts";
+import { type World, withFakeHost } from "../cnm/world.ts";
 import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
 
 /** A fake systemd-resolved that records its settings. Lookups succeed once it has been configured. */
 class FakeResolved implements Resolved {
-  runs = true;
+  isUp = true;
   failure: Error | undefined;
   readonly settings: string[] = [];
-  readonly isHere = () => this.runs;
+  readonly isRunning = () => this.isUp;
   readonly resolvectl = async (...args: readonly string[]) => {
     if (this.failure !== undefined) throw this.failure;
     if (args[0] !== "status") this.settings.push(args.join(" "));
@@ -35,7 +35,7 @@ function namesOn({ controller }: World, resolved: FakeResolved, lookUp = resolve
     clock.wakeAll();
     await nextTurn();
   };
-  return { names: new HostNames({ controller, jobs, clock, resolved, lookUp }), clock, jobs, nextRun };
+  return { names: new HostDns({ controller, jobs, clock, resolved, lookUp }), clock, jobs, nextRun };
 }
 
 async function exposeBridge({ controller }: World) {
@@ -45,7 +45,7 @@ async function exposeBridge({ controller }: World) {
 }
 
 test("keeps the domain registered with systemd-resolved while any network is exposed", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     const { names, clock, nextRun } = namesOn(world, resolved);
     names.keepRegistered();
@@ -80,9 +80,9 @@ test("keeps the domain registered with systemd-resolved while any network is exp
   }));
 
 test("suggests a dnsmasq config without systemd-resolved, and detects when resolved starts later", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const resolved = new FakeResolved();
-    resolved.runs = false;
+    resolved.isUp = false;
     const { names, nextRun } = namesOn(world, resolved);
     const network = await exposeBridge(world);
     assert.match(
@@ -91,13 +91,13 @@ test("suggests a dnsmasq config without systemd-resolved, and detects when resol
     );
     const levels = async () => (await names.findings()).map(({ Level }) => Level);
     assert.deepEqual(await levels(), ["problem"]);
-    resolved.runs = true;
+    resolved.isUp = true;
     await nextRun();
     assert.deepEqual(await levels(), ["ok"]);
   }));
 
 test("reports a systemd-resolved error as a warning, then as a failing job", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const resolved = new FakeResolved();
     resolved.failure = new Error("access denied");
     const { names, jobs, nextRun } = namesOn(world, resolved);
@@ -113,7 +113,7 @@ test("reports a systemd-resolved error as a warning, then as a failing job", () 
   }));
 
 test("weft doctor times out on an unresponsive nameserver and suggests the systemd-resolved stub", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { names, nextRun } = namesOn(world, new FakeResolved(), () => new Promise(() => {}));
     await exposeBridge(world);
     const findings = names.findings();
@@ -122,7 +122,7 @@ test("weft doctor times out on an unresponsive nameserver and suggests the syste
   }));
 
 test("exposing an overlay with an ingress policy gives a warning that includes the host's address", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       const { controller } = world;
       const { names } = namesOn(world, new FakeResolved());
@@ -149,10 +149,10 @@ test("exposing an overlay with an ingress policy gives a warning that includes t
   ));
 
 test("the registration job fails while another process holds the resolver's port", (t) =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { names, jobs, nextRun } = namesOn(world, new FakeResolved());
     const network = await exposeBridge(world);
-    t.mock.method(Object.getPrototypeOf(network), "keepExposed", () => Promise.reject(new Error("taken")));
+    t.mock.method(Object.getPrototypeOf(network), "ensureExposed", () => Promise.reject(new Error("taken")));
     names.keepRegistered();
     await nextRun();
     assert.match(String(jobs.failing()[0]?.error), /taken/);

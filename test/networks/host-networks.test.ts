@@ -18,8 +18,8 @@ const networksOf = ({ world, registry, manager, clock, events }: ContainerFixtur
       events.push(["network", Action, Name, Attributes?.sandbox ?? ""].join(" ").trimEnd()),
   });
 
-const create = (networks: HostNetworks, Name: string, facts: Partial<NetworkCreateInput> = {}) =>
-  networks.createNetwork(NetworkCreate.parse({ Name, ...facts }));
+const create = (networks: HostNetworks, Name: string, fields: Partial<NetworkCreateInput> = {}) =>
+  networks.createNetwork(NetworkCreate.parse({ Name, ...fields }));
 
 suite("HostNetworks", () => {
   containerTest("requires at least four ID digits to remove a network", async (fixture) => {

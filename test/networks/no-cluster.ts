@@ -1,16 +1,16 @@
 import type { HostNetworksInit } from "../../src/networks/index.ts";
 
-const refuse = async () => {
+const reject = async () => {
   throw new Error("this host is in no cluster");
 };
 
 /** A stub of the cluster network API for a standalone host. */
 export const noCluster: HostNetworksInit["cluster"] = {
   isJoined: false,
-  create: refuse,
-  remove: refuse,
-  catchUp: refuse,
-  endpoints: refuse,
+  create: reject,
+  remove: reject,
+  catchUp: reject,
+  endpoints: reject,
   record: () => undefined,
   absent: () => [],
 };

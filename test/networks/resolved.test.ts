@@ -4,19 +4,19 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { test } from "node:test";
-import { hasOwnSocket, registerDomain } from "../../src/networks/resolved.ts";
+import { hasLocalSocket, registerDomain } from "../../src/networks/resolved.ts";
 
-test("hasOwnSocket() is not fooled by a plain file or a forged /proc/net/unix line", async (t) => {
-  const folder = mkdtempSync(`${tmpdir()}/weft-resolved-`);
-  t.after(() => rmSync(folder, { recursive: true }));
-  for (const name of [`${folder}/real`, `\0x ${folder}/forged\n`]) {
+test("hasLocalSocket() is not fooled by a plain file or a forged /proc/net/unix line", async (t) => {
+  const dir = mkdtempSync(`${tmpdir()}/weft-resolved-`);
+  t.after(() => rmSync(dir, { recursive: true }));
+  for (const name of [`${dir}/real`, `\0x ${dir}/forged\n`]) {
     const server = createServer().listen(name);
     t.after(() => server.close());
     await once(server, "listening");
   }
-  writeFileSync(`${folder}/foreign`, "");
+  writeFileSync(`${dir}/foreign`, "");
   assert.deepEqual(
-    ["real", "forged", "foreign"].filter((name) => hasOwnSocket(`${folder}/${name}`)),
+    ["real", "forged", "foreign"].filter((name) => hasLocalSocket(`${dir}/${name}`)),
     ["real"],
   );
 });
@@ -32,7 +32,7 @@ test("re-registers with systemd-resolved if the DNS server or domain setting is 
       calls.push(verb);
       return status;
     };
-    await registerDomain({ isHere: () => true, resolvectl });
+    await registerDomain({ isRunning: () => true, resolvectl });
     assert.equal(calls.at(-1), lastCall, status);
   }
 });

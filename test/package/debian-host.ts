@@ -22,9 +22,9 @@ export async function withDebianHost(
 ): Promise<void> {
   await withNetns(["host"], async ({ host: netns }) => {
     netns.exec("ip", "link", "set", "lo", "up");
-    const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-debian-")));
+    const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-debian-")));
     const env = { PATH: "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", HOME: "/root" };
-    const session = new ConsoleSession(netns, { cwd: folder, env, prepare: fileSystem(packages) });
+    const session = new ConsoleSession(netns, { cwd: dir, env, prepare: fileSystem(packages) });
     const run = async (command: string) => {
       const { status, printed } = await session.type(command);
       assert.equal(status, 0, `${command}: ${printed}`);
@@ -35,7 +35,7 @@ export async function withDebianHost(
     } finally {
       await session.type("weft down --purge -f > /dev/null 2>&1");
       await session.close();
-      rmSync(folder, { recursive: true });
+      rmSync(dir, { recursive: true });
     }
   });
 }

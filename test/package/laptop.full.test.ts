@@ -6,7 +6,7 @@ import path from "node:path";
 import { test } from "node:test";
 import { until } from "../e2e/until.ts";
 import { busyboxImage } from "../peers/busybox-image.ts";
-import { type Laptop, type Running, withLaptop } from "./laptop.ts";
+import { type Laptop, type RunningCommand, withLaptop } from "./laptop.ts";
 
 /** Shell command that kills a host's sshd sessions to simulate a dropped connection. */
 const breakConnections = "kill -KILL $(cat /proc/$(cat /run/sshd.pid)/task/*/children)";
@@ -20,23 +20,23 @@ test("creates a cluster on fresh hosts and deploys a stack from a laptop", (t) =
   withLaptop(async (laptop) => {
     await laptop.run("weft context create prod --host ssh://root@a && weft context use prod");
     for (const step of [
-      refusalsLeaveTheHostAlone,
-      brokenConnectionsAreFinished,
-      hostsJoin,
-      versionsOnlyGoUp,
-      filesOfTheLaptopAreSent,
-      theManagerIsReinstalled,
-      streamsAndSignalsPass,
-      loginsHappenOnce,
+      failedChecksChangeNothing,
+      resumesInterruptedInstall,
+      joinsHosts,
+      neverDowngrades,
+      uploadsLocalFiles,
+      reinstallsManager,
+      forwardsStreamsAndSignals,
+      authenticatesOnce,
     ]) {
-      const began = performance.now();
+      const startedAt = performance.now();
       await step(laptop);
-      t.diagnostic(`${step.name}: ${Math.round((performance.now() - began) / 1000)} s`);
+      t.diagnostic(`${step.name}: ${Math.round((performance.now() - startedAt) / 1000)} s`);
     }
   }));
 
-async function refusalsLeaveTheHostAlone({ run, hosts: { a } }: Laptop): Promise<void> {
-  const refusal = async (command: string) => lastLine(await run(command, 1));
+async function failedChecksChangeNothing({ run, hosts: { a } }: Laptop): Promise<void> {
+  const errorOf = async (command: string) => lastLine(await run(command, 1));
   a.run("! command -v node && ! command -v runc");
   assert.equal(await run("weft ps", 1), "weft: a has no weft: install it with `weft node add root@a`\n");
   assert.match(
@@ -58,20 +58,20 @@ async function refusalsLeaveTheHostAlone({ run, hosts: { a } }: Laptop): Promise
   await run("test ! -s known_hosts && mv right_hosts known_hosts");
 
   assert.match(
-    await refusal("weft node add guest@a --init"),
+    await errorOf("weft node add guest@a --init"),
     /^weft: guest@a is not root, and cannot use sudo/,
   );
   assert.match(
-    await refusal("weft node add root@a --init"),
+    await errorOf("weft node add root@a --init"),
     /cannot copy itself to a: add --package weft_VERSION_/,
   );
   a.run("mount -o remount,size=200m /var/lib");
-  assert.match(await refusal(addFirst), /^weft: the disk of a is too full: \/usr has \S+ free, and/);
+  assert.match(await errorOf(addFirst), /^weft: the disk of a is too full: \/usr has \S+ free, and/);
   a.run("mount -o remount,size=2g /var/lib");
   assert.equal(a.run(listFiles), "");
 }
 
-async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop): Promise<void> {
+async function resumesInterruptedInstall({ run, start, hosts: { a } }: Laptop): Promise<void> {
   const broke =
     /^weft: the ssh connection to root@a broke.*: run the command again, and it finishes the work$/;
   const copying = start(addFirst);
@@ -110,7 +110,7 @@ async function brokenConnectionsAreFinished({ run, start, hosts: { a } }: Laptop
 /** Command line that runs the packaged build of weft on the laptop. */
 const packagedWeft = "root/usr/lib/weft/node/bin/node root/usr/bin/weft";
 
-async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
+async function joinsHosts({ run, hosts: { b, c } }: Laptop): Promise<void> {
   b.run("echo 'echo Welcome; echo to b >&2' > /home/admin/.bashrc && usermod --shell /bin/bash admin");
   assert.match(
     lastLine(await run(`${packagedWeft} node add admin@b`)),
@@ -149,18 +149,18 @@ async function hostsJoin({ run, hosts: { b, c } }: Laptop): Promise<void> {
   );
 }
 
-async function versionsOnlyGoUp({ run, hosts: { b } }: Laptop): Promise<void> {
+async function neverDowngrades({ run, hosts: { b } }: Laptop): Promise<void> {
   const version = b.run("weft --version").trim().split(" ").at(-1);
-  const pretend = (from: string | undefined, to: string) =>
+  const fakeVersion = (from: string | undefined, to: string) =>
     b.run(`cd /usr/lib/weft/dist/bundle && rm -f *.cache && sed -i 's/"${from}"/"${to}"/' program.cjs`);
   const daemon = () => b.run("systemctl show --property MainPID weft");
   const before = daemon();
   const add = `weft node add root@b --package weft-${version}-linux-*.tar.xz`;
   await run(`mv weft.tar.xz weft-${version}-linux-$(dpkg --print-architecture).tar.xz`);
-  pretend(version, "99.0.0");
+  fakeVersion(version, "99.0.0");
   assert.match(await run(add), /^b: keeping its weft 99\.0\.0$/m);
   assert.equal(daemon(), before);
-  pretend("99.0.0", "0.0.1");
+  fakeVersion("99.0.0", "0.0.1");
   assert.match(await run(add), /^b: installing weft \S+ in place of 0\.0\.1/m);
   assert.notEqual(daemon(), before);
   assert.equal(
@@ -183,10 +183,10 @@ configs:
   page: { file: ./index.html }
 `;
 
-async function filesOfTheLaptopAreSent({ run, folder }: Laptop): Promise<void> {
-  await busyboxImage(folder);
+async function uploadsLocalFiles({ run, dir }: Laptop): Promise<void> {
+  await busyboxImage(dir);
   await run("weft image import rootfs.tar box && weft -H ssh://root@b image import - box < rootfs.tar");
-  writeFileSync(path.join(folder, "compose.yaml"), composeFile);
+  writeFileSync(path.join(dir, "compose.yaml"), composeFile);
   await run("echo hello > index.html && weft stack deploy --resolve-image never -c compose.yaml shop");
   assert.equal(await run("busybox wget -qO- http://192.0.2.2:8080/"), "hello\n");
   await run(
@@ -200,7 +200,7 @@ async function filesOfTheLaptopAreSent({ run, folder }: Laptop): Promise<void> {
 }
 
 /** The CLI's connection to the manager must survive the daemon restart. */
-async function theManagerIsReinstalled({ run, hosts: { a } }: Laptop): Promise<void> {
+async function reinstallsManager({ run, hosts: { a } }: Laptop): Promise<void> {
   const daemon = () => a.run("systemctl show --property MainPID weft");
   const before = daemon();
   assert.match(
@@ -210,8 +210,8 @@ async function theManagerIsReinstalled({ run, hosts: { a } }: Laptop): Promise<v
   assert.notEqual(daemon(), before);
 }
 
-async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Promise<void> {
-  const shows = ({ printed }: Running, text: string) =>
+async function forwardsStreamsAndSignals({ run, start, hosts: { a } }: Laptop): Promise<void> {
+  const shows = ({ printed }: RunningCommand, text: string) =>
     until(`the output contains ${text}`, () => printed().includes(text), printed);
   await run("weft service exec -i shop_web cat < rootfs.tar | cmp - rootfs.tar");
   assert.equal(await run("echo hi | weft run --rm -i box sh -c 'cat; exit 3'", 3), "hi\n");
@@ -247,9 +247,9 @@ async function streamsAndSignalsPass({ run, start, hosts: { a } }: Laptop): Prom
 }
 
 /** Expects one password prompt, even though `weft status` sends several concurrent requests. */
-async function loginsHappenOnce({ start, hosts: { a } }: Laptop): Promise<void> {
+async function authenticatesOnce({ start, hosts: { a } }: Laptop): Promise<void> {
   a.run("echo admin:secret | chpasswd && rm /home/admin/.ssh/authorized_keys");
-  for (const [command, answer] of [
+  for (const [command, expected] of [
     ["weft -H ssh://admin@a?sudo status", /shop_web/],
     ["weft node add admin@a --init", /is node/],
   ] as const) {
@@ -257,7 +257,7 @@ async function loginsHappenOnce({ start, hosts: { a } }: Laptop): Promise<void> 
     await until("ssh prompts for a password", () => printed().includes("password:"), printed);
     child.stdin?.write("secret\n");
     await status;
-    assert.match(printed(), answer);
+    assert.match(printed(), expected);
     assert.equal(printed().match(/password:/g)?.length, 1);
   }
 }

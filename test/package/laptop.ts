@@ -20,7 +20,7 @@ import { bootSystemdHost, type SystemdHost } from "../peers/systemd-host.ts";
 import { makePackage } from "./make-package.ts";
 
 /** A shell command running on the laptop. */
-export interface Running {
+export interface RunningCommand {
   readonly child: ChildProcess;
   /** Combined stdout and stderr so far. */
   readonly printed: () => string;
@@ -36,9 +36,9 @@ export interface Laptop {
    * The working directory and HOME. Contains the Debian package (`weft_*.deb`), the package's files under
    * root/, and the `ssh_config` and `known_hosts` files that ssh uses.
    */
-  readonly folder: string;
+  readonly dir: string;
   readonly hosts: Readonly<Record<"a" | "b" | "c", SystemdHost>>;
-  start(command: string): Running;
+  start(command: string): RunningCommand;
   /** Runs a shell command, asserts that it exits with `status`, and returns its combined output. */
   run(command: string, status?: number): Promise<string>;
 }
@@ -53,21 +53,21 @@ export async function withLaptop(
   work: (laptop: Laptop) => Promise<void>,
   { isInstalled = false } = {},
 ): Promise<void> {
-  const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-laptop-")));
+  const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-laptop-")));
   const booted: SystemdHost[] = [];
   try {
-    const architecture = makePackage(folder);
-    renameSync(path.join(folder, architecture), path.join(folder, "root"));
-    const publicKey = setUpLaptop(folder);
+    const architecture = makePackage(dir);
+    renameSync(path.join(dir, architecture), path.join(dir, "root"));
+    const publicKey = setUpLaptop(dir);
     await withNetns(["laptop", ...names], async (netns) => {
       const boot = async (name: (typeof names)[number]) => {
         const address = `192.0.2.${names.indexOf(name) + 1}`;
         plugIn(netns.laptop, netns[name], address);
-        const packageRoot = isInstalled ? path.join(folder, "root") : undefined;
-        const host = await bootSystemdHost(netns[name], path.join(folder, name), publicKey, packageRoot);
+        const packageRoot = isInstalled ? path.join(dir, "root") : undefined;
+        const host = await bootSystemdHost(netns[name], path.join(dir, name), publicKey, packageRoot);
         booted.push(host);
         const append = (file: string, text: string) =>
-          writeFileSync(path.join(folder, file), text, { flag: "a" });
+          writeFileSync(path.join(dir, file), text, { flag: "a" });
         append("known_hosts", `${address} ${host.run("cat /etc/ssh/ssh_host_ed25519_key.pub")}`);
         append("ssh_config", `Host ${name}\n  HostName ${address}\n`);
         return host;
@@ -80,32 +80,29 @@ export async function withLaptop(
         netns.laptop.exec("ip", ...line.split(" "));
       try {
         const hosts = { a: await boot("a"), b: await boot("b"), c: await boot("c") };
-        await work({ folder, hosts, ...shellOf(netns.laptop, folder) });
+        await work({ dir, hosts, ...shellOf(netns.laptop, dir) });
       } finally {
         for (const host of booted) await host.close();
       }
     });
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
 /** Returns the user's public key. */
-function setUpLaptop(folder: string): string {
-  const inFolder = (file: string) => path.join(folder, file);
-  mkdirSync(inFolder("bin"));
-  symlinkSync(installClient(inFolder("client")), inFolder("bin/weft"));
-  symlinkSync(process.execPath, inFolder("bin/node"));
+function setUpLaptop(dir: string): string {
+  const inDir = (file: string) => path.join(dir, file);
+  mkdirSync(inDir("bin"));
+  symlinkSync(installClient(inDir("client")), inDir("bin/weft"));
+  symlinkSync(process.execPath, inDir("bin/node"));
   // ssh ignores HOME and looks up the home directory in /etc/passwd.
-  writeFileSync(inFolder("bin/ssh"), `#!/bin/sh\nexec ${findProgram("ssh")} -F ${folder}/ssh_config "$@"\n`, {
+  writeFileSync(inDir("bin/ssh"), `#!/bin/sh\nexec ${findProgram("ssh")} -F ${dir}/ssh_config "$@"\n`, {
     mode: 0o755,
   });
-  writeFileSync(
-    inFolder("ssh_config"),
-    `IdentityFile ${folder}/key\nUserKnownHostsFile ${folder}/known_hosts\n`,
-  );
-  execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", inFolder("key")]);
-  return readFileSync(inFolder("key.pub"), "utf8").trim();
+  writeFileSync(inDir("ssh_config"), `IdentityFile ${dir}/key\nUserKnownHostsFile ${dir}/known_hosts\n`);
+  execFileSync("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", inDir("key")]);
+  return readFileSync(inDir("key.pub"), "utf8").trim();
 }
 
 function plugIn(laptop: TestNetns, host: TestNetns, address: string): void {
@@ -119,12 +116,12 @@ function plugIn(laptop: TestNetns, host: TestNetns, address: string): void {
     host.exec("ip", ...line.split(" "));
 }
 
-function shellOf(netns: TestNetns, folder: string): Pick<Laptop, "start" | "run"> {
-  const env = { PATH: `${folder}/bin:/usr/bin:/bin`, HOME: folder };
-  const start = (command: string): Running => {
+function shellOf(netns: TestNetns, dir: string): Pick<Laptop, "start" | "run"> {
+  const env = { PATH: `${dir}/bin:/usr/bin:/bin`, HOME: dir };
+  const start = (command: string): RunningCommand => {
     // Detach so that ssh can't prompt on the test runner's terminal.
     const child = netns.start("sh", ["-c", `exec 2>&1; ${command}`], {
-      cwd: folder,
+      cwd: dir,
       env,
       stdio: "pipe",
       detached: true,
@@ -135,10 +132,10 @@ function shellOf(netns: TestNetns, folder: string): Pick<Laptop, "start" | "run"
     });
     return { child, printed: () => printed, status: once(child, "close").then(([status]) => status) };
   };
-  const run = async (command: string, wanted = 0) => {
+  const run = async (command: string, expected = 0) => {
     const { child, printed, status } = start(command);
     child.stdin?.end();
-    assert.equal(await status, wanted, `${command}: ${printed()}`);
+    assert.equal(await status, expected, `${command}: ${printed()}`);
     return printed();
   };
   return { start, run };

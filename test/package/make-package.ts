@@ -1,17 +1,17 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { networkInterfaces } from "node:os";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 
 /**
- * Builds the Debian package for this machine in `folder`. Returns the architecture, which is also the name of
+ * Builds the Debian package for this machine in `dir`. Returns the architecture, which is also the name of
  * the subdirectory that holds the package's files.
  */
-export function makePackage(folder: string): string {
+export function makePackage(dir: string): string {
   const architecture = execFileSync("dpkg", ["--print-architecture"], { encoding: "utf8" }).trim();
   const node = canFetchNode() ? [] : ["--node", process.execPath];
-  const options = ["--fast", "--output", folder, ...node, architecture];
+  const options = ["--fast", "--output", dir, ...node, architecture];
   execFileSync(process.execPath, ["scripts/package.mjs", ...options], {
-    cwd: repositoryFolder(),
+    cwd: repositoryDir(),
     stdio: "pipe",
   });
   return architecture;

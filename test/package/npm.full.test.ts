@@ -12,7 +12,7 @@ import {
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 
 const program = `
 import { Controller, type PublishedPort } from "weft";
@@ -24,13 +24,13 @@ version.catch(() => console.log([Controller, WeftClient].map((one) => typeof one
 `;
 
 /** Unpacks the npm package into a new project and links its dependencies, mimicking npm install. */
-function install(folder: string): void {
-  const repository = repositoryFolder();
-  const options = ["--ignore-scripts", "--silent", "--pack-destination", folder];
+function install(dir: string): void {
+  const repository = repositoryDir();
+  const options = ["--ignore-scripts", "--silent", "--pack-destination", dir];
   const archive = execFileSync("npm", ["pack", ...options], { cwd: repository, encoding: "utf8" }).trim();
-  const modules = path.join(folder, "node_modules");
+  const modules = path.join(dir, "node_modules");
   mkdirSync(path.join(modules, "weft"), { recursive: true });
-  execFileSync("tar", ["-xf", path.join(folder, archive), "--strip=1", "-C", path.join(modules, "weft")]);
+  execFileSync("tar", ["-xf", path.join(dir, archive), "--strip=1", "-C", path.join(modules, "weft")]);
   const { dependencies, optionalDependencies } = JSON.parse(
     readFileSync(path.join(modules, "weft/package.json"), "utf8"),
   );
@@ -40,11 +40,11 @@ function install(folder: string): void {
 }
 
 test("the npm package ships the library, type declarations and CLI", () => {
-  const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
+  const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
   try {
-    install(folder);
-    writeFileSync(path.join(folder, "package.json"), '{ "type": "module" }');
-    writeFileSync(path.join(folder, "program.ts"), program);
+    install(dir);
+    writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
+    writeFileSync(path.join(dir, "program.ts"), program);
     const compile = [
       "--module",
       "nodenext",
@@ -56,11 +56,11 @@ test("the npm package ships the library, type declarations and CLI", () => {
       "program.ts",
     ];
     const run = (file: string, ...args: readonly string[]) =>
-      execFileSync(process.execPath, [file, ...args], { cwd: folder, encoding: "utf8" });
-    run(path.join(repositoryFolder(), "node_modules/typescript/bin/tsc"), ...compile);
+      execFileSync(process.execPath, [file, ...args], { cwd: dir, encoding: "utf8" });
+    run(path.join(repositoryDir(), "node_modules/typescript/bin/tsc"), ...compile);
     assert.equal(run("program.js"), "[ 'function', 'function' ] []\n");
     assert.match(run("node_modules/weft/dist/bundle/main.cjs", "--version"), /^weft version \d/);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });

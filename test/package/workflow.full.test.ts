@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import path from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
-import { condaFolder } from "../peers/conda.ts";
+import { repositoryDir } from "../fixture-file.ts";
+import { condaDir } from "../peers/conda.ts";
 
 test("the GitHub Actions workflow passes actionlint", () => {
-  const actionlint = path.join(condaFolder("actionlint"), "bin/actionlint");
+  const actionlint = path.join(condaDir("actionlint"), "bin/actionlint");
   const { status, stdout, stderr } = spawnSync(actionlint, [".github/workflows/ci.yml"], {
-    cwd: repositoryFolder(),
+    cwd: repositoryDir(),
     encoding: "utf8",
   });
   assert.equal(status, 0, stdout + stderr);

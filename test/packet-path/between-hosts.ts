@@ -8,18 +8,18 @@ import { createLab, Lab, type LabNode } from "../../src/lab/index.ts";
 import { weftProgram } from "../cli/weft-program.ts";
 import { until } from "../e2e/until.ts";
 import { runProgram } from "../peers/programs.ts";
-import { type Place, placeAt } from "../place.ts";
+import { type NamedNetns, namedNetns } from "../place.ts";
 import { bindUdp, closed } from "../ports/netns-sockets.ts";
 import { hopTable } from "./hop-table.ts";
-import { listed } from "./rule-set.ts";
+import { listing } from "./rule-set.ts";
 import { serverPort } from "./stage.ts";
 import { Tracer } from "./tracer.ts";
 import { followDatagram, namedPorts, stopAll } from "./way.ts";
 
 /** A lab node with one sandbox on the overlay network. */
 interface LabHost {
-  readonly host: Place;
-  readonly sandbox: Place;
+  readonly host: NamedNetns;
+  readonly sandbox: NamedNetns;
   readonly address: string;
   readonly macAddress: string;
   /** The host side of the sandbox's veth pair. */
@@ -32,9 +32,9 @@ interface LabHost {
  */
 export async function betweenHosts(): Promise<ReadonlyMap<string, string>> {
   const parent = mkdtempSync(join(realpathSync(tmpdir()), "weft-path-"));
-  const folder = join(parent, "lab");
-  await createLab({ folder, count: 2, program: weftProgram, managers: 1 });
-  const lab = new Lab(folder);
+  const dir = join(parent, "lab");
+  await createLab({ dir, count: 2, program: weftProgram, managers: 1 });
+  const lab = new Lab(dir);
   try {
     return await partsOf(lab.nodes);
   } finally {
@@ -50,17 +50,17 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
   const client = await addSandbox(node2, "client");
   const [bridge, tunnel] = [`br-${network.slice(0, 12)}`, `vx-${network.slice(0, 12)}`];
   const paths = [
-    await typed(client.host, ["ip", "neigh", "show", "dev", bridge], web.address, 1),
-    await typed(client.host, ["bridge", "fdb", "show", "dev", tunnel], web.macAddress, 2),
+    await transcript(client.host, ["ip", "neigh", "show", "dev", bridge], web.address, 1),
+    await transcript(client.host, ["bridge", "fdb", "show", "dev", tunnel], web.macAddress, 2),
   ];
   // The datagram is sent only once, so wait for the return path too.
-  await typed(web.host, ["ip", "neigh", "show", "dev", bridge], client.address, 1);
-  await typed(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
+  await transcript(web.host, ["ip", "neigh", "show", "dev", bridge], client.address, 1);
+  await transcript(web.host, ["bridge", "fdb", "show", "dev", tunnel], client.macAddress, 2);
   const parts = {
     "sender's paths": `\`\`\`\n${paths.join("\n")}\n\`\`\``,
     "way between hosts": await trace(client, web),
-    "overlay rules": await listed(web.host.path, "inet", "weft-overlay"),
-    "overlay marks": await listed(web.host.path, "bridge", "weft-overlay"),
+    "overlay rules": await listing(web.host.path, "inet", "weft-overlay"),
+    "overlay marks": await listing(web.host.path, "bridge", "weft-overlay"),
   };
   const stable = (text: string) =>
     text
@@ -75,7 +75,12 @@ async function partsOf([node1, node2]: readonly LabNode[]): Promise<ReadonlyMap<
  * Polls a command on a host until `count` output lines contain `part`, because nodes learn about remote
  * endpoints asynchronously. Returns a shell transcript of the command and those lines.
  */
-async function typed(host: Place, command: readonly [string, ...string[]], part: string, count: number) {
+async function transcript(
+  host: NamedNetns,
+  command: readonly [string, ...string[]],
+  part: string,
+  count: number,
+) {
   const [program, ...args] = command;
   let lines: readonly string[] = [];
   await until(`${host.name} prints ${count} lines containing ${part}`, async () => {
@@ -102,8 +107,8 @@ async function addSandbox(node: LabNode, name: string): Promise<LabHost> {
   const { EndpointID = "", IPAddress = "", MacAddress = "" } = Networks.app ?? {};
   const files = `/proc/${node.process?.pid}`;
   return {
-    host: placeAt(node.name, `${files}/ns/net`),
-    sandbox: placeAt(name, `${files}/root${SandboxKey}`),
+    host: namedNetns(node.name, `${files}/ns/net`),
+    sandbox: namedNetns(name, `${files}/root${SandboxKey}`),
     address: IPAddress,
     macAddress: MacAddress,
     link: hostLinkName(EndpointID as Id), // the daemon returns a valid ID
@@ -125,8 +130,8 @@ async function trace(from: LabHost, to: LabHost): Promise<string> {
       );
     const datagram = { to: [to.address, serverPort], ends: "answered" } as const;
     const journey = await followDatagram(from.sandbox, datagram, tracers);
-    const there = journey.slice(0, journey.findIndex(({ place }) => place === to.sandbox.name) + 1);
-    return hopTable(there, { links: new Map(), ports: namedPorts }, { brief: true });
+    const forward = journey.slice(0, journey.findIndex(({ place }) => place === to.sandbox.name) + 1);
+    return hopTable(forward, { links: new Map(), ports: namedPorts }, { brief: true });
   } finally {
     await stopAll(tracers);
     await closed(server);

@@ -1,4 +1,4 @@
-import { isSent, isTracers, type Passage, sameAddresses, vxlanPort } from "./journey.ts";
+import { isSent, isTracerChain, sameAddresses, type Traversal, vxlanPort } from "./journey.ts";
 import { isDropped, type PacketHeaders } from "./trace-lines.ts";
 import type { HookVisit } from "./tracer.ts";
 
@@ -17,20 +17,20 @@ interface Hop {
   readonly hook: string;
   readonly chain: string;
   /** The rule or action applied at this hop, as Markdown. */
-  readonly decides: string;
+  readonly action: string;
   /** The packet headers, if the packet first appears or is rewritten at this hop. */
   readonly packet?: PacketHeaders;
 }
 
 /** Renders a packet's path as a Markdown table. `brief` omits chains in which no rule matched. */
 export function hopTable(
-  journey: readonly Passage[],
+  journey: readonly Traversal[],
   names: StableNames,
   { brief = false }: { readonly brief?: boolean } = {},
 ): string {
   const lines = journey.flatMap((passage) => {
     const all = hopsOf(passage);
-    const hops = brief ? all.filter(({ decides }) => !decides.startsWith("no rule")) : all;
+    const hops = brief ? all.filter(({ action }) => !action.startsWith("no rule")) : all;
     return hops.map((hop, index) => lineOf(hop, names, index === 0));
   });
   return [
@@ -40,13 +40,13 @@ export function hopTable(
   ].join("\n");
 }
 
-function lineOf({ place, link, hook, chain, decides, packet }: Hop, names: StableNames, first: boolean) {
+function lineOf({ place, link, hook, chain, action, packet }: Hop, names: StableNames, first: boolean) {
   const cells = [
     first ? `**${place}**` : "",
     link.replace(/\S+/g, (word) => names.links.get(word) ?? word),
     hook,
     chain,
-    decides,
+    action,
     packet === undefined ? "" : formatPacket(packet, names.ports),
   ];
   return `| ${cells.join(" | ")} |`;
@@ -60,7 +60,7 @@ function formatPacket(packet: PacketHeaders, ports: ReadonlySet<number>): string
   return `${end(packet.source, packet.sourcePort)} → ${end(packet.destination, packet.destinationPort)}`;
 }
 
-function hopsOf(passage: Passage): readonly Hop[] {
+function hopsOf(passage: Traversal): readonly Hop[] {
   const { place, visits } = passage;
   const hops: Hop[] = [];
   visits.forEach((visit, index) => {
@@ -68,20 +68,20 @@ function hopsOf(passage: Passage): readonly Hop[] {
     const after = visits[index + 1];
     const rewritten = after === undefined || sameAddresses(visit.packet, after.packet) ? undefined : after;
     if (hop !== undefined) {
-      const own = hops.length === 0 || hasWritten(visit) ? visit.packet : undefined;
+      const own = hops.length === 0 || rewrotePort(visit) ? visit.packet : undefined;
       const packet = (isNat(visit) ? rewritten?.packet : undefined) ?? own;
       hops.push(packet === undefined ? hop : { ...hop, packet });
     }
-    if (rewritten !== undefined && !isNat(visit) && !hasWritten(rewritten))
-      hops.push(translatedBack(place, rewritten));
+    if (rewritten !== undefined && !isNat(visit) && !rewrotePort(rewritten))
+      hops.push(reverseNatHop(place, rewritten));
   });
   return hops;
 }
 
 /** NAT chains see only the first packet of a connection. Conntrack translates the rest. */
-function translatedBack(place: string, visit: HookVisit): Hop {
-  const decides = "connection tracking translates the answer back";
-  return { place, link: linkOf(visit), hook: visit.hook, chain: "", decides, packet: visit.packet };
+function reverseNatHop(place: string, visit: HookVisit): Hop {
+  const action = "connection tracking translates the answer back";
+  return { place, link: linkOf(visit), hook: visit.hook, chain: "", action, packet: visit.packet };
 }
 
 function isNat(visit: HookVisit): boolean {
@@ -89,7 +89,7 @@ function isNat(visit: HookVisit): boolean {
 }
 
 /** Whether a rule rewrote the packet's port. If so, the trace shows the packet after the rewrite. */
-function hasWritten({ matched }: HookVisit): boolean {
+function rewrotePort({ matched }: HookVisit): boolean {
   return matched.some(({ rule }) => / th [ds]port set /.test(rule));
 }
 
@@ -97,19 +97,19 @@ function hasWritten({ matched }: HookVisit): boolean {
 function hopOf(place: string, visit: HookVisit, sent: boolean): Hop | undefined {
   const { iif, oif } = visit.packet;
   const { family, hook } = visit;
-  if (!isTracers(visit)) return { place, link: linkOf(visit), hook, ...decision(visit) };
+  if (!isTracerChain(visit)) return { place, link: linkOf(visit), hook, ...decision(visit) };
   const who = visit.packet.destinationPort === vxlanPort ? "the tunnel" : "a program";
-  if (sent) return { place, link: oif, hook, chain: "", decides: `${who} sends` };
+  if (sent) return { place, link: oif, hook, chain: "", action: `${who} sends` };
   if (family === "bridge")
     return {
       place,
       link: `${iif} → ${oif}`,
       hook: "bridge forward",
       chain: "",
-      decides: "the bridge passes it on",
+      action: "the bridge passes it on",
     };
   if (hook !== "input") return undefined;
-  return { place, link: iif, hook, chain: "", decides: `${who} receives`, packet: visit.packet };
+  return { place, link: iif, hook, chain: "", action: `${who} receives`, packet: visit.packet };
 }
 
 function linkOf({ hook, packet: { iif, oif } }: HookVisit): string {
@@ -118,14 +118,14 @@ function linkOf({ hook, packet: { iif, oif } }: HookVisit): string {
 }
 
 /** Describes the rules that the packet matched, omitting jumps and gotos. */
-function decision(visit: HookVisit): Pick<Hop, "chain" | "decides"> {
+function decision(visit: HookVisit): Pick<Hop, "chain" | "action"> {
   const { family, table, chain, matched, policy } = visit;
-  const telling = matched.filter(({ verdict }) => !/^(jump|goto) /.test(verdict));
-  const chains = [...new Set([chain, ...telling.map((one) => one.chain)])].join(" → ");
+  const relevant = matched.filter(({ verdict }) => !/^(jump|goto) /.test(verdict));
+  const chains = [...new Set([chain, ...relevant.map((one) => one.chain)])].join(" → ");
   const own = table === "weft" && family !== "bridge" ? chains : `${chains} (table ${family} ${table})`;
-  const rules = telling.map(({ rule }) => `\`${withoutCounts(rule).replaceAll("|", "\\|")}\``);
+  const rules = relevant.map(({ rule }) => `\`${withoutCounts(rule).replaceAll("|", "\\|")}\``);
   if (policy !== undefined) rules.push(`${rules.length > 0 ? "no other" : "no"} rule, policy ${policy}`);
-  return { chain: own, decides: `${rules.join("<br>")}${isDropped(visit) ? ": **dropped**" : ""}` };
+  return { chain: own, action: `${rules.join("<br>")}${isDropped(visit) ? ": **dropped**" : ""}` };
 }
 
 /** Strips counter values, which reflect earlier traffic. */

@@ -24,7 +24,7 @@ const receives = (addresses: string, port?: number) =>
   ["prerouting", "input"].map((hook) => visit(hook, addresses, port));
 
 /** Orders the visits and summarizes each step as "NAME sends" or "NAME receives". */
-function told(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly string[] {
+function order(seen: Readonly<Record<string, readonly HookVisit[]>>): readonly string[] {
   const journey = journeyOf("client", new Map(Object.entries(seen)));
   return journey.map(
     ({ place, visits }) => `${place} ${visits[0]?.hook === "output" ? "sends" : "receives"}`,
@@ -43,7 +43,7 @@ suite("ordering traces from multiple namespaces", () => {
       ],
       server: [...receives("inner > server"), ...sends("server > inner")],
     };
-    assert.deepEqual(told(seen), [
+    assert.deepEqual(order(seen), [
       "client sends",
       "proxy receives",
       "proxy sends",
@@ -66,7 +66,7 @@ suite("ordering traces from multiple namespaces", () => {
       host: [...sends("host > server"), ...receives("server > host")],
       server: [...receives("host > server"), ...sends("server > host")],
     };
-    assert.deepEqual(told(seen), [
+    assert.deepEqual(order(seen), [
       "client sends",
       "client receives",
       "host sends",
@@ -87,7 +87,7 @@ suite("ordering traces from multiple namespaces", () => {
       client: sends("client > web"),
       web: receives("client > web"),
     };
-    assert.deepEqual(told(seen), [
+    assert.deepEqual(order(seen), [
       "client sends",
       "host1 receives",
       "host1 sends",
@@ -99,9 +99,9 @@ suite("ordering traces from multiple namespaces", () => {
 
   test("throws if a packet has no sender or its trace is incomplete", () => {
     assert.throws(
-      () => told({ client: sends("client > web"), host: receives("x > web") }),
+      () => order({ client: sends("client > web"), host: receives("x > web") }),
       /nothing leads to/,
     );
-    assert.throws(() => told({ client: [visit("output", "client > web")] }), /a packet is lost/);
+    assert.throws(() => order({ client: [visit("output", "client > web")] }), /a packet is lost/);
   });
 });

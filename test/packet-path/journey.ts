@@ -5,7 +5,7 @@ import { type HookVisit, tracerTable } from "./tracer.ts";
 export const vxlanPort = 4789;
 
 /** One pass of a packet through a namespace, from ingress or send to egress, delivery or drop. */
-export interface Passage {
+export interface Traversal {
   readonly place: string;
   readonly visits: readonly HookVisit[];
 }
@@ -14,38 +14,41 @@ export interface Passage {
  * Merges traces from multiple namespaces into causal order. All traffic results from a single packet sent by
  * `from`, so each step must follow from the previous one. Throws if one doesn't.
  */
-export function journeyOf(from: string, seen: ReadonlyMap<string, readonly HookVisit[]>): readonly Passage[] {
-  const waiting = new Map([...seen].map(([place, visits]) => [place, passagesOf(place, visits)]));
-  const journey: Passage[] = [];
+export function journeyOf(
+  from: string,
+  seen: ReadonlyMap<string, readonly HookVisit[]>,
+): readonly Traversal[] {
+  const waiting = new Map([...seen].map(([place, visits]) => [place, traversalsOf(place, visits)]));
+  const journey: Traversal[] = [];
   for (;;) {
-    const heads = [...waiting.values()].flatMap((passages) => passages.slice(0, 1));
+    const heads = [...waiting.values()].flatMap((traversals) => traversals.slice(0, 1));
     if (heads.length === 0) return journey;
-    const next = journey.length === 0 ? heads.find(({ place }) => place === from) : following(journey, heads);
-    if (next === undefined) throw new Error(`nothing leads to ${heads.map(tell).join(" or ")}`);
+    const next = journey.length === 0 ? heads.find(({ place }) => place === from) : nextStep(journey, heads);
+    if (next === undefined) throw new Error(`nothing leads to ${heads.map(describe).join(" or ")}`);
     waiting.get(next.place)?.shift();
     journey.push(next);
   }
 }
 
 /** Picks the next step: the same packet at its next hop, or a packet that its receiver then sends. */
-function following(journey: readonly Passage[], heads: readonly Passage[]): Passage | undefined {
+function nextStep(journey: readonly Traversal[], heads: readonly Traversal[]): Traversal | undefined {
   const last = journey.at(-1);
   const end = last?.visits.at(-1);
   const here = heads.filter(({ place }) => place === last?.place);
   if (end !== undefined && end.hook !== "input")
     return (
-      here.find((one) => isSent(one) && isTunnelled(one)) ?? // encapsulated by the host
+      here.find((one) => isSent(one) && isTunneled(one)) ?? // encapsulated by the host
       heads.find((one) => !isSent(one) && sameAddresses(one.visits[0]?.packet, end.packet))
     );
-  if (last !== undefined && isTunnelled(last)) return here.find((one) => !isSent(one)); // the inner packet
+  if (last !== undefined && isTunneled(last)) return here.find((one) => !isSent(one)); // the inner packet
   const sent = heads.filter(isSent);
   // Upstream requests precede the response that needs them. Responses come in reverse request order.
-  const question = sent.find((one) => answered(journey, one) === undefined);
-  return question ?? sent.sort((a, b) => (answered(journey, b) ?? 0) - (answered(journey, a) ?? 0))[0];
+  const request = sent.find((one) => requestIndex(journey, one) === undefined);
+  return request ?? sent.sort((a, b) => (requestIndex(journey, b) ?? 0) - (requestIndex(journey, a) ?? 0))[0];
 }
 
 /** Returns the index of the request that this packet responds to, or undefined if there is none. */
-function answered(journey: readonly Passage[], { place, visits }: Passage): number | undefined {
+function requestIndex(journey: readonly Traversal[], { place, visits }: Traversal): number | undefined {
   const packet = visits[0]?.packet;
   const index = journey.findLastIndex((one) => {
     const received = one.visits.at(-1);
@@ -62,17 +65,17 @@ function answered(journey: readonly Passage[], { place, visits }: Passage): numb
 }
 
 /** Whether the packet originates in this namespace. */
-export function isSent({ visits }: Passage): boolean {
+export function isSent({ visits }: Traversal): boolean {
   return visits[0]?.hook === "output";
 }
 
 /** Whether this is an outer VXLAN packet. */
-function isTunnelled({ visits }: Passage): boolean {
+function isTunneled({ visits }: Traversal): boolean {
   return visits[0]?.packet.destinationPort === vxlanPort;
 }
 
 /** Whether the visited chain belongs to the tracer. */
-export function isTracers({ table }: HookVisit): boolean {
+export function isTracerChain({ table }: HookVisit): boolean {
   return table === tracerTable;
 }
 
@@ -86,24 +89,24 @@ export function sameAddresses(a: PacketHeaders | undefined, b: PacketHeaders): b
   );
 }
 
-function passagesOf(place: string, visits: readonly HookVisit[]): Passage[] {
-  const passages: Passage[] = [];
+function traversalsOf(place: string, visits: readonly HookVisit[]): Traversal[] {
+  const traversals: Traversal[] = [];
   let open: HookVisit[] = [];
   for (const visit of visits) {
     const { family, hook } = visit;
-    const bridged = isTracers(visit) && family === "bridge";
+    const bridged = isTracerChain(visit) && family === "bridge";
     const alone = bridged && open.length === 0;
     open.push(visit);
-    const last = isTracers(visit) && !bridged && (hook === "input" || hook === "postrouting");
+    const last = isTracerChain(visit) && !bridged && (hook === "input" || hook === "postrouting");
     if (!alone && !last && !isDropped(visit)) continue;
-    passages.push({ place, visits: open });
+    traversals.push({ place, visits: open });
     open = [];
   }
-  if (open.length > 0) throw new Error(`a packet is lost: ${tell({ place, visits: open })}`);
-  return passages;
+  if (open.length > 0) throw new Error(`a packet is lost: ${describe({ place, visits: open })}`);
+  return traversals;
 }
 
-function tell({ place, visits }: Passage): string {
+function describe({ place, visits }: Traversal): string {
   const [first] = visits;
   return `${place}: ${first?.table} ${first?.chain} ${JSON.stringify(first?.packet)}`;
 }

@@ -5,17 +5,17 @@ import { TestNode } from "../cluster/test-cluster.ts";
 import { until } from "../e2e/until.ts";
 import type { TestLab } from "../lab/test-lab.ts";
 import { runProgram } from "../peers/programs.ts";
-import { type Place, placeAt } from "../place.ts";
+import { type NamedNetns, namedNetns } from "../place.ts";
 import { makeBusyboxRoot } from "../runtime/busybox-root.ts";
 
 /** The network namespaces shown in docs/internals/routing-mesh.md. */
 export interface MeshLab {
-  readonly outside: Place;
-  readonly node1: Place & { readonly address: string };
-  readonly node2: Place;
-  readonly client: Place;
+  readonly outside: NamedNetns;
+  readonly node1: NamedNetns & { readonly address: string };
+  readonly node2: NamedNetns;
+  readonly client: NamedNetns;
   /** The task in slot 0, which gets the first connection. */
-  readonly task: Place & { readonly address: string; readonly mac: string };
+  readonly task: NamedNetns & { readonly address: string; readonly mac: string };
   readonly vip: string;
   /** Replaces addresses and IDs that vary between runs with fixed values. */
   readonly stable: (text: string) => string;
@@ -33,7 +33,7 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   await lab.ok("up", "--nodes", "2");
   const [one, two] = lab.nodes.map((node) => new TestNode(lab, node));
   assert.ok(one !== undefined && two !== undefined);
-  makeBusyboxRoot(join(lab.folder, "nodes", two.name));
+  makeBusyboxRoot(join(lab.dir, "nodes", two.name));
   for (const command of meshCommands) await one.ok(...command.split(" "));
 
   const running = async () => (await one.client.tasks("web")).filter(({ State }) => State === "running");
@@ -42,10 +42,10 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   const [first, second] = tasks.sort((a, b) => (a.address("ipv4") < b.address("ipv4") ? -1 : 1)); // in slot order
   assert.ok(first !== undefined && second !== undefined);
   const client = await one.container("client");
-  await printed(one.netns, "nft list ruleset", /8080 : goto one-of-2\b/);
-  const [, vip = ""] = await printed(client.netns, "nft list ruleset", /([\d.]+) : goto one-of-2\b/);
-  await printed(first.netns, "nft list tables", /netdev weft-mesh/);
-  await printed(first.netns, "ss --listening --tcp --numeric", /:80 /);
+  await waitForOutput(one.netns, "nft list ruleset", /8080 : goto one-of-2\b/);
+  const [, vip = ""] = await waitForOutput(client.netns, "nft list ruleset", /([\d.]+) : goto one-of-2\b/);
+  await waitForOutput(first.netns, "nft list tables", /netdev weft-mesh/);
+  await waitForOutput(first.netns, "ss --listening --tcp --numeric", /:80 /);
 
   const address = first.address("ipv4");
   const shown = new Map([
@@ -56,11 +56,11 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
   ]);
   const macOf = (ipv4: string) => macFromIpv4(parseIpv4(ipv4));
   return {
-    outside: placeAt("outside", join(lab.folder, "run/netns/switch")),
-    node1: { ...placeAt(one.name, one.netns), address: one.ipv4 },
-    node2: placeAt(two.name, two.netns),
-    client: placeAt("client", client.netns),
-    task: { ...placeAt("task", first.netns), address, mac: macOf(address) },
+    outside: namedNetns("outside", join(lab.dir, "run/netns/switch")),
+    node1: { ...namedNetns(one.name, one.netns), address: one.ipv4 },
+    node2: namedNetns(two.name, two.netns),
+    client: namedNetns("client", client.netns),
+    task: { ...namedNetns("task", first.netns), address, mac: macOf(address) },
     vip,
     stable: (text) =>
       text
@@ -74,7 +74,11 @@ export async function startMeshLab(lab: TestLab): Promise<MeshLab> {
 }
 
 /** Runs a command in a namespace until its output matches, and returns the match. */
-export async function printed(netns: string, command: string, pattern: RegExp): Promise<readonly string[]> {
+export async function waitForOutput(
+  netns: string,
+  command: string,
+  pattern: RegExp,
+): Promise<readonly string[]> {
   const [program = "", ...args] = command.split(" ");
   let output = "";
   const matches = async () => {

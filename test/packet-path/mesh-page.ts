@@ -1,12 +1,12 @@
 import { nodeMac } from "../../src/core/index.ts";
 import { outsideAddresses } from "../cluster/test-cluster.ts";
-import { converse } from "../e2e/services/conversation.ts";
+import { withFlow } from "../e2e/services/conversation.ts";
 import { TestLab } from "../lab/test-lab.ts";
 import { runProgram } from "../peers/programs.ts";
-import type { Place } from "../place.ts";
-import { type MeshLab, meshCommands, printed, startMeshLab } from "./mesh-lab.ts";
-import { listed } from "./rule-set.ts";
-import { filledTemplate } from "./template.ts";
+import type { NamedNetns } from "../place.ts";
+import { type MeshLab, meshCommands, startMeshLab, waitForOutput } from "./mesh-lab.ts";
+import { listing } from "./rule-set.ts";
+import { renderTemplate } from "./template.ts";
 
 const clientPort = 20_000;
 
@@ -21,7 +21,7 @@ export async function routingMeshPage(): Promise<string> {
     const parts = new Map(live.map(([name, text]) => [name, mesh.stable(text)]));
     const commands = meshCommands.map((command) => `weft lab exec node1 weft ${command}`);
     parts.set("commands", block("weft lab up --nodes 2", ...commands));
-    return filledTemplate("mesh-template.md", parts);
+    return renderTemplate("mesh-template.md", parts);
   } finally {
     await lab.remove();
   }
@@ -36,21 +36,21 @@ async function fromOutside({ outside, node1, node2, task }: MeshLab): Promise<Pa
     "way back": block(await line(node2, "bridge fdb", `${nodeMac(1)}.*dst`)),
   };
   const call = { address: node1.address, port: 8080, from: [outsideAddresses.ipv4, clientPort] } as const;
-  return converse(outside, call, async (ask) => {
+  return withFlow(outside, call, async (ask) => {
     await ask();
     return {
       ...paths,
       "entry's rules": await serviceRules(node1, "prerouting"),
       "entry's flow": await flow(node1),
-      "task's rules": await listed(task.path, "inet", "weft-mesh"),
+      "task's rules": await listing(task.path, "inet", "weft-mesh"),
       "task's flow": await flow(task),
-      "task's egress": await listed(task.path, "netdev", "weft-mesh"),
+      "task's egress": await listing(task.path, "netdev", "weft-mesh"),
     };
   });
 }
 
 function throughVip({ client, vip }: MeshLab): Promise<Parts> {
-  return converse(client, { address: vip, from: ["0.0.0.0", clientPort] }, async (ask) => {
+  return withFlow(client, { address: vip, from: ["0.0.0.0", clientPort] }, async (ask) => {
     await ask();
     return { "client's rules": await serviceRules(client, "output"), "client's flow": await flow(client) };
   });
@@ -61,15 +61,15 @@ function block(...lines: readonly string[]): string {
 }
 
 /** Waits for an output line that matches `pattern`. Returns the command followed by that line. */
-async function line({ name, path }: Place, command: string, pattern: string): Promise<string> {
-  const [found = ""] = await printed(path, command, new RegExp(`^.*${pattern}.*$`, "m"));
+async function line({ name, path }: NamedNetns, command: string, pattern: string): Promise<string> {
+  const [found = ""] = await waitForOutput(path, command, new RegExp(`^.*${pattern}.*$`, "m"));
   return `${name}$ ${command} | grep '${pattern}'\n${found.trimEnd()}`;
 }
 
 /** Returns both tuples of the connection's conntrack entry, without the timeout and counters. */
-async function flow({ name, path }: Place): Promise<string> {
+async function flow({ name, path }: NamedNetns): Promise<string> {
   const command = `conntrack -L -p tcp --sport ${clientPort}`;
-  const [entry = ""] = await printed(path, command, /ESTABLISHED.*/);
+  const [entry = ""] = await waitForOutput(path, command, /ESTABLISHED.*/);
   const fields = entry.match(/\b(src|dst|sport|dport|zone-orig)=\S+/g) ?? [];
   return block(`${name}$ ${command}`, fields.join(" ").replace(" src=", "\nsrc="));
 }
@@ -78,7 +78,7 @@ async function flow({ name, path }: Place): Promise<string> {
  * Lists the chains and maps that a request traverses, in order. Sorts map elements, which the kernel lists in
  * random order.
  */
-async function serviceRules({ path }: Place, hook: string): Promise<string> {
+async function serviceRules({ path }: NamedNetns, hook: string): Promise<string> {
   const table = await runProgram(path, "nft", ["--stateless", "list", "table", "ip", "weft-services"]);
   const blocks = [`chain ${hook}`, "map services", "chain one-of-2", "map slots"].map((name) => {
     const [found] = new RegExp(`^\t${name} \\{$.*?^\t\\}`, "ms").exec(table) ?? [];

@@ -1,7 +1,7 @@
 import { runProgram } from "../peers/programs.ts";
 
 /** Lists an nftables table in the namespace at `netns` as a Markdown code block. */
-export async function listed(netns: string, family: string, table: string): Promise<string> {
+export async function listing(netns: string, family: string, table: string): Promise<string> {
   const text = await runProgram(netns, "nft", ["--stateless", "list", "table", family, table]);
   return `\`\`\`\n${chainsFirst(text)}\n\`\`\``;
 }
@@ -10,8 +10,8 @@ export async function listed(netns: string, family: string, table: string): Prom
  * Reorders `nft list table` output to put chains first, so that large sets don't bury them. Empty sets come
  * last, one per line.
  */
-function chainsFirst(listed: string): string {
-  const [head = "", ...rest] = listed.trimEnd().split("\n");
+function chainsFirst(listing: string): string {
+  const [head = "", ...rest] = listing.trimEnd().split("\n");
   const blocks = rest
     .slice(0, -1)
     .join("\n")

@@ -5,13 +5,13 @@ import type { Sandbox } from "../../src/index.ts";
 import { setHostResolvConf, type TestHost } from "../e2e/test-host.ts";
 import { joinFarToHost, joinToHost, outsideAddresses, routeTo } from "../e2e/uplink.ts";
 import { runProgram } from "../peers/programs.ts";
-import { type Place, placeAt } from "../place.ts";
+import { type NamedNetns, namedNetns } from "../place.ts";
 import { bindUdp, closed } from "../ports/netns-sockets.ts";
 import { answerTo } from "./name-messages.ts";
 
 /** The servers' listening port and the clients' source port. */
 export const [serverPort, clientPort] = [80, 40_000];
-const namePort = 53;
+const dnsPort = 53;
 
 const gatewayMode = (value: string) => ({
   [bridgeOption.gatewayModeIpv4]: value,
@@ -49,37 +49,37 @@ type SandboxName = keyof typeof sandboxes;
 export type PlaceName = "host" | "neighbour" | "far" | SandboxName;
 
 /** A host with networks and neighbors. Every namespace but the host runs a UDP server on port 80. */
-export interface Stage {
+export interface Topology {
   readonly host: TestHost;
-  readonly places: ReadonlyMap<PlaceName, Place>;
+  readonly places: ReadonlyMap<PlaceName, NamedNetns>;
   /** Maps the host's randomly named interfaces to their display names in the document. */
   readonly links: ReadonlyMap<string, string>;
   readonly sockets: readonly Socket[];
 }
 
-/** Builds the topology on a host that has no networks yet. Clean up with {@link strike}. */
-export async function buildStage(host: TestHost): Promise<Stage> {
+/** Builds the topology on a host that has no networks yet. Clean up with {@link closeTopology}. */
+export async function buildTopology(host: TestHost): Promise<Topology> {
   await joinToHost(host);
   await joinFarToHost(host);
   setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`);
-  const places = new Map<PlaceName, Place>([
-    ["host", placeAt("host", host.netns.path)],
-    ["neighbour", placeAt("neighbour", host.outside.path)],
-    ["far", placeAt("far", host.far.path)],
+  const places = new Map<PlaceName, NamedNetns>([
+    ["host", namedNetns("host", host.netns.path)],
+    ["neighbour", namedNetns("neighbour", host.outside.path)],
+    ["far", namedNetns("far", host.far.path)],
   ]);
   const links = new Map<string, string>();
   await addNetworks(host);
   for (const name of Object.keys(sandboxes) as SandboxName[]) {
     // Object.keys loses the key type.
-    const made = await addSandbox(host, name);
-    places.set(name, placeAt(name, made.key));
-    for (const { id } of made.endpoints()) links.set(hostLinkName(id), `veth of ${name}`);
+    const sandbox = await addSandbox(host, name);
+    places.set(name, namedNetns(name, sandbox.key));
+    for (const { id } of sandbox.endpoints()) links.set(hostLinkName(id), `veth of ${name}`);
   }
   return { host, places, links, sockets: await openServers([...places.values()]) };
 }
 
 /** Closes the server sockets. Everything else is removed along with the host. */
-export async function strike({ sockets }: Stage): Promise<void> {
+export async function closeTopology({ sockets }: Topology): Promise<void> {
   await Promise.all(sockets.map(closed));
 }
 
@@ -107,7 +107,7 @@ async function addSandbox({ controller }: TestHost, name: SandboxName): Promise<
   return sandbox;
 }
 
-async function openServers(places: readonly Place[]): Promise<readonly Socket[]> {
+async function openServers(places: readonly NamedNetns[]): Promise<readonly Socket[]> {
   const sockets: Socket[] = [];
   for (const place of places.filter(({ name }) => name !== "host")) {
     for (const address of ["0.0.0.0", "::"]) {
@@ -116,9 +116,9 @@ async function openServers(places: readonly Place[]): Promise<readonly Socket[]>
       sockets.push(server);
     }
     if (place.name !== "neighbour") continue;
-    const names = await bindUdp(place, "0.0.0.0", namePort);
-    names.on("message", (query, { address: to, port }) => names.send(answerTo(query), port, to));
-    sockets.push(names);
+    const dns = await bindUdp(place, "0.0.0.0", dnsPort);
+    dns.on("message", (query, { address: to, port }) => dns.send(answerTo(query), port, to));
+    sockets.push(dns);
   }
   return sockets;
 }

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { until } from "../e2e/until.ts";
 import { runProgram, spawnIn } from "../peers/programs.ts";
-import type { Place } from "../place.ts";
+import type { NamedNetns } from "../place.ts";
 import { bindUdp, closed } from "../ports/netns-sockets.ts";
 import { type ChainVisit, isDropped, TraceLines } from "./trace-lines.ts";
 
@@ -55,13 +55,13 @@ interface ListedChain {
 
 /** Traces UDP packets in one namespace with nftrace. */
 export class Tracer {
-  readonly place: Place;
+  readonly place: NamedNetns;
   readonly #monitor: ChildProcess;
   readonly #lines = new TraceLines();
   #failure: unknown;
   #marks = 0;
 
-  private constructor(place: Place) {
+  private constructor(place: NamedNetns) {
     this.place = place;
     this.#monitor = spawnIn(place.path, "nft", ["monitor", "trace"], {
       stdio: ["ignore", "pipe", "inherit"],
@@ -78,7 +78,7 @@ export class Tracer {
   }
 
   /** Resolves once tracing is active. `lo` must be up in the namespace. */
-  static async start(place: Place): Promise<Tracer> {
+  static async start(place: NamedNetns): Promise<Tracer> {
     await runProgram(place.path, "nft", ["-f", "-"], { input: rules });
     const tracer = new Tracer(place);
     try {
@@ -96,7 +96,7 @@ export class Tracer {
 
   /** Discards everything traced so far. */
   async clear(): Promise<void> {
-    await this.#upToNow();
+    await this.#flush();
     this.#lines.clear();
   }
 
@@ -107,7 +107,7 @@ export class Tracer {
 
   /** Returns the chain visits since the last {@link clear}, in order. */
   async visits(): Promise<readonly HookVisit[]> {
-    await this.#upToNow();
+    await this.#flush();
     const json = await runProgram(this.place.path, "nft", ["--json", "list", "chains"]);
     // See libnftables-json(5) for the format.
     const { nftables } = JSON.parse(json) as {
@@ -137,7 +137,7 @@ export class Tracer {
   }
 
   /** Waits for pending trace events. They arrive in order, so a marker packet acts as a barrier. */
-  async #upToNow(): Promise<void> {
+  async #flush(): Promise<void> {
     await this.#sendMark();
     await until(`the trace of ${this.place.name} is flushed`, () => this.#lastMark() === this.#marks);
     if (this.#failure !== undefined) throw this.#failure;

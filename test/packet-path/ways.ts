@@ -2,27 +2,27 @@ import { until } from "../e2e/until.ts";
 import { farAddresses, hostAddresses, outsideAddresses } from "../e2e/uplink.ts";
 import { runProgram } from "../peers/programs.ts";
 import { queryFor } from "./name-messages.ts";
-import { type Stage, serverPort } from "./stage.ts";
-import type { Way } from "./way.ts";
+import { serverPort, type Topology } from "./stage.ts";
+import type { PathScenario } from "./way.ts";
 
 const [web, old, plain] = ["10.1.0.2", "10.2.0.2", "10.4.0.2"];
 /** Host ports published for `web` (dual-stack) and `old` (IPv4 only). */
 const [webPort, oldPort] = [8080, 8081];
 const resolver = ["127.0.0.11", 53] as const;
 
-const inSandbox: Pick<Way, "to" | "ends" | "from"> = {
+const inSandbox: Pick<PathScenario, "to" | "ends" | "from"> = {
   from: "shop",
   to: [web, serverPort],
   ends: "answered",
 };
-const fromNeighbour: Pick<Way, "to" | "ends" | "from"> = {
+const fromNeighbour: Pick<PathScenario, "to" | "ends" | "from"> = {
   from: "neighbour",
   to: [hostAddresses.ipv4, webPort],
   ends: "answered",
 };
 
 /** Adds a third-party firewall with the common drop policy on `FORWARD`. */
-async function addFirewall({ host: { netns } }: Stage): Promise<void> {
+async function addFirewall({ host: { netns } }: Topology): Promise<void> {
   netns.exec("nft", "add table ip filter");
   netns.exec("nft", "add chain ip filter FORWARD { type filter hook forward priority filter; policy drop; }");
   await until("weft inserts its accept rule", () =>
@@ -31,7 +31,7 @@ async function addFirewall({ host: { netns } }: Stage): Promise<void> {
 }
 
 /** Adds a drop rule to the chain reserved for user rules. */
-async function addUsersRule({ host: { netns } }: Stage): Promise<void> {
+async function addUserRule({ host: { netns } }: Topology): Promise<void> {
   await runProgram(netns.path, "nft", [
     "add",
     "rule",
@@ -46,7 +46,7 @@ async function addUsersRule({ host: { netns } }: Stage): Promise<void> {
 }
 
 /** Attaches the second neighbor to bridge lan0, with an address and a route on that subnet. */
-async function addUplink({ host: { netns, far } }: Stage): Promise<void> {
+async function addUplink({ host: { netns, far } }: Topology): Promise<void> {
   netns.exec("ip", "link", "add", "up2", "type", "veth", "peer", "name", "wire2", "netns", far.path);
   far.exec("ip", "address", "add", "10.5.0.9/24", "dev", "wire2");
   far.exec("ip", "link", "set", "wire2", "up");
@@ -58,7 +58,7 @@ async function addUplink({ host: { netns, far } }: Stage): Promise<void> {
 }
 
 /** The scenarios shown in docs/internals/packet-path.md, in execution order. */
-export const ways = {
+export const scenarios = {
   "same bridge": { ...inSandbox, bridgeNetfilter: false },
   "same bridge, br_netfilter": inSandbox,
   "other network": { from: "shop", to: [old, serverPort], ends: "dropped" },
@@ -81,5 +81,5 @@ export const ways = {
   "from the LAN": { from: "far", to: ["10.5.0.2", serverPort], ends: "answered", before: addUplink },
   "past the LAN": { from: "far", to: [outsideAddresses.ipv4, serverPort], ends: "dropped" },
   "other firewall": { ...fromNeighbour, before: addFirewall },
-  "user's rule": { ...fromNeighbour, ends: "dropped", before: addUsersRule },
-} as const satisfies Readonly<Record<string, Way>>;
+  "user's rule": { ...fromNeighbour, ends: "dropped", before: addUserRule },
+} as const satisfies Readonly<Record<string, PathScenario>>;

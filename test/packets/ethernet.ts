@@ -9,7 +9,7 @@ import {
 export const broadcastMac = macFromBytes(Buffer.alloc(6, 0xff));
 
 /** The link-layer addressing of a frame. */
-export interface Hop {
+export interface FrameHeader {
   readonly from: MacAddress;
   readonly to: MacAddress;
   /** An 802.1Q tag. */
@@ -17,7 +17,7 @@ export interface Hop {
 }
 
 /** Wraps an IPv4 or IPv6 packet in an Ethernet frame. */
-export function frame(hop: Hop, packet: Buffer): Buffer {
+export function frame(hop: FrameHeader, packet: Buffer): Buffer {
   return ethernet(hop, packet.readUInt8(0) >> 4 === 4 ? 0x0800 : 0x86dd, packet);
 }
 
@@ -32,8 +32,8 @@ export interface Arp {
 }
 
 /** Builds an ARP frame. For a gratuitous ARP, set the target equal to the sender. */
-export function arp(hop: Hop, { operation, sender, target }: Arp): Buffer {
-  const ofTarget = operation === "request" ? Buffer.alloc(6) : macToBytes(hop.to);
+export function arp(hop: FrameHeader, { operation, sender, target }: Arp): Buffer {
+  const targetMac = operation === "request" ? Buffer.alloc(6) : macToBytes(hop.to);
   return ethernet(
     hop,
     etherTypeArp,
@@ -41,19 +41,19 @@ export function arp(hop: Hop, { operation, sender, target }: Arp): Buffer {
       Buffer.from([0, 1, 8, 0, 6, 4, 0, operation === "request" ? 1 : 2]), // Ethernet, IPv4, sizes
       macToBytes(hop.from),
       addressToBytes(parseAddress(sender)),
-      ofTarget,
+      targetMac,
       addressToBytes(parseAddress(target)),
     ]),
   );
 }
 
 /** Returns the sender IP of an ARP reply, or undefined for any other frame. */
-export function answeredByArp(received: Buffer): string | undefined {
+export function arpReplySender(received: Buffer): string | undefined {
   if (received.length < 42 || received.readUInt16BE(12) !== etherTypeArp) return undefined;
   return received.readUInt16BE(20) === 2 ? [...received.subarray(28, 32)].join(".") : undefined;
 }
 
-function ethernet({ from, to, vlan }: Hop, type: number, payload: Uint8Array): Buffer {
+function ethernet({ from, to, vlan }: FrameHeader, type: number, payload: Uint8Array): Buffer {
   const tag = vlan === undefined ? [] : [0x81, 0x00, vlan >> 8, vlan & 0xff];
   return Buffer.concat([
     macToBytes(to),

@@ -1,8 +1,8 @@
 import { addressToBytes, type IpAddress, isIpv4, parseAddress } from "../../src/core/index.ts";
-import type { Message } from "./messages.ts";
+import type { IpPayload } from "./messages.ts";
 
 /** IP header fields. The source address may be spoofed. */
-export interface Route {
+export interface IpHeader {
   readonly source: string;
   readonly target: string;
   /** The IPv6 hop limit or IPv4 TTL. Defaults to 64. */
@@ -12,10 +12,10 @@ export interface Route {
 }
 
 /** Builds an IPv4 or IPv6 packet with valid checksums. Throws INVALID_ADDRESS. */
-export function packet(route: Route, message: Message): Buffer {
+export function packet(route: IpHeader, message: IpPayload): Buffer {
   const source = parseAddress(route.source);
   const target = parseAddress(route.target);
-  const payload = checked(source, target, message);
+  const payload = withChecksum(source, target, message);
   const make = isIpv4(source) ? ipv4Packet : ipv6Packet;
   return make(source, target, message.protocol, payload, route);
 }
@@ -26,7 +26,7 @@ function ipv4Packet(
   target: IpAddress,
   protocol: number,
   payload: Uint8Array,
-  { hopLimit = 64, options = new Uint8Array() }: Route,
+  { hopLimit = 64, options = new Uint8Array() }: IpHeader,
 ): Buffer {
   const header = Buffer.alloc(20);
   header[0] = 0x45 + options.length / 4;
@@ -47,7 +47,7 @@ function ipv6Packet(
   target: IpAddress,
   protocol: number,
   payload: Uint8Array,
-  { hopLimit = 64 }: Route,
+  { hopLimit = 64 }: IpHeader,
 ): Buffer {
   const header = Buffer.alloc(40);
   header[0] = 0x60;
@@ -60,7 +60,7 @@ function ipv6Packet(
 }
 
 /** Fills in the checksum, which covers a pseudo-header except in ICMPv4 (RFC 8200 §8.1). */
-function checked(source: IpAddress, target: IpAddress, message: Message): Buffer {
+function withChecksum(source: IpAddress, target: IpAddress, message: IpPayload): Buffer {
   const bytes = Buffer.from(message.bytes);
   if (message.checksumAt === undefined) return bytes;
   const { length } = bytes;
@@ -103,7 +103,7 @@ export function withRoutingHeader(packet: Buffer, via: string): Buffer {
 }
 
 /** Splits a packet into two fragments at payload offset `bytes`, which must be a multiple of 8. */
-export function inTwo(packet: Buffer, bytes: number): readonly [Buffer, Buffer] {
+export function fragmentAt(packet: Buffer, bytes: number): readonly [Buffer, Buffer] {
   const fragment = packet.readUInt8(0) >> 4 === 4 ? ipv4Fragment : ipv6Fragment;
   return [fragment(packet, 0, bytes), fragment(packet, bytes)];
 }
@@ -111,9 +111,9 @@ export function inTwo(packet: Buffer, bytes: number): readonly [Buffer, Buffer] 
 function ipv4Fragment(packet: Buffer, from: number, to?: number): Buffer {
   const header = Buffer.from(packet.subarray(0, 20));
   const part = packet.subarray(20 + from, to === undefined ? undefined : 20 + to);
-  const moreFollow = to === undefined ? 0 : 0x2000;
+  const moreFragments = to === undefined ? 0 : 0x2000;
   header.writeUInt16BE(20 + part.length, 2);
-  header.writeUInt16BE(moreFollow | (from / 8), 6);
+  header.writeUInt16BE(moreFragments | (from / 8), 6);
   header.writeUInt16BE(0, 10);
   header.writeUInt16BE(internetChecksum(header), 10);
   return Buffer.concat([header, part]);

@@ -1,7 +1,7 @@
 import type { Family } from "../../src/core/index.ts";
 
 /** An IP payload. Its checksum is filled in when the packet is built. */
-export interface Message {
+export interface IpPayload {
   readonly kind: "udp" | "tcp" | "icmp" | "other";
   /** IPPROTO_*. */
   readonly protocol: number;
@@ -11,7 +11,7 @@ export interface Message {
 }
 
 /** A UDP datagram (RFC 768). */
-export function udp(sourcePort: number, targetPort: number, content: string | Uint8Array): Message {
+export function udp(sourcePort: number, targetPort: number, content: string | Uint8Array): IpPayload {
   const data = typeof content === "string" ? Buffer.from(content) : content;
   const header = Buffer.alloc(8);
   header.writeUInt16BE(sourcePort, 0);
@@ -21,7 +21,7 @@ export function udp(sourcePort: number, targetPort: number, content: string | Ui
 }
 
 /** Encapsulates a frame in VXLAN, using a source port that weft's own tunnels could use. */
-export function vxlan(vni: number, frame: Uint8Array): Message {
+export function vxlan(vni: number, frame: Uint8Array): IpPayload {
   return udp(1000, vxlanPort, vxlanPayload(vni, frame));
 }
 
@@ -47,7 +47,7 @@ export function tcp(
   flags: readonly TcpFlag[],
   text: string,
   { sequence = 1000, acknowledges = 0 } = {},
-): Message {
+): IpPayload {
   const header = Buffer.alloc(20);
   header.writeUInt16BE(sourcePort, 0);
   header.writeUInt16BE(targetPort, 2);
@@ -60,18 +60,18 @@ export function tcp(
 }
 
 /** Builds an ICMP or ICMPv6 message (RFC 792, RFC 4443). `rest` is everything after the checksum. */
-export function icmp(family: Family, type: number, code: number, rest: Uint8Array): Message {
+export function icmp(family: Family, type: number, code: number, rest: Uint8Array): IpPayload {
   const bytes = Buffer.concat([Buffer.from([type, code, 0, 0]), rest]);
   return { kind: "icmp", protocol: family === 4 ? 1 : 58, bytes, checksumAt: 2 };
 }
 
-export function echoRequest(family: Family, text: string, id = 77): Message {
+export function echoRequest(family: Family, text: string, id = 77): IpPayload {
   const rest = Buffer.concat([Buffer.from([id >> 8, id & 0xff, 0, 1]), Buffer.from(text)]);
   return icmp(family, family === 4 ? 8 : 128, 0, rest);
 }
 
 /** Builds an ICMP port unreachable error that quotes `packet`, followed by `text`. */
-export function portUnreachable(family: Family, packet: Uint8Array, text = ""): Message {
+export function portUnreachable(family: Family, packet: Uint8Array, text = ""): IpPayload {
   const rest = Buffer.concat([Buffer.alloc(4), packet, Buffer.from(text)]);
   return family === 4 ? icmp(4, 3, 3, rest) : icmp(6, 1, 4, rest);
 }

@@ -5,7 +5,7 @@ import {
   macToBytes,
   parseAddress,
 } from "../../src/core/index.ts";
-import { icmp, type Message } from "./messages.ts";
+import { type IpPayload, icmp } from "./messages.ts";
 
 /** Neighbor Discovery messages (RFC 4861 §4) are valid only with a hop limit of 255. */
 export const onLinkHopLimit = 255;
@@ -16,7 +16,7 @@ export const allNodes = {
 } as const;
 
 /** Builds an unsolicited advertisement that `target` is at `mac`, with the Override flag (§4.4). */
-export function neighbourAdvertisement(target: string, mac: MacAddress): Message {
+export function neighbourAdvertisement(target: string, mac: MacAddress): IpPayload {
   const override = 0x20;
   return icmp(
     6,
@@ -27,12 +27,12 @@ export function neighbourAdvertisement(target: string, mac: MacAddress): Message
 }
 
 /** Builds a solicitation for `target`, with `mac` as the source link-layer address (§4.3). */
-export function neighbourSolicitation(target: string, mac: MacAddress): Message {
+export function neighbourSolicitation(target: string, mac: MacAddress): IpPayload {
   return icmp(6, 135, 0, Buffer.concat([Buffer.alloc(4), bytesOf(target), linkAddress(1, mac)]));
 }
 
 /** The contents of a router advertisement. */
-export interface Advertised {
+export interface RouterAdvert {
   /** How long the sender may be used as a default router. 0 means it is not one. */
   readonly lifetimeSeconds: number;
   /** A /64 prefix for address autoconfiguration (§4.6.2). */
@@ -42,7 +42,7 @@ export interface Advertised {
 }
 
 /** A router advertisement (§4.2). */
-export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: Advertised): Message {
+export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: RouterAdvert): IpPayload {
   const head = Buffer.alloc(12);
   head[0] = 64; // hop limit
   head.writeUInt16BE(lifetimeSeconds, 2);
@@ -56,13 +56,13 @@ export function routerAdvertisement({ lifetimeSeconds, prefix, nameServer }: Adv
   return icmp(6, 134, 0, Buffer.concat([head, ...options]));
 }
 
-/** Builds a redirect that makes `better`, at `mac`, the next hop for `destination` (§4.5). */
-export function redirect(destination: string, better: string, mac: MacAddress): Message {
+/** Builds a redirect that makes `nextHop`, at `mac`, the next hop for `destination` (§4.5). */
+export function redirect(destination: string, nextHop: string, mac: MacAddress): IpPayload {
   return icmp(
     6,
     137,
     0,
-    Buffer.concat([Buffer.alloc(4), bytesOf(better), bytesOf(destination), linkAddress(2, mac)]),
+    Buffer.concat([Buffer.alloc(4), bytesOf(nextHop), bytesOf(destination), linkAddress(2, mac)]),
   );
 }
 

@@ -1,6 +1,6 @@
 import { inNetnsAt } from "../../src/kernel/netns.ts";
 import * as sys from "../../src/kernel/syscalls.ts";
-import { received } from "./raw-link.ts";
+import { drainSocket } from "./raw-link.ts";
 
 /** The IPPROTO_* numbers to capture. */
 const protocols = [
@@ -36,8 +36,8 @@ export class RawHost {
   }
 
   /** Returns the packets captured since the last call. Only IPv4 packets include the IP header. */
-  heard(): readonly Buffer[] {
-    return this.#fds.flatMap((fd) => received(fd, "raw socket"));
+  drain(): readonly Buffer[] {
+    return this.#fds.flatMap((fd) => drainSocket(fd, "raw socket"));
   }
 
   close(): void {

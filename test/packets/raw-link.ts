@@ -60,7 +60,7 @@ export class RawLink {
    * Sends a frame with checksum offload: the last NIC on its path sums the bytes from `start` and writes the
    * result at `start + offset`. The socket can't send other frames afterward.
    */
-  sendWithLateChecksum(frame: Uint8Array, start: number, offset: number): void {
+  sendWithChecksumOffload(frame: Uint8Array, start: number, offset: number): void {
     sys.setsockopt(this.#fd, SOL_PACKET, PACKET_VNET_HDR, 1);
     const header = Buffer.alloc(10); // struct virtio_net_hdr (include/uapi/linux/virtio_net.h)
     header[0] = 1; // VIRTIO_NET_HDR_F_NEEDS_CSUM
@@ -70,13 +70,13 @@ export class RawLink {
   }
 
   /** Returns the frames captured since the last call. */
-  heard(): readonly Buffer[] {
-    return received(this.#fd, this.#name);
+  drain(): readonly Buffer[] {
+    return drainSocket(this.#fd, this.#name);
   }
 
   /** Resolves once the kernel has released the socket. */
   close(): Promise<void> {
-    return sys.closeSlowly(this.#fd);
+    return sys.closeAsync(this.#fd);
   }
 }
 
@@ -93,7 +93,7 @@ export function linkOf(netns: string, name: string): { readonly index: number; r
 }
 
 /** Reads all queued datagrams from a socket without blocking. */
-export function received(fd: number, name: string): readonly Buffer[] {
+export function drainSocket(fd: number, name: string): readonly Buffer[] {
   const datagrams: Buffer[] = [];
   const buffer = Buffer.alloc(frameBytes);
   for (;;) {

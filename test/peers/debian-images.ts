@@ -4,13 +4,13 @@ import { execFileSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { repositoryFolder } from "../fixture-file.ts";
-import { type Entry, type HandMadeImage, imageOf } from "../images/hand-made-image.ts";
-import { condaFolder } from "./conda.ts";
+import { repositoryDir } from "../fixture-file.ts";
+import { type CraftedImage, imageOf, type TarEntry } from "../images/hand-made-image.ts";
+import { condaDir } from "./conda.ts";
 import { debianArchives } from "./debian-suite.ts";
 
 const basePackages = ["dash", "coreutils", "libssl3"];
-const users: readonly Entry[] = [
+const users: readonly TarEntry[] = [
   {
     name: "etc/passwd",
     content: "root:x:0:0::/root:/bin/sh\npostgres:x:999:999::/:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n",
@@ -36,8 +36,8 @@ function layerOf(packages: readonly string[], except: readonly string[] = []): B
         "--exclude=./usr/share/locale",
       ]);
     mkdirSync(join(root, "var/lib"), { recursive: true });
-    const sameEachTime = ["--sort=name", "--mtime=@0"];
-    return execFileSync("tar", ["-C", root, "--mode=go+rX", ...sameEachTime, "-c", "."], {
+    const reproducible = ["--sort=name", "--mtime=@0"];
+    return execFileSync("tar", ["-C", root, "--mode=go+rX", ...reproducible, "-c", "."], {
       maxBuffer: 2 ** 30,
     });
   } finally {
@@ -50,9 +50,9 @@ let base: Buffer | undefined;
 /** Builds an image from Debian packages on top of a shared base layer. */
 export function debianImage(
   packages: readonly string[],
-  files: readonly Entry[],
+  files: readonly TarEntry[],
   config: object,
-): HandMadeImage {
+): CraftedImage {
   base ??= layerOf(basePackages);
   const own = packages.length === 0 ? [] : [layerOf(packages, readdirSync(debianArchives(...basePackages)))];
   return imageOf([base, ...own, [...users, ...files]], config);
@@ -109,7 +109,7 @@ export const postgresImage = () =>
 export const shopImage = (version: number) =>
   debianImage(
     ["python3", "python3-psycopg2", "python3-redis"],
-    [{ name: "app/app.py", content: readFileSync(join(repositoryFolder(), "examples/shop/app/app.py")) }],
+    [{ name: "app/app.py", content: readFileSync(join(repositoryDir(), "examples/shop/app/app.py")) }],
     {
       User: "nobody",
       Env: [`VERSION=${version}`],
@@ -126,7 +126,7 @@ export const shopImage = (version: number) =>
 export const traefikImage = () =>
   debianImage(
     [],
-    [{ name: "usr/bin/traefik", content: readFileSync(join(condaFolder("traefik=3.7"), "bin/traefik")) }],
+    [{ name: "usr/bin/traefik", content: readFileSync(join(condaDir("traefik=3.7"), "bin/traefik")) }],
     {
       Entrypoint: ["traefik"],
     },

@@ -1,7 +1,7 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
+import { cacheDir, cachedDir } from "../vm/kept-folder.ts";
 import { findProgram } from "./programs.ts";
 
 const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
@@ -10,8 +10,8 @@ const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
  * Unpacks packages from another Debian release, such as `trixie`, without their dependencies, and returns the
  * directory. The directory is cached; delete it to pick up newer versions. Throws if the download fails.
  */
-export function debianFolder(suite: string, ...packages: readonly string[]): string {
-  return keptFolder(path.join(cacheFolder(), [suite, ...packages].join("+")), (empty) => {
+export function debianDir(suite: string, ...packages: readonly string[]): string {
+  return cachedDir(path.join(cacheDir(), [suite, ...packages].join("+")), (empty) => {
     const { work, options } = aptFor(suite, empty);
     run(work, "apt-get", ...options, "download", "-q", ...packages);
     for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
@@ -21,14 +21,14 @@ export function debianFolder(suite: string, ...packages: readonly string[]): str
 }
 
 /** Dependencies that are skipped unless requested explicitly. They add hundreds of megabytes. */
-const needless = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
+const skipped = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
 
 /**
  * Returns a cached directory with one tarball, named after the package, for each given Debian 12 package and
  * its dependencies. Runs no maintainer scripts. Throws if the download fails.
  */
 export function debianArchives(...packages: readonly string[]): string {
-  return keptFolder(path.join(cacheFolder(), ["archives", ...packages].join("+")), (empty) => {
+  return cachedDir(path.join(cacheDir(), ["archives", ...packages].join("+")), (empty) => {
     const { work, options } = aptFor("bookworm", empty);
     const plan = run(
       work,
@@ -40,7 +40,7 @@ export function debianArchives(...packages: readonly string[]): string {
       ...packages,
     );
     const names = Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
-      (name) => packages.includes(name) || !needless.test(name),
+      (name) => packages.includes(name) || !skipped.test(name),
     );
     run(work, "apt-get", ...options, "download", "-q", ...names);
     for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
@@ -59,7 +59,7 @@ export function debianArchives(...packages: readonly string[]): string {
 /** Sets up a private apt state for a release under `parent`, with no packages marked as installed. */
 function aptFor(suite: string, parent: string) {
   const work = path.join(parent, "apt");
-  for (const folder of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, folder), { recursive: true });
+  for (const dir of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, dir), { recursive: true });
   writeFileSync(path.join(work, "status"), "");
   writeFileSync(path.join(work, "sources.list"), `deb [signed-by=${keyring}] ${mirror()} ${suite} main\n`);
   const options = Object.entries({
@@ -82,9 +82,9 @@ export function mirror(): string {
   return found;
 }
 
-function run(folder: string, name: string, ...args: readonly string[]): string {
+function run(dir: string, name: string, ...args: readonly string[]): string {
   const { status, stdout, stderr, error } = spawnSync(findProgram(name), args, {
-    cwd: folder,
+    cwd: dir,
     encoding: "utf8",
   });
   if (status === 0) return stdout;

@@ -1,13 +1,13 @@
 import { execFileSync } from "node:child_process";
 import path from "node:path";
-import { cacheFolder, keptFolder } from "../vm/kept-folder.ts";
+import { cacheDir, cachedDir } from "../vm/kept-folder.ts";
 import { mirror } from "./debian-suite.ts";
 import { findProgram } from "./programs.ts";
 
 /** Packages that a typical cloud image adds to the Debian base system. */
 const installed = ["systemd", "dbus", "openssh-server", "sudo", "xz-utils", "busybox-static"];
 /** Packages available from the image's offline apt repository. */
-const offered = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
+const installable = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-resolved"];
 
 /**
  * Returns the rootfs of a fresh Debian 12 with systemd and sshd but no weft or Node. It is built once with
@@ -15,7 +15,7 @@ const offered = ["runc", "conmon", "skopeo", "tini", "etcd-server", "systemd-res
  * fetched.
  */
 export function debianSystem(): string {
-  return keptFolder(path.join(cacheFolder(), ["system", ...installed, ...offered].join("+")), (root) => {
+  return cachedDir(path.join(cacheDir(), ["system", ...installed, ...installable].join("+")), (root) => {
     const options = ["--variant=minbase", `--include=${installed.join(",")}`];
     // Run in a mount namespace, because debootstrap mounts /proc and /sys.
     const script = `set -e
@@ -26,13 +26,13 @@ export function debianSystem(): string {
 }
 
 /**
- * Returns a copy of {@link debianSystem} with the `offered` packages installed. The etcd unit is disabled,
- * because weft starts its own etcd.
+ * Returns a copy of {@link debianSystem} with the `installable` packages installed. The etcd unit is
+ * disabled, because weft starts its own etcd.
  */
-export function debianSystemWithPrograms(): string {
+export function debianSystemWithDeps(): string {
   const plain = debianSystem();
-  return keptFolder(`${plain}+installed`, (root) => {
-    const install = `apt-get update && apt-get install --yes --no-install-recommends ${offered.join(" ")}
+  return cachedDir(`${plain}+installed`, (root) => {
+    const install = `apt-get update && apt-get install --yes --no-install-recommends ${installable.join(" ")}
       systemctl disable etcd`;
     const script = `cp -a '${plain}/.' "$0" && chroot "$0" sh -ec '${install}'`;
     execFileSync("sh", ["-c", script, root], { stdio: ["ignore", "ignore", "pipe"] });
@@ -43,7 +43,7 @@ export function debianSystemWithPrograms(): string {
 const localArchive = `
   apt-get clean
   apt-get update
-  apt-get install --yes --download-only --no-install-recommends ${offered.join(" ")}
+  apt-get install --yes --download-only --no-install-recommends ${installable.join(" ")}
   mkdir /srv/archive && cd /srv/archive && mv /var/cache/apt/archives/*.deb .
   for file in *.deb; do
     name=$(echo "$file" | tr % _) && mv "$file" "x$name"

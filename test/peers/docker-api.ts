@@ -17,8 +17,8 @@ export class DockerApi {
 
   /** Posts an optional JSON body and returns the parsed response, or undefined if it is empty. */
   async post<T>(path: string, body?: unknown): Promise<T> {
-    const answer = await this.postForText(path, body);
-    return (answer === "" ? undefined : JSON.parse(answer)) as T; // the caller knows the API
+    const content = await this.postForText(path, body);
+    return (content === "" ? undefined : JSON.parse(content)) as T; // the caller knows the API
   }
 
   /** Like {@link post}, but returns the raw response body. */
@@ -53,13 +53,13 @@ export class DockerApi {
         method,
         path,
         headers: { host: "docker", "content-type": type, "content-length": Buffer.byteLength(body) },
-        signal: AbortSignal.timeout(callLimitMs),
+        signal: AbortSignal.timeout(timeoutMs),
       });
       call.once("response", resolve).once("error", reject).end(body);
     });
-    const answer = await text(response);
-    if (response.statusCode !== undefined && response.statusCode < 400) return answer;
-    throw new DockerError(`${method} ${path}: ${response.statusCode}: ${messageOf(answer)}`);
+    const content = await text(response);
+    if (response.statusCode !== undefined && response.statusCode < 400) return content;
+    throw new DockerError(`${method} ${path}: ${response.statusCode}: ${messageOf(content)}`);
   }
 }
 
@@ -67,12 +67,12 @@ export class DockerApi {
 class DockerError extends Error {}
 
 /** Well above the slowest call: publishing 100 ports takes 6 s. */
-const callLimitMs = 120_000;
+const timeoutMs = 120_000;
 
-function messageOf(answer: string): string {
+function messageOf(content: string): string {
   try {
-    return (JSON.parse(answer) as { readonly message: string }).message; // the API's error format
+    return (JSON.parse(content) as { readonly message: string }).message; // the API's error format
   } catch {
-    return answer;
+    return content;
   }
 }

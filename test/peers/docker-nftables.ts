@@ -10,8 +10,8 @@ export interface DockerBridge {
  * traffic to its isolation chains.
  */
 export function docker29Rules(bridges: readonly DockerBridge[]): string {
-  const jumps = (way: string) =>
-    bridges.map(({ bridge }) => `"${bridge}" : jump ${way}-${bridge}`).join(", ");
+  const jumps = (side: string) =>
+    bridges.map(({ bridge }) => `"${bridge}" : jump ${side}-${bridge}`).join(", ");
   return `table ip docker-bridges {
     ${bridges.map(chainsOf).join("\n")}
     map to-bridge { type ifname : verdict; elements = { ${jumps("to")} }; }
@@ -24,8 +24,8 @@ export function docker29Rules(bridges: readonly DockerBridge[]): string {
 }
 
 function chainsOf({ bridge, internal = false }: DockerBridge): string {
-  const answers = "ct state established,related accept";
+  const replies = "ct state established,related accept";
   const out = internal ? `oifname != "${bridge}" drop` : "accept";
-  return `chain to-${bridge} { ${answers}; iifname "${bridge}" accept; drop; }
-    chain from-${bridge} { ${answers}; ${out}; }`;
+  return `chain to-${bridge} { ${replies}; iifname "${bridge}" accept; drop; }
+    chain from-${bridge} { ${replies}; ${out}; }`;
 }

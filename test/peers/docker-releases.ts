@@ -1,6 +1,6 @@
 import { execFileSync } from "node:child_process";
 import path from "node:path";
-import { debianFolder } from "./debian-suite.ts";
+import { debianDir } from "./debian-suite.ts";
 import { findProgram } from "./programs.ts";
 
 /** The Docker Engine, CLI and containerd shipped by one Debian release. */
@@ -8,16 +8,16 @@ export interface DockerRelease {
   /** The name of the Debian release. */
   readonly suite: string;
   /** Returns the binary directories in PATH order. Downloads the packages on first use. */
-  folders(): readonly string[];
+  dirs(): readonly string[];
 }
 
 /** Omits the release's runc, which needs a newer libc. Debian 12's runc works in its place. */
 function unpacked(suite: string): DockerRelease {
   return {
     suite,
-    folders() {
-      const root = debianFolder(suite, "docker.io", "docker-cli", "containerd");
-      return ["usr/sbin", "usr/bin"].map((folder) => path.join(root, folder));
+    dirs() {
+      const root = debianDir(suite, "docker.io", "docker-cli", "containerd");
+      return ["usr/sbin", "usr/bin"].map((dir) => path.join(root, dir));
     },
   };
 }
@@ -25,8 +25,7 @@ function unpacked(suite: string): DockerRelease {
 /** Docker 20.10, installed by the test setup. */
 export const oldestDocker: DockerRelease = {
   suite: "bookworm",
-  folders: () =>
-    ["../sbin", "../bin"].map((folder) => path.join(path.dirname(findProgram("dockerd")), folder)),
+  dirs: () => ["../sbin", "../bin"].map((dir) => path.join(path.dirname(findProgram("dockerd")), dir)),
 };
 
 /** Docker 26. */
@@ -40,12 +39,12 @@ export const dockerReleases: readonly DockerRelease[] = [oldestDocker, trixieDoc
 
 /** Returns PATH with the release's binary directories prepended. */
 function pathWith(release: DockerRelease): string {
-  return [...release.folders(), process.env.PATH].join(path.delimiter);
+  return [...release.dirs(), process.env.PATH].join(path.delimiter);
 }
 
 /** Returns the path of the newest release's `docker`. */
 export function newestDockerClient(): string {
-  return path.join(newestDocker.folders().at(-1) ?? "", "docker");
+  return path.join(newestDocker.dirs().at(-1) ?? "", "docker");
 }
 
 /** Returns the version of the release's Engine, such as `28.5.2`. */

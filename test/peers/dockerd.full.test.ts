@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { suite, test } from "node:test";
 import { until } from "../e2e/until.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
-import { cgroupsCalled } from "./cgroups.ts";
+import { findCgroups } from "./cgroups.ts";
 import { Dockerd, withDockerd } from "./dockerd.ts";
 import { runProgram } from "./programs.ts";
 
@@ -62,39 +62,39 @@ suite("dockerd test harness", { concurrency: false }, () => {
 
   test("cleans up when stopped with containers still running", () =>
     withNetns(1, async ([host]) => {
-      const before = machine();
+      const before = hostState();
       const dockerd = await Dockerd.start(host.path);
       await dockerd.importBusybox();
       const { engine } = dockerd;
       await engine.run({ name: "one", ports: { "80/tcp": "8080" } });
-      assert.notDeepEqual(machine(), before);
+      assert.notDeepEqual(hostState(), before);
       await dockerd.stop();
       await dockerd.stop();
-      assert.deepEqual(machine(), before);
+      assert.deepEqual(hostState(), before);
       assert.deepEqual(processesOf(host), []);
       await until("the veth pairs are removed", () => !host.exec("ip", "-brief", "link").includes("veth"));
     }));
 
   test("cleans up and reports the cause when dockerd fails to start", () =>
     withNetns(1, async ([host]) => {
-      const before = machine();
+      const before = hostState();
       await assert.rejects(
         Dockerd.start(host.path, { bip: "not an address" }),
         /dockerd: it ended \(1\) before it said "API listen on": .*invalid CIDR address: not an address/s,
       );
-      assert.deepEqual(machine(), before);
+      assert.deepEqual(hostState(), before);
       assert.deepEqual(processesOf(host), []);
     }));
 });
 
 /** Snapshots the host state that dockerd could leak into: directories, cgroups, mounts, /etc and /opt. */
-function machine() {
+function hostState() {
   const ours = `weft-dockerd-${process.pid}-`;
-  const folders = readdirSync(tmpdir()).filter((name) => name.startsWith(ours));
+  const dirs = readdirSync(tmpdir()).filter((name) => name.startsWith(ours));
   const mounts = readFileSync("/proc/self/mountinfo", "utf8").split("\n");
   return {
-    folders,
-    cgroups: folders.flatMap(cgroupsCalled),
+    dirs,
+    cgroups: dirs.flatMap(findCgroups),
     mounts: mounts.filter((mount) => mount.includes(ours)),
     files: ["/etc/docker", "/opt/containerd", "/var/lib/docker"].map((path) =>
       existsSync(path) ? statSync(path).mtimeMs : "not there",
@@ -105,9 +105,9 @@ function machine() {
 }
 
 /** Lists a directory, treating a missing one as empty. */
-function namesIn(folder: string): readonly string[] {
+function namesIn(dir: string): readonly string[] {
   try {
-    return readdirSync(folder);
+    return readdirSync(dir);
   } catch (error) {
     if (error instanceof Error && "code" in error && error.code === "ENOENT") return [];
     throw error;

@@ -14,7 +14,7 @@ import {
 import { tmpdir } from "node:os";
 import { basename, delimiter, join } from "node:path";
 import { busyboxImage } from "./busybox-image.ts";
-import { cgroupsCalled, removeCgroup, removeCgroupsCalled } from "./cgroups.ts";
+import { findCgroups, removeCgroup, removeCgroupsNamed } from "./cgroups.ts";
 import { type Container, DockerEngine } from "./docker-engine.ts";
 import { type DockerRelease, newestDocker } from "./docker-releases.ts";
 import { findProgram, printed, spawnIn } from "./programs.ts";
@@ -34,8 +34,8 @@ export interface DaemonConfig {
 }
 
 /** How long to wait for dockerd to start listening. */
-const startLimitMs = 180_000;
-const folderPrefix = "weft-dockerd-";
+const startTimeoutMs = 180_000;
+const dirPrefix = "weft-dockerd-";
 const resolvConf = "nameserver 192.0.2.53\nsearch example.test\n";
 
 /**
@@ -73,19 +73,19 @@ exec dockerd --config-file "$1/daemon.json" --data-root "$1/data" --exec-root "$
  */
 export class Dockerd {
   readonly engine: DockerEngine;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #child: ChildProcess;
   readonly #closed: Promise<unknown>;
   #stopped: Promise<void> | undefined;
 
   private constructor(netns: string, config: DaemonConfig, release: DockerRelease) {
-    this.#folder = realpathSync(mkdtempSync(join(tmpdir(), `${folderPrefix}${process.pid}-`)));
+    this.#dir = realpathSync(mkdtempSync(join(tmpdir(), `${dirPrefix}${process.pid}-`)));
     try {
-      writeFileSync(join(this.#folder, "daemon.json"), JSON.stringify(config));
-      writeFileSync(join(this.#folder, "resolv.conf"), resolvConf);
-      this.#child = spawnDaemon(netns, this.#folder, release);
+      writeFileSync(join(this.#dir, "daemon.json"), JSON.stringify(config));
+      writeFileSync(join(this.#dir, "resolv.conf"), resolvConf);
+      this.#child = spawnDaemon(netns, this.#dir, release);
     } catch (error) {
-      rmSync(this.#folder, { recursive: true });
+      rmSync(this.#dir, { recursive: true });
       throw error;
     }
     this.#closed = once(this.#child, "close");
@@ -98,7 +98,7 @@ export class Dockerd {
     removeLeftovers();
     const dockerd = new Dockerd(netns, config, release);
     try {
-      await printed(dockerd.#child, "API listen on", startLimitMs);
+      await printed(dockerd.#child, "API listen on", startTimeoutMs);
     } catch (error) {
       await dockerd.stop();
       throw new Error(`dockerd: ${error instanceof Error ? error.message : error}`);
@@ -107,15 +107,15 @@ export class Dockerd {
   }
 
   get socketPath(): string {
-    return join(this.#folder, "docker.sock");
+    return join(this.#dir, "docker.sock");
   }
 
   /** Imports the image that test containers use. */
   async importBusybox(): Promise<void> {
-    const folder = join(this.#folder, "image");
-    mkdirSync(folder);
-    await this.engine.importImage(await busyboxImage(folder));
-    rmSync(folder, { recursive: true });
+    const dir = join(this.#dir, "image");
+    mkdirSync(dir);
+    await this.engine.importImage(await busyboxImage(dir));
+    rmSync(dir, { recursive: true });
   }
 
   /** Returns the host PID of a running container. */
@@ -152,7 +152,7 @@ export class Dockerd {
       // The process has already exited.
     }
     await this.#closed;
-    await remove(this.#folder);
+    await remove(this.#dir);
   }
 
   /** Returns the host PID of the namespace's init process, or undefined if it has exited. */
@@ -185,10 +185,10 @@ export async function withDockerd<T>(
 }
 
 /** Parent-death signals kill the whole process tree, no matter how this process exits. */
-function spawnDaemon(netns: string, folder: string, release: DockerRelease): ChildProcess {
+function spawnDaemon(netns: string, dir: string, release: DockerRelease): ChildProcess {
   const namespaces = ["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
   const args = ["--pdeathsig", "KILL", findProgram("unshare"), ...namespaces, "sh", "-c", setUp, "dockerd"];
-  return spawnIn(netns, "setpriv", [...args, folder, basename(folder), release.folders().join(delimiter)], {
+  return spawnIn(netns, "setpriv", [...args, dir, basename(dir), release.dirs().join(delimiter)], {
     stdio: ["ignore", "ignore", "pipe"],
   });
 }
@@ -204,20 +204,20 @@ function isProcess(name: string, inner: number, mounts: string): boolean {
   }
 }
 
-async function remove(folder: string): Promise<void> {
-  await removeCgroupsCalled(basename(folder));
-  rmSync(folder, { recursive: true, force: true });
+async function remove(dir: string): Promise<void> {
+  await removeCgroupsNamed(basename(dir));
+  rmSync(dir, { recursive: true, force: true });
 }
 
 /** Cleans up after daemons whose test process was killed. */
 function removeLeftovers(): void {
   const parent = realpathSync(tmpdir());
   for (const name of readdirSync(parent)) {
-    if (!name.startsWith(folderPrefix)) continue;
-    const pid = Number.parseInt(name.slice(folderPrefix.length), 10);
+    if (!name.startsWith(dirPrefix)) continue;
+    const pid = Number.parseInt(name.slice(dirPrefix.length), 10);
     if (existsSync(`/proc/${pid}`)) continue;
     try {
-      for (const group of cgroupsCalled(name)) removeCgroup(group);
+      for (const group of findCgroups(name)) removeCgroup(group);
       rmSync(join(parent, name), { recursive: true, force: true });
     } catch {
       // The processes are still exiting, or another test process cleaned up first.

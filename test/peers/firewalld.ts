@@ -1,7 +1,7 @@
-import type { Allowed } from "./ufw.ts";
+import type { AllowedPorts } from "./ufw.ts";
 
 /** The interfaces assigned to the `public` zone. Others use the default zone, which is also `public`. */
-export interface Zones extends Allowed {
+export interface Zones extends AllowedPorts {
   readonly uplinks: readonly string[];
   /** The firewalld major version whose forward chains to mimic. Defaults to 1. */
   readonly version?: 1 | 2;

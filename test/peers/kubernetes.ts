@@ -1,19 +1,19 @@
 import { generateKeyPairSync } from "node:crypto";
 import path from "node:path";
-import { repositoryFolder } from "../fixture-file.ts";
-import { condaFolder } from "./conda.ts";
+import { repositoryDir } from "../fixture-file.ts";
+import { condaDir } from "./conda.ts";
 
 // Shell scripts that turn lab nodes into a Kubernetes cluster, with authorization disabled.
 
 /** Returns the directory that contains the Kubernetes and etcd binaries. */
-const programs = () =>
+const binDir = () =>
   path.join(
-    condaFolder("kubernetes-node=1.34", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"),
+    condaDir("kubernetes-node=1.34", "kubernetes-server=1.34", "kubernetes-client=1.34", "etcd"),
     "bin",
   );
 
 /** Returns the base `kubectl` command line. */
-export const kubectl = () => [path.join(programs(), "kubectl"), "--kubeconfig", "/var/lib/kubeconfig"];
+export const kubectl = () => [path.join(binDir(), "kubectl"), "--kubeconfig", "/var/lib/kubeconfig"];
 
 /**
  * Starts containerd with the `pods` network, following docs/guides/kubernetes.md, and imports a busybox image
@@ -21,7 +21,7 @@ export const kubectl = () => [path.join(programs(), "kubectl"), "--kubeconfig", 
  */
 export const startContainerd = `
 mkdir -p /etc/cni/net.d /etc/containerd /var/lib/image
-cp '${path.join(repositoryFolder(), "scripts/package/weft-cni")}' /usr/lib/cni/
+cp '${path.join(repositoryDir(), "scripts/package/weft-cni")}' /usr/lib/cni/
 cat > /etc/cni/net.d/10-weft.conflist << END
 {
   "cniVersion": "1.0.0",
@@ -63,15 +63,15 @@ mkdir -p /var/lib/control
 cd /var/lib/control
 echo '${privateKey.export({ type: "sec1", format: "pem" })}' > key.pem
 echo 'secret,admin,1,system:masters' > tokens.csv
-setsid '${programs()}/etcd' --data-dir etcd --unsafe-no-fsync > etcd.log 2>&1 < /dev/null &
-setsid '${programs()}/kube-apiserver' --advertise-address=${address} --cert-dir=certificates \\
+setsid '${binDir()}/etcd' --data-dir etcd --unsafe-no-fsync > etcd.log 2>&1 < /dev/null &
+setsid '${binDir()}/kube-apiserver' --advertise-address=${address} --cert-dir=certificates \\
   --etcd-servers=http://127.0.0.1:2379 --service-cluster-ip-range=10.96.0.0/16 \\
   --token-auth-file=tokens.csv --authorization-mode=AlwaysAllow --disable-admission-plugins=ServiceAccount \\
   --service-account-issuer=https://test --service-account-key-file=key.pem \\
   --service-account-signing-key-file=key.pem > api.log 2>&1 < /dev/null &
 ${writeKubeconfig(address)}
 until ${kubectl().join(" ")} get namespace default; do sleep 0.1; done > /dev/null 2>&1
-setsid '${programs()}/kube-controller-manager' --kubeconfig=/var/lib/kubeconfig --leader-elect=false \\
+setsid '${binDir()}/kube-controller-manager' --kubeconfig=/var/lib/kubeconfig --leader-elect=false \\
   --service-account-private-key-file=key.pem > controllers.log 2>&1 < /dev/null &
 `;
 }
@@ -117,7 +117,7 @@ enforceNodeAllocatable: []
 failSwapOn: false
 evictionHard: { memory.available: 0%, nodefs.available: 0%, nodefs.inodesFree: 0%, imagefs.available: 0% }
 END
-setsid '${programs()}/kubelet' --config=/var/lib/kubelet/config.yaml --kubeconfig=/var/lib/kubeconfig \\
+setsid '${binDir()}/kubelet' --config=/var/lib/kubelet/config.yaml --kubeconfig=/var/lib/kubeconfig \\
   --node-ip=${address} > /var/lib/kubelet.log 2>&1 < /dev/null &
 cat > /var/lib/proxy.yaml << END
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
@@ -127,5 +127,5 @@ mode: nftables
 clusterCIDR: ${podSubnet}
 conntrack: { maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s }
 END
-setsid '${programs()}/kube-proxy' --config=/var/lib/proxy.yaml > /var/lib/proxy.log 2>&1 < /dev/null &
+setsid '${binDir()}/kube-proxy' --config=/var/lib/proxy.yaml > /var/lib/proxy.log 2>&1 < /dev/null &
 `;

@@ -6,21 +6,21 @@ import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFile
 import { createServer } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
-import type { Misdeed, PluginState } from "./plugin.ts";
+import type { PluginFault, PluginState } from "./plugin.ts";
 
-const [, , socket = "", folder = "", memory = ""] = process.argv;
+const [, , socket = "", dir = "", memory = ""] = process.argv;
 const files = {
-  state: join(folder, "state.json"),
-  calls: join(folder, "calls"),
-  misdeed: join(folder, "misdeed.json"),
+  state: join(dir, "state.json"),
+  calls: join(dir, "calls"),
+  failure: join(dir, "misdeed.json"),
 };
 const state: PluginState = existsSync(files.state)
   ? JSON.parse(readFileSync(files.state, "utf8"))
   : { networks: {}, endpoints: {}, joined: {}, external: {}, pools: {} };
 
 /** Whether the IPAM driver loses its pools on restart and needs the requests replayed. */
-const forgets = memory === "forgets";
-if (forgets) for (const pool of Object.keys(state.pools)) delete state.pools[pool];
+const needsReplay = memory === "forgets";
+if (needsReplay) for (const pool of Object.keys(state.pools)) delete state.pools[pool];
 
 function ip(...args: readonly string[]): void {
   const { status, stderr } = spawnSync("ip", args, { encoding: "utf8" });
@@ -97,7 +97,7 @@ const methods: Record<string, (message: Message) => object> = {
     return {};
   },
   "NetworkDriver.EndpointOperInfo": ({ EndpointID }) => ({ Value: { link: linkOf(EndpointID) } }),
-  "IpamDriver.GetCapabilities": () => ({ RequiresMACAddress: true, RequiresRequestReplay: forgets }),
+  "IpamDriver.GetCapabilities": () => ({ RequiresMACAddress: true, RequiresRequestReplay: needsReplay }),
   "IpamDriver.GetDefaultAddressSpaces": () => ({
     LocalDefaultAddressSpace: "here",
     GlobalDefaultAddressSpace: "everywhere",
@@ -133,12 +133,12 @@ function save(): void {
 }
 
 /** Returns and clears the fault to inject for this method, if there is one. */
-function misdeedAt(method: string): Misdeed | undefined {
-  if (!existsSync(files.misdeed)) return undefined;
-  const misdeed = JSON.parse(readFileSync(files.misdeed, "utf8")) as Misdeed;
-  if (misdeed.method !== method) return undefined;
-  rmSync(files.misdeed);
-  return misdeed;
+function takeFault(method: string): PluginFault | undefined {
+  if (!existsSync(files.failure)) return undefined;
+  const fault = JSON.parse(readFileSync(files.failure, "utf8")) as PluginFault;
+  if (fault.method !== method) return undefined;
+  rmSync(files.failure);
+  return fault;
 }
 
 save();
@@ -147,16 +147,16 @@ createServer(async (request, response) => {
   const length = Number(request.headers["content-length"] ?? 0);
   const message = (length === 0 ? {} : await json(request)) as Message;
   appendFileSync(files.calls, `${JSON.stringify({ method, message })}\n`);
-  const misdeed = misdeedAt(method);
-  let answer: object;
+  const fault = takeFault(method);
+  let reply: object;
   try {
-    answer = misdeed?.idle === true ? {} : (methods[method]?.(message) ?? {});
+    reply = fault?.idle === true ? {} : (methods[method]?.(message) ?? {});
   } catch (error) {
-    answer = { Err: String(error), Error: String(error) };
+    reply = { Err: String(error), Error: String(error) };
   }
   save();
-  if (misdeed?.how === "dies") process.exit(1);
-  if (misdeed?.how === "hangs") return;
-  const text = misdeed?.text ?? JSON.stringify({ ...answer, ...misdeed?.answer });
+  if (fault?.how === "dies") process.exit(1);
+  if (fault?.how === "hangs") return;
+  const text = fault?.text ?? JSON.stringify({ ...reply, ...fault?.answer });
   response.writeHead(methods[method] === undefined ? 404 : 200).end(text);
 }).listen(socket, () => console.log("ready"));

@@ -10,7 +10,7 @@ import { withDockerd } from "./dockerd.ts";
 import { TestPlugin } from "./plugin.ts";
 
 /** Registers the plugin by writing a spec file inside dockerd's mount namespace. */
-function announce({ name, socketPath }: TestPlugin, dockerSocket: string): void {
+function register({ name, socketPath }: TestPlugin, dockerSocket: string): void {
   const commandLine = (pid: string) => {
     try {
       return readFileSync(`/proc/${pid}/cmdline`, "utf8");
@@ -20,9 +20,9 @@ function announce({ name, socketPath }: TestPlugin, dockerSocket: string): void 
   };
   const isDaemon = (line: string) => line.startsWith("dockerd\0") && line.includes(dirname(dockerSocket));
   const pid = readdirSync("/proc").find((one) => isDaemon(commandLine(one)));
-  const folder = `/proc/${pid}/root/etc/docker/plugins`;
-  mkdirSync(folder, { recursive: true });
-  writeFileSync(join(folder, `${name}.spec`), `unix://${socketPath}`);
+  const dir = `/proc/${pid}/root/etc/docker/plugins`;
+  mkdirSync(dir, { recursive: true });
+  writeFileSync(join(dir, `${name}.spec`), `unix://${socketPath}`);
 }
 
 /**
@@ -30,18 +30,18 @@ function announce({ name, socketPath }: TestPlugin, dockerSocket: string): void 
  * runs, so they are replaced with their field names.
  */
 function callsOf(plugin: TestPlugin): readonly string[] {
-  const own = new Set([
+  const volatile = new Set([
     "NetworkID",
     "EndpointID",
     "SandboxKey",
     "MacAddress",
     "com.docker.network.endpoint.macaddress",
   ]);
-  const withoutOwn = (message: object): unknown =>
-    JSON.parse(JSON.stringify(message, (key, value) => (own.has(key) ? key : value)));
+  const normalize = (message: object): unknown =>
+    JSON.parse(JSON.stringify(message, (key, value) => (volatile.has(key) ? key : value)));
   return plugin
     .calls()
-    .map(({ method, message }) => `${method} ${canonicalJson(withoutOwn(message))}`)
+    .map(({ method, message }) => `${method} ${canonicalJson(normalize(message))}`)
     .sort();
 }
 
@@ -57,7 +57,7 @@ test("weft sends a plugin the same requests as Docker does", async () => {
         const plugin = new TestPlugin(host.path);
         try {
           await plugin.start();
-          announce(plugin, socketPath);
+          register(plugin, socketPath);
           const network = { Driver: plugin.name, IPAM: { Driver: plugin.name, Options: { c: "d" } } };
           await engine.api.post("/networks/create", { Name: "net", Options: { a: "b" }, ...network });
           const web = await engine.run({ name: "web", network: "net", ports: { "80/tcp": "8080" } });

@@ -17,7 +17,7 @@ import { until } from "../e2e/until.ts";
 import { type RunningProgram, startServer } from "./programs.ts";
 
 /** A one-time fault to inject into the plugin. By default it fires after the call has taken effect. */
-export interface Misdeed {
+export interface PluginFault {
   /** The method to fail, such as `NetworkDriver.Join`. */
   readonly method: string;
   /** If set, the plugin also skips the operation itself. */
@@ -48,13 +48,13 @@ export interface PluginCall {
   readonly message: Readonly<Record<string, unknown>>;
 }
 
-const socketFolder = "/run/docker/plugins";
-let made = 0;
+const socketDir = "/run/docker/plugins";
+let nextId = 0;
 
 /** Runs plugin-program.ts as a child process and registers it in Docker's plugin directory. */
 export class TestPlugin {
-  readonly name = `weft-test-${process.pid}-${made++}`;
-  readonly #folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugin-"));
+  readonly name = `weft-test-${process.pid}-${nextId++}`;
+  readonly #dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugin-"));
   readonly #netns: string;
   #program: RunningProgram | undefined;
 
@@ -64,12 +64,12 @@ export class TestPlugin {
   }
 
   get socketPath(): string {
-    return join(this.#folder, "plugin.sock");
+    return join(this.#dir, "plugin.sock");
   }
 
   /** The symlink to the socket in Docker's plugin directory. */
   get #link(): string {
-    return join(socketFolder, `${this.name}.sock`);
+    return join(socketDir, `${this.name}.sock`);
   }
 
   /**
@@ -78,11 +78,11 @@ export class TestPlugin {
    */
   async start(memory: "remembers" | "forgets" = "remembers"): Promise<void> {
     rmSync(this.socketPath, { force: true }); // left by a killed process
-    mkdirSync(socketFolder, { recursive: true });
+    mkdirSync(socketDir, { recursive: true });
     if (lstatSync(this.#link, { throwIfNoEntry: false }) === undefined)
       symlinkSync(this.socketPath, this.#link);
     const program = fileURLToPath(new URL("plugin-program.js", import.meta.url));
-    const args = [program, this.socketPath, this.#folder, memory];
+    const args = [program, this.socketPath, this.#dir, memory];
     this.#program = await startServer(this.#netns, process.execPath, args, "ready");
   }
 
@@ -93,17 +93,17 @@ export class TestPlugin {
   }
 
   /** Injects a fault into the next call of the given method. */
-  misbehave(misdeed: Misdeed): void {
-    writeFileSync(join(this.#folder, "misdeed.json"), JSON.stringify(misdeed));
+  injectFault(fault: PluginFault): void {
+    writeFileSync(join(this.#dir, "misdeed.json"), JSON.stringify(fault));
   }
 
   /** Whether an injected fault has yet to fire. */
-  get isTempted(): boolean {
-    return existsSync(join(this.#folder, "misdeed.json"));
+  get hasPendingFault(): boolean {
+    return existsSync(join(this.#dir, "misdeed.json"));
   }
 
   get state(): PluginState {
-    const text = readFileSync(join(this.#folder, "state.json"), "utf8");
+    const text = readFileSync(join(this.#dir, "state.json"), "utf8");
     return JSON.parse(text) as PluginState; // plugin-program.ts wrote it
   }
 
@@ -122,7 +122,7 @@ export class TestPlugin {
 
   /** Returns and clears the call log. */
   calls(): readonly PluginCall[] {
-    const file = join(this.#folder, "calls");
+    const file = join(this.#dir, "calls");
     const text = existsSync(file) ? readFileSync(file, "utf8") : "";
     rmSync(file, { force: true });
     return text
@@ -135,10 +135,10 @@ export class TestPlugin {
   async discard(): Promise<void> {
     await this.kill();
     rmSync(this.#link, { force: true });
-    rmSync(this.#folder, { recursive: true, force: true });
-    for (const folder of [socketFolder, "/run/docker"]) {
+    rmSync(this.#dir, { recursive: true, force: true });
+    for (const dir of [socketDir, "/run/docker"]) {
       try {
-        rmdirSync(folder);
+        rmdirSync(dir);
       } catch {
         return; // still in use, or already removed by another test
       }

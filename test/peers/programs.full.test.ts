@@ -20,7 +20,7 @@ suite("external tool helpers", () => {
     }));
 
   test("kills a command that times out", () =>
-    assert.rejects(runProgram(ownNetns, "sleep", ["1000"], { limitMs: 10 }), {
+    assert.rejects(runProgram(ownNetns, "sleep", ["1000"], { timeoutMs: 10 }), {
       message: "sleep 1000: killed, perhaps after 10 ms: ",
     }));
 

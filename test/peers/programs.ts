@@ -4,24 +4,24 @@ import { accessSync, constants, readFileSync } from "node:fs";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { inNetnsAt } from "../../src/kernel/netns.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 
 /** Debian binary directories that are not on a regular user's PATH. */
-const moreFolders = ["/usr/sbin", "/sbin", "/usr/lib/podman", "/usr/lib/cni"];
+const moreDirs = ["/usr/sbin", "/sbin", "/usr/lib/podman", "/usr/lib/cni"];
 
 /** The extended PATH, also passed to child processes so that they can find other tools. */
-export const programFolders = [...(process.env.PATH ?? "").split(path.delimiter), ...moreFolders].join(
+export const programDirs = [...(process.env.PATH ?? "").split(path.delimiter), ...moreDirs].join(
   path.delimiter,
 );
 
 /** Resolves a binary name to its path. If it is missing, the error suggests a Debian package. */
 export function findProgram(name: string): string {
   if (path.isAbsolute(name)) return name;
-  const found = programFolders
+  const found = programDirs
     .split(path.delimiter)
-    .filter((folder) => path.isAbsolute(folder))
-    .map((folder) => path.join(folder, name))
-    .find(isProgram);
+    .filter((dir) => path.isAbsolute(dir))
+    .map((dir) => path.join(dir, name))
+    .find(isExecutable);
   if (found !== undefined) return found;
   const debian = debianPackage(name);
   throw new Error(
@@ -29,7 +29,7 @@ export function findProgram(name: string): string {
   );
 }
 
-function isProgram(file: string): boolean {
+function isExecutable(file: string): boolean {
   try {
     accessSync(file, constants.X_OK);
     return true;
@@ -41,7 +41,7 @@ function isProgram(file: string): boolean {
 /** Looks up a binary in the package list that scripts/install-test-tools.mjs installs from. */
 function debianPackage(program: string): string | undefined {
   const sets = JSON.parse(
-    readFileSync(path.join(repositoryFolder(), "test/debian-packages.json"), "utf8"),
+    readFileSync(path.join(repositoryDir(), "test/debian-packages.json"), "utf8"),
   ) as Record<string, Record<string, string>>; // a checked-in file with a known shape
   return Object.values(sets).find((set) => program in set)?.[program];
 }
@@ -51,7 +51,7 @@ export const ownNetns = "/proc/self/ns/net";
 
 export interface RunOptions {
   /** The process is killed after this many milliseconds. Defaults to 30 seconds. */
-  readonly limitMs?: number;
+  readonly timeoutMs?: number;
   /** Data to write to stdin. Empty by default. */
   readonly input?: string;
 }
@@ -64,25 +64,25 @@ export async function runProgram(
   netns: string,
   name: string,
   args: readonly string[],
-  { limitMs = 30_000, input = "" }: RunOptions = {},
+  { timeoutMs = 30_000, input = "" }: RunOptions = {},
 ): Promise<string> {
   const child = spawnIn(netns, name, args, {
     stdio: ["pipe", "pipe", "pipe"],
-    timeout: limitMs,
+    timeout: timeoutMs,
     killSignal: "SIGKILL",
   });
   const { stdin, stdout, stderr } = child;
   if (stdin === null || stdout === null || stderr === null) throw new Error("no pipes to a program");
   stdin.on("error", () => {}); // an early exit is reported through the exit code
   stdin.end(input);
-  const [printed, complaint, [code, signal]] = await Promise.all([
+  const [printed, errors, [code, signal]] = await Promise.all([
     text(stdout),
     text(stderr),
     once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>, // exit code, signal
   ]);
   if (code === 0) return printed;
-  const how = signal === "SIGKILL" ? `killed, perhaps after ${limitMs} ms` : String(signal ?? code);
-  throw new Error(`${[name, ...args].join(" ")}: ${how}: ${(complaint + printed).trim()}`);
+  const how = signal === "SIGKILL" ? `killed, perhaps after ${timeoutMs} ms` : String(signal ?? code);
+  throw new Error(`${[name, ...args].join(" ")}: ${how}: ${(errors + printed).trim()}`);
 }
 
 /** Spawns a process in the namespace at `netns`. Throws synchronously if the binary is missing. */
@@ -93,7 +93,7 @@ export function spawnIn(
   options: SpawnOptions,
 ): ChildProcess {
   const file = findProgram(name);
-  const env = { ...process.env, ...options.env, PATH: programFolders };
+  const env = { ...process.env, ...options.env, PATH: programDirs };
   return inNetnsAt(netns, () => spawn(file, args, { ...options, env }));
 }
 
@@ -106,14 +106,14 @@ export interface RunningProgram {
 
 /**
  * Starts a server in a namespace and waits until it prints `ready`. Throws with its output if it exits first
- * or `limitMs` elapses.
+ * or `timeoutMs` elapses.
  */
 export async function startServer(
   netns: string,
   name: string,
   args: readonly string[],
   ready: string,
-  limitMs = 10_000,
+  timeoutMs = 10_000,
 ): Promise<RunningProgram> {
   const child = spawnIn(netns, name, args, { stdio: ["ignore", "pipe", "pipe"] });
   const closed = once(child, "close");
@@ -122,7 +122,7 @@ export async function startServer(
     await closed;
   };
   try {
-    await printed(child, ready, limitMs);
+    await printed(child, ready, timeoutMs);
   } catch (error) {
     await stop().catch(() => {}); // the spawn may have failed
     throw new Error(`${[name, ...args].join(" ")}: ${error instanceof Error ? error.message : error}`);
@@ -131,21 +131,21 @@ export async function startServer(
 }
 
 /** How many trailing characters of server output to keep for error messages. */
-const keptLength = 4000;
+const tailLength = 4000;
 
-/** Resolves once the process prints `words`. Keeps draining its output so that it never blocks. */
-export function printed(child: ChildProcess, words: string, limitMs: number): Promise<void> {
+/** Resolves once the process prints `marker`. Keeps draining its output so that it never blocks. */
+export function printed(child: ChildProcess, marker: string, timeoutMs: number): Promise<void> {
   return new Promise((resolve, reject) => {
     let seen = "";
     const fail = (what: string) => {
       clearTimeout(limit);
-      reject(new Error(`${what} before it said "${words}": ${seen.trim()}`));
+      reject(new Error(`${what} before it said "${marker}": ${seen.trim()}`));
     };
-    const limit = setTimeout(() => fail(`${limitMs} ms passed`), limitMs);
+    const limit = setTimeout(() => fail(`${timeoutMs} ms passed`), timeoutMs);
     for (const stream of [child.stdout, child.stderr])
       stream?.setEncoding("utf8").on("data", (chunk: string) => {
-        seen = (seen + chunk).slice(-keptLength);
-        if (!seen.includes(words)) return;
+        seen = (seen + chunk).slice(-tailLength);
+        if (!seen.includes(marker)) return;
         clearTimeout(limit);
         resolve();
       });

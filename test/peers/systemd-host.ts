@@ -4,8 +4,8 @@ import { mkdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { until } from "../e2e/until.ts";
 import type { TestNetns } from "../netns-fixture.ts";
-import { removeCgroupsCalled } from "./cgroups.ts";
-import { debianSystem, debianSystemWithPrograms } from "./debian-system.ts";
+import { removeCgroupsNamed } from "./cgroups.ts";
+import { debianSystem, debianSystemWithDeps } from "./debian-system.ts";
 
 /** A fresh Debian system booted in namespaces, with systemd and sshd running. */
 export interface SystemdHost {
@@ -27,13 +27,13 @@ const maskedUnits = [
 ];
 
 /**
- * Boots a host named after its namespace. Writes go to a tmpfs mounted on `folder`, which must not exist yet.
+ * Boots a host named after its namespace. Writes go to a tmpfs mounted on `dir`, which must not exist yet.
  * `publicKey` is authorized for root, `admin` (with sudo) and `guest` (without). If `packageRoot` is set,
  * weft's files from there and its dependencies are preinstalled.
  */
 export async function bootSystemdHost(
   netns: TestNetns,
-  folder: string,
+  dir: string,
   publicKey: string,
   packageRoot?: string,
 ): Promise<SystemdHost> {
@@ -41,28 +41,28 @@ export async function bootSystemdHost(
   const [, hierarchy = ""] = /^\S+ (\S+) cgroup2 /m.exec(readFileSync("/proc/self/mounts", "utf8")) ?? [];
   const env = {
     PATH: "/usr/sbin:/usr/bin:/sbin:/bin",
-    SYSTEM: packageRoot === undefined ? debianSystem() : debianSystemWithPrograms(),
+    SYSTEM: packageRoot === undefined ? debianSystem() : debianSystemWithDeps(),
     LAYER: packageRoot === undefined ? "" : `${packageRoot}:`,
     KEY: publicKey,
     NAME: netns.name,
   };
   mkdirSync(path.join(hierarchy, cgroup));
-  mkdirSync(folder);
+  mkdirSync(dir);
   const enter = `echo $$ > ${hierarchy}/${cgroup}/cgroup.procs
     exec unshare --mount --uts --ipc --cgroup --pid --fork --kill-child sh -ec "$0"`;
   const child = netns.start("sh", ["-ec", enter, boot], {
-    cwd: folder,
+    cwd: dir,
     env,
     stdio: ["ignore", "ignore", "inherit"],
   });
-  const ended = once(child, "exit");
+  const exited = once(child, "exit");
   const init = () => readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, "utf8").trim();
   const shell = (command: string) =>
     spawnSync("nsenter", ["--all", "--target", init(), "sh", "-ec", command], { encoding: "utf8", env });
   const close = async () => {
     child.kill("SIGKILL");
-    await ended;
-    await removeCgroupsCalled(cgroup);
+    await exited;
+    await removeCgroupsNamed(cgroup);
   };
   try {
     await until(

@@ -1,10 +1,10 @@
 /** Inbound traffic to allow in addition to the firewall's defaults. */
-export interface Allowed {
+export interface AllowedPorts {
   /** Host TCP ports that are open to any source. Defaults to 22. */
   readonly tcpPorts?: readonly number[];
 }
 
-export interface UfwSettings extends Allowed {
+export interface UfwSettings extends AllowedPorts {
   /** The forward policy, as in `ufw default reject routed`. Defaults to "deny". */
   readonly routed?: "deny" | "reject";
   /** Whether to log blocked forwarded packets, as with `ufw logging low`. */

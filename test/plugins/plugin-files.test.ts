@@ -3,13 +3,13 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, test } from "node:test";
-import { findPlugin, type PluginFolders } from "../../src/plugins/plugin-files.ts";
+import { findPlugin, type PluginDirs } from "../../src/plugins/plugin-files.ts";
 
 let root = "";
-let folders: PluginFolders;
+let dirs: PluginDirs;
 beforeEach(() => {
   root = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugins-"));
-  folders = { sockets: join(root, "run"), specs: [join(root, "etc"), join(root, "lib")] };
+  dirs = { sockets: join(root, "run"), specs: [join(root, "etc"), join(root, "lib")] };
 });
 afterEach(() => rmSync(root, { recursive: true }));
 
@@ -29,20 +29,20 @@ test("discovers plugin files in Docker's order of precedence", () => {
   ] as const;
   for (const [file, text, address] of files) {
     write(file, text);
-    const wanted = typeof address === "string" ? { socketPath: join(root, address) } : address;
-    assert.deepEqual(findPlugin("net", folders), wanted, file);
+    const expected = typeof address === "string" ? { socketPath: join(root, address) } : address;
+    assert.deepEqual(findPlugin("net", dirs), expected, file);
   }
 });
 
 test("parses a bracketed IPv6 address", () => {
   write("etc/net.spec", "tcp://[::1]:8080");
-  assert.deepEqual(findPlugin("net", folders), { host: "::1", port: 8080 });
+  assert.deepEqual(findPlugin("net", dirs), { host: "::1", port: 8080 });
 });
 
 test("lists the searched paths for a missing plugin and prevents path traversal", () => {
   write("secret.sock");
   for (const name of ["none", "../secret", "", "..", "vendor/net:latest"])
-    assert.throws(() => findPlugin(name, folders), {
+    assert.throws(() => findPlugin(name, dirs), {
       code: "DRIVER_NOT_FOUND",
       message: `there is no plugin at ${root}/run/${name}.sock, ${root}/etc/${name}.spec or .json, ${root}/lib/${name}.spec or .json`,
     });
@@ -60,11 +60,11 @@ test("reports which plugin file has an invalid address", () => {
   ];
   for (const [file, text, why] of cases) {
     write(`etc/${file}`, text);
-    const refused = (error: Error) => {
+    const isExpected = (error: Error) => {
       assert.ok(error.message.startsWith(`cannot read the plugin's address from ${root}/etc/${file}: `));
       assert.match(error.message, why);
       return "code" in error && error.code === "INVALID_CONFIG";
     };
-    assert.throws(() => findPlugin(file.slice(0, 1), folders), refused);
+    assert.throws(() => findPlugin(file.slice(0, 1), dirs), isExpected);
   }
 });

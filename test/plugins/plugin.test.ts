@@ -29,11 +29,11 @@ afterEach(() => {
 
 const plugin = (options: Partial<PluginOptions> = {}) =>
   new Plugin("net", {
-    folders: { sockets: join(root, "run"), specs: [root] },
-    answerLimitMs: 10_000,
-    onLeftBehind: (error) => leftBehind.push(error),
+    dirs: { sockets: join(root, "run"), specs: [root] },
+    timeoutMs: 10_000,
+    onLeak: (error) => leftBehind.push(error),
     isFinal: false,
-    ending: new AbortController().signal,
+    shutdown: new AbortController().signal,
     ...options,
   });
 
@@ -43,11 +43,11 @@ async function listen(server: Server | https.Server, where: string | number): Pr
   return typeof where === "string" ? 0 : (server.address() as AddressInfo).port; // a TCP server's address
 }
 
-/** Handles Plugin.Activate and passes all other requests to `answer`. */
-function withActivation(answer: RequestListener): RequestListener {
+/** Handles Plugin.Activate and passes all other requests to `handler`. */
+function withActivation(handler: RequestListener): RequestListener {
   return (request, response) => {
     if (request.url === "/Plugin.Activate") response.end('{"Implements": ["NetworkDriver"]}');
-    else answer(request, response);
+    else handler(request, response);
   };
 }
 
@@ -103,11 +103,11 @@ test("verifies a plugin's TLS certificate against the configured CA", async () =
 });
 
 test("rejects a response that exceeds the size limit", async () => {
-  const answer = withActivation((_request, response) => {
+  const handler = withActivation((_request, response) => {
     const more = () => void response.write("x".repeat(100_000), (error) => error ?? more());
     more();
   });
-  await listen(createServer(answer), join(root, "run/net.sock"));
+  await listen(createServer(handler), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}), {
     message: "plugin net failed at NetworkDriver.Join: its answer is longer than 1048576 bytes",
   });
@@ -123,8 +123,8 @@ test("aborts a call when its signal fires", async () => {
 });
 
 test("tolerates a 404 only for optional methods", async () => {
-  const answer = withActivation((_request, response) => response.writeHead(404).end("404 page not found"));
-  await listen(createServer(answer), join(root, "run/net.sock"));
+  const handler = withActivation((_request, response) => response.writeHead(404).end("404 page not found"));
+  await listen(createServer(handler), join(root, "run/net.sock"));
   assert.deepEqual(await plugin().call("NetworkDriver.Leave", {}, { optional: true }), {});
   await assert.rejects(plugin().call("NetworkDriver.Leave", {}), {
     message: /with status 404 and "404 page/,
@@ -151,10 +151,10 @@ test("reports a failed cleanup without retrying, and a missing plugin only on th
   await assert.rejects(plugin().undo("NetworkDriver.Leave", {}), { code: "DRIVER_NOT_FOUND" });
   assert.equal(leftBehind.length, 0);
   await plugin({ isFinal: true }).undo("NetworkDriver.Leave", {});
-  const answer = withActivation((_request, response) =>
+  const handler = withActivation((_request, response) =>
     response.writeHead(500).end('{"Err": "no\u001b[31m such"}'),
   );
-  await listen(createServer(answer), join(root, "run/net.sock"));
+  await listen(createServer(handler), join(root, "run/net.sock"));
   await plugin().undo("NetworkDriver.Leave", {});
   assert.deepEqual(
     leftBehind.map(({ code }) => code),
@@ -170,10 +170,10 @@ test("times out on an unresponsive host before the kernel does", () =>
     writeFileSync(join(root, "net.spec"), "tcp://10.0.0.2:80");
     const program = `
       import { Plugin } from ${JSON.stringify(new URL("../../src/plugins/index.js", import.meta.url).href)};
-      const folders = { sockets: "/none", specs: [${JSON.stringify(root)}] };
-      const ending = new AbortController().signal;
-      const plugin = new Plugin("net", { folders, answerLimitMs: 60_000, ending });
+      const dirs = { sockets: "/none", specs: [${JSON.stringify(root)}] };
+      const shutdown = new AbortController().signal;
+      const plugin = new Plugin("net", { dirs, timeoutMs: 60_000, shutdown });
       await plugin.activate("NetworkDriver").catch((error) => console.log(error.message));`;
-    const told = host.exec(process.execPath, "--input-type=module", "-e", program);
-    assert.equal(told, "plugin net failed at Plugin.Activate: it accepted no connection\n");
+    const output = host.exec(process.execPath, "--input-type=module", "-e", program);
+    assert.equal(output, "plugin net failed at Plugin.Activate: it accepted no connection\n");
   }));

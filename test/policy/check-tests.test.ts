@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { parse } from "yaml";
 import { parseAddress } from "../../src/core/index.ts";
 import {
-  brokenTests,
   digestsOf,
-  idleSelectors,
+  failedTests,
   matrixOf,
-  type Peer,
   type Policy,
+  type PolicyPeer,
   type PolicyTest,
   peerText,
   portsText,
+  unmatchedSelectors,
 } from "../../src/policy/index.ts";
 
 const containers = Object.entries({ web: "web", proxy: "web", api: "api", db: "db" }).map(
@@ -62,15 +62,15 @@ test("a policy test must hold for every matching peer and port, even in audit mo
   for (const mode of ["enforce", "audit"] as const)
     for (const [one, failure] of cases)
       assert.deepEqual(
-        brokenTests([{ ...db, mode, tests: [one] }], containers),
+        failedTests([{ ...db, mode, tests: [one] }], containers),
         failure ? [{ policy: "db", path: "tests.0", text: `the test fails: ${failure}` }] : [],
         JSON.stringify(one),
       );
 });
 
 test("policy tests account for overlap between DNS names, CIDRs and containers", () => {
-  const fails = (rule: Peer, to: Peer, expect: PolicyTest["expect"] = "deny") =>
-    brokenTests([{ ...db, egress: [{ to: [rule] }], tests: [{ to, port: 443, expect }] }], containers)
+  const fails = (rule: PolicyPeer, to: PolicyPeer, expect: PolicyTest["expect"] = "deny") =>
+    failedTests([{ ...db, egress: [{ to: [rule] }], tests: [{ to, port: 443, expect }] }], containers)
       .length > 0;
   const [anywhere, name, one] = [
     { cidr: "0.0.0.0/0", except: ["10.0.0.0/8"] },
@@ -102,7 +102,7 @@ test("a policy test evaluates only the rules for its port and fails if there are
       from: [{ cidr: `10.${at >> 7}.${2 * (at & 127)}.0/24` }],
       ports: [portAt(at)],
     }));
-    return brokenTests(
+    return failedTests(
       [{ ...db, ingress, tests: [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }] }],
       containers,
     ).map(({ text }) => text);
@@ -121,7 +121,7 @@ test("reports the path of each selector that matches no container", () => {
     tests: [{ to: { stack: "shop" }, expect: "deny" }],
   };
   assert.deepEqual(
-    idleSelectors(policy, containers).map(({ path }) => path),
+    unmatchedSelectors(policy, containers).map(({ path }) => path),
     ["select", "egress.0.to.2", "tests.0.to"],
   );
 });
@@ -149,7 +149,7 @@ test("the connectivity matrix groups containers that policies treat identically"
 });
 
 test("a formatted peer round-trips through YAML", () => {
-  const peers: readonly Peer[] = [
+  const peers: readonly PolicyPeer[] = [
     {},
     { dns: "*.a.org" },
     { cidr: "::/0", except: ["fd01::/64"] },

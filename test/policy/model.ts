@@ -3,7 +3,7 @@
 
 import { BlockList, isIPv6 } from "node:net";
 import fc from "fast-check";
-import type { Peer, Policy } from "../../src/policy/index.ts";
+import type { Policy, PolicyPeer } from "../../src/policy/index.ts";
 
 /** One end of a connection. Only containers on the policies' network have a name and labels. */
 export interface ModelEnd {
@@ -28,8 +28,8 @@ export function modelAllows(
   const policies = all.filter(({ mode }) => mode !== "audit");
   const egress = policies.filter((one) => one.egress !== undefined && isPeer(one.select, client));
   const ingress = policies.filter((one) => one.ingress !== undefined && isPeer(one.select, server));
-  const fits = (
-    peers: readonly Peer[] | undefined,
+  const matches = (
+    peers: readonly PolicyPeer[] | undefined,
     ports: readonly (string | number)[] | undefined,
     other: ModelEnd,
   ) =>
@@ -37,13 +37,13 @@ export function modelAllows(
     (ports?.some((one) => isPort(String(one), port)) ?? true);
   return (
     (egress.length === 0 ||
-      egress.some((one) => one.egress?.some(({ to, ports }) => fits(to, ports, server)))) &&
+      egress.some((one) => one.egress?.some(({ to, ports }) => matches(to, ports, server)))) &&
     (ingress.length === 0 ||
-      ingress.some((one) => one.ingress?.some(({ from, ports }) => fits(from, ports, client))))
+      ingress.some((one) => one.ingress?.some(({ from, ports }) => matches(from, ports, client))))
   );
 }
 
-function isPeer({ cidr, except = [], container, service, labels = {} }: Peer, end: ModelEnd): boolean {
+function isPeer({ cidr, except = [], container, service, labels = {} }: PolicyPeer, end: ModelEnd): boolean {
   if (cidr !== undefined) return isIn(cidr, end.address) && !except.some((block) => isIn(block, end.address));
   const wanted = Object.entries({ ...labels, ...(service !== undefined && { "weft.service": service }) });
   return (
@@ -70,7 +70,7 @@ function isPort(text: string, { protocol, port }: ModelPort): boolean {
 /** The building blocks for random policies. */
 export interface Vocabulary {
   readonly selectors: readonly Policy["select"][];
-  readonly blocks: readonly Peer[];
+  readonly blocks: readonly PolicyPeer[];
   readonly ports: readonly (string | number)[];
 }
 
@@ -85,7 +85,7 @@ export function randomPolicies(
       freq: 4,
     });
   const rules = fc.option(
-    fc.array(fc.tuple(some<Peer>([...selectors, ...blocks]), some(ports)), { maxLength: 4 }),
+    fc.array(fc.tuple(some<PolicyPeer>([...selectors, ...blocks]), some(ports)), { maxLength: 4 }),
     { nil: undefined, freq: 3 },
   );
   const policy = fc.tuple(fc.constantFrom(...selectors), rules, rules, fc.integer({ min: 0, max: 9 }));

@@ -16,7 +16,7 @@ import {
   enforced,
   type Policy,
   type PolicyEndpoint,
-  type PolicyScene,
+  type PolicyInput,
   planPolicies,
 } from "../../src/policy/index.ts";
 import { NumberedGroups } from "../../src/policy/numbered-groups.ts";
@@ -79,12 +79,12 @@ function endpointOf(
     labels: digestsOf({ container: name, labels }),
     addresses: own,
     ports,
-    further: [],
+    extra: [],
     ...more,
   }; // only compared
 }
 
-function sceneOf(all: readonly Policy[], more: Partial<PolicyScene> = {}): PolicyScene {
+function fixtureOf(all: readonly Policy[], more: Partial<PolicyInput> = {}): PolicyInput {
   const subnets = ["10.1.0.0/24", "fd01::/64"].map(parsePrefix);
   return {
     number: 1,
@@ -99,15 +99,15 @@ function sceneOf(all: readonly Policy[], more: Partial<PolicyScene> = {}): Polic
   };
 }
 
-function elementsOf(scene: PolicyScene): readonly NftElementObject[] {
-  return [...planPolicies(scene).parts.values()].flat().filter((object) => object.kind === "nft-element");
+function elementsOf(fixture: PolicyInput): readonly NftElementObject[] {
+  return [...planPolicies(fixture).parts.values()].flat().filter((object) => object.kind === "nft-element");
 }
 
 /** Returns a set's keys as sorted strings. */
-function keysOf(scene: PolicyScene, set: string): readonly string[] {
+function keysOf(fixture: PolicyInput, set: string): readonly string[] {
   const text = (part: unknown) =>
     typeof part === "object" ? Object.values(part ?? {}).join("-") : String(part);
-  return elementsOf(scene)
+  return elementsOf(fixture)
     .filter((one) => one.set === set)
     .map(({ element }) => [element.key].flat().map(text).join(" "))
     .sort();
@@ -117,7 +117,7 @@ function keysOf(scene: PolicyScene, set: string): readonly string[] {
 function kernelOf(elements: readonly NftElementObject[]) {
   const value = (part: unknown) =>
     typeof part === "string" ? addressToBigInt(parseAddress(part)) : Number(part);
-  const fits = (part: unknown, wanted: unknown) =>
+  const matches = (part: unknown, wanted: unknown) =>
     typeof part === "object" && part !== null && "from" in part && "to" in part
       ? value(part.from) <= value(wanted) && value(wanted) <= value(part.to)
       : String(part) === String(wanted);
@@ -126,7 +126,7 @@ function kernelOf(elements: readonly NftElementObject[]) {
   );
   const find = (set: string, ...key: unknown[]) => {
     const found = (bySet.get(set) ?? []).filter((element) =>
-      [element.key].flat().every((part, at) => fits(part, key[at])),
+      [element.key].flat().every((part, at) => matches(part, key[at])),
     );
     assert.ok(
       new Set(found.map((one) => JSON.stringify(one))).size <= 1,
@@ -169,7 +169,7 @@ test("nftables elements, policy decisions and allowed ports all match the refere
   });
   fc.assert(
     fc.property(policies, cases, (all, connections) => {
-      const kernel = kernelOf(elementsOf(sceneOf(all)));
+      const kernel = kernelOf(elementsOf(fixtureOf(all)));
       for (const [[client, server], port] of connections) {
         const { protocol } = port;
         const decision = decide(
@@ -179,15 +179,15 @@ test("nftables elements, policy decisions and allowed ports all match the refere
           protocol === "icmp" ? undefined : { protocol, number: port.port },
         );
         const listed = allowedPorts(enforced(all), asEnd(client), asEnd(server));
-        const answers = [
+        const verdicts = [
           kernel(client.address, server.address, port),
           Object.values(decision).every(({ ruling }) => ruling !== "denied"),
           listed === "all" ||
             listed.some((one) => one.protocol === protocol && one.from <= port.port && port.port <= one.to),
         ];
         assert.deepEqual(
-          answers,
-          answers.map(() => modelAllows(all, client, server, port)),
+          verdicts,
+          verdicts.map(() => modelAllows(all, client, server, port)),
           JSON.stringify([client, server, port]),
         );
       }
@@ -209,7 +209,7 @@ assert.ok(web && api && first && second);
 test("isolates a container with unknown labels in both directions and never matches it as a peer", () => {
   const all: Policy[] = [{ ...db, ingress: [{ from: [{}] }] }];
   const kernel = kernelOf(
-    elementsOf(sceneOf(all, { endpoints: [web, { ...api, labels: undefined }, first] })),
+    elementsOf(fixtureOf(all, { endpoints: [web, { ...api, labels: undefined }, first] })),
   );
   assert.deepEqual(
     [
@@ -225,7 +225,7 @@ test("isolates a container with unknown labels in both directions and never matc
 test("image labels can isolate a container but never grant access", () => {
   const ofImage = (one: PolicyEndpoint) => ({ ...one, labels: "", imageLabels: one.labels });
   const passes = (...endpoints: PolicyEndpoint[]) =>
-    kernelOf(elementsOf(sceneOf([db], { endpoints })))("10.1.0.3", "10.1.0.4", tcp80);
+    kernelOf(elementsOf(fixtureOf([db], { endpoints })))("10.1.0.3", "10.1.0.4", tcp80);
   assert.deepEqual(
     [passes(api, first), passes(ofImage(api), first), passes(api, ofImage(first))],
     [true, false, false],
@@ -233,27 +233,27 @@ test("image labels can isolate a container but never grant access", () => {
 });
 
 test("blocks broadcasts to ingress-isolated containers and adds anti-spoofing only for local ports", () => {
-  const scene = sceneOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
-  assert.deepEqual(keysOf(scene, "open"), ["veth-c0"]);
-  assert.deepEqual(keysOf(scene, "own4"), [
+  const fixture = fixtureOf([db], { endpoints: [web, first, { ...second, ports: [] }] });
+  assert.deepEqual(keysOf(fixture, "open"), ["veth-c0"]);
+  assert.deepEqual(keysOf(fixture, "own4"), [
     "veth-c0 02:00:00:00:00:00 10.1.0.2",
     "veth-c2 02:00:00:00:00:02 10.1.0.4",
   ]);
-  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
+  assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5"]);
 });
 
 test("additional addresses exclude other containers' IPs, and a floating IP inherits its owner's rules", () => {
   const further = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
-  const scene = sceneOf([db], { endpoints: [api, { ...first, further }] });
-  assert.deepEqual(keysOf(scene, "further4"), [
+  const fixture = fixtureOf([db], { endpoints: [api, { ...first, extra: further }] });
+  assert.deepEqual(keysOf(fixture, "further4"), [
     "veth-c2 10.0.0.0-10.0.255.255",
     "veth-c2 10.1.0.99-10.1.0.99",
     "veth-c2 10.1.1.0-10.1.255.255",
   ]);
-  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.99"]);
-  assert.deepEqual(keysOf(scene, "same4"), ["10.1.0.3 10.1.0.3"]);
+  assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.99"]);
+  assert.deepEqual(keysOf(fixture, "same4"), ["10.1.0.3 10.1.0.3"]);
   assert.deepEqual(
-    [keysOf(scene, "routers4"), keysOf({ ...scene, isOverlay: true }, "routers4")],
+    [keysOf(fixture, "routers4"), keysOf({ ...fixture, isOverlay: true }, "routers4")],
     [["br0 10.1.0.0/24"], []],
   );
 });
@@ -264,13 +264,13 @@ test("isolates a container's address on Docker's gateway bridge without matching
     mac: parseMac("02:00:00:00:01:00"),
     addresses: [parseAddress("172.18.0.2")],
   };
-  const scene = sceneOf([{ ...db, egress: [] }], {
+  const fixture = fixtureOf([{ ...db, egress: [] }], {
     endpoints: [api, first].map((one, at) => ({
       ...one,
       ports: [...one.ports, { ...gateway, addresses: [parseAddress(`172.18.0.${at + 2}`)] }],
     })),
   });
-  const kernel = kernelOf(elementsOf(scene));
+  const kernel = kernelOf(elementsOf(fixture));
   assert.deepEqual(
     [
       kernel("172.18.0.3", "11.0.0.0", tcp80),
@@ -282,7 +282,7 @@ test("isolates a container's address on Docker's gateway bridge without matching
   const passesWith = (cidr: string, ...except: string[]) => {
     const policies = [{ ...db, ingress: [{ from: [{ cidr, except }] }] }];
     const client = { address: parseAddress("172.18.0.2"), networkAddresses: api.addresses };
-    const passes = kernelOf(elementsOf({ ...scene, policies }))(client.address, "10.1.0.4", tcp80);
+    const passes = kernelOf(elementsOf({ ...fixture, policies }))(client.address, "10.1.0.4", tcp80);
     assert.equal(
       decide(policies, client, { container: first }, undefined).ingress.ruling === "allowed",
       passes,
@@ -302,8 +302,8 @@ test("isolates a container's address on Docker's gateway bridge without matching
 
 test("only a single unused address in the subnet can float, and the first container to claim it wins", () => {
   const further = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
-  const scene = sceneOf([db], { endpoints: [first, second].map((one) => ({ ...one, further })) });
-  assert.deepEqual(keysOf(scene, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
+  const fixture = fixtureOf([db], { endpoints: [first, second].map((one) => ({ ...one, further })) });
+  assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
 });
 
 test("assigns distinct numbers to groups with colliding hashes", () => {
@@ -326,7 +326,7 @@ test("a proxied port allows the same clients as its backends, or none while thei
       servers,
     } as const;
     const elements = elementsOf(
-      sceneOf(
+      fixtureOf(
         [
           db,
           { ...db, name: "web", select: { container: "c0" }, ingress: [{ ports: [80] }] },
@@ -358,26 +358,26 @@ test("a proxied port allows the same clients as its backends, or none while thei
 });
 
 test("keeps existing elements when a rule or container is added, and numbers groups uniquely across networks", () => {
-  const texts = (scene: PolicyScene) =>
-    elementsOf(scene).map((one) => `${identityOf(one)} ${one.element.data}`);
-  const before = texts(sceneOf([db], { endpoints: [api, first] }));
+  const texts = (fixture: PolicyInput) =>
+    elementsOf(fixture).map((one) => `${identityOf(one)} ${one.element.data}`);
+  const before = texts(fixtureOf([db], { endpoints: [api, first] }));
   const after = texts(
-    sceneOf([{ ...db, ingress: [...(db.ingress ?? []), { from: [{ container: "c0" }], ports: [81] }] }]),
+    fixtureOf([{ ...db, ingress: [...(db.ingress ?? []), { from: [{ container: "c0" }], ports: [81] }] }]),
   );
   assert.deepEqual(
     before.filter((one) => !after.includes(one)),
     [],
   );
   assert.ok(
-    keysOf(sceneOf([db], { number: 2 }), "peers4").every(
-      (key) => !keysOf(sceneOf([db]), "peers4").includes(key),
+    keysOf(fixtureOf([db], { number: 2 }), "peers4").every(
+      (key) => !keysOf(fixtureOf([db]), "peers4").includes(key),
     ),
   );
 });
 
 test("stores resolved addresses in a group specific to the DNS rule", () => {
   const grants = (dns: string, ports?: number[]) =>
-    planPolicies(sceneOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
+    planPolicies(fixtureOf([{ ...db, egress: [{ to: [{ dns }], ...(ports && { ports }) }] }])).nameGrants(
       first,
     );
   assert.deepEqual(

@@ -16,7 +16,7 @@ const engine = new ProxyEngine({
   now: () => performance.now(),
 });
 
-engine.wakeBy(wakeFd, () => {
+engine.wakeOn(wakeFd, () => {
   readSync(wakeFd, Buffer.alloc(8));
   const received: { message: readonly ToProxyWorker[] } | undefined =
     parentPort === null ? undefined : receiveMessageOnPort(parentPort);

@@ -5,7 +5,7 @@ import { ProxyEngine } from "../../src/ports/proxy-engine.ts";
 import { type ProxiedHost, withProxiedHost } from "./proxied-host.ts";
 
 /** How long to wait for the kernel before failing the test. */
-const patienceMs = 60_000;
+const timeoutMs = 60_000;
 
 /** A proxy engine that runs on the test's thread with a fake clock. */
 export interface EngineHost extends ProxiedHost {
@@ -13,26 +13,26 @@ export interface EngineHost extends ProxiedHost {
   /** Advances the clock by `ms` and runs one step. Returns the number of events. */
   pass(ms: number): number;
   /** Runs the engine until the condition is true. */
-  until(what: string, isSo: () => boolean): Promise<void>;
+  until(what: string, condition: () => boolean): Promise<void>;
 }
 
 /** Runs `work` with an engine in the host's network namespace, then closes the engine. */
 export async function withEngine(
   limits: Partial<ProxyLimits>,
-  work: (given: EngineHost) => Promise<void>,
+  work: (fixture: EngineHost) => Promise<void>,
 ): Promise<void> {
-  await withProxiedHost(async (given) => {
+  await withProxiedHost(async (fixture) => {
     let now = 1_000_000;
     const engine = new ProxyEngine({
       descriptors: new DescriptorLedger(newLedgerMemory()),
       limits: { ...proxyLimits(20_000), ...limits },
       now: () => now,
     });
-    const step = () => given.host.run(() => engine.step(0));
-    const until = async (what: string, isSo: () => boolean) => {
-      for (const deadline = Date.now() + patienceMs; !isSo(); await turn()) {
+    const step = () => fixture.host.run(() => engine.step(0));
+    const until = async (what: string, condition: () => boolean) => {
+      for (const deadline = Date.now() + timeoutMs; !condition(); await turn()) {
         if (Date.now() > deadline)
-          throw new Error(`not so after ${patienceMs} ms: ${what}: ${JSON.stringify(engine.stats())}`);
+          throw new Error(`not so after ${timeoutMs} ms: ${what}: ${JSON.stringify(engine.stats())}`);
         step();
       }
     };
@@ -41,7 +41,7 @@ export async function withEngine(
       return step();
     };
     try {
-      await work({ ...given, engine, pass, until });
+      await work({ ...fixture, engine, pass, until });
     } finally {
       engine.close();
     }

@@ -61,8 +61,8 @@ test("portsAfter yields each unreserved port once, ending with the previous port
         free,
       );
       if (free.includes(previous)) assert.equal(ports.at(-1), previous);
-      const turns = ports.filter((port, i) => i > 0 && port < (ports[i - 1] ?? 0));
-      assert.ok(turns.length <= 1, "wraps around at most once");
+      const wraps = ports.filter((port, i) => i > 0 && port < (ports[i - 1] ?? 0));
+      assert.ok(wraps.length <= 1, "wraps around at most once");
     }),
   );
 });

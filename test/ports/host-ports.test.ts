@@ -21,7 +21,7 @@ const ten: EphemeralSettings = {
 };
 const wildcards = addresses("0.0.0.0", "::");
 
-function given(settings = ten) {
+function setup(settings = ten) {
   const sockets = new MemoryPortSockets();
   return { sockets, ports: new HostPorts({ sockets, settings: () => settings }) };
 }
@@ -32,12 +32,12 @@ function request(text: string, hostAddresses: readonly IpAddress[] = wildcards):
 
 const texts = (bindings: readonly PortBinding[]) =>
   bindings.map((one) => `${formatHostPort(one)}>${one.port}`);
-const refused =
-  (code: "PORT_IN_USE" | "PORTS_EXHAUSTED" | "HOST_ADDRESS_MISSING", words: string) => (e: unknown) =>
-    isWeftError(e, code) && e.message.includes(words);
+const failsWith =
+  (code: "PORT_IN_USE" | "PORTS_EXHAUSTED" | "HOST_ADDRESS_MISSING", text: string) => (e: unknown) =>
+    isWeftError(e, code) && e.message.includes(text);
 
 test("binds the same port on all addresses of a request and preserves request order", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   const bindings = ports.allocate("owner", [
     request("8080:80"),
     request("53:5353/udp", addresses("192.0.2.1")),
@@ -51,7 +51,7 @@ test("binds the same port on all addresses of a request and preserves request or
 });
 
 test("allocates ephemeral ports sequentially per protocol, skipping reserved and used ports", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   sockets.occupy(hostPortOf("[::1]:40001/tcp"));
   const next = (text: string) => ports.allocate("owner", [request(text)])[0]?.hostPort;
   assert.deepEqual([next("80"), next("80"), next("80/udp"), next("81")], [40_000, 40_004, 40_000, 40_005]);
@@ -63,7 +63,7 @@ test("allocates ephemeral ports sequentially per protocol, skipping reserved and
   assert.equal(next("83"), 40_004, "a released port is reused only after wrapping around");
   sockets.vacate(hostPortOf("[::1]:40001/tcp"));
   assert.equal(next("84"), 40_001);
-  const exhausted = refused(
+  const exhausted = failsWith(
     "PORTS_EXHAUSTED",
     "all ports are allocated: none of 40000-40009/tcp is free on 0.0.0.0 and ::",
   );
@@ -72,7 +72,7 @@ test("allocates ephemeral ports sequentially per protocol, skipping reserved and
 });
 
 test("finds an ephemeral port even if other processes use most of the range", () => {
-  const { sockets, ports } = given({ range: { first: 1000, last: 60_000 }, reserved: [] });
+  const { sockets, ports } = setup({ range: { first: 1000, last: 60_000 }, reserved: [] });
   for (let port = 1000; port < 60_000; port++) sockets.occupy(hostPortOf(`0.0.0.0:${port}/tcp`));
   assert.deepEqual(texts(ports.allocate("owner", [request("80")])), [
     "0.0.0.0:60000/tcp>80",
@@ -81,11 +81,11 @@ test("finds an ephemeral port even if other processes use most of the range", ()
 });
 
 test("allocates the first free port in a range", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   sockets.occupy(hostPortOf("[::]:8000/tcp"));
   const next = () => ports.allocate("owner", [request("8000-8002:80")])[0]?.hostPort;
   assert.deepEqual([next(), next()], [8001, 8002]);
-  assert.throws(next, refused("PORTS_EXHAUSTED", "none of 8000-8002/tcp is free"));
+  assert.throws(next, failsWith("PORTS_EXHAUSTED", "none of 8000-8002/tcp is free"));
   ports.release(
     "owner",
     ports.bindings.filter(({ hostPort }) => hostPort === 8001),
@@ -94,47 +94,47 @@ test("allocates the first free port in a range", () => {
 });
 
 test("reports bind failures with Docker's error messages", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   ports.allocate("owner", [request("80:80")]);
   sockets.occupy(hostPortOf("[2001:db8::1]:443/tcp"));
   sockets.removeAddress(addresses("192.0.2.9")[0] ?? ("" as IpAddress));
-  const refusals: readonly (readonly [PortRequest, ReturnType<typeof refused>])[] = [
-    [request("80:81"), refused("PORT_IN_USE", "Bind for 0.0.0.0:80 failed: port is already allocated")],
+  const cases: readonly (readonly [PortRequest, ReturnType<typeof failsWith>])[] = [
+    [request("80:81"), failsWith("PORT_IN_USE", "Bind for 0.0.0.0:80 failed: port is already allocated")],
     [
       request("80:80", addresses("2001:db8::5")),
-      refused("PORT_IN_USE", "Bind for [2001:db8::5]:80 failed: port is already allocated"),
+      failsWith("PORT_IN_USE", "Bind for [2001:db8::5]:80 failed: port is already allocated"),
     ],
     [
       request("443:443"),
-      refused("PORT_IN_USE", "failed to bind host port [::]:443/tcp: address already in use"),
+      failsWith("PORT_IN_USE", "failed to bind host port [::]:443/tcp: address already in use"),
     ],
     [
       request("443:443", addresses("192.0.2.9")),
-      refused(
+      failsWith(
         "HOST_ADDRESS_MISSING",
         "failed to bind host port 192.0.2.9:443/tcp: cannot assign requested address",
       ),
     ],
-    [request("80", addresses("192.0.2.9")), refused("HOST_ADDRESS_MISSING", "192.0.2.9:40000/tcp")],
-    [request("1-9:80", addresses("192.0.2.9")), refused("HOST_ADDRESS_MISSING", "192.0.2.9:1/tcp")],
+    [request("80", addresses("192.0.2.9")), failsWith("HOST_ADDRESS_MISSING", "192.0.2.9:40000/tcp")],
+    [request("1-9:80", addresses("192.0.2.9")), failsWith("HOST_ADDRESS_MISSING", "192.0.2.9:1/tcp")],
   ];
-  for (const [one, is] of refusals) assert.throws(() => ports.allocate("owner", [one]), is);
+  for (const [one, is] of cases) assert.throws(() => ports.allocate("owner", [one]), is);
   assert.deepEqual(sockets.opened, ["0.0.0.0:80/tcp", "[::]:80/tcp"]);
 });
 
 test("rolls back the whole allocation if one port is unavailable", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   sockets.occupy(hostPortOf("0.0.0.0:3/tcp"));
   assert.throws(() => ports.allocate("owner", [request("1:1"), request("2"), request("3:3")]));
   assert.throws(
     () => ports.allocate("owner", [request("4:4"), request("4:5")]),
-    refused("PORT_IN_USE", "already allocated"),
+    failsWith("PORT_IN_USE", "already allocated"),
   );
   assert.deepEqual([sockets.opened, ports.bindings], [[], []]);
 });
 
 test("reserve reclaims free ports after a restart and returns the conflicts", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   const before = ports.allocate("owner", [
     request("80:80"),
     request("81:81"),
@@ -174,7 +174,7 @@ test("reserve reclaims free ports after a restart and returns the conflicts", ()
 });
 
 test("an owner cannot release, look up or reserve another owner's ports", () => {
-  const { sockets, ports } = given();
+  const { sockets, ports } = setup();
   const bindings = ports.allocate("one", [request("80:80")]);
   const [first] = bindings;
   assert.ok(first !== undefined);
@@ -190,12 +190,12 @@ test("an owner cannot release, look up or reserve another owner's ports", () => 
 });
 
 test("treats ports set aside for other owners as taken", () => {
-  const { ports } = given();
+  const { ports } = setup();
   const promised = hostPortOf("192.0.2.1:40000/tcp");
   const isPromised = (one: HostPort) => hostPortsConflict(one, promised);
   assert.throws(
     () => ports.allocate("owner", [request("40000:80")], isPromised),
-    refused("PORT_IN_USE", "Bind for 0.0.0.0:40000 failed: port is already allocated"),
+    failsWith("PORT_IN_USE", "Bind for 0.0.0.0:40000 failed: port is already allocated"),
   );
   const [free] = ports.allocate("owner", [request("80")], isPromised);
   assert.equal(free?.hostPort, 40_001);
@@ -205,22 +205,22 @@ test("treats ports set aside for other owners as taken", () => {
 });
 
 test("reserves both IP families with one socket and replaces it when one family is released", () => {
-  const { ports, sockets } = given();
-  const [four, six] = ports.allocate("owner", [request("80:80")]);
-  assert.ok(four !== undefined && six !== undefined);
-  assert.equal(ports.socketOf("owner", four), ports.socketOf("owner", six));
-  assert.equal(ports.socketOf("owner", six).name, "0.0.0.0:80/tcp");
-  const shared = ports.socketOf("owner", six).fd;
-  ports.release("owner", [four]);
+  const { ports, sockets } = setup();
+  const [v4, v6] = ports.allocate("owner", [request("80:80")]);
+  assert.ok(v4 !== undefined && v6 !== undefined);
+  assert.equal(ports.socketOf("owner", v4), ports.socketOf("owner", v6));
+  assert.equal(ports.socketOf("owner", v6).name, "0.0.0.0:80/tcp");
+  const shared = ports.socketOf("owner", v6).fd;
+  ports.release("owner", [v4]);
   assert.deepEqual(sockets.opened, ["[::]:80/tcp"]);
-  assert.equal(ports.socketOf("owner", six).name, "[::]:80/tcp");
-  assert.notEqual(ports.socketOf("owner", six).fd, shared);
+  assert.equal(ports.socketOf("owner", v6).name, "[::]:80/tcp");
+  assert.notEqual(ports.socketOf("owner", v6).fd, shared);
   assert.throws(
-    () => ports.socketOf("owner", four),
+    () => ports.socketOf("owner", v4),
     (error) => isWeftError(error, "INTERNAL"),
   );
   const again = ports.allocate("owner", [{ ...request("80:80"), hostAddresses: addresses("192.0.2.1") }]);
-  ports.releaseAllocated("owner", [six]);
+  ports.releaseAllocated("owner", [v6]);
   assert.deepEqual(ports.bindings, again);
   ports.close();
   assert.deepEqual(sockets.opened, []);
@@ -228,7 +228,7 @@ test("reserves both IP families with one socket and replaces it when one family 
 
 test("a bind error identifies the conflicting IP family", () => {
   for (const taken of ["0.0.0.0:80/tcp", "[2001:db8::1]:80/tcp"]) {
-    const { ports, sockets } = given();
+    const { ports, sockets } = setup();
     sockets.occupy(hostPortOf(taken));
     const name = taken.startsWith("0") ? "0.0.0.0:80/tcp" : "[::]:80/tcp";
     assert.throws(() => ports.allocate("owner", [request("80:80")]), {
@@ -241,44 +241,44 @@ test("a bind error identifies the conflicting IP family", () => {
 
 test("batch calls onReserve once, before it enters the namespace", () => {
   const sockets = new MemoryPortSockets();
-  const said: string[] = [];
-  let place = "home";
+  const calls: string[] = [];
+  let netns = "home";
   const ports = new HostPorts({
     sockets: {
       open: (hostPort) => sockets.open(hostPort),
-      openBoth: (port) => sockets.openBoth(port),
+      openDualStack: (port) => sockets.openDualStack(port),
       close: (fd) => sockets.close(fd),
       batch: (_count, work) => {
-        place = "host";
+        netns = "host";
         const result = work();
-        place = "home";
+        netns = "home";
         return result;
       },
     },
     settings: () => ten,
-    onReserve: () => said.push(place),
+    onReserve: () => calls.push(netns),
   });
   const binding = (port: number) => ({ ...hostPortOf(`0.0.0.0:${port}/tcp`), port });
   ports.batch(2, () => {
     ports.reserve("one", [binding(1)]);
     ports.reserve("two", [binding(2)]);
   });
-  assert.deepEqual(said, ["home"]);
+  assert.deepEqual(calls, ["home"]);
   ports.reserve("two", [binding(3)]);
-  assert.deepEqual(said, ["home", "home"]);
+  assert.deepEqual(calls, ["home", "home"]);
   assert.equal(ports.size, 3);
 });
 
 test("release throws if it cannot rebind the port for the remaining IP family", () => {
-  const { ports, sockets } = given();
-  const [four, six] = ports.allocate("owner", [request("80:80")]);
-  assert.ok(four !== undefined && six !== undefined);
+  const { ports, sockets } = setup();
+  const [v4, v6] = ports.allocate("owner", [request("80:80")]);
+  assert.ok(v4 !== undefined && v6 !== undefined);
   const close = sockets.close.bind(sockets);
   sockets.close = (fd) => {
     close(fd);
     sockets.occupy(hostPortOf("[::1]:80/tcp"));
   };
-  assert.throws(() => ports.release("owner", [four]), { message: /\[::\]:80\/tcp: address already in use/ });
+  assert.throws(() => ports.release("owner", [v4]), { message: /\[::\]:80\/tcp: address already in use/ });
   assert.deepEqual([ports.bindings, sockets.opened], [[], []]);
 });
 
@@ -292,9 +292,9 @@ test("rolls back all ports if opening one socket throws", () => {
         if (hostPort.hostPort === 3) throw new Error("out of descriptors");
         return sockets.open(hostPort);
       },
-      openBoth: (port) => {
+      openDualStack: (port) => {
         if (port.hostPort === 3) throw new Error("out of descriptors");
-        return sockets.openBoth(port);
+        return sockets.openDualStack(port);
       },
     },
     settings: () => ten,
@@ -322,7 +322,7 @@ test("reserves a port if and only if it conflicts with no existing reservation",
     (a.hostAddress === host || isUnspecified(a.hostAddress) || isUnspecified(host));
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 40 }), (operations) => {
-      const { sockets, ports } = given();
+      const { sockets, ports } = setup();
       let model: readonly PortBinding[] = [];
       for (const { host, protocol, port, release } of operations) {
         if (release) {
@@ -334,7 +334,7 @@ test("reserves a port if and only if it conflicts with no existing reservation",
         const possible = !model.some((one) => conflict(one, host, protocol, port));
         const take = () => ports.allocate("owner", [request(`${port}:7/${protocol}`, [host])]);
         if (possible) model = [...model, ...take()];
-        else assert.throws(take, refused("PORT_IN_USE", "port is already allocated"));
+        else assert.throws(take, failsWith("PORT_IN_USE", "port is already allocated"));
       }
       assert.deepEqual(sockets.opened, model.map(formatHostPort).sort());
     }),

@@ -41,10 +41,10 @@ function canBind(host: TestNetns, text: string): boolean {
   }
 }
 
-for (const usually of ["0", "1"])
-  test(`other processes cannot bind a reserved port, bindv6only=${usually}`, () =>
+for (const v6only of ["0", "1"])
+  test(`other processes cannot bind a reserved port, bindv6only=${v6only}`, () =>
     withHost((ports, host) => {
-      host.exec("sysctl", "-qw", `net.ipv6.bindv6only=${usually}`);
+      host.exec("sysctl", "-qw", `net.ipv6.bindv6only=${v6only}`);
       const cases: readonly (readonly [string, Readonly<Record<string, boolean>>])[] = [
         ["0.0.0.0 ::", { "0.0.0.0": false, "127.0.0.1": false, "[::]": false, "[::1]": false }],
         [

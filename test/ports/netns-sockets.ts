@@ -14,9 +14,9 @@ type Netns = Pick<TestNetns, "run">;
 
 /** Opens a socket as a typical server would. IPv6 sockets are IPv6-only. */
 function open(address: IpAddress, type: number): number {
-  const six = address.includes(":");
-  const fd = sys.socket(six ? sys.AF_INET6 : sys.AF_INET, type, 0);
-  if (six) sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, 1);
+  const isV6 = address.includes(":");
+  const fd = sys.socket(isV6 ? sys.AF_INET6 : sys.AF_INET, type, 0);
+  if (isV6) sys.setsockopt(fd, sys.IPPROTO_IPV6, sys.IPV6_V6ONLY, 1);
   if (type === sys.SOCK_STREAM) sys.setsockopt(fd, sys.SOL_SOCKET, sys.SO_REUSEADDR, 1);
   return fd;
 }

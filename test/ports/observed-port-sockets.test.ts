@@ -30,7 +30,7 @@ test("ObservedPortSockets matches LinuxPortSockets without reserving any ports",
     );
     assert.equal(fds.length, taken.length);
     const mine = port("tcp", "127.0.0.1", 8080);
-    const asked = [
+    const probes = [
       ...taken.slice(0, 4),
       port("tcp", "0.0.0.0", 80),
       port("tcp", "192.0.2.1", 81),
@@ -43,7 +43,7 @@ test("ObservedPortSockets matches LinuxPortSockets without reserving any ports",
       port("tcp", "::", 83),
     ];
     const kinds = (sockets: Pick<LinuxPortSockets, "batch" | "open" | "close">) =>
-      asked.map((one) =>
+      probes.map((one) =>
         sockets.batch(1, () => {
           const opened = sockets.open(one);
           if (opened.kind === "open" && opened.fd !== undefined) sockets.close(opened.fd);

@@ -15,9 +15,9 @@ function readable(): number {
 test("wait reports only the events that each descriptor is registered for", () => {
   const poller = new Poller();
   const [full, empty] = [readable(), sys.eventfd()];
-  const told: string[] = [];
-  poller.add(full, sys.EPOLLIN, (events) => told.push(`full ${events}`));
-  poller.add(empty, sys.EPOLLIN, (events) => told.push(`empty ${events}`));
+  const calls: string[] = [];
+  poller.add(full, sys.EPOLLIN, (events) => calls.push(`full ${events}`));
+  poller.add(empty, sys.EPOLLIN, (events) => calls.push(`empty ${events}`));
   assert.equal(poller.wait(0), 1);
   poller.change(full, 0);
   assert.equal(poller.wait(0), 0);
@@ -27,30 +27,30 @@ test("wait reports only the events that each descriptor is registered for", () =
   poller.remove(empty);
   poller.change(empty, sys.EPOLLOUT);
   assert.equal(poller.wait(0), 0);
-  assert.deepEqual(told, [`full ${sys.EPOLLIN}`, `empty ${sys.EPOLLOUT}`]);
+  assert.deepEqual(calls, [`full ${sys.EPOLLIN}`, `empty ${sys.EPOLLOUT}`]);
   for (const fd of [full, empty, poller.fd]) sys.close(fd);
 });
 
 test("does not deliver stale events to a reused descriptor number", () => {
   const poller = new Poller();
   const fds = [readable(), readable()];
-  const told: string[] = [];
+  const calls: string[] = [];
   for (const fd of fds) {
     // The first callback closes the other descriptor, and its number is reused immediately.
     poller.add(fd, sys.EPOLLIN, () => {
-      told.push("first");
+      calls.push("first");
       poller.remove(fd);
       const other = fds.find((one) => one !== fd) ?? -1;
       poller.forget(other);
       sys.close(other);
       assert.equal(readable(), other);
-      poller.add(other, sys.EPOLLIN, () => told.push("heir"));
+      poller.add(other, sys.EPOLLIN, () => calls.push("heir"));
     });
   }
   assert.equal(poller.wait(0), 2);
-  assert.deepEqual(told, ["first"]);
+  assert.deepEqual(calls, ["first"]);
   assert.equal(poller.wait(0), 1);
-  assert.deepEqual(told, ["first", "heir"]);
+  assert.deepEqual(calls, ["first", "heir"]);
   for (const fd of [...fds, poller.fd]) sys.close(fd);
 });
 
@@ -62,12 +62,12 @@ test("a second ledger can close the tracked descriptors through shared memory", 
   const fds = Array.from({ length: 70 }, () => ledger.own(sys.eventfd()));
   const [first = -1, ...rest] = fds;
   ledger.close(first);
-  const heir = sys.eventfd();
-  assert.equal(heir, first, "the descriptor number was reused");
+  const reused = sys.eventfd();
+  assert.equal(reused, first, "the descriptor number was reused");
   const survivor = new DescriptorLedger(memory);
   survivor.closeAll();
   assert.deepEqual(rest.filter(isOpen), []);
-  assert.equal(isOpen(heir), true);
+  assert.equal(isOpen(reused), true);
   survivor.closeAll();
-  sys.close(heir);
+  sys.close(reused);
 });

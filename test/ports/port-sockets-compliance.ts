@@ -52,14 +52,14 @@ function checkBothFamilies(sockets: PortSockets, protocol: "tcp" | "udp"): void 
   for (const address of ["0.0.0.0", "127.0.0.1", "[::]", "[2001:db8::1]"]) {
     const one = `${address}:80/${protocol}`;
     sockets.batch(2, () => {
-      const fd = sockets.openBoth(both);
+      const fd = sockets.openDualStack(both);
       assert.ok(fd !== undefined);
       assert.deepEqual(openAll(sockets, one), ["taken"]);
-      assert.equal(sockets.openBoth(both), undefined);
+      assert.equal(sockets.openDualStack(both), undefined);
       sockets.close(fd);
       const opened = sockets.open(hostPortOf(one));
       assert.ok(opened.kind === "open" && opened.fd !== undefined);
-      assert.equal(sockets.openBoth(both), undefined, one);
+      assert.equal(sockets.openDualStack(both), undefined, one);
       sockets.close(opened.fd);
     });
   }

@@ -7,7 +7,7 @@ import { formatPortSpec, parsePortSpec } from "../../src/ports/port-spec.ts";
 import { anyPort, anySpec } from "./samples.ts";
 
 test("parsePortSpec supports Docker's syntax", () => {
-  const meanings: readonly (readonly [string, readonly string[]])[] = [
+  const cases: readonly (readonly [string, readonly string[]])[] = [
     ["80", ["80/tcp"]],
     ["80/", ["80/tcp"]],
     ["80/UDP", ["80/udp"]],
@@ -30,12 +30,12 @@ test("parsePortSpec supports Docker's syntax", () => {
     ["[::]::80-81", ["[::]::80/tcp", "[::]::81/tcp"]],
     ["65535:65535", ["65535:65535/tcp"]],
   ];
-  for (const [text, expected] of meanings)
+  for (const [text, expected] of cases)
     assert.deepEqual(parsePortSpec(text).map(formatPortSpec), expected, text);
 });
 
 test("parsePortSpec rejects invalid input with Docker's message and a hint", () => {
-  const refusals: readonly (readonly [string, RegExp])[] = [
+  const cases: readonly (readonly [string, RegExp])[] = [
     ["", /no port specified: /],
     ["80:", /no port specified: 80:/],
     ["127.0.0.1:80:", /no port specified/],
@@ -73,9 +73,9 @@ test("parsePortSpec rejects invalid input with Docker's message and a hint", () 
     ["[fe80::1]:80:80", /link-local/],
     ["[fe80::1%eth0]:80:80", /invalid IP address/],
   ];
-  for (const [text, words] of refusals) {
-    const refused = (error: unknown) => isWeftError(error, "INVALID_PORT") && words.test(error.message);
-    assert.throws(() => parsePortSpec(text), refused, text);
+  for (const [text, pattern] of cases) {
+    const isExpected = (error: unknown) => isWeftError(error, "INVALID_PORT") && pattern.test(error.message);
+    assert.throws(() => parsePortSpec(text), isExpected, text);
   }
 });
 

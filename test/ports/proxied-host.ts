@@ -16,7 +16,7 @@ export interface ProxiedHost {
 }
 
 /** Runs `work` with a host and a sandbox, then releases the ports. */
-export async function withProxiedHost(work: (given: ProxiedHost) => Promise<void>): Promise<void> {
+export async function withProxiedHost(work: (fixture: ProxiedHost) => Promise<void>): Promise<void> {
   await withNetns(["host", "sandbox"], async ({ host, sandbox }) => {
     host.exec("ip", "link", "add", "v0", "type", "veth", "peer", "name", "v1", "netns", sandbox.path);
     for (const [ns, link, address] of [

@@ -15,22 +15,22 @@ import { bindIn, bindUdp, closed, connectTcp, serveTcp } from "./netns-sockets.t
 import { checkPortProxies } from "./port-proxies-compliance.ts";
 import { type ProxiedHost, sandboxAddress, withProxiedHost } from "./proxied-host.ts";
 
-interface Served extends ProxiedHost {
+interface ServiceFixture extends ProxiedHost {
   readonly service: ProxyService;
 }
 
 const openFdCount = () => readdirSync("/proc/self/fd").length;
 
 /** Runs `work` with a proxy service and checks for descriptor leaks. */
-async function withService(work: (given: Served) => Promise<void>): Promise<void> {
-  await withProxiedHost(async (given) => {
+async function withService(work: (fixture: ServiceFixture) => Promise<void>): Promise<void> {
+  await withProxiedHost(async (fixture) => {
     const before = openFdCount();
-    const service = await ProxyService.start(given.host.path);
+    const service = await ProxyService.start(fixture.host.path);
     try {
-      await work({ ...given, service });
+      await work({ ...fixture, service });
     } finally {
       await service.close();
-      given.ports.close();
+      fixture.ports.close();
     }
     await until("every descriptor is closed", () => openFdCount() <= before);
   });
@@ -62,8 +62,8 @@ async function ask(socket: UdpSocket, text: string, port: number, address: strin
 }
 
 /** Starts a UDP server that echoes each datagram in uppercase. */
-async function serveUdp(given: ProxiedHost, port: number): Promise<UdpSocket> {
-  const server = await bindUdp(given.sandbox, sandboxAddress, port);
+async function serveUdp(fixture: ProxiedHost, port: number): Promise<UdpSocket> {
+  const server = await bindUdp(fixture.sandbox, sandboxAddress, port);
   server.on("message", (message, from) =>
     server.send(message.toString().toUpperCase(), from.port, from.address),
   );
@@ -71,15 +71,15 @@ async function serveUdp(given: ProxiedHost, port: number): Promise<UdpSocket> {
 }
 
 test("proxies TCP from every host address to an IPv4-only sandbox", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
-    await given.service.serve(given.publish("8080:80"));
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
+    await fixture.service.serve(fixture.publish("8080:80"));
     for (const address of ["::1", "2001:db8::1", "127.0.0.1", "192.0.2.2", "10.9.0.1"]) {
-      const client = connectTcp(given.host, address, 8080);
+      const client = connectTcp(fixture.host, address, 8080);
       client.end(`hello from ${address}`);
       assert.equal((await read(client)).toString(), `hello from ${address}`);
     }
-    const { counters, ports, openConnections } = await given.service.stats();
+    const { counters, ports, openConnections } = await fixture.service.stats();
     assert.deepEqual([ports, openConnections, counters.connections], [1, 0, 5]);
     assert.ok(counters.bytesIn > 0 && counters.bytesIn === counters.bytesOut);
     await closed(server);
@@ -87,59 +87,59 @@ test("proxies TCP from every host address to an IPv4-only sandbox", async () => 
 });
 
 test("a dual-stack socket can route IPv4 and IPv6 clients to different targets", async () => {
-  await withService(async (given) => {
+  await withService(async (fixture) => {
     const servers = await Promise.all(
       [80, 81].map((port) =>
-        serveTcp(given.sandbox, [sandboxAddress, port], (socket) => socket.end(`from ${port}`)),
+        serveTcp(fixture.sandbox, [sandboxAddress, port], (socket) => socket.end(`from ${port}`)),
       ),
     );
-    const answering = await Promise.all([53, 54].map((port) => serveUdp(given, port)));
+    const udpServers = await Promise.all([53, 54].map((port) => serveUdp(fixture, port)));
     const ipv4Target = (port: number) => ({ address: parseAddress(sandboxAddress), port });
-    const [tcp, udp] = given.publish("8080:81", "5353:54/udp");
+    const [tcp, udp] = fixture.publish("8080:81", "5353:54/udp");
     assert.ok(tcp !== undefined && udp !== undefined);
-    await given.service.serve([
+    await fixture.service.serve([
       { ...tcp, ipv4Target: ipv4Target(80) },
       { ...udp, ipv4Target: ipv4Target(53) },
     ]);
-    answering[0]?.removeAllListeners("message");
-    answering[0]?.on("message", (_message, from) => answering[0]?.send("other", from.port, from.address));
+    udpServers[0]?.removeAllListeners("message");
+    udpServers[0]?.on("message", (_message, from) => udpServers[0]?.send("other", from.port, from.address));
     for (const [address, port, answer] of [
       ["127.0.0.1", 80, "other"],
       ["::1", 81, "HELLO"],
       ["192.0.2.1", 80, "other"],
       ["2001:db8::1", 81, "HELLO"],
     ] as const) {
-      const client = connectTcp(given.host, address, 8080);
+      const client = connectTcp(fixture.host, address, 8080);
       assert.equal((await read(client)).toString(), `from ${port}`);
       client.destroy();
-      const asking = await bindUdp(given.host, address);
-      assert.equal(await ask(asking, "hello", 5353, address), `${answer} from ${address}:5353`);
-      await closed(asking);
+      const udpClient = await bindUdp(fixture.host, address);
+      assert.equal(await ask(udpClient, "hello", 5353, address), `${answer} from ${address}:5353`);
+      await closed(udpClient);
     }
-    await Promise.all([...servers, ...answering].map(closed));
+    await Promise.all([...servers, ...udpServers].map(closed));
   });
 });
 
 test("serves a connection that was opened before the proxy started", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
-    const proxies = given.publish("8080:80");
-    const client = connectTcp(given.host, "::1", 8080);
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
+    const proxies = fixture.publish("8080:80");
+    const client = connectTcp(fixture.host, "::1", 8080);
     client.end("early");
-    await given.service.serve(proxies);
+    await fixture.service.serve(proxies);
     assert.equal((await read(client)).toString(), "early");
     await closed(server);
   });
 });
 
 test("forwards a large transfer intact in both directions and applies backpressure", async () => {
-  await withService(async (given) => {
+  await withService(async (fixture) => {
     const accepted: Socket[] = [];
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket), {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket), {
       pauseOnConnect: true,
     });
-    await given.service.serve(given.publish("8080:80"));
-    const client = connectTcp(given.host, "::1", 8080);
+    await fixture.service.serve(fixture.publish("8080:80"));
+    const client = connectTcp(fixture.host, "::1", 8080);
     const block = randomBytes(1 << 20);
     const blocks = 64;
     const expected = createHash("sha256");
@@ -151,7 +151,7 @@ test("forwards a large transfer intact in both directions and applies backpressu
     // The kernel buffers a few MB on each side (see net.ipv4.tcp_rmem and tcp_wmem).
     let passed = -1;
     await until("the proxy stops forwarding", async () => {
-      const { counters } = await given.service.stats();
+      const { counters } = await fixture.service.stats();
       const hasStopped = counters.bytesIn === passed && counters.bytesIn > 0;
       passed = counters.bytesIn;
       return hasStopped;
@@ -174,19 +174,19 @@ test("forwards a large transfer intact in both directions and applies backpressu
         .digest("hex"),
       sum,
     );
-    const { counters } = await given.service.stats();
+    const { counters } = await fixture.service.stats();
     assert.deepEqual([counters.bytesIn, counters.bytesOut], [blocks << 20, blocks << 20]);
     await closed(server);
   });
 });
 
 test("supports TCP half-close from either side", async () => {
-  await withService(async (given) => {
+  await withService(async (fixture) => {
     const accepted: Socket[] = [];
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
-    await given.service.serve(given.publish("8080:80"));
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
+    await fixture.service.serve(fixture.publish("8080:80"));
     for (const first of ["client", "server"]) {
-      const client = connectTcp(given.host, "::1", 8080);
+      const client = connectTcp(fixture.host, "::1", 8080);
       await until("the target accepts the connection", () => accepted.length > 0);
       const socket = accepted.pop();
       assert.ok(socket !== undefined);
@@ -204,14 +204,14 @@ test("supports TCP half-close from either side", async () => {
 });
 
 test("propagates a refused connection and resets from either side", async () => {
-  await withService(async (given) => {
-    await given.service.serve(given.publish("8080:80"));
-    const refused = connectTcp(given.host, "::1", 8080);
+  await withService(async (fixture) => {
+    await fixture.service.serve(fixture.publish("8080:80"));
+    const refused = connectTcp(fixture.host, "::1", 8080);
     assert.equal(await endOf(refused), "ECONNRESET");
     const accepted: Socket[] = [];
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => accepted.push(socket));
     const connect = async () => {
-      const client = connectTcp(given.host, "::1", 8080);
+      const client = connectTcp(fixture.host, "::1", 8080);
       await until("the target accepts the connection", () => accepted.length > 0);
       const socket = accepted.pop();
       assert.ok(socket !== undefined);
@@ -223,20 +223,20 @@ test("propagates a refused connection and resets from either side", async () => 
     const other = await connect();
     other.client.resetAndDestroy();
     assert.equal(await endOf(other.socket), "ECONNRESET");
-    const { counters, openConnections } = await given.service.stats();
+    const { counters, openConnections } = await fixture.service.stats();
     assert.deepEqual([counters.connections, counters.connectionFailures, openConnections], [3, 1, 0]);
     await closed(server);
   });
 });
 
 test("data sent before a reset still arrives", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
       socket.end("goodbye", () => socket.destroy()); // unread client data makes the kernel send a reset
     });
-    await given.service.serve(given.publish("8080:80"));
-    const client = connectTcp(given.host, "::1", 8080);
+    await fixture.service.serve(fixture.publish("8080:80"));
+    const client = connectTcp(fixture.host, "::1", 8080);
     client.write("are you there?");
     assert.equal((await read(client)).toString(), "goodbye");
     client.destroy();
@@ -245,9 +245,9 @@ test("data sent before a reset still arrives", async () => {
 });
 
 test("sends UDP replies from the address that the client sent to", async () => {
-  await withService(async (given) => {
-    const server = await serveUdp(given, 53);
-    await given.service.serve(given.publish("5353:53/udp"));
+  await withService(async (fixture) => {
+    const server = await serveUdp(fixture, 53);
+    await fixture.service.serve(fixture.publish("5353:53/udp"));
     for (const [from, to] of [
       ["::1", "::1"],
       ["::", "2001:db8::1"],
@@ -257,54 +257,54 @@ test("sends UDP replies from the address that the client sent to", async () => {
       ["192.0.2.1", "192.0.2.2"],
       ["0.0.0.0", "10.9.0.1"],
     ] as const) {
-      const [one, other] = await Promise.all([bindUdp(given.host, from), bindUdp(given.host, from)]);
+      const [one, other] = await Promise.all([bindUdp(fixture.host, from), bindUdp(fixture.host, from)]);
       const answers = await Promise.all([ask(one, "one", 5353, to), ask(other, "other", 5353, to)]);
       assert.deepEqual(answers, [`ONE from ${to}:5353`, `OTHER from ${to}:5353`]);
       assert.equal(await ask(one, "again", 5353, to), `AGAIN from ${to}:5353`);
       await Promise.all([closed(one), closed(other)]);
     }
-    const { counters, openSessions } = await given.service.stats();
+    const { counters, openSessions } = await fixture.service.stats();
     assert.deepEqual([counters.sessions, openSessions, counters.datagramsDropped], [14, 14, 0]);
     await closed(server);
   });
 });
 
 test("replies to UDP broadcast and multicast from the interface's address", async () => {
-  await withService(async (given) => {
-    const { host, sandbox, service } = given;
+  await withService(async (fixture) => {
+    const { host, sandbox, service } = fixture;
     host.exec("ip", "address", "add", "fe80::1/64", "dev", "v0", "nodad");
     sandbox.exec("ip", "address", "add", "fe80::2/64", "dev", "v1", "nodad");
-    const server = await serveUdp(given, 53);
-    await service.serve(given.publish("5353:53/udp"));
-    const four = await bindUdp(sandbox, sandboxAddress);
-    four.setBroadcast(true);
-    const six = await bindUdp(sandbox, "::");
+    const server = await serveUdp(fixture, 53);
+    await service.serve(fixture.publish("5353:53/udp"));
+    const v4 = await bindUdp(sandbox, sandboxAddress);
+    v4.setBroadcast(true);
+    const v6 = await bindUdp(sandbox, "::");
     for (const address of ["10.9.0.255", "255.255.255.255", "224.0.0.1"])
-      assert.equal(await ask(four, "who is there", 5353, address), "WHO IS THERE from 10.9.0.1:5353");
-    assert.match(await ask(six, "hello", 5353, "ff02::1"), /^HELLO from fe80::.*:5353$/);
-    await Promise.all([four, six, server].map(closed));
+      assert.equal(await ask(v4, "who is there", 5353, address), "WHO IS THERE from 10.9.0.1:5353");
+    assert.match(await ask(v6, "hello", 5353, "ff02::1"), /^HELLO from fe80::.*:5353$/);
+    await Promise.all([v4, v6, server].map(closed));
   });
 });
 
 test("keeps separate UDP sessions when one client uses two host addresses", async () => {
-  await withService(async (given) => {
-    const server = await serveUdp(given, 53);
-    await given.service.serve(given.publish("5353:53/udp"));
-    const client = await bindUdp(given.host, "::1");
+  await withService(async (fixture) => {
+    const server = await serveUdp(fixture, 53);
+    await fixture.service.serve(fixture.publish("5353:53/udp"));
+    const client = await bindUdp(fixture.host, "::1");
     for (let round = 0; round < 2; round++)
       for (const address of ["2001:db8::1", "2001:db8::2"])
         assert.equal(await ask(client, "x", 5353, address), `X from ${address}:5353`);
-    assert.equal((await given.service.stats()).openSessions, 2);
+    assert.equal((await fixture.service.stats()).openSessions, 2);
     await Promise.all([closed(client), closed(server)]);
   });
 });
 
 test("forwards datagrams of all sizes, including empty ones", async () => {
-  await withService(async (given) => {
-    const server = await bindUdp(given.sandbox, sandboxAddress, 53);
+  await withService(async (fixture) => {
+    const server = await bindUdp(fixture.sandbox, sandboxAddress, 53);
     server.on("message", (message, from) => server.send(message, from.port, from.address));
-    await given.service.serve(given.publish("5353:53/udp"));
-    const client = await bindUdp(given.host, "::1");
+    await fixture.service.serve(fixture.publish("5353:53/udp"));
+    const client = await bindUdp(fixture.host, "::1");
     for (const length of [0, 1, 1500, 9000, 65_000]) {
       const sent = randomBytes(length);
       const answered = once(client, "message");
@@ -317,30 +317,30 @@ test("forwards datagrams of all sizes, including empty ones", async () => {
 });
 
 test("closes a UDP session on port unreachable and opens a new one for the next datagram", async () => {
-  await withService(async (given) => {
-    await given.service.serve(given.publish("5353:53/udp"));
-    const client = await bindUdp(given.host, "::1");
+  await withService(async (fixture) => {
+    await fixture.service.serve(fixture.publish("5353:53/udp"));
+    const client = await bindUdp(fixture.host, "::1");
     client.send("nobody there", 5353, "::1");
     await until(
       "the session failure is counted",
-      async () => (await given.service.stats()).counters.sessionFailures === 1,
+      async () => (await fixture.service.stats()).counters.sessionFailures === 1,
     );
-    assert.equal((await given.service.stats()).openSessions, 0);
-    const server = await serveUdp(given, 53);
+    assert.equal((await fixture.service.stats()).openSessions, 0);
+    const server = await serveUdp(fixture, 53);
     assert.equal(await ask(client, "now", 5353, "::1"), "NOW from ::1:5353");
     await Promise.all([closed(client), closed(server)]);
   });
 });
 
 test("stop closes only the given port's connections, and the port can be published again", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
       socket.pipe(socket);
     });
-    const [one, other] = [given.publish("8080:80"), given.publish("8081:80")];
-    await given.service.serve([...one, ...other]);
-    const clients = [8080, 8081].map((port) => connectTcp(given.host, "::1", port));
+    const [one, other] = [fixture.publish("8080:80"), fixture.publish("8081:80")];
+    await fixture.service.serve([...one, ...other]);
+    const clients = [8080, 8081].map((port) => connectTcp(fixture.host, "::1", port));
     const [gone, stays] = clients;
     assert.ok(gone !== undefined && stays !== undefined);
     for (const client of clients) {
@@ -349,18 +349,18 @@ test("stop closes only the given port's connections, and the port can be publish
     }
     const ended = endOf(gone);
     const ids = one.map(({ id }) => id);
-    await given.service.stop(ids);
-    await given.service.stop([...ids, "none"]);
+    await fixture.service.stop(ids);
+    await fixture.service.stop([...ids, "none"]);
     assert.equal(await ended, "ECONNRESET");
     stays.write("still");
     assert.equal(String((await once(stays, "data"))[0]), "still");
-    given.ports.release(
+    fixture.ports.release(
       "owner",
-      given.ports.bindings.filter(({ hostPort }) => hostPort === 8080),
+      fixture.ports.bindings.filter(({ hostPort }) => hostPort === 8080),
     );
-    sys.close(bindIn(given.host, "::", 8080, sys.SOCK_STREAM));
-    await given.service.serve(given.publish("8080:80"));
-    const again = connectTcp(given.host, "::1", 8080);
+    sys.close(bindIn(fixture.host, "::", 8080, sys.SOCK_STREAM));
+    await fixture.service.serve(fixture.publish("8080:80"));
+    const again = connectTcp(fixture.host, "::1", 8080);
     again.end("again");
     assert.equal((await read(again)).toString(), "again");
     stays.destroy();
@@ -369,15 +369,15 @@ test("stop closes only the given port's connections, and the port can be publish
 });
 
 test("serve is all-or-nothing and rejects duplicate IDs", async () => {
-  await withService(async (given) => {
-    const [first, ...rest] = given.publish("8080:80", "8081:80", "5353:53/udp");
+  await withService(async (fixture) => {
+    const [first, ...rest] = fixture.publish("8080:80", "8081:80", "5353:53/udp");
     assert.ok(first !== undefined);
     const before = openFdCount();
     const conflict = (error: unknown) =>
       isWeftError(error, "OBJECT_CONFLICT") && error.message.includes(first.id);
-    await assert.rejects(given.service.serve([first, ...rest, first]), conflict);
+    await assert.rejects(fixture.service.serve([first, ...rest, first]), conflict);
     const kernel = (error: unknown) => isWeftError(error, "KERNEL");
-    await assert.rejects(given.service.serve([first, { ...first, id: "closed", fd: 1 << 20 }]), kernel);
+    await assert.rejects(fixture.service.serve([first, { ...first, id: "closed", fd: 1 << 20 }]), kernel);
     const udp = rest.find(({ protocol }) => protocol === "udp");
     assert.ok(udp !== undefined);
     const wrong: readonly PortProxy[] = [
@@ -385,93 +385,93 @@ test("serve is all-or-nothing and rejects duplicate IDs", async () => {
       { ...first, id: "wrong", protocol: "udp" },
       { ...first, id: "wrong", fd: 0 },
     ];
-    for (const one of wrong) await assert.rejects(given.service.serve([first, one]), kernel);
-    const unbound = bindIn(given.host, "127.0.0.1", 0, sys.SOCK_STREAM);
-    await assert.rejects(given.service.serve([{ ...first, fd: unbound }]), kernel);
+    for (const one of wrong) await assert.rejects(fixture.service.serve([first, one]), kernel);
+    const unbound = bindIn(fixture.host, "127.0.0.1", 0, sys.SOCK_STREAM);
+    await assert.rejects(fixture.service.serve([{ ...first, fd: unbound }]), kernel);
     sys.close(unbound);
-    assert.equal((await given.service.stats()).ports, 0);
+    assert.equal((await fixture.service.stats()).ports, 0);
     assert.equal(openFdCount(), before);
-    await given.service.serve([first]);
-    await assert.rejects(given.service.serve([...rest, first]), conflict);
-    const stopped = given.service.stop([first.id]);
-    await given.service.serve([first, ...rest]);
+    await fixture.service.serve([first]);
+    await assert.rejects(fixture.service.serve([...rest, first]), conflict);
+    const stopped = fixture.service.stop([first.id]);
+    await fixture.service.serve([first, ...rest]);
     await stopped;
-    assert.equal((await given.service.stats()).ports, 3);
-    await given.service.stop([first, ...rest].map(({ id }) => id));
+    assert.equal((await fixture.service.stats()).ports, 3);
+    await fixture.service.stop([first, ...rest].map(({ id }) => id));
     assert.equal(openFdCount(), before);
   });
 });
 
 test("ProxyService passes the PortProxies compliance test", async () => {
-  await withProxiedHost(async (given) => {
+  await withProxiedHost(async (fixture) => {
     const before = openFdCount();
     await checkPortProxies(
-      await ProxyService.start(given.host.path),
-      given.publish("8080:80", "8081:80", "5353:53/udp"),
+      await ProxyService.start(fixture.host.path),
+      fixture.publish("8080:80", "8081:80", "5353:53/udp"),
     );
-    given.ports.close();
+    fixture.ports.close();
     await until("every descriptor is closed", () => openFdCount() <= before);
   });
 });
 
 test("serves 1,000 ports concurrently", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
-    const proxies = given.publish(...Array.from({ length: 1000 }, () => "80"));
-    await given.service.serve(proxies);
-    assert.equal((await given.service.stats()).ports, 1000);
-    const port = given.ports.bindings.at(-1)?.hostPort ?? 0;
-    const client = connectTcp(given.host, "::1", port);
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => socket.pipe(socket));
+    const proxies = fixture.publish(...Array.from({ length: 1000 }, () => "80"));
+    await fixture.service.serve(proxies);
+    assert.equal((await fixture.service.stats()).ports, 1000);
+    const port = fixture.ports.bindings.at(-1)?.hostPort ?? 0;
+    const client = connectTcp(fixture.host, "::1", port);
     client.end("the last one");
     assert.equal((await read(client)).toString(), "the last one");
-    await given.service.stop(proxies.map(({ id }) => id));
-    assert.equal((await given.service.stats()).ports, 0);
+    await fixture.service.stop(proxies.map(({ id }) => id));
+    assert.equal((await fixture.service.stats()).ports, 0);
     await closed(server);
   });
 });
 
 test("close resets all connections and rejects later calls", async () => {
-  await withService(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
+  await withService(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
       socket.pipe(socket);
     });
-    const proxies = given.publish("8080:80", "5353:53/udp");
-    await given.service.serve(proxies);
-    const client = connectTcp(given.host, "::1", 8080);
+    const proxies = fixture.publish("8080:80", "5353:53/udp");
+    await fixture.service.serve(proxies);
+    const client = connectTcp(fixture.host, "::1", 8080);
     client.write("hello");
     await once(client, "data");
     const ended = endOf(client);
-    await Promise.all([given.service.close(), given.service.close()]);
+    await Promise.all([fixture.service.close(), fixture.service.close()]);
     assert.equal(await ended, "ECONNRESET");
-    const over = (error: unknown) => isWeftError(error, "CONTROLLER_CLOSED");
-    await assert.rejects(given.service.serve(proxies), over);
-    await assert.rejects(given.service.stop([]), over);
-    await assert.rejects(given.service.stats(), over);
+    const isClosed = (error: unknown) => isWeftError(error, "CONTROLLER_CLOSED");
+    await assert.rejects(fixture.service.serve(proxies), isClosed);
+    await assert.rejects(fixture.service.stop([]), isClosed);
+    await assert.rejects(fixture.service.stats(), isClosed);
     await closed(server);
   });
 });
 
 test("a worker crash emits a failure, leaks no descriptors, and keeps the ports reserved", async () => {
-  await withProxiedHost(async (given) => {
-    const server = await serveTcp(given.sandbox, [sandboxAddress, 80], (socket) => {
+  await withProxiedHost(async (fixture) => {
+    const server = await serveTcp(fixture.sandbox, [sandboxAddress, 80], (socket) => {
       socket.on("error", () => {});
       socket.pipe(socket);
     });
-    const echo = await serveUdp(given, 53);
-    const proxies = given.publish("8080:80", "5353:53/udp");
+    const echo = await serveUdp(fixture, 53);
+    const proxies = fixture.publish("8080:80", "5353:53/udp");
     const before = openFdCount();
     const worker = new URL("./crashing-proxy-worker.js", import.meta.url);
-    const service = await ProxyService.start(given.host.path, { worker });
+    const service = await ProxyService.start(fixture.host.path, { worker });
     const failures: WeftError[] = [];
     service.failures.subscribe((error) => failures.push(error));
     await service.serve(proxies);
-    const client = connectTcp(given.host, "::1", 8080);
+    const client = connectTcp(fixture.host, "::1", 8080);
     client.write("hello");
     await once(client, "data");
     const ended = endOf(client);
-    const asker = await bindUdp(given.host, "::1");
-    await ask(asker, "hello", 5353, "::1");
+    const udpClient = await bindUdp(fixture.host, "::1");
+    await ask(udpClient, "hello", 5353, "::1");
     const crashed = (error: unknown) => isWeftError(error, "INTERNAL") && /test crash/.test(error.message);
     await assert.rejects(service.stats(), crashed);
     assert.match(await ended, /end|ECONNRESET/);
@@ -480,11 +480,11 @@ test("a worker crash emits a failure, leaks no descriptors, and keeps the ports 
     assert.equal(failures.length, 1);
     await service.close();
     client.destroy();
-    await closed(asker);
+    await closed(udpClient);
     await until("every descriptor is closed", () => openFdCount() === before);
-    const next = await ProxyService.start(given.host.path);
+    const next = await ProxyService.start(fixture.host.path);
     await next.serve(proxies);
-    const again = connectTcp(given.host, "::1", 8080);
+    const again = connectTcp(fixture.host, "::1", 8080);
     again.end("again");
     assert.equal((await read(again)).toString(), "again");
     await next.close();
@@ -503,9 +503,9 @@ test("start rejects if the worker cannot start or cannot enter the namespace", a
 });
 
 test("an idle service does not keep the process alive and does not delay process.exit", async () => {
-  await withProxiedHost(async (given) => {
+  await withProxiedHost(async (fixture) => {
     const url = (path: string) => JSON.stringify(new URL(path, import.meta.url).href);
-    const netns = JSON.stringify(given.host.path);
+    const netns = JSON.stringify(fixture.host.path);
     const start = `
       const { HostPorts, LinuxPortSockets, ProxyService } = await import(${url("../../src/ports/index.js")});
       const sockets = new LinuxPortSockets(${netns});

@@ -10,10 +10,10 @@ function proxy(id: string): PortProxy {
 /** Creates a RestartingProxies backed by in-memory services that the test can crash. */
 function restartingProxies() {
   const started: MemoryPortProxies[] = [];
-  const refusals: Error[] = [];
+  const startErrors: Error[] = [];
   const proxies = new RestartingProxies(async () => {
-    const refusal = refusals.shift();
-    if (refusal !== undefined) throw refusal;
+    const startError = startErrors.shift();
+    if (startError !== undefined) throw startError;
     const service = new MemoryPortProxies();
     started.push(service);
     return service;
@@ -21,7 +21,7 @@ function restartingProxies() {
   const failures: string[] = [];
   proxies.failures.subscribe(({ message }) => failures.push(message));
   const served = () => [...(started.at(-1)?.served.keys() ?? [])];
-  return { proxies, started, refusals, failures, served };
+  return { proxies, started, startErrors, failures, served };
 }
 
 test("starts the proxy service lazily on the first serve call", async () => {
@@ -39,8 +39,8 @@ test("starts the proxy service lazily on the first serve call", async () => {
 });
 
 test("prestart starts at most one service, and a failed start is retried", async () => {
-  const { proxies, started, refusals, served } = restartingProxies();
-  refusals.push(new Error("no thread"));
+  const { proxies, started, startErrors, served } = restartingProxies();
+  startErrors.push(new Error("no thread"));
   proxies.prestart();
   await proxies.stop([]);
   assert.equal(started.length, 0);
@@ -67,12 +67,12 @@ test("restarts a crashed proxy service with the same ports", async () => {
 });
 
 test("serve rejects if the service cannot start, and the next call retries", async () => {
-  const { proxies, started, refusals, served } = restartingProxies();
-  refusals.push(new Error("no thread"));
+  const { proxies, started, startErrors, served } = restartingProxies();
+  startErrors.push(new Error("no thread"));
   await assert.rejects(proxies.serve([proxy("a")]), /no thread/);
   await proxies.serve([proxy("b")]);
   started[0]?.crash();
-  refusals.push(new Error("no thread"));
+  startErrors.push(new Error("no thread"));
   await proxies.stop(["x"]);
   await proxies.serve([proxy("c")]);
   assert.deepEqual(served(), ["b", "c"]);
@@ -94,14 +94,14 @@ test("does not replay a rejected request after a crash", async () => {
 
 test("handles concurrent requests in order and settles each independently", async () => {
   const { proxies, started, served } = restartingProxies();
-  const asked = await Promise.allSettled([
+  const results = await Promise.allSettled([
     proxies.serve([proxy("a")]),
     proxies.serve([proxy("b"), proxy("a")]),
     proxies.serve([proxy("c"), proxy("d")]),
     proxies.stop(["c"]),
   ]);
   assert.deepEqual(
-    asked.map(({ status }) => status),
+    results.map(({ status }) => status),
     ["fulfilled", "rejected", "fulfilled", "fulfilled"],
   );
   assert.deepEqual(served(), ["a", "d"]);
@@ -119,27 +119,27 @@ test("retries requests interrupted by a crash on the new service", async () => {
     services.push(service);
     return service;
   });
-  const asked = [proxies.serve([proxy("a")]), proxies.serve([proxy("b")])];
-  await services[0]?.asked;
+  const results = [proxies.serve([proxy("a")]), proxies.serve([proxy("b")])];
+  await services[0]?.bothPending;
   services[0]?.crash();
-  await Promise.all(asked);
+  await Promise.all(results);
   assert.deepEqual([...(services[1]?.served.keys() ?? [])].sort(), ["a", "b"]);
   assert.equal(services.length, 2);
   await proxies.close();
 });
 
-/** If `isSilent` is set, serve calls hang until crash() rejects them. */
+/** If `noListeners` is set, serve calls hang until crash() rejects them. */
 class CrashingProxies extends MemoryPortProxies {
-  readonly asked: Promise<void>;
+  readonly bothPending: Promise<void>;
   readonly #isSilent: boolean;
   readonly #pending: ((error: Error) => void)[] = [];
-  #onAsked: () => void = () => {};
+  #onBothPending: () => void = () => {};
 
   constructor(isSilent: boolean) {
     super();
     this.#isSilent = isSilent;
-    this.asked = new Promise((resolve) => {
-      this.#onAsked = resolve;
+    this.bothPending = new Promise((resolve) => {
+      this.#onBothPending = resolve;
     });
   }
 
@@ -147,7 +147,7 @@ class CrashingProxies extends MemoryPortProxies {
     if (!this.#isSilent || proxies.length === 0) return super.serve(proxies);
     return new Promise((_resolve, reject) => {
       this.#pending.push(reject);
-      if (this.#pending.length === 2) this.#onAsked();
+      if (this.#pending.length === 2) this.#onBothPending();
     });
   }
 

@@ -1,5 +1,5 @@
 /** A shell command from the documentation, with its expected output. */
-export interface TypedLine {
+export interface DocCommand {
   /** The machine to run on, taken from the name before the `$` prompt. Empty for the host. */
   readonly where: string;
   readonly command: string;
@@ -13,7 +13,7 @@ export interface TypedLine {
  * Extracts the commands after `$ ` or `NAME$ ` prompts from a Markdown document's `console` blocks, including
  * backslash continuation lines.
  */
-export function typedLines(markdown: string): readonly TypedLine[] {
+export function parseCommands(markdown: string): readonly DocCommand[] {
   const found: { where: string; command: string; printed: string[]; lineNumber: number }[] = [];
   let inBlock = false;
   for (const [index, line] of markdown.split("\n").entries()) {

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 
-const root = repositoryFolder();
+const root = repositoryDir();
 const isPage = (file: string) => file.endsWith(".md");
 const docs = readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
   .filter(isPage)
@@ -22,7 +22,7 @@ test("every relative link in the docs points to an existing file", () => {
 });
 
 test("the docs index links to every page", () => {
-  const named = ["docs/README.md", ...linksOf("docs/README.md")];
-  const missing = docs.filter((page) => !named.includes(page));
+  const linked = ["docs/README.md", ...linksOf("docs/README.md")];
+  const missing = docs.filter((page) => !linked.includes(page));
   assert.deepEqual(missing, []);
 });

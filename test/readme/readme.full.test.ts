@@ -2,16 +2,16 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import type { TestNetns } from "../netns-fixture.ts";
-import { patternOf, type TypedLine, typedLines } from "./console-blocks.ts";
+import { type DocCommand, parseCommands, patternOf } from "./console-blocks.ts";
 import type { ConsoleSession } from "./console-session.ts";
 import { withHost } from "./typing-host.ts";
 
 test("extracts commands and expected output from console blocks only", () => {
   const text =
     "$ not typed\n```console\n$ a b\n…\nx … y\nother$ c \\\n  d\nz\n```\n\n    $ nor this\n```sh\n$ nor that\n```\n";
-  assert.deepEqual(typedLines(text), [
+  assert.deepEqual(parseCommands(text), [
     { where: "", command: "a b", printed: ["…", "x … y"], lineNumber: 3 },
     { where: "other", command: "c \\\n  d", printed: ["z"], lineNumber: 6 },
   ]);
@@ -26,57 +26,57 @@ test("an ellipsis in expected output matches any text or lines", () => {
 });
 
 /** Lists the interfaces and nftables rules left on a host, no matter who created them. */
-function leftOn(host: TestNetns): string {
+function leftovers(host: TestNetns): string {
   const links = host.exec("ip", "-o", "link").split("\n");
   const others = links.filter((line) => line !== "" && !/^\d+: (lo|up0)[:@]/.test(line));
   return others.join("\n") + host.exec("nft", "list", "ruleset");
 }
 
 function documentOf(name: string): string {
-  return readFileSync(path.join(repositoryFolder(), name), "utf8");
+  return readFileSync(path.join(repositoryDir(), name), "utf8");
 }
 
 type Session = Pick<ConsoleSession, "type">;
 
 /** Runs a document's commands in order and checks their output. */
-async function typeAll(
+async function runExamples(
   name: string,
   sessions: Readonly<Record<string, Session>>,
-): Promise<readonly TypedLine[]> {
-  const lines = typedLines(documentOf(name));
+): Promise<readonly DocCommand[]> {
+  const lines = parseCommands(documentOf(name));
   assert.notEqual(lines.length, 0);
   for (const { where, command, printed, lineNumber } of lines) {
     const session = sessions[where];
     assert.ok(session !== undefined, `${name}:${lineNumber}: unknown machine ${where}`);
     const outcome = await session.type(command);
-    const told = `${name}:${lineNumber}: ${command}\n${outcome.printed}`;
+    const fromDoc = `${name}:${lineNumber}: ${command}\n${outcome.printed}`;
     // A command must fail if and only if the document shows an error for it.
-    assert.equal(outcome.status !== 0, printed[0]?.startsWith("weft: ") === true, told);
-    assert.match(outcome.printed, patternOf(printed), told);
+    assert.equal(outcome.status !== 0, printed[0]?.startsWith("weft: ") === true, fromDoc);
+    assert.match(outcome.printed, patternOf(printed), fromDoc);
   }
   return lines;
 }
 
 test("the README examples produce the documented output", () =>
   withHost(async (sessions, host) => {
-    const lines = await typeAll("README.md", sessions);
+    const lines = await runExamples("README.md", sessions);
     assert.ok(lines.some(({ where }) => where === "other"));
-    assert.equal(leftOn(host), "");
+    assert.equal(leftovers(host), "");
   }));
 
 test("the examples in docs/reference/cli.md produce the documented output", () =>
   withHost(async (sessions) => {
-    await typeAll("docs/reference/cli.md", sessions);
+    await runExamples("docs/reference/cli.md", sessions);
   }));
 
 test("the examples in docs/guides/lab.md produce the documented output", () =>
   withHost(async (sessions) => {
-    await typeAll("docs/guides/lab.md", sessions);
+    await runExamples("docs/guides/lab.md", sessions);
   }));
 
 test("the examples in docs/guides/policy.md produce the documented output", () =>
   withHost(async (sessions) => {
-    await typeAll("docs/guides/policy.md", sessions);
+    await runExamples("docs/guides/policy.md", sessions);
   }));
 
 /** Returns a session on a lab node. Replaces `WEFT-1-…` with the most recently printed join token. */
@@ -103,14 +103,14 @@ for (const [page, lab] of [
       assert.ok(host !== undefined);
       const last = { token: "" };
       const nodes = ["node1", "node2", "node3"].map((name) => [name, sessionOn(name, host, last)]);
-      await typeAll(page, { "": host, ...Object.fromEntries(nodes) });
+      await runExamples(page, { "": host, ...Object.fromEntries(nodes) });
     }));
 
 for (const name of ["docs/reference/api.md", "docs/guides/daemon.md"]) {
   test(`the examples in ${name} produce the documented output with a running daemon`, () =>
     withHost(async (sessions) => {
       assert.equal((await sessions[""]?.type("weft up"))?.status, 0);
-      await typeAll(name, sessions);
+      await runExamples(name, sessions);
     }));
 }
 
@@ -123,6 +123,6 @@ test("docs/guides/daemon.md lists exactly the weft-specific metrics", () =>
     const printed = (await shell?.type("weft metrics"))?.printed ?? "";
     const names = [...printed.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm)].map(([, name]) => name);
     const cells = [...documentOf("docs/guides/daemon.md").matchAll(/^\| (`weft_[^|]+) \|/gm)];
-    const told = cells.flatMap(([, cell = ""]) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
-    assert.deepEqual(told.toSorted(), names.toSorted());
+    const fromDoc = cells.flatMap(([, cell = ""]) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
+    assert.deepEqual(fromDoc.toSorted(), names.toSorted());
   }));

@@ -21,12 +21,12 @@ export async function withHost(
 ): Promise<void> {
   await withNetns(["host", "other"], async ({ host, other }) => {
     connect(host, other);
-    const folder = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-readme-")));
-    const bin = path.join(folder, "bin");
+    const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-readme-")));
+    const bin = path.join(dir, "bin");
     mkdirSync(bin);
     const weft = path.join(bin, "weft");
     writeFileSync(weft, `#!/bin/sh\nexec '${process.execPath}' '${weftProgram}' "$@"\n`, { mode: 0o755 });
-    const init = { cwd: folder, env: { PATH: `${bin}:${process.env.PATH}`, HOME: folder } };
+    const init = { cwd: dir, env: { PATH: `${bin}:${process.env.PATH}`, HOME: dir } };
     // Give the host private versions of weft's default directories.
     const prepare = "mount -t tmpfs none /run && mount -t tmpfs none /var/lib";
     const sessions = {
@@ -38,7 +38,7 @@ export async function withHost(
     } finally {
       await sessions[""].type("{ weft lab down; weft down --purge -f; } > /dev/null 2>&1");
       for (const session of Object.values(sessions)) await session.close();
-      rmSync(folder, { recursive: true, force: true });
+      rmSync(dir, { recursive: true, force: true });
     }
   });
 }

@@ -9,12 +9,12 @@ import {
   StoreJournal,
 } from "../../src/reconciler/index.ts";
 import { MemoryStore } from "../../src/store/index.ts";
-import { element, fileFolder, held, netnsFolder, table, wanted } from "./objects.ts";
-import { gate, refusal } from "./reconciler-fixture.ts";
+import { element, fileDir, held, netnsDir, table, wanted } from "./objects.ts";
+import { gate, kernelError } from "./reconciler-fixture.ts";
 
 /** Acquires its objects once `held` resolves, and fails if `held` rejects. */
 class SlowHandler implements HeldHandler {
-  readonly alongside = true;
+  readonly concurrent = true;
   readonly type: string;
   readonly rank: number;
   readonly #log: string[];
@@ -49,7 +49,7 @@ function slowWorld(held: (written: Promise<void>) => Promise<void>) {
   const slow = new SlowHandler(log, held(written.opened));
   const names = new SlowHandler(log, Promise.resolve(), "name", heldRanks.name);
   const journal = new StoreJournal(new MemoryStore());
-  const reconciler = new Reconciler({ kernel, journal, held: [slow, names], netnsFolder, fileFolder });
+  const reconciler = new Reconciler({ kernel, journal, held: [slow, names], netnsDir, fileDir });
   kernel.onOperation = ({ op, object }) => {
     log.push(`${op} ${object.kind}`);
     if (object.kind === "nft-element") written.open();
@@ -63,24 +63,24 @@ const plan = new Map([
 ]);
 
 test("writes rules while a held object is being acquired, and registers names after both", async () => {
-  const taken = gate();
-  const { log, reconciler, written } = slowWorld(() => taken.opened);
+  const acquired = gate();
+  const { log, reconciler, written } = slowWorld(() => acquired.opened);
   const change = reconciler.change(plan);
   await written;
   assert.deepEqual(log, ["begin ports", "create nft-table", "create nft-element"]);
-  taken.open();
+  acquired.open();
   await change;
   assert.deepEqual(log.slice(3), ["acquire ports", "begin name", "acquire name"]);
 });
 
 test("acquires held objects concurrently within a rank and sequentially across ranks", async () => {
-  const taken = gate();
-  const { log, reconciler } = slowWorld(() => taken.opened);
+  const acquired = gate();
+  const { log, reconciler } = slowWorld(() => acquired.opened);
   const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];
   const change = reconciler.change(new Map([["box", wanted(...things, held("m", { type: "name" }))]]));
   await new Promise((resolve) => setImmediate(resolve));
   assert.deepEqual(log, ["begin a", "begin b"]);
-  taken.open();
+  acquired.open();
   await change;
   const rest = ["acquire a", "acquire b", "begin n", "begin m", "acquire n", "acquire m"];
   assert.deepEqual(log.slice(2), rest);
@@ -108,12 +108,12 @@ test("rolls back the rules if a concurrent acquisition fails", async () => {
 });
 
 test("releases a held object if the kernel rejects the rules", async () => {
-  const refused = gate();
-  const { log, kernel, reconciler } = slowWorld(() => refused.opened);
-  const error = refusal();
+  const rejected = gate();
+  const { log, kernel, reconciler } = slowWorld(() => rejected.opened);
+  const error = kernelError();
   kernel.onOperation = ({ op, object }) => {
     if (op !== "create" || object.kind !== "nft-element") return undefined;
-    refused.open();
+    rejected.open();
     return error;
   };
   await assert.rejects(reconciler.change(plan), error);

@@ -7,7 +7,7 @@ import {
   linkIdentity,
   netnsIdentityOf,
 } from "../../src/kernel/index.ts";
-import { Belief } from "../../src/reconciler/belief.ts";
+import { StateCache } from "../../src/reconciler/belief.ts";
 import { identityOfPlanned, type PlannedObject } from "../../src/reconciler/index.ts";
 import {
   address,
@@ -24,23 +24,23 @@ import {
   veth,
 } from "./objects.ts";
 
-const beliefOf = (...objects: readonly PlannedObject[]) => {
-  const belief = new Belief();
-  for (const object of objects) belief.add(object);
-  return belief;
+const cacheOf = (...objects: readonly PlannedObject[]) => {
+  const cache = new StateCache();
+  for (const object of objects) cache.add(object);
+  return cache;
 };
-const remaining = (belief: Belief) => [...belief.identities()];
+const remaining = (cache: StateCache) => [...cache.identities()];
 const identities = (...objects: readonly PlannedObject[]) => objects.map(identityOfPlanned);
 
 test("removing an object recursively removes its contents", () => {
-  const belief = beliefOf(netns(), table(sandbox), element("a", sandbox), bridge(), table());
-  belief.remove(netnsIdentityOf(sandbox));
-  assert.deepEqual(remaining(belief), identities(bridge(), table()));
+  const cache = cacheOf(netns(), table(sandbox), element("a", sandbox), bridge(), table());
+  cache.remove(netnsIdentityOf(sandbox));
+  assert.deepEqual(remaining(cache), identities(bridge(), table()));
 });
 
 test("removing a veth pair removes the objects on its peer interface", () => {
   const far = linkIdentity(sandbox, "eth0");
-  const belief = beliefOf(
+  const cache = cacheOf(
     netns(),
     bridge(),
     veth(),
@@ -48,44 +48,44 @@ test("removing a veth pair removes the objects on its peer interface", () => {
     address("eth0", "10.0.0.2/24", sandbox),
     up("eth0", sandbox),
   );
-  assert.equal(belief.providerOf(far), identityOf(veth()));
-  assert.equal(belief.inside(identityOf(veth())).size, 3);
-  belief.remove(identityOf(veth()));
-  assert.equal(belief.providerOf(far), far);
-  assert.deepEqual(remaining(belief), identities(netns(), bridge()));
+  assert.equal(cache.providerOf(far), identityOf(veth()));
+  assert.equal(cache.descendants(identityOf(veth())).size, 3);
+  cache.remove(identityOf(veth()));
+  assert.equal(cache.providerOf(far), far);
+  assert.deepEqual(remaining(cache), identities(netns(), bridge()));
 });
 
 test("removing the namespace of either end removes the veth pair", () => {
-  const belief = beliefOf(netns(), veth(), up("veth0"));
-  belief.remove(netnsIdentityOf(sandbox));
-  assert.deepEqual(remaining(belief), []);
+  const cache = cacheOf(netns(), veth(), up("veth0"));
+  cache.remove(netnsIdentityOf(sandbox));
+  assert.deepEqual(remaining(cache), []);
 });
 
 test("keeps a route that moved to another link when its old link is removed", () => {
   const first = veth("veth0", "eth0");
   const second = veth("veth1", "eth1");
-  const belief = beliefOf(netns(), first, second, route("eth0", "10.0.0.1"));
-  belief.add(route("eth1", "10.1.0.1"));
-  belief.remove(identityOf(first));
-  assert.deepEqual(remaining(belief), identities(netns(), second, route("eth1", "10.1.0.1")));
-  belief.remove(identityOf(second));
-  assert.deepEqual(remaining(belief), identities(netns()));
+  const cache = cacheOf(netns(), first, second, route("eth0", "10.0.0.1"));
+  cache.add(route("eth1", "10.1.0.1"));
+  cache.remove(identityOf(first));
+  assert.deepEqual(remaining(cache), identities(netns(), second, route("eth1", "10.1.0.1")));
+  cache.remove(identityOf(second));
+  assert.deepEqual(remaining(cache), identities(netns()));
 });
 
 test("keeps a held object when its namespace is removed", () => {
   const socket = held("socket", { within: [netnsIdentityOf(sandbox)] });
-  const belief = beliefOf(netns(), socket);
-  belief.remove(netnsIdentityOf(sandbox));
-  assert.deepEqual(remaining(belief), identities(socket));
-  belief.replaceKernelObjects([bridge()]);
-  assert.deepEqual(remaining(belief), identities(socket, bridge()));
-  belief.remove(identityOfPlanned(socket));
-  assert.deepEqual(remaining(belief), identities(bridge()));
+  const cache = cacheOf(netns(), socket);
+  cache.remove(netnsIdentityOf(sandbox));
+  assert.deepEqual(remaining(cache), identities(socket));
+  cache.replaceKernelObjects([bridge()]);
+  assert.deepEqual(remaining(cache), identities(socket, bridge()));
+  cache.remove(identityOfPlanned(socket));
+  assert.deepEqual(remaining(cache), identities(bridge()));
 });
 
 test("removing an adopted link keeps the objects on it", () => {
   const own: KernelObject = address("eth9", "10.0.0.1/24");
-  const belief = beliefOf(adopted("eth9"), own);
-  belief.remove(linkIdentity(hostNetns, "eth9"));
-  assert.deepEqual(remaining(belief), identities(own));
+  const cache = cacheOf(adopted("eth9"), own);
+  cache.remove(linkIdentity(hostNetns, "eth9"));
+  assert.deepEqual(remaining(cache), identities(own));
 });

@@ -21,11 +21,11 @@ import {
 } from "./objects.ts";
 import {
   assertObjects,
+  failWhen,
   identitiesOn,
+  kernelError,
   newWorld,
   operations,
-  refusal,
-  refusing,
   type World,
 } from "./reconciler-fixture.ts";
 
@@ -64,7 +64,7 @@ const announce: Effect = {
   addresses: [parseAddress("10.0.0.2")],
 };
 
-async function whole(world: World): Promise<void> {
+async function applyAll(world: World): Promise<void> {
   await world.reconciler.change(new Map([["network", network]]));
   await world.reconciler.change(
     new Map([
@@ -76,18 +76,18 @@ async function whole(world: World): Promise<void> {
 
 test("a change creates the desired objects and is idempotent", async () => {
   const world = newWorld();
-  await whole(world);
+  await applyAll(world);
   assertObjects(world, ...kernelObjects(network, endpoint, box));
-  assert.deepEqual(world.things.log, ["acquire dns {}", "acquire name {}"]);
+  assert.deepEqual(world.handler.log, ["acquire dns {}", "acquire name {}"]);
   operations(world);
-  await whole(world);
+  await applyAll(world);
   assert.deepEqual(operations(world), []);
-  assert.equal(world.things.log.length, 2);
+  assert.equal(world.handler.log.length, 2);
 });
 
 test("rejects a conflict with another owner before touching the kernel", async () => {
   const world = newWorld();
-  await whole(world);
+  await applyAll(world);
   operations(world);
   const other = wanted(bridge("br1"), bridge("br0", { mtu: 9000 }));
   await assert.rejects(world.reconciler.change(new Map([["other", other]])), (error) =>
@@ -103,25 +103,25 @@ test("rolls back completely and rethrows if any step of a change fails", async (
     ["endpoint", endpoint],
     ["network", [...network, ...wanted(element("br9"))].filter(({ object }) => object.kind !== "sysctl")],
   ]);
-  const faultless = newWorld();
-  await faultless.reconciler.change(new Map([["network", network]]));
-  operations(faultless);
-  await faultless.reconciler.change(changed);
-  const count = operations(faultless).length;
+  const baseline = newWorld();
+  await baseline.reconciler.change(new Map([["network", network]]));
+  operations(baseline);
+  await baseline.reconciler.change(changed);
+  const count = operations(baseline).length;
   assert.ok(count > 10);
   for (let at = 0; at < count; at++) {
     const world = newWorld();
     await world.reconciler.change(new Map([["network", network]]));
     const before = identitiesOn(world);
     let left = at;
-    const error = refusal();
+    const error = kernelError();
     world.kernel.onOperation = () => (left-- === 0 ? error : undefined);
     await assert.rejects(world.reconciler.change(changed), error, `operation ${at}`);
     assert.deepEqual(identitiesOn(world), before, `operation ${at}`);
     assert.deepEqual(await world.reconciler.drift(), [], `operation ${at}`);
     assert.equal(
-      world.things.log.filter((line) => line.startsWith("acquire")).length,
-      world.things.log.filter((line) => line.startsWith("release")).length,
+      world.handler.log.filter((line) => line.startsWith("acquire")).length,
+      world.handler.log.filter((line) => line.startsWith("release")).length,
     );
     assert.deepEqual([...world.journal.entries()].length, 1, `operation ${at}`);
     await world.reconciler.change(changed);
@@ -135,7 +135,7 @@ test("rolls back completely and rethrows if any step of a change fails", async (
 
 test("rolls back a change if a held object cannot be acquired", async () => {
   const world = newWorld();
-  world.things.refuses.add("acquire name {}");
+  world.handler.failOn.add("acquire name {}");
   await world.reconciler.change(new Map([["network", network]]));
   const before = identitiesOn(world);
   await assert.rejects(
@@ -148,37 +148,37 @@ test("rolls back a change if a held object cannot be acquired", async () => {
     /cannot acquire name/,
   );
   assert.deepEqual(identitiesOn(world), before);
-  assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}"]);
+  assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}"]);
 });
 
 test("reacquires a held object with its previous value if updating it fails", async () => {
   const world = newWorld();
   const plan = (port: number) => new Map([["a", wanted(held("dns", { spec: { port } }))]]);
   await world.reconciler.change(plan(1));
-  world.things.refuses.add('acquire dns {"port":2}');
+  world.handler.failOn.add('acquire dns {"port":2}');
   await assert.rejects(world.reconciler.change(plan(2)), /cannot acquire/);
-  assert.deepEqual(world.things.log.splice(0), [
+  assert.deepEqual(world.handler.log.splice(0), [
     'acquire dns {"port":1}',
     'release dns {"port":1}',
     'acquire dns {"port":1}',
   ]);
   await world.reconciler.change(plan(3));
-  assert.deepEqual(world.things.log, ['release dns {"port":1}', 'acquire dns {"port":3}']);
+  assert.deepEqual(world.handler.log, ['release dns {"port":1}', 'acquire dns {"port":3}']);
 });
 
 test("rereads kernel state and rolls back when an entire batch fails", async () => {
-  class Breaking extends MemoryKernel {
+  class FlakyKernel extends MemoryKernel {
     breaksAfter: number | undefined;
     override async apply(list: Parameters<MemoryKernel["apply"]>[0]) {
       const { breaksAfter } = this;
       if (breaksAfter === undefined) return super.apply(list);
       this.breaksAfter = undefined;
       await super.apply(list.slice(0, breaksAfter));
-      throw refusal(105);
+      throw kernelError(105);
     }
   }
   for (let after = 0; after < 6; after++) {
-    const kernel = new Breaking();
+    const kernel = new FlakyKernel();
     const world = newWorld(kernel);
     await world.reconciler.change(new Map([["network", network]]));
     const before = identitiesOn(world);
@@ -229,22 +229,22 @@ test("keeps a default route that moved to a new interface when the old one is re
       address(`eth${n}`, `10.${n}.0.2/24`, sandbox),
       up(`eth${n}`, sandbox),
     );
-  const way = (n: number) => wanted(route(`eth${n}`, `10.${n}.0.1`));
+  const routeVia = (n: number) => wanted(route(`eth${n}`, `10.${n}.0.1`));
   await world.reconciler.change(
     new Map([
-      ["box", [...box, ...way(0)]],
+      ["box", [...box, ...routeVia(0)]],
       ["a", pair(0)],
       ["b", pair(1)],
     ]),
   );
-  const { removed } = await world.reconciler.takeDown(
+  const { removed } = await world.reconciler.tearDown(
     new Map([
-      ["box", [...box, ...way(1)]],
+      ["box", [...box, ...routeVia(1)]],
       ["a", []],
     ]),
   );
   await removed;
-  assertObjects(world, ...kernelObjects(box, pair(1), way(1)));
+  assertObjects(world, ...kernelObjects(box, pair(1), routeVia(1)));
   operations(world);
   await world.reconciler.change(new Map([["box", box]]));
   await world.reconciler.idle();
@@ -263,7 +263,7 @@ test("runs effects once after a successful change and never after a failed one",
     ]),
   );
   const changes = new Map([["endpoint", plan]]);
-  refusing(world, ({ object }) => object.kind === "route");
+  failWhen(world, ({ object }) => object.kind === "route");
   await assert.rejects(world.reconciler.change(changes));
   assert.deepEqual(world.kernel.effects, []);
   world.kernel.onOperation = () => undefined;
@@ -274,7 +274,7 @@ test("runs effects once after a successful change and never after a failed one",
 
 test("reports a failed effect without failing the change", async () => {
   const world = newWorld();
-  const errors = [refusal(), refusal(19), undefined]; // 19 is ENODEV: the link was deleted concurrently
+  const errors = [kernelError(), kernelError(19), undefined]; // 19 is ENODEV: the link was deleted concurrently
   world.kernel.run = async () => errors;
   const plan = ["br0", "br1", "br2"].map((link) => ({
     object: bridge(link),
@@ -308,8 +308,8 @@ test("plan() returns the steps without running them", async () => {
       ["other", wanted(bridge("br1"))],
     ]),
   );
-  const told = steps.map(({ step, identity }) => `${step} ${identity}`);
-  assert.deepEqual(told, [
+  const lines = steps.map(({ step, identity }) => `${step} ${identity}`);
+  assert.deepEqual(lines, [
     `change ${identityOf(sysctl("net/ipv4/conf/all/log_martians", "0"))}`,
     `delete ${identityOf(bridge())}`,
     `delete ${identityOf(table())}`,

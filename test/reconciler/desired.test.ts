@@ -14,44 +14,44 @@ const announce = (address: string): Effect => ({
   addresses: [parseAddress(address)],
 });
 
-const make = (desired: Desired, changes: Changes) => desired.accept(desired.propose(changes));
+const apply = (desired: Desired, changes: Changes) => desired.accept(desired.propose(changes));
 const br0 = identityOf(bridge());
 
 test("keeps an object in the desired state as long as it has an owner", () => {
   const desired = new Desired();
-  make(
+  apply(
     desired,
     new Map([
       ["a", wanted(bridge())],
       ["b", wanted(bridge())],
     ]),
   );
-  make(desired, new Map([["a", []]]));
+  apply(desired, new Map([["a", []]]));
   assert.deepEqual(desired.get(br0)?.object, bridge());
   assert.deepEqual([...desired.owners()], ["b"]);
-  make(desired, new Map([["b", []]]));
+  apply(desired, new Map([["b", []]]));
   assert.equal(desired.get(br0), undefined);
   assert.deepEqual([...desired.identities(), ...desired.owners()], []);
 });
 
 test("rejects conflicting values from two owners and leaves the desired state unchanged", () => {
   const desired = new Desired();
-  make(desired, new Map([["a", wanted(bridge("br0", { mtu: 1400 }))]]));
-  const refused = (error: unknown) =>
+  apply(desired, new Map([["a", wanted(bridge("br0", { mtu: 1400 }))]]));
+  const isConflict = (error: unknown) =>
     isWeftError(error, "OBJECT_CONFLICT") && error.message.includes("b and a");
-  assert.throws(() => desired.propose(new Map([["b", wanted(sysctl("k", "1"), bridge())]])), refused);
+  assert.throws(() => desired.propose(new Map([["b", wanted(sysctl("k", "1"), bridge())]])), isConflict);
   assert.deepEqual([...desired.identities()], [br0]);
   const both: Changes = new Map([
     ["a", wanted(bridge())],
     ["b", wanted(bridge())],
   ]);
-  make(desired, both); // allowed, because both change together
+  apply(desired, both); // allowed, because both change together
   assert.equal(desired.get(br0)?.owners.size, 2);
 });
 
 test("a proposal lists the affected objects and has no effect until accepted", () => {
   const desired = new Desired();
-  make(desired, new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
+  apply(desired, new Map([["a", wanted(bridge("br0"), bridge("br1"))]]));
   const proposal = desired.propose(new Map([["a", wanted(bridge("br1"), bridge("br2"))]]));
   assert.deepEqual([...desired.identities()], [br0, identityOf(bridge("br1"))]);
   assert.deepEqual(
@@ -64,11 +64,11 @@ test("a proposal lists the affected objects and has no effect until accepted", (
 test("accepting a stale proposal preserves intervening changes", () => {
   const desired = new Desired();
   const slow = desired.propose(new Map([["a", wanted(bridge())]]));
-  make(desired, new Map([["b", wanted(bridge())]]));
+  apply(desired, new Map([["b", wanted(bridge())]]));
   desired.accept(slow);
   assert.deepEqual([...(desired.get(br0)?.owners.keys() ?? [])].sort(), ["a", "b"]);
   const late = desired.propose(new Map([["c", wanted(bridge("br1"))]]));
-  make(desired, new Map([["d", wanted(bridge("br1", { mtu: 1 }))]]));
+  apply(desired, new Map([["d", wanted(bridge("br1", { mtu: 1 }))]]));
   assert.throws(
     () => desired.accept(late),
     (error) => isWeftError(error, "OBJECT_CONFLICT"),
@@ -81,7 +81,7 @@ test("removes effects with their owner and deduplicates identical effects across
   const plan = (address: string) => [
     { object: bridge(), effects: [announce(address)], effectsWhenGone: [announce(address)] },
   ];
-  make(
+  apply(
     desired,
     new Map([
       ["a", plan("10.0.0.1")],
@@ -90,10 +90,10 @@ test("removes effects with their owner and deduplicates identical effects across
   );
   assert.equal(desired.get(br0)?.effects.length, 1);
   assert.equal(desired.get(br0)?.effectsWhenGone.length, 1);
-  for (let again = 0; again < 3; again++) make(desired, new Map([["a", plan("10.0.0.2")]]));
+  for (let again = 0; again < 3; again++) apply(desired, new Map([["a", plan("10.0.0.2")]]));
   assert.deepEqual(desired.get(br0)?.effects, [announce("10.0.0.1"), announce("10.0.0.2")]);
   assert.deepEqual(desired.get(br0)?.effectsWhenGone, desired.get(br0)?.effects);
-  make(desired, new Map([["a", []]]));
+  apply(desired, new Map([["a", []]]));
   assert.deepEqual(desired.get(br0)?.effects, [announce("10.0.0.1")]);
 });
 
@@ -112,9 +112,9 @@ test("undoing a change restores the previous desired state exactly", () => {
   fc.assert(
     fc.property(changes, changes, (first, second) => {
       const desired = new Desired();
-      make(desired, first);
+      apply(desired, first);
       const before = state(desired);
-      make(desired, make(desired, second));
+      apply(desired, apply(desired, second));
       assert.deepEqual(state(desired), before);
     }),
   );

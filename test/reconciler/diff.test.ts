@@ -9,14 +9,14 @@ import {
   removedWith,
   removesContents,
 } from "../../src/kernel/index.ts";
-import { Belief } from "../../src/reconciler/belief.ts";
+import { StateCache } from "../../src/reconciler/belief.ts";
 import {
   deletionRankOfObject,
   diff,
   heldRanks,
   type Ranks,
+  type ReconcileStep,
   rankOfObject,
-  type Step,
 } from "../../src/reconciler/diff.ts";
 import {
   comparePlanned,
@@ -54,23 +54,23 @@ const ranks: Ranks = {
 };
 
 function compareAll(found: readonly PlannedObject[], wanted: readonly PlannedObject[]) {
-  const belief = new Belief();
-  for (const object of found) belief.add(object);
+  const cache = new StateCache();
+  for (const object of found) cache.add(object);
   const plan = new Map(wanted.map((object) => [identityOfPlanned(object), { object, effects: [] }]));
-  const all = [...belief.identities(), ...plan.keys()];
-  return diff(all, (identity) => plan.get(identity), belief, ranks);
+  const all = [...cache.identities(), ...plan.keys()];
+  return diff(all, (identity) => plan.get(identity), cache, ranks);
 }
 
-const linesOf = (steps: readonly Step[]) => steps.map(({ step, identity }) => `${step} ${identity}`);
+const linesOf = (steps: readonly ReconcileStep[]) => steps.map(({ step, identity }) => `${step} ${identity}`);
 const line = (step: string, object: PlannedObject) => `${step} ${identityOfPlanned(object)}`;
 
 test("creates links after their parents and deletes them before their namespace", () => {
   const inside = address("eth0", "10.0.0.2/24", sandbox);
   const objects = [inside, macvlan("bridge", "eth9.10"), vlan(10), adopted("eth9"), netns()];
-  const made = [netns(), adopted("eth9"), vlan(10), macvlan("bridge", "eth9.10"), inside];
+  const created = [netns(), adopted("eth9"), vlan(10), macvlan("bridge", "eth9.10"), inside];
   assert.deepEqual(
     linesOf(compareAll([], objects).creations),
-    made.map((object) => line("create", object)),
+    created.map((object) => line("create", object)),
   );
   const left = compareAll(objects, [adopted("eth9"), vlan(10)]);
   assert.deepEqual(linesOf(left.deletions), [
@@ -173,9 +173,9 @@ test("deletes objects on an adopted link individually, because the link remains"
 });
 
 test("deletes the table but leaves lo up in a runtime-created namespace", () => {
-  const place = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net" } as const;
-  const { deletions } = compareAll([place, up("lo", sandbox), table(sandbox), element("a", sandbox)], []);
-  assert.deepEqual(linesOf(deletions), [line("delete", table(sandbox)), line("delete", place)]);
+  const external = { kind: "netns", netns: sandbox, from: "/proc/7/ns/net" } as const;
+  const { deletions } = compareAll([external, up("lo", sandbox), table(sandbox), element("a", sandbox)], []);
+  assert.deepEqual(linesOf(deletions), [line("delete", table(sandbox)), line("delete", external)]);
 });
 
 test("recreating a link recreates all objects on it", () => {
@@ -263,19 +263,22 @@ const choices: readonly (readonly PlannedObject[])[] = [
 ];
 const world = fc
   .tuple(...choices.map((values) => fc.option(fc.constantFrom(...values), { nil: undefined })))
-  .map((objects) => withContainers(objects.flatMap((object) => (object === undefined ? [] : [object]))));
+  .map((objects) => withoutOrphans(objects.flatMap((object) => (object === undefined ? [] : [object]))));
 
 /** Drops objects whose parent is missing, since they can't occur in a real plan or host. */
-function withContainers(objects: readonly PlannedObject[]): readonly PlannedObject[] {
+function withoutOrphans(objects: readonly PlannedObject[]): readonly PlannedObject[] {
   const existing = new Set<Identity>(objects.map(identityOfPlanned));
   const pair = objects.find((object) => object.kind === "link" && object.spec.type === "veth");
   if (pair !== undefined) existing.add(linkIdentity(sandbox, "eth0"));
   const kept = objects.filter((object) => containersOfPlanned(object).every((one) => existing.has(one)));
-  return kept.length === objects.length ? kept : withContainers(kept);
+  return kept.length === objects.length ? kept : withoutOrphans(kept);
 }
 
 /** Simulates the steps using only the containment rules, and returns the resulting objects. */
-function carryOut(found: readonly PlannedObject[], steps: readonly Step[]): Map<Identity, PlannedObject> {
+function simulate(
+  found: readonly PlannedObject[],
+  steps: readonly ReconcileStep[],
+): Map<Identity, PlannedObject> {
   const model = new Map(found.map((object) => [identityOfPlanned(object), object]));
   const remove = (identity: Identity) => {
     const gone = model.get(identity);
@@ -306,7 +309,7 @@ test("applying a diff converges to exactly the desired state", () => {
   fc.assert(
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);
-      const model = carryOut(found, [...deletions, ...creations]);
+      const model = simulate(found, [...deletions, ...creations]);
       assert.deepEqual([...model.keys()].sort(), wanted.map(identityOfPlanned).sort());
       for (const object of wanted) {
         const existing = model.get(identityOfPlanned(object));
@@ -323,15 +326,15 @@ test("orders deletions by descending rank and creations by ascending rank", () =
   fc.assert(
     fc.property(world, world, (found, wanted) => {
       const { deletions, creations } = compareAll(found, wanted);
-      const going = deletions.map(({ object }) => ranks.deletion(object));
-      const coming = creations.map(({ object }) => ranks.creation(object));
+      const deleteRanks = deletions.map(({ object }) => ranks.deletion(object));
+      const createRanks = creations.map(({ object }) => ranks.creation(object));
       assert.deepEqual(
-        going,
-        going.toSorted((a, b) => b - a),
+        deleteRanks,
+        deleteRanks.toSorted((a, b) => b - a),
       );
       assert.deepEqual(
-        coming,
-        coming.toSorted((a, b) => a - b),
+        createRanks,
+        createRanks.toSorted((a, b) => a - b),
       );
     }),
   );

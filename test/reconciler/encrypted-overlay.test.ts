@@ -18,10 +18,10 @@ const marking = `table inet marking {
 }`;
 
 /**
- * Builds the SA for traffic sent by host `from`, as installed on host `own`. Each generation has its own SPI
- * and key.
+ * Builds the SA for traffic sent by host `from`, as installed on host `local`. Each generation has its own
+ * SPI and key.
  */
-function state(own: number, underlay: string, from: number, generation: number): IpsecStateObject {
+function state(local: number, underlay: string, from: number, generation: number): IpsecStateObject {
   return {
     kind: "ipsec-state",
     netns: hostNetns,
@@ -29,20 +29,20 @@ function state(own: number, underlay: string, from: number, generation: number):
     destination: parseAddress(`${underlay}${3 - from}`),
     spi: 0x1000 + generation,
     key: createSecretKey(Buffer.alloc(36, generation)),
-    ...(from === own ? { sends: true } : {}),
+    ...(from === local ? { sends: true } : {}),
   };
 }
 
-/** Builds host `own`'s IPsec objects, with one outbound key generation and several inbound ones. */
+/** Builds host `local`'s IPsec objects, with one outbound key generation and several inbound ones. */
 function ipsecOn(
-  own: number,
+  local: number,
   underlay: string,
   { send, receive }: { readonly send: number; readonly receive: readonly number[] },
 ): readonly KernelObject[] {
-  const { source, destination, spi } = state(own, underlay, own, send);
+  const { source, destination, spi } = state(local, underlay, local, send);
   return [
-    state(own, underlay, own, send),
-    ...receive.map((generation) => state(own, underlay, 3 - own, generation)),
+    state(local, underlay, local, send),
+    ...receive.map((generation) => state(local, underlay, 3 - local, generation)),
     { kind: "ipsec-policy", netns: hostNetns, source, destination, port: 4789, mark, spi },
   ];
 }
@@ -50,7 +50,11 @@ function ipsecOn(
 type Generations = Parameters<typeof ipsecOn>[2];
 
 /** Switches both hosts to the given key generations. */
-async function use(hosts: readonly OverlayHost[], underlay: string, generations: Generations): Promise<void> {
+async function useKeys(
+  hosts: readonly OverlayHost[],
+  underlay: string,
+  generations: Generations,
+): Promise<void> {
   for (const [i, { reconciler }] of hosts.entries()) {
     const objects = wanted(...ipsecOn(i + 1, underlay, generations));
     await (await reconciler.change(new Map([["ipsec", objects]]))).removed;
@@ -61,7 +65,7 @@ async function use(hosts: readonly OverlayHost[], underlay: string, generations:
 const onEncryptedHosts = (underlay: string, work: (one: OverlayHost, two: OverlayHost) => Promise<void>) =>
   onTwoHosts(underlay, async (...hosts) => {
     for (const { host } of hosts) host.exec("nft", marking);
-    await use(hosts, underlay, { send: 1, receive: [1] });
+    await useKeys(hosts, underlay, { send: 1, receive: [1] });
     await work(...hosts);
   });
 
@@ -76,8 +80,8 @@ const IPPROTO_UDP = 17;
 const IPPROTO_ESP = 50;
 
 /** Summarizes what an eavesdropper could see on the wire since the last call. */
-function overheard(wire: RawLink) {
-  const frames = wire.heard();
+function sniff(wire: RawLink) {
+  const frames = wire.drain();
   const has = (protocol: number) => frames.some((frame) => protocolOf(frame) === protocol);
   const text = frames.some((frame) => frame.includes("AAAA")); // 0x41, the ping pattern
   return { udp: has(IPPROTO_UDP), esp: has(IPPROTO_ESP), text };
@@ -104,19 +108,19 @@ for (const underlay of ["192.0.2.", "fd99::"])
           const closed = once(child, "close");
           while (child.exitCode === null) {
             const next = generation + 1;
-            await use([one, two], underlay, { send: generation, receive: [generation, next] });
-            await use([one, two], underlay, { send: next, receive: [generation, next] });
-            await use([one, two], underlay, { send: next, receive: [next] });
+            await useKeys([one, two], underlay, { send: generation, receive: [generation, next] });
+            await useKeys([one, two], underlay, { send: next, receive: [generation, next] });
+            await useKeys([one, two], underlay, { send: next, receive: [next] });
             generation = next;
           }
           await closed;
           assert.match(printed, /150 packets transmitted, 150 packets received/);
         }
-        assert.deepEqual(overheard(wire), { udp: false, esp: true, text: false });
+        assert.deepEqual(sniff(wire), { udp: false, esp: true, text: false });
         one.host.exec("nft", "delete table inet marking");
         one.host.exec("busybox", ...pings, "1");
         assert.deepEqual(
-          overheard(wire),
+          sniff(wire),
           { udp: true, esp: false, text: true },
           "unmarked packets are not encrypted",
         );

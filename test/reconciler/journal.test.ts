@@ -19,9 +19,9 @@ import {
   up,
   wanted,
 } from "./objects.ts";
-import { assertObjects, newWorld, operations, refusing } from "./reconciler-fixture.ts";
+import { assertObjects, failWhen, newWorld, operations } from "./reconciler-fixture.ts";
 
-const forward = (value: string) => sysctl("net/ipv4/conf/all/log_martians", value);
+const logMartians = (value: string) => sysctl("net/ipv4/conf/all/log_martians", value);
 
 const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
   world.kernel.all().find((found) => identityOf(found.object) === identityOf(object))?.object;
@@ -29,7 +29,7 @@ const objectOn = (world: ReturnType<typeof newWorld>, object: KernelObject) =>
 test("journals only objects that cannot carry weft's ownership mark", () => {
   const own = (link: string) => link === "br0";
   const journaled = [
-    forward("1"),
+    logMartians("1"),
     sysctl("k", "1", "eth9"),
     port("eth9"),
     address("eth9", "10.0.0.1/24"),
@@ -54,23 +54,23 @@ test("journals only objects that cannot carry weft's ownership mark", () => {
 
 test("records the original value before writing and restores it when the last owner is removed", async () => {
   const world = newWorld();
-  world.kernel.addForeign([forward("0")]);
+  world.kernel.addForeign([logMartians("0")]);
   world.kernel.onOperation = ({ object }) => {
     if (object.kind === "sysctl" && object.value === "1")
-      assert.deepEqual(world.journal.get(identityOf(object))?.former, forward("0"));
+      assert.deepEqual(world.journal.get(identityOf(object))?.previous, logMartians("0"));
     return undefined;
   };
   await world.reconciler.change(
     new Map([
-      ["a", wanted(forward("1"))],
-      ["b", wanted(forward("1"))],
+      ["a", wanted(logMartians("1"))],
+      ["b", wanted(logMartians("1"))],
     ]),
   );
-  assert.deepEqual(objectOn(world, forward("1")), forward("1"));
-  await world.reconciler.takeDown(new Map([["a", []]]));
-  assert.deepEqual(objectOn(world, forward("1")), forward("1"));
-  await world.reconciler.takeDown(new Map([["b", []]]));
-  assert.deepEqual(objectOn(world, forward("1")), forward("0"));
+  assert.deepEqual(objectOn(world, logMartians("1")), logMartians("1"));
+  await world.reconciler.tearDown(new Map([["a", []]]));
+  assert.deepEqual(objectOn(world, logMartians("1")), logMartians("1"));
+  await world.reconciler.tearDown(new Map([["b", []]]));
+  assert.deepEqual(objectOn(world, logMartians("1")), logMartians("0"));
   assert.deepEqual([...world.journal.entries()], []);
 });
 
@@ -86,7 +86,7 @@ test("restores an adopted link's original addresses and state", async () => {
   );
   await world.reconciler.change(new Map([["a", plan]]));
   assertObjects(world, ...plan.map(({ object }) => object));
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   await removed;
   assertObjects(world, ...before);
   assert.deepEqual([...world.journal.entries()], []);
@@ -103,9 +103,9 @@ test("does not journal objects on a link created by the same change", async () =
 test("a failed change leaves the journal empty", async () => {
   const world = newWorld();
   for (const fails of ["link", "sysctl", "nft-table"]) {
-    const error = refusing(world, ({ object, op }) => op === "create" && object.kind === fails);
+    const error = failWhen(world, ({ object, op }) => op === "create" && object.kind === fails);
     await assert.rejects(
-      world.reconciler.change(new Map([["a", wanted(bridge(), forward("1"), table())]])),
+      world.reconciler.change(new Map([["a", wanted(bridge(), logMartians("1"), table())]])),
       error,
     );
     assert.deepEqual([...world.journal.entries()], [], fails);
@@ -119,27 +119,27 @@ test("a failed change leaves the journal empty", async () => {
 
 test("restores a journaled value on startup after a crash mid-change", async () => {
   const world = newWorld();
-  world.kernel.addForeign([forward("0")]);
+  world.kernel.addForeign([logMartians("0")]);
   world.kernel.apply = () => new Promise(() => {}); // the process dies here
-  void world.reconciler.change(new Map([["a", wanted(forward("1"))]]));
+  void world.reconciler.change(new Map([["a", wanted(logMartians("1"))]]));
   while ([...world.journal.entries()].length === 0) await new Promise((resolve) => setImmediate(resolve));
   const { kernel } = newWorld();
-  kernel.addForeign([forward("1")]); // as if the write had happened before the crash
+  kernel.addForeign([logMartians("1")]); // as if the write had happened before the crash
   const next = newWorld(kernel, world.store);
   assert.deepEqual((await next.reconciler.sync()).failures, []);
-  assert.deepEqual(objectOn(next, forward("1")), forward("0"));
+  assert.deepEqual(objectOn(next, logMartians("1")), logMartians("0"));
   assert.deepEqual([...next.journal.entries()], []);
 });
 
 test("preserves the original value across a restart", async () => {
   const world = newWorld();
-  world.kernel.addForeign([forward("0")]);
-  await world.reconciler.change(new Map([["a", wanted(forward("1"))]]));
+  world.kernel.addForeign([logMartians("0")]);
+  await world.reconciler.change(new Map([["a", wanted(logMartians("1"))]]));
   const next = world.restarted();
-  next.reconciler.stage(new Map([["a", wanted(forward("1"))]]));
+  next.reconciler.stage(new Map([["a", wanted(logMartians("1"))]]));
   await next.reconciler.sync();
-  await next.reconciler.takeDown(new Map([["a", []]]));
-  assert.deepEqual(objectOn(next, forward("1")), forward("0"));
+  await next.reconciler.tearDown(new Map([["a", []]]));
+  assert.deepEqual(objectOn(next, logMartians("1")), logMartians("0"));
 });
 
 test("skips restoring a value whose link no longer exists", async () => {
@@ -169,37 +169,37 @@ test("persists one entry per identity, even with special characters", async () =
   const journal = new StoreJournal(store);
   const odd = sysctl("näme with ümläuts/and spaces", "");
   await journal.record([
-    { object: odd, former: null },
-    { object: forward("1"), former: forward("0") },
+    { object: odd, previous: null },
+    { object: logMartians("1"), previous: logMartians("0") },
   ]);
-  await journal.record([{ object: odd, former: null }]);
+  await journal.record([{ object: odd, previous: null }]);
   const again = new StoreJournal(store);
-  assert.deepEqual(again.get(identityOf(odd)), { object: odd, former: null });
+  assert.deepEqual(again.get(identityOf(odd)), { object: odd, previous: null });
   assert.equal([...again.entries()].length, 2);
   await again.forget([identityOf(odd)]);
   assert.deepEqual(
-    [...journal.entries()].map(({ former }) => former),
-    [forward("0")],
+    [...journal.entries()].map(({ previous }) => previous),
+    [logMartians("0")],
   );
 });
 
 test("discards entries from another host or an earlier boot", async () => {
   const store = new MemoryStore();
-  const former = (value: string) => ({ object: forward("1"), former: forward(value) });
-  await new StoreJournal(store).record([former("0")]); // no host ID yet
+  const previous = (value: string) => ({ object: logMartians("1"), previous: logMartians(value) });
+  await new StoreJournal(store).record([previous("0")]); // no host ID yet
   const journal = new StoreJournal(store);
   await journal.startOn("first boot");
-  assert.deepEqual([...journal.entries()], [former("0")]);
+  assert.deepEqual([...journal.entries()], [previous("0")]);
   const same = new StoreJournal(store);
   await same.startOn("first boot");
-  assert.deepEqual([...same.entries()], [former("0")]);
+  assert.deepEqual([...same.entries()], [previous("0")]);
   const next = new StoreJournal(store);
   await next.startOn("second boot");
   assert.deepEqual([...next.entries()], []);
-  await next.record([former("1")]);
-  assert.deepEqual(next.get(identityOf(forward("1"))), former("1"));
+  await next.record([previous("1")]);
+  assert.deepEqual(next.get(identityOf(logMartians("1"))), previous("1"));
   await next.startOn("second boot");
-  assert.deepEqual([...next.entries()], [former("1")]);
+  assert.deepEqual([...next.entries()], [previous("1")]);
 });
 
 /** A weft bridge with an externally created link as its port. */
@@ -212,12 +212,12 @@ test("detaches an adopted port and clears its journal entry before deleting the 
   assert.deepEqual(
     [...world.journal.entries()],
     [
-      { object: port("eth9"), former: null },
-      { object: up("eth9"), former: null },
+      { object: port("eth9"), previous: null },
+      { object: up("eth9"), previous: null },
     ],
   );
   const done = world.kernel.operations.length;
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   assert.deepEqual([...world.journal.entries()], []);
   await removed;
   const undone = world.kernel.operations.slice(done).map(({ op, object }) => `${op} ${identityOf(object)}`);
@@ -235,7 +235,7 @@ test("returns an adopted link to its original bridge", async () => {
   world.kernel.addForeign([adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
   assert.deepEqual(objectOn(world, port("eth9")), port("eth9"));
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"), up("eth9"));
 });
 
@@ -244,7 +244,7 @@ test("leaves an adopted link alone if it was moved to another bridge externally"
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
   world.kernel.addForeign([bridge("theirs"), port("eth9", "theirs")]);
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"), bridge("theirs"), port("eth9", "theirs"));
   assert.deepEqual([...world.journal.entries()], []);
 });
@@ -261,7 +261,7 @@ test("detaches an adopted link on startup if it no longer has an owner", async (
 });
 
 /** Simulates replugging the NIC and bringing it up manually. */
-const cardComesBack = (world: ReturnType<typeof newWorld>) =>
+const replugNic = (world: ReturnType<typeof newWorld>) =>
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
 
 test("drops the entries of a deleted link and does not touch a new link with the same name", async () => {
@@ -270,9 +270,9 @@ test("drops the entries of a deleted link and does not touch a new link with the
   await world.reconciler.change(new Map([["a", adoptedPort]]));
   world.kernel.removeForeign([adopted("eth9")]);
   await world.reconciler.sync();
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assert.deepEqual([...world.journal.entries()], []);
-  cardComesBack(world);
+  replugNic(world);
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
@@ -284,10 +284,10 @@ test("treats the state of a replugged link as its new original state", async () 
   world.kernel.removeForeign([adopted("eth9")]);
   await world.reconciler.sync();
   assert.deepEqual([...world.journal.entries()], []);
-  cardComesBack(world);
+  replugNic(world);
   await world.reconciler.sync();
   assertObjects(world, ...adoptedPort.map(({ object }) => object));
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
@@ -299,7 +299,7 @@ test("brings up a replugged NIC and brings it down again on teardown", async () 
   await world.reconciler.sync();
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.sync();
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"));
   assert.deepEqual([...world.journal.entries()], []);
 });
@@ -309,9 +309,9 @@ test("drops the entry for an externally reset value that weft failed to reapply"
   world.kernel.addForeign([adopted("eth9")]);
   await world.reconciler.change(new Map([["a", adoptedPort]]));
   world.kernel.removeForeign([up("eth9")]);
-  refusing(world, ({ op, object }) => op === "create" && object.kind === "up");
+  failWhen(world, ({ op, object }) => op === "create" && object.kind === "up");
   assert.equal((await world.reconciler.sync()).failures.length, 1);
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assert.deepEqual([...world.journal.entries()], []);
   world.kernel.addForeign([up("eth9")]);
   await world.reconciler.sync();
@@ -326,7 +326,7 @@ test("drops the entries for objects on an adopted bridge that was deleted extern
   assert.equal([...world.journal.entries()].length, 3);
   world.kernel.removeForeign([adopted("br9")]);
   await world.reconciler.sync();
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assert.deepEqual([...world.journal.entries()], []);
 });
 
@@ -345,7 +345,7 @@ test("restores a value on teardown even if the outcome of its write was unknown"
     broken ? Promise.reject(new Error("still broken")) : read.call(world.kernel, query);
   await world.reconciler.sync();
   Object.assign(world.kernel, { apply, read });
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assert.equal(objectOn(world, up("eth9")), undefined);
   assert.equal(objectOn(world, port("eth9")), undefined);
 });
@@ -355,14 +355,14 @@ test("leaves a link up if it was already up before weft adopted it", async () =>
   world.kernel.addForeign([adopted("eth9"), up("eth9")]);
   world.reconciler.stage(new Map([["a", wanted(adopted("eth9"), up("eth9"))]]));
   await world.reconciler.sync();
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, adopted("eth9"), up("eth9"));
 });
 
 test("rejects a corrupt journal entry and reports its key", async () => {
   const store = new MemoryStore();
-  const damaged = { object: forward("1"), former: { ...forward("0"), value: 0 } };
-  await store.transact((transaction) => transaction.put("journal/key", damaged));
+  const corrupt = { object: logMartians("1"), previous: { ...logMartians("0"), value: 0 } };
+  await store.transact((transaction) => transaction.put("journal/key", corrupt));
   await assert.rejects(new StoreJournal(store).startOn("boot"), {
     code: "STORE",
     message: /journal\/key, because its field former\.value is invalid/,

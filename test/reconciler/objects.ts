@@ -24,11 +24,11 @@ import {
 import type { HeldObject, Wanted } from "../../src/reconciler/index.ts";
 
 /** The namespace directory used by test reconcilers. */
-export const netnsFolder = "/run/test/netns";
+export const netnsDir = "/run/test/netns";
 /** The directory where test reconcilers write files. */
-export const fileFolder = "/run/test/files";
+export const fileDir = "/run/test/files";
 /** The test sandbox's namespace. */
-export const sandbox: NetnsRef = `${netnsFolder}/one`;
+export const sandbox: NetnsRef = `${netnsDir}/one`;
 
 export const netns = (path: NetnsRef = sandbox): KernelObject => ({ kind: "netns", netns: path });
 
@@ -42,32 +42,32 @@ export const bridge = (name = "br0", more: Partial<LinkObject> = {}): LinkObject
 
 export const adopted = (name: string): LinkObject => bridge(name, { spec: { type: "adopted" } });
 
-export const veth = (name = "veth0", peer = "eth0", place: NetnsRef = sandbox): LinkObject =>
-  bridge(name, { spec: { type: "veth", peer: { netns: place, name: peer } } });
+export const veth = (name = "veth0", peer = "eth0", ns: NetnsRef = sandbox): LinkObject =>
+  bridge(name, { spec: { type: "veth", peer: { netns: ns, name: peer } } });
 
 export const vlan = (id: number, parent = "eth9"): LinkObject =>
   bridge(`${parent}.${id}`, { spec: { type: "vlan", parent, id, protocol: "802.1Q" } });
 
-export const macvlan = (mode: MacvlanSpec["mode"], parent = "eth9", place: NetnsRef = sandbox): LinkObject =>
-  bridge("eth0", { netns: place, spec: { type: "macvlan", parent, mode } });
+export const macvlan = (mode: MacvlanSpec["mode"], parent = "eth9", ns: NetnsRef = sandbox): LinkObject =>
+  bridge("eth0", { netns: ns, spec: { type: "macvlan", parent, mode } });
 
 export const ipvlan = (
   mode: IpvlanSpec["mode"],
   flag: IpvlanSpec["flag"],
   parent = "eth9",
-  place: NetnsRef = sandbox,
-): LinkObject => bridge("eth0", { netns: place, spec: { type: "ipvlan", parent, mode, flag } });
+  ns: NetnsRef = sandbox,
+): LinkObject => bridge("eth0", { netns: ns, spec: { type: "ipvlan", parent, mode, flag } });
 
-export const address = (link: string, text: string, place: NetnsRef = hostNetns): KernelObject => ({
+export const address = (link: string, text: string, ns: NetnsRef = hostNetns): KernelObject => ({
   kind: "address",
-  netns: place,
+  netns: ns,
   link,
   address: parseInterfaceAddress(text),
 });
 
-export const up = (link: string, place: NetnsRef = hostNetns): KernelObject => ({
+export const up = (link: string, ns: NetnsRef = hostNetns): KernelObject => ({
   kind: "up",
-  netns: place,
+  netns: ns,
   link,
 });
 
@@ -154,21 +154,21 @@ export const sysctl = (key: string, value: string, link?: string): SysctlObject 
 
 export const file = (name: string, content: string): KernelObject => ({
   kind: "file",
-  path: `${fileFolder}/one/${name}`,
+  path: `${fileDir}/one/${name}`,
   content,
 });
 
 const setType = { key: ["ifname"] } as const;
 
-export const table = (place: NetnsRef = hostNetns, comment = "first"): NftTableObject => ({
+export const table = (ns: NetnsRef = hostNetns, comment = "first"): NftTableObject => ({
   kind: "nft-table",
-  netns: place,
+  netns: ns,
   definition: { family: "inet", table: tableName, comment, sets: { icc: setType }, chains: {} },
 });
 
-export const element = (name: string, place: NetnsRef = hostNetns): NftElementObject => ({
+export const element = (name: string, ns: NetnsRef = hostNetns): NftElementObject => ({
   kind: "nft-element",
-  netns: place,
+  netns: ns,
   family: "inet",
   table: tableName,
   set: "icc",

@@ -7,7 +7,7 @@ for (const underlay of ["192.0.2.", "fd99::"])
     onTwoHosts(underlay, async ({ host }) => ping(host)));
 
 /** External commands that tamper with the network, and the drift that each one causes. */
-const damages: readonly (readonly [string, readonly string[]])[] = [
+const driftCases: readonly (readonly [string, readonly string[]])[] = [
   ["bridge fdb del 02:57:00:00:00:02 dev vx0 self", ["missing fdb host vx0 self 02:57:00:00:00:02"]],
   ["bridge fdb del 02:57:00:00:00:02 dev vx0 master", ["missing fdb host vx0 master 02:57:00:00:00:02"]],
   [
@@ -55,7 +55,7 @@ test("detects and repairs drift in an overlay network, leaving third-party entri
       return host.exec(program, ...args);
     };
     for (const command of theirs) run(command);
-    for (const [command, expected] of damages) {
+    for (const [command, expected] of driftCases) {
       run(command);
       const drifts = await reconciler.drift();
       assert.deepEqual(drifts.map(({ drift, identity }) => `${drift} ${identity}`).sort(), expected, command);

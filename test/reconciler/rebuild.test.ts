@@ -64,7 +64,7 @@ const elements = async (kernel: Kernel) => {
 const identities = (...objects: readonly NftElementObject[]) => objects.map(identityOf).sort();
 
 /** Creates a table, then has a new reconciler rebuild it with some elements that can't be created. */
-async function rebuildWithRefusals(kernel: Kernel): Promise<void> {
+async function rebuildWithBadElements(kernel: Kernel): Promise<void> {
   await start(kernel).change(plan(table("first"), port(1), port(2), port(3)));
   const next = start(kernel);
   next.stage(plan(table("second"), port(1), impossible("x"), port(2), impossible("y"), port(4)));
@@ -82,7 +82,7 @@ async function rebuildWithRefusals(kernel: Kernel): Promise<void> {
 
 test("rebuilds a table and skips rejected elements (in-memory kernel)", async () => {
   const kernel = new MemoryKernel();
-  await rebuildWithRefusals(kernel);
+  await rebuildWithBadElements(kernel);
 });
 
 function onLinux(work: (kernel: LinuxKernel, host: TestNetns) => Promise<void>): Promise<void> {
@@ -100,7 +100,7 @@ test("rebuilds a table in one transaction and skips rejected elements (Linux)", 
   onLinux(async (kernel, host) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     const before = getGeneration(socket);
-    await rebuildWithRefusals(kernel);
+    await rebuildWithBadElements(kernel);
     // Exactly one transaction per table version, so the table was never missing in between.
     assert.equal(getGeneration(socket), before + 2);
   }));
@@ -110,14 +110,14 @@ test("keeps the old table and still adds new elements if a rebuild fails", () =>
     const bad = table("bad");
     const rules = [rule("inet", [jump("nowhere")])];
     const chains = { ...bad.definition.chains, extra: { rules } };
-    const unmakeable = { ...bad, definition: { ...bad.definition, chains } };
+    const invalid = { ...bad, definition: { ...bad.definition, chains } };
     await start(kernel).change(plan(table("first"), port(1)));
     const next = start(kernel);
-    next.stage(plan(unmakeable, port(1), port(2)));
+    next.stage(plan(invalid, port(1), port(2)));
     const { failures } = await next.sync();
     assert.deepEqual(
       failures.map(({ step }) => step.identity),
-      [identityOf(unmakeable)],
+      [identityOf(invalid)],
     );
     assert.deepEqual(await elements(kernel), identities(port(1), port(2)));
   }));
@@ -128,15 +128,15 @@ test("user rules survive restarts and rebuilds but are deleted with the table", 
     host.exec("nft", "add set inet weft mine { type ipv4_addr; }");
     host.exec("nft", "add element inet weft mine { 192.0.2.1 }");
     host.exec("nft", "add rule inet weft user ip saddr @mine drop");
-    const users = () =>
+    const userRules = () =>
       host.exec("nft", "list chain inet weft user") + host.exec("nft", "list set inet weft mine");
-    const before = users();
+    const before = userRules();
     for (const version of ["first", "second", "second"]) {
       const next = start(kernel);
       next.stage(plan(table(version), port(1)));
       assert.deepEqual((await next.sync()).failures, []);
       assert.deepEqual(await next.drift(), []);
-      assert.equal(users(), before);
+      assert.equal(userRules(), before);
     }
     const last = start(kernel);
     await last.sync();
@@ -154,7 +154,7 @@ test("user rules survive restarts and rebuilds (in-memory kernel)", async () => 
     { ...table("first"), definition: { ...definition, sets: { ...sets, mine }, chains } },
     theirs,
   ]);
-  const users = () =>
+  const userRules = () =>
     kernel
       .all()
       .map(({ object }) => (object.kind === "nft-table" ? object.definition.chains.user?.rules.length : 0));
@@ -164,7 +164,7 @@ test("user rules survive restarts and rebuilds (in-memory kernel)", async () => 
     await next.sync();
     assert.deepEqual(await next.drift(), []);
     assert.deepEqual(
-      users().filter((count) => count !== 0),
+      userRules().filter((count) => count !== 0),
       [1],
     );
     assert.ok((await elements(kernel)).includes(identityOf(theirs)));

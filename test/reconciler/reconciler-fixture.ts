@@ -10,14 +10,14 @@ import {
   StoreJournal,
 } from "../../src/reconciler/index.ts";
 import { MemoryStore } from "../../src/store/index.ts";
-import { fileFolder, netnsFolder } from "./objects.ts";
+import { fileDir, netnsDir } from "./objects.ts";
 
-/** A handler that logs its calls and fails those listed in `refuses`, such as `acquire dns {}`. */
+/** A handler that logs its calls and fails those listed in `failOn`, such as `acquire dns {}`. */
 export class LoggingHandler implements HeldHandler {
   readonly type: string;
   readonly rank: number;
   readonly log: string[];
-  readonly refuses = new Set<string>();
+  readonly failOn = new Set<string>();
 
   constructor(log: string[] = [], type = "thing", rank = 8) {
     this.log = log;
@@ -26,16 +26,16 @@ export class LoggingHandler implements HeldHandler {
   }
 
   async acquire(object: HeldObject): Promise<void> {
-    this.#note("acquire", object);
+    this.#record("acquire", object);
   }
 
   async release(object: HeldObject): Promise<void> {
-    this.#note("release", object);
+    this.#record("release", object);
   }
 
-  #note(verb: string, { id, spec }: HeldObject): void {
+  #record(verb: string, { id, spec }: HeldObject): void {
     const line = `${verb} ${id} ${JSON.stringify(spec)}`;
-    if (this.refuses.has(line)) throw new Error(`cannot ${line}`);
+    if (this.failOn.has(line)) throw new Error(`cannot ${line}`);
     this.log.push(line);
   }
 }
@@ -45,7 +45,7 @@ export interface World {
   readonly kernel: MemoryKernel;
   readonly store: MemoryStore;
   readonly journal: StoreJournal;
-  readonly things: LoggingHandler;
+  readonly handler: LoggingHandler;
   readonly reconciler: Reconciler;
   readonly events: ReconcilerEvent[];
   /** Returns the same host with a new reconciler, as after a crash. */
@@ -54,11 +54,11 @@ export interface World {
 
 export function newWorld(kernel = new MemoryKernel(), store = new MemoryStore()): World {
   const journal = new StoreJournal(store);
-  const things = new LoggingHandler();
-  const reconciler = new Reconciler({ kernel, journal, held: [things], netnsFolder, fileFolder });
+  const handler = new LoggingHandler();
+  const reconciler = new Reconciler({ kernel, journal, held: [handler], netnsDir, fileDir });
   const events: ReconcilerEvent[] = [];
   reconciler.events.subscribe((event) => events.push(event));
-  return { kernel, store, journal, things, reconciler, events, restarted: () => newWorld(kernel, store) };
+  return { kernel, store, journal, handler, reconciler, events, restarted: () => newWorld(kernel, store) };
 }
 
 /** Returns the identities of all objects on the host, sorted. */
@@ -80,13 +80,13 @@ export function operations({ kernel }: World): readonly string[] {
 }
 
 /** Creates a KernelError, EBUSY by default. */
-export function refusal(errno = 16): KernelError {
+export function kernelError(errno = 16): KernelError {
   return new KernelError({ errno, call: "test", object: "operation" });
 }
 
 /** Fails every operation that satisfies `matches`, and returns the injected error. */
-export function refusing({ kernel }: World, matches: (operation: Operation) => boolean): KernelError {
-  const error = refusal();
+export function failWhen({ kernel }: World, matches: (operation: Operation) => boolean): KernelError {
+  const error = kernelError();
   kernel.onOperation = (operation) => (matches(operation) ? error : undefined);
   return error;
 }

@@ -20,7 +20,7 @@ import {
   vlan,
   wanted,
 } from "./objects.ts";
-import { assertObjects, identitiesOn, newWorld, operations, refusing } from "./reconciler-fixture.ts";
+import { assertObjects, failWhen, identitiesOn, newWorld, operations } from "./reconciler-fixture.ts";
 
 const announce: Effect = {
   effect: "announce",
@@ -68,14 +68,14 @@ test("the startup sync leaves matching objects untouched", async () => {
   world.reconciler.stage(new Map([["a", plan]]));
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assert.deepEqual(operations(world), []);
-  assert.deepEqual(world.things.log, ["acquire dns {}"]); // held objects don't survive a restart
+  assert.deepEqual(world.handler.log, ["acquire dns {}"]); // held objects don't survive a restart
   assert.deepEqual(world.kernel.effects, []);
   assert.deepEqual(await world.reconciler.drift(), []);
 });
 
 test("reports a modified rule once", async () => {
   const world = await running();
-  await world.kernel.apply([{ op: "change", object: table(undefined, "tampered"), former: table() }]);
+  await world.kernel.apply([{ op: "change", object: table(undefined, "tampered"), previous: table() }]);
   const { repaired } = await world.reconciler.syncRules();
   const changed = repaired.filter(({ drift }) => drift === "changed");
   assert.deepEqual(
@@ -86,19 +86,19 @@ test("reports a modified rule once", async () => {
 
 test("rule repair does not remove a table that is waiting for its links to be deleted", async () => {
   const world = await running();
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   const { repaired } = await world.reconciler.syncRules();
   await removed;
   assert.deepEqual(repaired, []);
   const deleted = operations(world);
-  const place = (object: KernelObject) => deleted.indexOf(`delete ${identityOf(object)}`);
-  assert.ok(place(bridge()) >= 0 && place(bridge()) < place(table()), deleted.join("\n"));
+  const indexOf = (object: KernelObject) => deleted.indexOf(`delete ${identityOf(object)}`);
+  assert.ok(indexOf(bridge()) >= 0 && indexOf(bridge()) < indexOf(table()), deleted.join("\n"));
 });
 
 test("a sync with no drift neither releases nor reacquires held objects", async () => {
   const world = await running();
   await world.reconciler.sync();
-  assert.deepEqual(world.things.log, ["acquire dns {}"]);
+  assert.deepEqual(world.handler.log, ["acquire dns {}"]);
   assert.deepEqual(operations(world), []);
 });
 
@@ -128,7 +128,7 @@ test("the startup sync continues after failures and returns them", async () => {
       ["b", wanted(bridge("br7"), address("br7", "10.7.0.1/24"), element("br7"))],
     ]),
   );
-  refusing(
+  failWhen(
     world,
     ({ object }) =>
       identityOf(object) === identityOf(bridge("br7")) || identityOf(object) === identityOf(element("br0")),
@@ -148,7 +148,7 @@ test("the startup sync continues after failures and returns them", async () => {
 test("reports a failed veth once, without cascading failures for the objects on it", async () => {
   const world = newWorld();
   world.reconciler.stage(new Map([["a", plan]]));
-  const error = refusing(world, ({ object }) => object.kind === "link" && object.spec.type === "veth");
+  const error = failWhen(world, ({ object }) => object.kind === "link" && object.spec.type === "veth");
   const { failures } = await world.reconciler.sync();
   assert.deepEqual(
     failures.map((one) => [one.step.identity, one.error]),
@@ -177,7 +177,7 @@ test("recognizes a moved link after a restart and returns it to the host on tear
   operations(world);
   assert.deepEqual((await next.reconciler.sync()).failures, []);
   assert.deepEqual(operations(world), []);
-  const { removed } = await next.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await next.reconciler.tearDown(new Map([["a", []]]));
   await removed;
   assertObjects(next, adopted("tap7"));
 });
@@ -188,7 +188,7 @@ test("reports a name collision with a third-party link and leaves that link alon
   world.reconciler.stage(new Map([["a", wanted(bridge())]]));
   const { failures } = await world.reconciler.sync();
   assert.equal(failures.length, 1);
-  await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+  await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
   assertObjects(world, bridge());
 });
 
@@ -213,9 +213,9 @@ for (const when of ["after a start", "before a crash"] as const)
         failures.map(({ step }) => step.identity),
         [identityOf(bridge()), identityOf(vlan(10))],
       );
-      await (await world.reconciler.takeDown(new Map([["a", []]]))).removed;
+      await (await world.reconciler.tearDown(new Map([["a", []]]))).removed;
     } else {
-      const [takenDown] = (await world.reconciler.sync({ interrupted: [changes] })).takenDown;
+      const [takenDown] = (await world.reconciler.sync({ interrupted: [changes] })).tornDown;
       await takenDown?.removed;
     }
     assertObjects(world, ...foreign);
@@ -243,7 +243,7 @@ test("reports and repairs every kind of drift", async () => {
   await world.kernel.apply([{ op: "create", object: bridge("left") }]);
   world.kernel.addForeign([tampered]);
   const drifts = await world.reconciler.drift();
-  const told = drifts.map(({ drift, identity }) => `${drift} ${identity}`).sort();
+  const lines = drifts.map(({ drift, identity }) => `${drift} ${identity}`).sort();
   const missing = [
     netns(),
     veth(),
@@ -256,7 +256,7 @@ test("reports and repairs every kind of drift", async () => {
     element("br1"),
   ];
   assert.deepEqual(
-    told,
+    lines,
     [
       ...[tampered, sysctl("net/ipv4/conf/all/log_martians", "1"), file("hosts", "")].map(
         (one) => `changed ${identityOf(one)}`,
@@ -268,16 +268,16 @@ test("reports and repairs every kind of drift", async () => {
   assert.deepEqual((await world.reconciler.sync()).failures, []);
   assert.deepEqual(await world.reconciler.drift(), []);
   assert.deepEqual(identitiesOn(world), before);
-  assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was recreated
+  assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}", "acquire dns {}"]); // its namespace was recreated
 });
 
 test("close() keeps releasing held objects after a failure and leaves kernel objects in place", async () => {
   const world = await running();
   await world.reconciler.change(new Map([["b", wanted(held("other"))]]));
   const before = identitiesOn(world);
-  world.things.refuses.add("release dns {}");
+  world.handler.failOn.add("release dns {}");
   await assert.rejects(world.reconciler.close(), /cannot release dns/);
-  assert.deepEqual(world.things.log, ["acquire dns {}", "acquire other {}", "release other {}"]);
+  assert.deepEqual(world.handler.log, ["acquire dns {}", "acquire other {}", "release other {}"]);
   assert.deepEqual(identitiesOn(world), before);
 });
 

@@ -5,10 +5,10 @@ import {
   MemoryKernel,
   netnsIdentityOf,
   type Operation,
-  type Outcome,
+  type OpResult,
 } from "../../src/kernel/index.ts";
 import { address, bridge, element, file, held, netns, sandbox, table, up, veth, wanted } from "./objects.ts";
-import { assertObjects, gate, newWorld, operations, refusal, refusing } from "./reconciler-fixture.ts";
+import { assertObjects, failWhen, gate, kernelError, newWorld, operations } from "./reconciler-fixture.ts";
 
 /** An in-memory kernel that blocks link deletions until `open` is called. */
 class SlowKernel extends MemoryKernel {
@@ -20,7 +20,7 @@ class SlowKernel extends MemoryKernel {
     this.#gate = gate();
   }
 
-  override async apply(list: readonly Operation[]): Promise<readonly Outcome[]> {
+  override async apply(list: readonly Operation[]): Promise<readonly OpResult[]> {
     const slow = list.some(({ op, object }) => op === "delete" && object.kind === "link");
     if (slow) {
       this.batches.push(list.map(({ object }) => identityOf(object)));
@@ -51,9 +51,9 @@ test("removes rules and held objects immediately and the rest in the background"
     ]),
   );
   operations(world);
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   assert.deepEqual(operations(world), [`delete ${identityOf(element("br0"))}`]);
-  assert.deepEqual(world.things.log, ["acquire dns {}", "release dns {}"]);
+  assert.deepEqual(world.handler.log, ["acquire dns {}", "release dns {}"]);
   kernel.open();
   kernel.open();
   let gone = false;
@@ -73,13 +73,13 @@ test("waits for a pending removal before recreating the same object", async () =
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
-  await world.reconciler.takeDown(new Map([["a", []]]));
-  let made = false;
+  await world.reconciler.tearDown(new Map([["a", []]]));
+  let created = false;
   const again = world.reconciler.change(new Map([["b", plan]])).then(() => {
-    made = true;
+    created = true;
   });
   for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
-  assert.equal(made, false);
+  assert.equal(created, false);
   kernel.open();
   await again;
   assertObjects(world, ...plan.map(({ object }) => object).filter(({ kind }) => kind !== "held"));
@@ -89,7 +89,7 @@ test("a background removal does not block changes to other objects", async () =>
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   await world.reconciler.change(new Map([["b", wanted(bridge("br1"), address("br1", "10.1.0.1/24"))]]));
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve));
   kernel.open();
@@ -102,11 +102,11 @@ test("batches removals that arrive while another batch is running", async () => 
   const world = newWorld(kernel);
   const names = ["br0", "br1", "br2"];
   await world.reconciler.change(new Map(names.map((name) => [name, wanted(bridge(name))])));
-  const first = await world.reconciler.takeDown(new Map([["br0", []]]));
+  const first = await world.reconciler.tearDown(new Map([["br0", []]]));
   while (kernel.batches.length === 0) await new Promise((resolve) => setImmediate(resolve));
   const later = [
-    await world.reconciler.takeDown(new Map([["br1", []]])),
-    await world.reconciler.takeDown(new Map([["br2", []]])),
+    await world.reconciler.tearDown(new Map([["br1", []]])),
+    await world.reconciler.tearDown(new Map([["br2", []]])),
   ];
   kernel.open();
   await first.removed;
@@ -125,9 +125,9 @@ test("teardown continues after failures and reports them all", async () => {
     new Map([["a", wanted(bridge("br0"), bridge("br1"), table(), element("x"))]]),
   );
   const fails = new Set([identityOf(element("x")), identityOf(bridge("br0"))]);
-  refusing(world, ({ op, object }) => op === "delete" && fails.has(identityOf(object)));
+  failWhen(world, ({ op, object }) => op === "delete" && fails.has(identityOf(object)));
   const kept = wanted(table());
-  const { removed } = await world.reconciler.takeDown(new Map([["a", kept]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", kept]]));
   await assert.rejects(removed, ({ message, cause }: Error) => {
     assert.equal(message, "remove: test operation: EBUSY");
     assert.ok(cause instanceof AggregateError);
@@ -144,7 +144,7 @@ test("teardown continues after failures and reports them all", async () => {
 test("emits an event for a failed removal even if it is not awaited", async () => {
   const world = newWorld();
   await world.reconciler.change(new Map([["a", wanted(bridge())]]));
-  refusing(world, ({ op }) => op === "delete");
+  failWhen(world, ({ op }) => op === "delete");
   await world.reconciler.change(new Map([["a", []]])); // `removed` is never awaited
   await world.reconciler.idle();
   await new Promise((resolve) => setImmediate(resolve));
@@ -160,10 +160,10 @@ test("a failed kernel batch fails only one of its removals", async () => {
   const apply = world.kernel.apply.bind(world.kernel);
   let calls = 0;
   world.kernel.apply = async (list) => {
-    if (calls++ === 0) throw refusal(110);
+    if (calls++ === 0) throw kernelError(110);
     return apply(list);
   };
-  const { removed } = await world.reconciler.takeDown(new Map([["a", []]]));
+  const { removed } = await world.reconciler.tearDown(new Map([["a", []]]));
   await assert.rejects(removed, /ETIMEDOUT/);
   assertObjects(world, bridge("br0"));
 });
@@ -172,7 +172,7 @@ test("drift() waits for pending removals", async () => {
   const kernel = new SlowKernel();
   const world = newWorld(kernel);
   await world.reconciler.change(new Map([["a", plan]]));
-  await world.reconciler.takeDown(new Map([["a", []]]));
+  await world.reconciler.tearDown(new Map([["a", []]]));
   const drift = world.reconciler.drift();
   while (kernel.batches.length === 0) await new Promise((resolve) => setImmediate(resolve));
   kernel.open();

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { findProgram } from "../peers/programs.ts";
 
 /** Creates a rootfs with busybox, its applet symlinks and two users. Returns its path. */
-export function makeBusyboxRoot(folder: string): string {
-  const root = join(folder, "rootfs");
+export function makeBusyboxRoot(dir: string): string {
+  const root = join(dir, "rootfs");
   for (const path of ["bin", "etc", "tmp"]) mkdirSync(join(root, path), { recursive: true });
   const busybox = join(root, "bin", "busybox");
   copyFileSync(findProgram("busybox"), busybox);

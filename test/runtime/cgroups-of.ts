@@ -5,5 +5,5 @@ import { join } from "node:path";
 export function cgroupsOf(ids: Iterable<string>): readonly string[] {
   const top = "/sys/fs/cgroup";
   const hierarchies = [top, ...readdirSync(top).map((name) => join(top, name))];
-  return [...ids].flatMap((id) => hierarchies.map((folder) => join(folder, `weft-${id}`))).filter(existsSync);
+  return [...ids].flatMap((id) => hierarchies.map((dir) => join(dir, `weft-${id}`))).filter(existsSync);
 }

@@ -4,7 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { suite, test } from "node:test";
-import { type FoundUser, findUser, readUserFiles } from "../../src/runtime/container-user.ts";
+import { findUser, type ResolvedUser, readUserFiles } from "../../src/runtime/container-user.ts";
 
 const files = {
   passwd: `# people
@@ -23,11 +23,11 @@ other:x:51:bob,anna
 huge:x:4294967296:`,
 };
 
-const root: FoundUser = { uid: 0, gid: 0, groups: [0], home: "/root" };
-const ann: FoundUser = { uid: 1001, gid: 1002, groups: [1002, 10, 50], home: "/home/ann" };
-const nobody: FoundUser = { uid: 4000, gid: 0, groups: [0], home: "/" };
+const root: ResolvedUser = { uid: 0, gid: 0, groups: [0], home: "/root" };
+const ann: ResolvedUser = { uid: 1001, gid: 1002, groups: [1002, 10, 50], home: "/home/ann" };
+const nobody: ResolvedUser = { uid: 4000, gid: 0, groups: [0], home: "/" };
 
-const found: Readonly<Record<string, FoundUser>> = {
+const found: Readonly<Record<string, ResolvedUser>> = {
   "": root,
   "0": root,
   root,
@@ -45,7 +45,7 @@ const found: Readonly<Record<string, FoundUser>> = {
   "2147483647:2147483647": { ...nobody, uid: 2147483647, gid: 2147483647, groups: [2147483647] },
 };
 
-const refused: Readonly<Record<string, string>> = {
+const rejected: Readonly<Record<string, string>> = {
   nemo: "unable to find user nemo: no matching entries in passwd file",
   "-1": "unable to find user -1: no matching entries in passwd file",
   Ann: "unable to find user Ann: no matching entries in passwd file",
@@ -68,51 +68,48 @@ suite("container user lookup", () => {
   });
 
   test("rejects unknown names and out-of-range IDs", () => {
-    for (const [text, message] of Object.entries(refused))
+    for (const [text, message] of Object.entries(rejected))
       assert.throws(() => findUser(text, files), { code: "INVALID_COMMAND", message }, text);
   });
 });
 
-const longest = 1024 * 1024;
-const passwdOf = (folder: string) => join(folder, "root", "etc", "passwd");
+const maxBytes = 1024 * 1024;
+const passwdOf = (dir: string) => join(dir, "root", "etc", "passwd");
 
 /** Setups for a container's /etc/passwd, each with the expected content, or undefined if rejected. */
-const hostile: Readonly<Record<string, readonly [(folder: string) => void, string | undefined]>> = {
-  "a regular file": [(folder) => writeFileSync(passwdOf(folder), "own"), "own"],
+const hostile: Readonly<Record<string, readonly [(dir: string) => void, string | undefined]>> = {
+  "a regular file": [(dir) => writeFileSync(passwdOf(dir), "own"), "own"],
   "a missing file": [() => {}, ""],
-  "a symlink out of the rootfs": [(folder) => symlinkSync("../../secret", passwdOf(folder)), ""],
-  "an absolute symlink out of the rootfs": [
-    (folder) => symlinkSync(join(folder, "secret"), passwdOf(folder)),
-    "",
-  ],
-  "an absolute symlink within the rootfs": [(folder) => symlinkSync("/inner", passwdOf(folder)), "inner"],
-  "a symlink loop": [(folder) => symlinkSync("passwd", passwdOf(folder)), undefined],
-  "a FIFO": [(folder) => execFileSync("mkfifo", [passwdOf(folder)]), undefined],
-  "a directory": [(folder) => mkdirSync(passwdOf(folder)), undefined],
-  "a device": [(folder) => execFileSync("mknod", [passwdOf(folder), "c", "1", "5"]), undefined],
+  "a symlink out of the rootfs": [(dir) => symlinkSync("../../secret", passwdOf(dir)), ""],
+  "an absolute symlink out of the rootfs": [(dir) => symlinkSync(join(dir, "secret"), passwdOf(dir)), ""],
+  "an absolute symlink within the rootfs": [(dir) => symlinkSync("/inner", passwdOf(dir)), "inner"],
+  "a symlink loop": [(dir) => symlinkSync("passwd", passwdOf(dir)), undefined],
+  "a FIFO": [(dir) => execFileSync("mkfifo", [passwdOf(dir)]), undefined],
+  "a directory": [(dir) => mkdirSync(passwdOf(dir)), undefined],
+  "a device": [(dir) => execFileSync("mknod", [passwdOf(dir), "c", "1", "5"]), undefined],
   "a file of the maximum size": [
-    (folder) => writeFileSync(passwdOf(folder), "x".repeat(longest)),
-    "x".repeat(longest),
+    (dir) => writeFileSync(passwdOf(dir), "x".repeat(maxBytes)),
+    "x".repeat(maxBytes),
   ],
   "a file that is too large": [
-    (folder) => {
-      writeFileSync(passwdOf(folder), "");
-      truncateSync(passwdOf(folder), longest + 1);
+    (dir) => {
+      writeFileSync(passwdOf(dir), "");
+      truncateSync(passwdOf(dir), maxBytes + 1);
     },
     undefined,
   ],
 };
 
 suite("reading /etc/passwd from a malicious container", () => {
-  for (const [what, [make, text]] of Object.entries(hostile)) {
+  for (const [what, [setup, text]] of Object.entries(hostile)) {
     test(`${what} is ${text === undefined ? "rejected" : "read safely"}`, () => {
-      const folder = mkdtempSync(join(tmpdir(), "weft-users-"));
+      const dir = mkdtempSync(join(tmpdir(), "weft-users-"));
       try {
-        mkdirSync(join(folder, "root", "etc"), { recursive: true });
-        writeFileSync(join(folder, "secret"), "secret");
-        writeFileSync(join(folder, "root", "inner"), "inner");
-        make(folder);
-        const read = () => readUserFiles(join(folder, "root"));
+        mkdirSync(join(dir, "root", "etc"), { recursive: true });
+        writeFileSync(join(dir, "secret"), "secret");
+        writeFileSync(join(dir, "root", "inner"), "inner");
+        setup(dir);
+        const read = () => readUserFiles(join(dir, "root"));
         if (text !== undefined) assert.deepEqual(read(), { passwd: text, group: "" });
         else
           assert.throws(read, {
@@ -121,7 +118,7 @@ suite("reading /etc/passwd from a malicious container", () => {
               "cannot look up users: /etc/passwd in the sandbox is not a regular file of at most 1 MiB",
           });
       } finally {
-        rmSync(folder, { recursive: true });
+        rmSync(dir, { recursive: true });
       }
     });
   }

@@ -10,34 +10,34 @@ import { identityOf, type ProcessIdentity, processState } from "../../src/runtim
 import { TestClock } from "../cnm/deterministic.ts";
 import { until } from "../e2e/until.ts";
 import { atEnd } from "../store/cleanup.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 const own = identityOf(process.pid);
 
 /** An ExitWatch on a temporary directory, driven by a fake clock. */
-class Scene {
-  readonly folder: string;
+class Fixture {
+  readonly dir: string;
   readonly watch: ExitWatch;
   readonly #clock = new TestClock();
   /** Number of times the monitor was killed. */
-  monitorsEnded = 0;
+  monitorKills = 0;
 
   constructor(t: TestContext) {
-    this.folder = temporaryFolder(t);
-    this.watch = new ExitWatch(this.folder, this.#clock);
+    this.dir = temporaryDir(t);
+    this.watch = new ExitWatch(this.dir, this.#clock);
     atEnd(t, () => this.watch.close());
   }
 
   ended(process: ProcessIdentity, id = "box"): Promise<number | null> {
-    return this.watch.ended(id, process, () => this.monitorsEnded++);
+    return this.watch.exited(id, process, () => this.monitorKills++);
   }
 
   write(text: string, id = "box"): void {
-    writeFileSync(join(this.folder, id), text);
+    writeFileSync(join(this.dir, id), text);
   }
 
   /** Advances the watch by one poll. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     const { sleeps } = this.#clock;
     const before = sleeps.length;
     this.#clock.wakeAll();
@@ -66,34 +66,34 @@ async function zombie(t: TestContext, end: (pid: number, input: Writable) => unk
 
 suite("ExitWatch", () => {
   test("reports the exit code that the monitor writes to the exit file", async (t) => {
-    const scene = new Scene(t);
-    const [one, other] = [scene.ended(own, "one"), scene.ended(own, "other")];
-    scene.write("", "one");
-    scene.write("143", "other");
+    const fixture = new Fixture(t);
+    const [one, other] = [fixture.ended(own, "one"), fixture.ended(own, "other")];
+    fixture.write("", "one");
+    fixture.write("143", "other");
     assert.equal(await other, 143);
-    scene.write("7", "one");
+    fixture.write("7", "one");
     assert.equal(await one, 7);
-    assert.equal(scene.monitorsEnded, 0);
+    assert.equal(fixture.monitorKills, 0);
   });
 
   test("resolves immediately if the container has already exited", async (t) => {
-    const scene = new Scene(t);
-    assert.equal(scene.watch.statusOf("box"), undefined);
-    scene.write("0");
-    assert.equal(scene.watch.statusOf("box"), 0);
-    assert.equal(await scene.ended(own), 0);
+    const fixture = new Fixture(t);
+    assert.equal(fixture.watch.exitCodeOf("box"), undefined);
+    fixture.write("0");
+    assert.equal(fixture.watch.exitCodeOf("box"), 0);
+    assert.equal(await fixture.ended(own), 0);
   });
 
   test("reports an unknown exit code if the process is gone and no exit file appears by the next poll", async (t) => {
-    const scene = new Scene(t);
+    const fixture = new Fixture(t);
     const gone = { ...own, startTicks: own.startTicks + 1 }; // simulates PID reuse
-    const ended = scene.ended(gone);
-    await scene.look();
-    assert.equal(scene.monitorsEnded, 0, "the monitor gets a grace period");
-    await scene.look();
+    const ended = fixture.ended(gone);
+    await fixture.poll();
+    assert.equal(fixture.monitorKills, 0, "the monitor gets a grace period");
+    await fixture.poll();
     assert.equal(await ended, null);
-    assert.equal(scene.monitorsEnded, 1);
-    assert.ok(!existsSync(join(scene.folder, "box")));
+    assert.equal(fixture.monitorKills, 1);
+    assert.ok(!existsSync(join(fixture.dir, "box")));
   });
 
   test("reads the exit code from a zombie and writes the exit file", async (t) => {
@@ -102,22 +102,22 @@ suite("ExitWatch", () => {
       [137, (pid) => process.kill(pid, "SIGKILL")],
     ];
     for (const [status, end] of ends) {
-      const scene = new Scene(t);
-      const ended = scene.ended(await zombie(t, end));
-      await scene.look();
-      await scene.look();
+      const fixture = new Fixture(t);
+      const ended = fixture.ended(await zombie(t, end));
+      await fixture.poll();
+      await fixture.poll();
       assert.equal(await ended, status);
-      assert.equal(scene.monitorsEnded, 1);
-      assert.equal(readFileSync(join(scene.folder, "box"), "utf8"), String(status));
+      assert.equal(fixture.monitorKills, 1);
+      assert.equal(readFileSync(join(fixture.dir, "box"), "utf8"), String(status));
     }
   });
 
   test("keeps waiting while the process is running", async (t) => {
-    const scene = new Scene(t);
-    const ended = scene.ended(own);
-    for (let looks = 0; looks < 3; looks++) await scene.look();
-    assert.equal(scene.monitorsEnded, 0);
-    scene.write("5");
+    const fixture = new Fixture(t);
+    const ended = fixture.ended(own);
+    for (let polls = 0; polls < 3; polls++) await fixture.poll();
+    assert.equal(fixture.monitorKills, 0);
+    fixture.write("5");
     assert.equal(await ended, 5);
   });
 });

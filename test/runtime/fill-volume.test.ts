@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { fillVolume } from "../../src/runtime/fill-volume.ts";
+import { populateVolume } from "../../src/runtime/fill-volume.ts";
 
 /** Defines a test that runs in a directory with an image root, a volume, and an `outside` directory. */
 function fillTest(
@@ -18,7 +18,7 @@ function fillTest(
     sh(
       "mkdir -p root/data/sub volume/_data outside; echo secret > outside/file; echo row > root/data/sub/file",
     );
-    await work(sh, (target) => fillVolume(join(cwd, "root"), target, join(cwd, "volume/_data")));
+    await work(sh, (target) => populateVolume(join(cwd, "root"), target, join(cwd, "volume/_data")));
     assert.equal(sh("ls outside; cat outside/file; ls volume"), "file\nsecret\n_data");
   });
 }
@@ -28,8 +28,8 @@ fillTest(
   async (sh, fill) => {
     sh(`cd root/data; ln -s /nowhere link; touch "$(printf 'a\\377')"; chown -hR 70:71 .; chmod 700 .; chmod 4750 sub/file
     touch -d 2020-01-01 sub/file sub`);
-    const listing = (folder: string) =>
-      sh(`cd ${folder}; find . -printf '%p %y %U:%G %m %s %l\n' | sort; stat -c %Y sub sub/file`);
+    const listing = (dir: string) =>
+      sh(`cd ${dir}; find . -printf '%p %y %U:%G %m %s %l\n' | sort; stat -c %Y sub sub/file`);
     const expected = listing("root/data");
     sh("mknod root/data/disk b 8 0; mkfifo root/data/fifo");
     await fill("/data");

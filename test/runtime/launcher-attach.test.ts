@@ -4,26 +4,26 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { systemClock } from "../../src/core/index.ts";
-import { CommandStreams } from "../../src/runtime/index.ts";
+import { ContainerStreams } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
 import { shell, withLauncher } from "./launcher-scene.ts";
 
 /** Collects a container's stdout and stderr. */
-async function heardBy(streams: CommandStreams): Promise<Readonly<Record<"stdout" | "stderr", string>>> {
-  const heard = { stdout: "", stderr: "" };
+async function outputOf(streams: ContainerStreams): Promise<Readonly<Record<"stdout" | "stderr", string>>> {
+  const output = { stdout: "", stderr: "" };
   for await (const { stream, text } of streams.output())
-    heard[stream] += Buffer.from(text).toString("latin1");
-  return heard;
+    output[stream] += Buffer.from(text).toString("latin1");
+  return output;
 }
 
 suite("a client attached to a container", () => {
   test("receives all output if it attaches before the container starts", () =>
-    withLauncher(async (scene) => {
+    withLauncher(async (fixture) => {
       const script = "echo begin; echo trouble >&2; head -c 1000000 /dev/zero | tr '\\0' x; echo end";
-      const container = await scene.create({ command: shell(script) });
-      const heard = heardBy(scene.launcher.attach(container.id));
+      const container = await fixture.create({ command: shell(script) });
+      const output = outputOf(fixture.launcher.attach(container.id));
       await container.start();
-      assert.deepEqual(await heard, {
+      assert.deepEqual(await output, {
         stdout: `begin\n${"x".repeat(1_000_000)}end\n`,
         stderr: "trouble\n",
       });
@@ -31,58 +31,58 @@ suite("a client attached to a container", () => {
     }));
 
   test("forwards stdin until EOF", () =>
-    withLauncher(async (scene) => {
-      const container = await scene.create({ command: ["cat"], input: "attached" });
-      const streams = scene.launcher.attach(container.id);
-      const heard = heardBy(streams);
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["cat"], input: "attached" });
+      const streams = fixture.launcher.attach(container.id);
+      const output = outputOf(streams);
       await container.start();
       const text = "0123456789".repeat(10_000);
       streams.input.end(text);
-      assert.equal((await heard).stdout, text);
+      assert.equal((await output).stdout, text);
       assert.equal(await container.exited, 0);
     }));
 
   test("does not tie up a libuv thread in the daemon while waiting for output", () =>
-    withLauncher(async (scene) => {
-      const container = await scene.create({ command: ["cat"], input: "attached" });
-      const socket = join(scene.launcher.folderOf(container.id), "attach");
-      const clients = Array.from({ length: 5 }, () => new CommandStreams(socket, systemClock)); // the pool has 4 threads
-      const heard = Promise.all(clients.map(heardBy));
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["cat"], input: "attached" });
+      const socket = join(fixture.launcher.dirOf(container.id), "attach");
+      const clients = Array.from({ length: 5 }, () => new ContainerStreams(socket, systemClock)); // the pool has 4 threads
+      const output = Promise.all(clients.map(outputOf));
       await stat(socket);
       await container.start();
       const text = "0123456789".repeat(10_000);
       clients[0]?.input.end(text);
-      assert.equal((await heard)[0]?.stdout, text);
+      assert.equal((await output)[0]?.stdout, text);
     }));
 
   test("can detach without stopping the container", () =>
-    withLauncher(async (scene) => {
-      const container = await scene.create({
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({
         command: shell("read line; echo $line; sleep 1000"),
         input: "kept",
       });
-      const streams = scene.launcher.attach(container.id);
-      const heard = heardBy(streams);
+      const streams = fixture.launcher.attach(container.id);
+      const output = outputOf(streams);
       await container.start();
       streams.input.write("hello\n");
-      await scene.hears(container, "hello");
+      await fixture.waitForLog(container, "hello");
       streams.leave();
-      assert.equal((await heard).stdout, "hello\n");
-      assert.equal(await container.end({ graceMs: 0 }), 143);
+      assert.equal((await output).stdout, "hello\n");
+      assert.equal(await container.stop({ graceMs: 0 }), 143);
     }));
 
   test("cannot keep the container from exiting by not reading its output", () =>
-    withLauncher(async (scene) => {
-      const container = await scene.create({ command: ["yes"] });
-      const streams = scene.launcher.attach(container.id);
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["yes"] });
+      const streams = fixture.launcher.attach(container.id);
       await container.start();
       let [size, before] = [0, -1];
       await until("conmon blocks on the client", () => {
-        [before, size] = [size, statSync(scene.launcher.logPath(container.id)).size];
+        [before, size] = [size, statSync(fixture.launcher.logPath(container.id)).size];
         return size > 0 && size === before;
       });
       await container.kill("TERM");
       assert.equal(await container.exited, 143);
-      await heardBy(streams);
+      await outputOf(streams);
     }));
 });

@@ -11,19 +11,19 @@ import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { cgroupsOf } from "./cgroups-of.ts";
 
 /** Container options for a test. The fixture supplies the sandbox. */
-export type CommandInit = Omit<ContainerInit, "sandbox">;
+export type TestContainerInit = Omit<ContainerInit, "sandbox">;
 
 /** Returns the argv that runs a shell script. */
 export const shell = (script: string) => ["busybox", "sh", "-c", script];
 
 /** Options for a container that outlives any test. */
-export const sleeper: CommandInit = { command: ["sleep", "1000"] };
+export const sleeper: TestContainerInit = { command: ["sleep", "1000"] };
 
 /** A launcher that uses the real runtime and conmon, with a per-test network namespace and directory. */
-export class LauncherScene {
+export class LauncherFixture {
   /** Holds the launcher's root directory and any files that the test creates. */
-  readonly folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-launcher-"));
-  readonly root = join(this.folder, "root");
+  readonly dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-launcher-"));
+  readonly root = join(this.dir, "root");
   readonly sandbox: ContainerInit["sandbox"];
   /** All containers that the test created. */
   readonly #ids = new Set<string>();
@@ -47,61 +47,66 @@ export class LauncherScene {
     return this.#launcher;
   }
 
-  create(init: CommandInit): Promise<Container> {
-    return this.#known(this.launcher.create({ sandbox: this.sandbox, ...init }));
+  create(init: TestContainerInit): Promise<Container> {
+    return this.#track(this.launcher.create({ sandbox: this.sandbox, ...init }));
   }
 
-  run(init: CommandInit): Promise<Container> {
-    return this.#known(this.launcher.run({ sandbox: this.sandbox, ...init }));
+  run(init: TestContainerInit): Promise<Container> {
+    return this.#track(this.launcher.run({ sandbox: this.sandbox, ...init }));
   }
 
-  async #known(made: Promise<Container>): Promise<Container> {
-    const container = await made;
+  async #track(pending: Promise<Container>): Promise<Container> {
+    const container = await pending;
     this.#ids.add(container.id);
     return container;
   }
 
   /** Runs a shell script in a container and returns its exit code and output. */
-  async shell(script: string, init: Partial<CommandInit> = {}): Promise<readonly [number | null, string]> {
+  async shell(
+    script: string,
+    init: Partial<TestContainerInit> = {},
+  ): Promise<readonly [number | null, string]> {
     const container = await this.run({ command: shell(script), ...init });
     const status = await container.exited;
-    return [status, await this.printed(container)];
+    return [status, await this.logs(container)];
   }
 
   /** Returns the output that a container has logged so far. */
-  async printed({ id }: Container): Promise<string> {
+  async logs({ id }: Container): Promise<string> {
     const log = await text(readLog(this.launcher.logPath(id)));
     return lines(log)
       .map((line) => line.split(" ").slice(3).join(" "))
       .join("\n");
   }
 
-  /** Waits until a container's output contains `words`. */
-  async hears(container: Container, words: string): Promise<void> {
-    await until(`the output contains ${words}`, async () => (await this.printed(container)).includes(words));
+  /** Waits until a container's output contains `expected`. */
+  async waitForLog(container: Container, expected: string): Promise<void> {
+    await until(`the output contains ${expected}`, async () =>
+      (await this.logs(container)).includes(expected),
+    );
   }
 
   /** Lists all container resources on the host: files, mounts, cgroups and conmon processes. */
-  traces(): readonly string[] {
+  resources(): readonly string[] {
     const containers = join(this.root, "containers");
     const files = [
       containers,
       ...["begun", "exits", "oci", "tmp"].map((name) => join(this.root, "run", name)),
     ]
-      .filter((folder) => existsSync(folder))
-      .flatMap((folder) => readdirSync(folder).map((name) => join(folder, name)));
+      .filter((dir) => existsSync(dir))
+      .flatMap((dir) => readdirSync(dir).map((name) => join(dir, name)));
     return [...files, ...this.#mounts(), ...cgroupsOf(this.#ids), ...this.#processes()];
   }
 
   #mounts(): readonly string[] {
-    return lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((one) => one.includes(this.folder));
+    return lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((one) => one.includes(this.dir));
   }
 
   #processes(): readonly string[] {
     return readdirSync("/proc")
       .filter((name) => /^\d+$/.test(name))
       .map((pid) => commandOf(pid))
-      .filter((command) => command.includes(this.folder));
+      .filter((command) => command.includes(this.dir));
   }
 
   /** Removes everything that a failed test left behind. */
@@ -109,20 +114,20 @@ export class LauncherScene {
     await this.launcher.removeOthers(() => false).catch(() => {});
     await this.launcher.close();
     for (const mount of this.#mounts()) spawnSync("umount", ["-l", mount.split(" ")[4] ?? ""]);
-    rmSync(this.folder, { recursive: true });
+    rmSync(this.dir, { recursive: true });
   }
 }
 
 /** Runs `work` with a real launcher, then removes all containers and fails if anything leaked. */
-export async function withLauncher(work: (scene: LauncherScene) => Promise<void>): Promise<void> {
+export async function withLauncher(work: (fixture: LauncherFixture) => Promise<void>): Promise<void> {
   await withNetns(1, async ([netns]) => {
-    const scene = new LauncherScene(netns);
+    const fixture = new LauncherFixture(netns);
     try {
-      await work(scene);
-      await scene.launcher.removeOthers(() => false);
-      assert.deepEqual(scene.traces(), []);
+      await work(fixture);
+      await fixture.launcher.removeOthers(() => false);
+      assert.deepEqual(fixture.resources(), []);
     } finally {
-      await scene.discard();
+      await fixture.discard();
     }
   });
 }

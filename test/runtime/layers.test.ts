@@ -17,12 +17,12 @@ import { suite, type TestContext, test } from "node:test";
 import * as sys from "../../src/kernel/syscalls.ts";
 import { type LayersInit, layerOptions, prepareLayers } from "../../src/runtime/layers.ts";
 import { atEnd } from "../store/cleanup.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
-/** Prepares and mounts a container's layers, then calls `look` with the resulting root. */
-function see<T>(folder: string, init: Partial<LayersInit>, look: (root: string) => T): T {
-  const layers = prepareLayers(folder, { cwd: "/", hidden: [], ...init });
-  const root = join(folder, "seen");
+/** Prepares and mounts a container's layers, then calls `inspect` with the resulting root. */
+function withLayers<T>(dir: string, init: Partial<LayersInit>, inspect: (root: string) => T): T {
+  const layers = prepareLayers(dir, { cwd: "/", hidden: [], ...init });
+  const root = join(dir, "seen");
   const mounted: string[] = [];
   try {
     for (const layer of layers) {
@@ -31,60 +31,59 @@ function see<T>(folder: string, init: Partial<LayersInit>, look: (root: string) 
       sys.mount("overlay", target, "overlay", 0, layerOptions(layer).join(","));
       mounted.unshift(target);
     }
-    return look(root);
+    return inspect(root);
   } finally {
     for (const target of mounted) sys.umount(target, sys.MNT_DETACH);
   }
 }
 
 /** Creates a temporary host directory with one file and a non-root owner. */
-function hostFolder(t: TestContext, parent: string): string {
-  const folder = mkdtempSync(join(parent, "weft-layers-"));
-  atEnd(t, () => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, "file"), "of the host");
-  chownSync(folder, 1234, 2345);
-  chmodSync(folder, 0o2750);
-  return folder;
+function hostDir(t: TestContext, parent: string): string {
+  const dir = mkdtempSync(join(parent, "weft-layers-"));
+  atEnd(t, () => rmSync(dir, { recursive: true }));
+  writeFileSync(join(dir, "file"), "of the host");
+  chownSync(dir, 1234, 2345);
+  chmodSync(dir, 0o2750);
+  return dir;
 }
 
-const looksOf = (path: string) => {
+const permsOf = (path: string) => {
   const { uid, gid, mode } = lstatSync(path);
   return `${uid}:${gid} ${mode.toString(8)}`;
 };
 
 suite("a container on the host's root filesystem", () => {
   test("gets a copy-on-write view with an empty /tmp and only directories in /run", (t) => {
-    const [inTmp, inRun] = [hostFolder(t, "/tmp"), hostFolder(t, "/run")];
-    see(temporaryFolder(t), {}, (root) => {
+    const [inTmp, inRun] = [hostDir(t, "/tmp"), hostDir(t, "/run")];
+    withLayers(temporaryDir(t), {}, (root) => {
       assert.equal(readFileSync(join(root, "etc/passwd"), "utf8"), readFileSync("/etc/passwd", "utf8"));
       assert.deepEqual(readdirSync(join(root, "tmp")), []);
       assert.deepEqual(readdirSync(join(root, inRun)), []);
       for (const path of ["/", "/tmp", "/run", "/etc", "/proc", inRun])
-        assert.equal(looksOf(join(root, path)), looksOf(path), path);
+        assert.equal(permsOf(join(root, path)), permsOf(path), path);
       writeFileSync(join(root, inRun, "file"), "of the command");
     });
-    for (const folder of [inTmp, inRun])
-      assert.equal(readFileSync(join(folder, "file"), "utf8"), "of the host");
+    for (const dir of [inTmp, inRun]) assert.equal(readFileSync(join(dir, "file"), "utf8"), "of the host");
   });
 
   test("sees hidden directories as empty and their siblings as usual", (t) => {
-    const parent = hostFolder(t, "/var/tmp");
+    const parent = hostDir(t, "/var/tmp");
     const [hidden, other] = [join(parent, "hidden"), join(parent, "other")];
-    for (const folder of [hidden, other]) mkdirSync(join(folder, "inner"), { recursive: true });
-    see(temporaryFolder(t), { hidden: [hidden, "/no/such/folder"] }, (root) => {
+    for (const dir of [hidden, other]) mkdirSync(join(dir, "inner"), { recursive: true });
+    withLayers(temporaryDir(t), { hidden: [hidden, "/no/such/folder"] }, (root) => {
       assert.deepEqual(readdirSync(join(root, hidden)), []);
       assert.deepEqual(readdirSync(join(root, other)), ["inner"]);
       assert.equal(readFileSync(join(root, parent, "file"), "utf8"), "of the host");
-      assert.equal(looksOf(join(root, parent)), looksOf(parent));
+      assert.equal(permsOf(join(root, parent)), permsOf(parent));
       assert.ok(!existsSync(join(root, "no")));
     });
   });
 
   test("sees a working directory under /tmp but not its siblings", (t) => {
-    const [cwd, other] = [hostFolder(t, "/tmp"), hostFolder(t, "/tmp")];
-    see(temporaryFolder(t), { cwd }, (root) => {
+    const [cwd, other] = [hostDir(t, "/tmp"), hostDir(t, "/tmp")];
+    withLayers(temporaryDir(t), { cwd }, (root) => {
       assert.equal(readFileSync(join(root, cwd, "file"), "utf8"), "of the host");
-      assert.equal(looksOf(join(root, cwd)), looksOf(cwd));
+      assert.equal(permsOf(join(root, cwd)), permsOf(cwd));
       assert.ok(!existsSync(join(root, other)));
       writeFileSync(join(root, cwd, "file"), "of the command");
     });
@@ -93,7 +92,7 @@ suite("a container on the host's root filesystem", () => {
 
   test("gets no overlay for a working directory in /proc, /sys or /dev", (t) => {
     const pointsFrom = (cwd: string) =>
-      prepareLayers(temporaryFolder(t), { cwd, hidden: [] }).map(({ point }) => point);
+      prepareLayers(temporaryDir(t), { cwd, hidden: [] }).map(({ point }) => point);
     for (const cwd of ["/proc", "/proc/sys", "/sys", "/dev"])
       assert.deepEqual(pointsFrom(cwd), pointsFrom("/"), cwd);
   });
@@ -101,24 +100,24 @@ suite("a container on the host's root filesystem", () => {
 
 suite("a container's writable layer", () => {
   test("keeps written and deleted files across restarts", (t) => {
-    const folder = temporaryFolder(t);
+    const dir = temporaryDir(t);
     const paths = ["etc/written", "tmp/written", "new"];
-    see(folder, {}, (root) => {
+    withLayers(dir, {}, (root) => {
       for (const path of paths) writeFileSync(join(root, path), path);
       rmSync(join(root, "etc/passwd"));
     });
-    see(folder, {}, (root) => {
+    withLayers(dir, {}, (root) => {
       for (const path of paths) assert.equal(readFileSync(join(root, path), "utf8"), path);
       assert.ok(!existsSync(join(root, "etc/passwd")));
     });
   });
 
   test("is rebuilt after an interrupted setup", (t) => {
-    const hidden = hostFolder(t, "/var/tmp");
-    const folder = temporaryFolder(t);
+    const hidden = hostDir(t, "/var/tmp");
+    const dir = temporaryDir(t);
     const failing = { cwd: "/", hidden: ["no path\0", hidden] };
-    assert.throws(() => prepareLayers(folder, failing), { code: "ERR_INVALID_ARG_VALUE" });
-    see(folder, { hidden: [hidden] }, (root) => {
+    assert.throws(() => prepareLayers(dir, failing), { code: "ERR_INVALID_ARG_VALUE" });
+    withLayers(dir, { hidden: [hidden] }, (root) => {
       assert.deepEqual(readdirSync(join(root, hidden)), []);
     });
   });
@@ -126,23 +125,23 @@ suite("a container's writable layer", () => {
 
 suite("a custom rootfs", () => {
   test("is overlaid with the standard mount points added", (t) => {
-    const rootfs = hostFolder(t, "/tmp");
+    const rootfs = hostDir(t, "/tmp");
     mkdirSync(join(rootfs, "run"));
     writeFileSync(join(rootfs, "run", "file"), "of the folder");
-    see(temporaryFolder(t), { rootfs, cwd: "/work", hidden: ["/run"] }, (root) => {
+    withLayers(temporaryDir(t), { rootfs, cwd: "/work", hidden: ["/run"] }, (root) => {
       assert.deepEqual(readdirSync(root).sort(), ["dev", "etc", "file", "proc", "run", "sys"]);
       assert.deepEqual(readdirSync(join(root, "etc")).sort(), ["hostname", "hosts", "resolv.conf"]);
       assert.equal(readFileSync(join(root, "run", "file"), "utf8"), "of the folder");
-      assert.equal(looksOf(root), looksOf(rootfs));
+      assert.equal(permsOf(root), permsOf(rootfs));
     });
   });
 
   test("replaces escaping symlinks with real mount points", (t) => {
-    const folder = temporaryFolder(t);
-    const [rootfs, outside] = [join(folder, "rootfs"), join(folder, "outside")];
+    const dir = temporaryDir(t);
+    const [rootfs, outside] = [join(dir, "rootfs"), join(dir, "outside")];
     for (const path of [rootfs, outside]) mkdirSync(path);
     for (const name of ["proc", "sys", "dev", "etc"]) symlinkSync(outside, join(rootfs, name));
-    see(folder, { rootfs }, (root) => {
+    withLayers(dir, { rootfs }, (root) => {
       for (const name of ["proc", "sys", "dev", "etc"])
         assert.ok(lstatSync(join(root, name)).isDirectory(), name);
       assert.ok(lstatSync(join(root, "etc/hosts")).isFile());
@@ -151,26 +150,26 @@ suite("a custom rootfs", () => {
   });
 
   test("supports special characters in the rootfs and upper directory paths", (t) => {
-    const folder = temporaryFolder(t);
+    const dir = temporaryDir(t);
     for (const name of ["a:b", "a,b", "a\\b", "a\\:b\\,c\\\\d", "x,upperdir=y", " a b ", "ä\n"]) {
-      const [rootfs, own] = [join(folder, `of ${name}`), join(folder, name)];
+      const [rootfs, own] = [join(dir, `of ${name}`), join(dir, name)];
       for (const path of [rootfs, own]) mkdirSync(path);
       writeFileSync(join(rootfs, "file"), name);
-      see(own, { rootfs }, (root) => {
+      withLayers(own, { rootfs }, (root) => {
         assert.equal(readFileSync(join(root, "file"), "utf8"), name);
         writeFileSync(join(root, "written"), "");
       });
-      see(own, { rootfs }, (root) => assert.ok(existsSync(join(root, "written")), name));
+      withLayers(own, { rootfs }, (root) => assert.ok(existsSync(join(root, "written")), name));
       assert.deepEqual(readdirSync(rootfs), ["file"]);
     }
   });
 });
 
 test("makes an image's root directory writable by root and hides the image's /dev", (t) => {
-  const layer = temporaryFolder(t);
+  const layer = temporaryDir(t);
   mkdirSync(join(layer, "dev"));
   symlinkSync("/proc/sys/kernel/core_pattern", join(layer, "dev/null"));
   chmodSync(layer, 0o555);
-  const look = (root: string) => [lstatSync(root).mode & 0o777, readdirSync(join(root, "dev"))];
-  assert.deepEqual(see(temporaryFolder(t), { rootfs: [layer] }, look), [0o755, []]);
+  const inspect = (root: string) => [lstatSync(root).mode & 0o777, readdirSync(join(root, "dev"))];
+  assert.deepEqual(withLayers(temporaryDir(t), { rootfs: [layer] }, inspect), [0o755, []]);
 });

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { suite, type TestContext, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { type LogOptions, readLog } from "../../src/runtime/log-reader.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 const firstSecond = Date.parse("2026-01-01T00:00:00Z");
 
@@ -17,7 +17,7 @@ function linesOf(texts: readonly string[], from = 0): string {
 
 /** Writes a log file with the given entries and returns its path. */
 function logOf(t: TestContext, texts: readonly string[]): string {
-  const path = join(temporaryFolder(t), "log");
+  const path = join(temporaryDir(t), "log");
   writeFileSync(path, linesOf(texts));
   return path;
 }
@@ -31,9 +31,9 @@ const textsOf = (log: string) =>
 
 /** Collects all entries that the log reader yields. */
 async function read(path: string, options: LogOptions = {}): Promise<readonly string[]> {
-  const pieces: Buffer[] = [];
-  for await (const piece of readLog(path, options)) pieces.push(piece);
-  return textsOf(Buffer.concat(pieces).toString());
+  const chunks: Buffer[] = [];
+  for await (const chunk of readLog(path, options)) chunks.push(chunk);
+  return textsOf(Buffer.concat(chunks).toString());
 }
 
 suite("reading container logs", () => {
@@ -90,7 +90,7 @@ suite("reading container logs", () => {
   });
 
   test("throws for a missing log without leaking a watcher", async (t) => {
-    const path = join(temporaryFolder(t), "log");
+    const path = join(temporaryDir(t), "log");
     const watchers = () => process.getActiveResourcesInfo().filter((name) => name === "FSEventWrap").length;
     const before = watchers();
     await assert.rejects(read(path), { code: "ENOENT" });
@@ -103,18 +103,18 @@ suite("reading container logs", () => {
 class Follower {
   /** Signals that the container has exited. */
   end = () => {};
-  readonly #pieces: AsyncGenerator<Buffer, void>;
+  readonly #chunks: AsyncGenerator<Buffer, void>;
 
   constructor(path: string, options: LogOptions = {}) {
     const ended = new Promise<void>((resolve) => {
       this.end = resolve;
     });
-    this.#pieces = readLog(path, { follow: true, ended, ...options });
+    this.#chunks = readLog(path, { follow: true, ended, ...options });
   }
 
   /** Returns the next lines, or undefined at the end of the stream. */
   async next(): Promise<readonly string[] | undefined> {
-    const { value } = await this.#pieces.next();
+    const { value } = await this.#chunks.next();
     return value === undefined ? undefined : textsOf(value.toString());
   }
 }
@@ -166,12 +166,12 @@ suite("following container logs", () => {
 
   test("stops cleanly on abort, even if the signal was already aborted", async (t) => {
     const path = logOf(t, []);
-    const giving = new AbortController();
-    const follower = new Follower(path, { signal: giving.signal });
+    const aborter = new AbortController();
+    const follower = new Follower(path, { signal: aborter.signal });
     const next = follower.next();
-    giving.abort();
+    aborter.abort();
     assert.equal(await next, undefined);
-    assert.equal(await new Follower(path, { signal: giving.signal }).next(), undefined);
+    assert.equal(await new Follower(path, { signal: aborter.signal }).next(), undefined);
   });
 });
 

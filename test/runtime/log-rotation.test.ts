@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { logGenerations, prepareLog, watchLog } from "../../src/runtime/log-rotation.ts";
 import { until } from "../e2e/until.ts";
-import { temporaryFolder } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../store/temporary-folder.ts";
 
 const contents = (path: string) => logGenerations(path).map((n) => readFileSync(`${path}.${n}`, "utf8"));
 
 test("keeps the most recent log files as conmon replaces them, even after a burst of writes", async (t) => {
-  const path = join(temporaryFolder(t), "log");
+  const path = join(temporaryDir(t), "log");
   prepareLog(path, { logBytes: 4096, logFiles: 3 });
   writeFileSync(path, "1");
   const stop = watchLog(path, assert.ifError);
@@ -31,7 +31,7 @@ test("keeps the most recent log files as conmon replaces them, even after a burs
 });
 
 test("rotates a crash-looping container's log even if no single run reaches the size limit", (t) => {
-  const path = join(temporaryFolder(t), "log");
+  const path = join(temporaryDir(t), "log");
   for (const output of "abcdefg") {
     prepareLog(path, { logBytes: 2, logFiles: 2 });
     appendFileSync(path, output);

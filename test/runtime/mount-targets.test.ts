@@ -47,15 +47,15 @@ test("rejects a mount that symlinks redirect to /, /dev, /proc or /sys", async (
 });
 
 test("a symlink that resolves differently after mounting cannot make a read-only mount writable", () =>
-  withLauncher(async (scene) => {
-    const rootfs = makeBusyboxRoot(scene.folder);
+  withLauncher(async (fixture) => {
+    const rootfs = makeBusyboxRoot(fixture.dir);
     for (const path of ["a", "b", "p/q/r", "../host/sub"]) mkdirSync(join(rootfs, path), { recursive: true });
     for (const [path, link] of Object.entries({ "a/x": "/p/q/r", "p/b": "/a", data: "/a/x/../../b" }))
       symlinkSync(link, join(rootfs, path));
     const mount = (path: string, readOnly: boolean) =>
       ({
         type: "bind",
-        source: join(scene.folder, "host", path),
+        source: join(fixture.dir, "host", path),
         target: join("/data", path),
         readOnly,
       }) as const;
@@ -64,7 +64,7 @@ test("a symlink that resolves differently after mounting cannot make a read-only
       [[mount("", false), mount("sub", true)], 1],
       [[mount("", false)], 0],
     ] as const) {
-      const [status] = await scene.shell("touch /a/sub/file", {
+      const [status] = await fixture.shell("touch /a/sub/file", {
         rootfs,
         mounts: [{ type: "volume", target: "/b" }, ...mounts],
       });
@@ -73,9 +73,9 @@ test("a symlink that resolves differently after mounting cannot make a read-only
   }));
 
 test("a symlink swapped in after validation cannot reach /dev or the host", (t) =>
-  withLauncher(async (scene) => {
-    const rootfs = makeBusyboxRoot(scene.folder);
-    const at = (name: string) => join(scene.folder, name);
+  withLauncher(async (fixture) => {
+    const rootfs = makeBusyboxRoot(fixture.dir);
+    const at = (name: string) => join(fixture.dir, name);
     for (const name of ["shared", "evil", "host", "bin"]) mkdirSync(at(name));
     symlinkSync(at("host"), at("evil/dev"));
     mkdirSync(at("evil/data"));
@@ -95,7 +95,7 @@ test("a symlink swapped in after validation cannot reach /dev or the host", (t) 
         { type: "bind", source: at("shared"), target: "/data" },
         { type: "bind", source: at("evil"), target: "/data/sub" },
       ] as const;
-      return scene.shell("test -c /dev/null -a ! -e /dev/data -a -d /sys/fs/cgroup", { rootfs, mounts });
+      return fixture.shell("test -c /dev/null -a ! -e /dev/data -a -d /sys/fs/cgroup", { rootfs, mounts });
     };
     assert.deepEqual(await race("/dev"), [0, ""]);
     await assert.rejects(race("/"), { code: "LAUNCH" });
@@ -103,25 +103,25 @@ test("a symlink swapped in after validation cannot reach /dev or the host", (t) 
   }));
 
 test("validates mount targets before and after populating a volume, and on every restart", () =>
-  withLauncher(async (scene) => {
-    const rootfs = makeBusyboxRoot(scene.folder);
-    const source = join(scene.folder, "volume/_data");
+  withLauncher(async (fixture) => {
+    const rootfs = makeBusyboxRoot(fixture.dir);
+    const source = join(fixture.dir, "volume/_data");
     mkdirSync(source, { recursive: true });
     symlinkSync("/", join(rootfs, "tmp/top"));
     const volume = (target: string) => ({ type: "volume", target }) as const;
     const command = shell("mv /a /old && ln -s / /a");
     await assert.rejects(
-      scene.run({ rootfs, command, mounts: [{ ...volume("/tmp/top"), source }] }),
+      fixture.run({ rootfs, command, mounts: [{ ...volume("/tmp/top"), source }] }),
       /redirects it to "\/"/,
     );
     assert.deepEqual(readdirSync(source), []);
     await assert.rejects(
-      scene.run({ rootfs, command, mounts: [volume("/tmp"), volume("/tmp/top/sys")] }),
+      fixture.run({ rootfs, command, mounts: [volume("/tmp"), volume("/tmp/top/sys")] }),
       /redirects it to "\/sys"/,
     );
 
     const init = { rootfs, command, mounts: [volume("/a/dev")] };
-    const { id, exited } = await scene.run(init);
+    const { id, exited } = await fixture.run(init);
     assert.equal(await exited, 0);
-    await assert.rejects(scene.run({ ...init, id }), /redirects it to "\/dev"/);
+    await assert.rejects(fixture.run({ ...init, id }), /redirects it to "\/dev"/);
   }));

@@ -36,9 +36,11 @@ function configOf(init: Partial<ContainerInit> = {}, facts: Partial<ContainerFac
 type Config = ReturnType<typeof configOf>;
 
 /** Returns the mount targets in order, excluding the default mounts. */
-function ownTargets({ mounts }: Pick<Config, "mounts">): readonly string[] {
-  const usual = configOf({ sandbox: { ...sandbox, files: [] } }).mounts.map(({ destination }) => destination);
-  return mounts.map(({ destination }) => destination).filter((target) => !usual.includes(target));
+function extraTargets({ mounts }: Pick<Config, "mounts">): readonly string[] {
+  const defaults = configOf({ sandbox: { ...sandbox, files: [] } }).mounts.map(
+    ({ destination }) => destination,
+  );
+  return mounts.map(({ destination }) => destination).filter((target) => !defaults.includes(target));
 }
 
 const bind = (target: string): MountInit => ({ type: "bind", source: "/data", target });
@@ -53,20 +55,20 @@ suite("OCI config", () => {
       [{ cpus: 0.33333 }, { cpu: { quota: 33_333, period: 100_000 } }],
       [{ processes: 7 }, { pids: { limit: 7 } }],
     ];
-    for (const [asked, expected] of limits) {
-      const { devices: _, ...resources } = configOf(asked === undefined ? {} : { limits: asked }).linux
-        .resources;
+    for (const [requested, expected] of limits) {
+      const { devices: _, ...resources } = configOf(requested === undefined ? {} : { limits: requested })
+        .linux.resources;
       assert.deepEqual(resources, expected);
     }
   });
 
   test("sets the requested ulimits and a default for nofile", () => {
     const nproc = { name: "nproc", soft: 10, hard: 20 };
-    const asked = (init: Partial<ContainerInit>) =>
+    const requested = (init: Partial<ContainerInit>) =>
       configOf(init).process.rlimits.map(({ type, soft }) => `${type} ${soft}`);
-    assert.deepEqual(asked({}), ["RLIMIT_NOFILE 1024"]);
-    assert.deepEqual(asked({ ulimits: [nproc] }), ["RLIMIT_NOFILE 1024", "RLIMIT_NPROC 10"]);
-    assert.deepEqual(asked({ ulimits: [{ name: "nofile", soft: 5, hard: 6 }] }), ["RLIMIT_NOFILE 5"]);
+    assert.deepEqual(requested({}), ["RLIMIT_NOFILE 1024"]);
+    assert.deepEqual(requested({ ulimits: [nproc] }), ["RLIMIT_NOFILE 1024", "RLIMIT_NPROC 10"]);
+    assert.deepEqual(requested({ ulimits: [{ name: "nofile", soft: 5, hard: 6 }] }), ["RLIMIT_NOFILE 5"]);
     assert.throws(() => configOf({ ulimits: [{ ...nproc, name: "files" }] }), {
       code: "INVALID_OPTION",
       message: /^invalid ulimit type: files: it should be one of core, cpu, /,
@@ -143,17 +145,17 @@ suite("OCI config", () => {
   });
 
   test("masks each CPU's thermal_throttle directory", (t) => {
-    const folder = mkdtempSync(join(tmpdir(), "weft-cpus-"));
-    t.after(() => rmSync(folder, { recursive: true }));
+    const dir = mkdtempSync(join(tmpdir(), "weft-cpus-"));
+    t.after(() => rmSync(dir, { recursive: true }));
     for (const path of [
       "cpu0/thermal_throttle",
       "cpu1",
       "cpu10/thermal_throttle",
       "cpufreq/thermal_throttle",
     ])
-      mkdirSync(join(folder, path), { recursive: true });
-    const paths = ["cpu0/thermal_throttle", "cpu10/thermal_throttle"].map((path) => join(folder, path));
-    assert.deepEqual([...thermalPaths(folder)].sort(), paths);
+      mkdirSync(join(dir, path), { recursive: true });
+    const paths = ["cpu0/thermal_throttle", "cpu10/thermal_throttle"].map((path) => join(dir, path));
+    assert.deepEqual([...thermalPaths(dir)].sort(), paths);
     const masked = configOf().linux.maskedPaths;
     assert.deepEqual(
       masked.filter((path) => path.includes("thermal")),
@@ -171,7 +173,7 @@ suite("OCI config mounts", () => {
   test("mounts parents before children, and /etc/hosts and resolv.conf last", () => {
     const mounts = ["/a/b/c", "/a", "/etc", "/a/b"].map(bind);
     const layers = ["/", "/home"].map((point) => ({ point, lower: point, upper: "/u", work: "/w" }));
-    assert.deepEqual(ownTargets(configOf({ mounts }, { layers })), [
+    assert.deepEqual(extraTargets(configOf({ mounts }, { layers })), [
       "/home",
       "/a",
       "/etc",

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { openPseudoTerminal } from "../../src/kernel/index.ts";
 import { blockingFile, type OpenFile, PolledFile, writerOf } from "../../src/runtime/open-file.ts";
-import { withFolder } from "../api/http-fixture.ts";
+import { withDir } from "../api/http-fixture.ts";
 
 const noPause = { sleep: () => assert.fail("unexpected sleep") };
 
@@ -40,16 +40,16 @@ for (const [kind, fileOf] of [
   ["blocking", blockingFile],
 ] as const)
   test(`a closed ${kind} file does not touch a file that reuses its descriptor`, () =>
-    withFolder(async (folder) => {
-      const file = fileOf(openSync(join(folder, "first"), "w+"));
+    withDir(async (dir) => {
+      const file = fileOf(openSync(join(dir, "first"), "w+"));
       file.close();
-      const next = openSync(join(folder, "next"), "w+"); // reuses the lowest free descriptor
+      const next = openSync(join(dir, "next"), "w+"); // reuses the lowest free descriptor
       const outcomes = await Promise.allSettled([
         file.write(Buffer.from("input")),
         file.read(Buffer.alloc(1)),
       ]);
       file.close();
-      assert.equal(readFileSync(join(folder, "next"), "utf8"), "");
+      assert.equal(readFileSync(join(dir, "next"), "utf8"), "");
       assert.deepEqual(
         outcomes.map(({ status }) => status),
         ["rejected", "rejected"],

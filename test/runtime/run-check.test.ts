@@ -6,27 +6,27 @@ import { checkRunner } from "../../src/containers/index.ts";
 import { systemClock } from "../../src/core/index.ts";
 import { type ExecProcess, runCheck } from "../../src/runtime/index.ts";
 import { until } from "../e2e/until.ts";
-import { type LauncherScene, shell, sleeper, withLauncher } from "./launcher-scene.ts";
+import { type LauncherFixture, shell, sleeper, withLauncher } from "./launcher-scene.ts";
 
 /** Starts a container whose PID 1 never reaps. Its health checks time out on printing "stuck". */
-async function containerIn(scene: LauncherScene) {
-  const container = await scene.run(sleeper);
-  const exec = checkRunner(scene.launcher, container.id, container.process);
+async function containerIn(fixture: LauncherFixture) {
+  const container = await fixture.run(sleeper);
+  const exec = checkRunner(fixture.launcher, container.id, container.process);
   return {
     check(script: string, timeout = new AbortController()) {
       return exec(shell(script), timeout.signal, (chunk) => {
         if (String(chunk).includes("stuck")) timeout.abort();
       });
     },
-    running: async () => (await scene.launcher.processes(container.id)).length,
+    running: async () => (await fixture.launcher.processes(container.id)).length,
     pidsWithZombies: () => readdirSync(`/proc/${container.process.pid}/root/proc`).filter(Number),
-    runtimes: () => scene.traces().filter((trace) => trace.includes(" exec ")),
+    runtimes: () => fixture.resources().filter((trace) => trace.includes(" exec ")),
   };
 }
 
 test("a timed-out health check leaks no processes, zombies or runtime instances", () =>
-  withLauncher(async (scene) => {
-    const { check, pidsWithZombies, runtimes } = await containerIn(scene);
+  withLauncher(async (fixture) => {
+    const { check, pidsWithZombies, runtimes } = await containerIn(fixture);
     const hang = "(echo stuck; exec sleep 600)";
     for (const script of [
       `${hang} || exit 1`,
@@ -45,8 +45,8 @@ test("a timed-out health check leaks no processes, zombies or runtime instances"
   }));
 
 test("a health check returns its exit code and kills only its own background processes", () =>
-  withLauncher(async (scene) => {
-    const { check, running } = await containerIn(scene);
+  withLauncher(async (fixture) => {
+    const { check, running } = await containerIn(fixture);
     assert.equal(await check("exit 3"), 3);
     assert.equal(await check("setsid sleep 600 & true"), 0);
     assert.equal(await check("env -i sleep 600 & exit 4"), 4);
@@ -64,8 +64,8 @@ test("a health check returns its exit code and kills only its own background pro
   }));
 
 test("a process that escapes cleanup cannot keep the runtime alive", () =>
-  withLauncher(async (scene) => {
-    const { check, runtimes } = await containerIn(scene);
+  withLauncher(async (fixture) => {
+    const { check, runtimes } = await containerIn(fixture);
     await Promise.allSettled([check("env -i setsid /bin/sh -c 'echo stuck; exec sleep 600' & wait")]);
     await until("the runtime exits", () => runtimes().length === 0);
   }));
@@ -91,7 +91,7 @@ test("throttles health check output by size and chunk count", async () => {
       close: async () => {},
       resize() {},
       kill() {},
-      leave() {},
+      detach() {},
     };
     const { signal } = new AbortController();
     const code = await runCheck(

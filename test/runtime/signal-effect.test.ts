@@ -3,12 +3,12 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import os from "node:os";
 import { suite, test } from "node:test";
-import { type ProcessSnapshot, signalEffect, wouldEnd } from "../../src/runtime/signal-effect.ts";
+import { isFatalSignal, type ProcessSnapshot, signalEffect } from "../../src/runtime/signal-effect.ts";
 
 const { signals } = os.constants;
 
 /** Returns a process snapshot with SIGTERM (15) set in the given signal mask. */
-function lookWith(field: string): ProcessSnapshot {
+function snapshotWith(field: string): ProcessSnapshot {
   const sets = ["SigBlk", "SigIgn", "SigCgt"];
   const lines = sets.map((name) => `${name}:\t${name === field ? "0000000000004000" : "0000000000000000"}`);
   return { status: lines.join("\n"), calls: ["running"] };
@@ -16,19 +16,19 @@ function lookWith(field: string): ProcessSnapshot {
 
 suite("predicting a signal's effect", () => {
   test("an unhandled SIGTERM or SIGINT is fatal", () => {
-    assert.equal(signalEffect(lookWith("none"), signals.SIGTERM), "ends");
-    assert.equal(signalEffect(lookWith("SigCgt"), signals.SIGINT), "ends");
+    assert.equal(signalEffect(snapshotWith("none"), signals.SIGTERM), "ends");
+    assert.equal(signalEffect(snapshotWith("SigCgt"), signals.SIGINT), "ends");
   });
 
   test("a caught, ignored or blocked signal is not fatal", () => {
-    assert.equal(signalEffect(lookWith("SigCgt"), signals.SIGTERM), "reaches");
-    assert.equal(signalEffect(lookWith("SigIgn"), signals.SIGTERM), "reaches");
-    assert.equal(signalEffect(lookWith("SigBlk"), signals.SIGTERM), "blocked");
+    assert.equal(signalEffect(snapshotWith("SigCgt"), signals.SIGTERM), "reaches");
+    assert.equal(signalEffect(snapshotWith("SigIgn"), signals.SIGTERM), "reaches");
+    assert.equal(signalEffect(snapshotWith("SigBlk"), signals.SIGTERM), "blocked");
   });
 
   test("a signal whose default action is ignore or stop is not fatal", () => {
     for (const signal of ["SIGCHLD", "SIGWINCH", "SIGSTOP"] as const) {
-      assert.equal(signalEffect(lookWith("none"), signals[signal]), "reaches");
+      assert.equal(signalEffect(snapshotWith("none"), signals[signal]), "reaches");
     }
   });
 
@@ -37,8 +37,8 @@ suite("predicting a signal's effect", () => {
     const exit = once(sleeper, "exit");
     await once(sleeper, "spawn");
     assert.ok(sleeper.pid !== undefined);
-    assert.equal(await wouldEnd(sleeper.pid, signals.SIGTERM), true);
-    assert.equal(await wouldEnd(process.pid, signals.SIGPIPE), false); // Node ignores it
+    assert.equal(await isFatalSignal(sleeper.pid, signals.SIGTERM), true);
+    assert.equal(await isFatalSignal(process.pid, signals.SIGPIPE), false); // Node ignores it
     sleeper.kill();
     await exit;
   });

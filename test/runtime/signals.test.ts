@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import { startFailureNumber, WeftError } from "../../src/core/index.ts";
-import { statusOfWait } from "../../src/runtime/exit-watch.ts";
+import { startFailureCode, WeftError } from "../../src/core/index.ts";
+import { toExitCode } from "../../src/runtime/exit-watch.ts";
 import { parseSignal } from "../../src/runtime/index.ts";
 
 suite("signals", () => {
@@ -27,16 +27,16 @@ suite("signals", () => {
   });
 });
 
-test("statusOfWait converts a wait(2) status to an exit code", () => {
-  assert.equal(statusOfWait(0), 0);
-  assert.equal(statusOfWait(7 << 8), 7);
-  assert.equal(statusOfWait(9), 137);
-  assert.equal(statusOfWait(11 | 0x80), 139); // with a core dump
+test("toExitCode converts a wait(2) status to an exit code", () => {
+  assert.equal(toExitCode(0), 0);
+  assert.equal(toExitCode(7 << 8), 7);
+  assert.equal(toExitCode(9), 137);
+  assert.equal(toExitCode(11 | 0x80), 139); // with a core dump
 });
 
 test("maps start failures to Docker's exit codes", () => {
-  assert.equal(startFailureNumber(new WeftError("COMMAND_NOT_FOUND", "")), 127);
-  assert.equal(startFailureNumber(new WeftError("COMMAND_NOT_EXECUTABLE", "")), 126);
-  assert.equal(startFailureNumber(new WeftError("LAUNCH", "")), 125);
-  assert.equal(startFailureNumber(new Error("x")), 125);
+  assert.equal(startFailureCode(new WeftError("COMMAND_NOT_FOUND", "")), 127);
+  assert.equal(startFailureCode(new WeftError("COMMAND_NOT_EXECUTABLE", "")), 126);
+  assert.equal(startFailureCode(new WeftError("LAUNCH", "")), 125);
+  assert.equal(startFailureCode(new Error("x")), 125);
 });

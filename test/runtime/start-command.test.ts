@@ -28,13 +28,13 @@ suite("startCommand", () => {
   test("waits until the process execs the container's command", async (t) => {
     const [shell, child] = await waitingShell(t);
     const clock = new TestClock();
-    const begun = startCommand(shell, async () => {}, clock);
+    const started = startCommand(shell, async () => {}, clock);
     await until("the first poll finishes", () => clock.sleeps.length === 1);
     child.stdin?.write("exec sleep 1000\n");
-    const words = () => readFileSync(`/proc/${shell.pid}/cmdline`, "utf8");
-    await until("the shell execs sleep", () => words().startsWith("sleep"));
+    const cmdline = () => readFileSync(`/proc/${shell.pid}/cmdline`, "utf8");
+    await until("the shell execs sleep", () => cmdline().startsWith("sleep"));
     clock.wakeAll();
-    await begun;
+    await started;
     assert.equal(clock.sleeps.length, 1);
   });
 

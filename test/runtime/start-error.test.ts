@@ -9,7 +9,7 @@ type Captured = readonly [printed: string, code: ErrorCode, message: string];
 const runc = (text: string) => `time="2026-12-19T00:38:39Z" level=error msg="${text}"`;
 
 /** Output of runc 1.1.5, from `runc create` and `runc exec`. */
-const ofRunc: readonly Captured[] = [
+const runcCases: readonly Captured[] = [
   [
     runc(
       String.raw`runc create failed: unable to start container process: exec: \"serve\": executable file not found in $PATH`,
@@ -57,7 +57,7 @@ const ofRunc: readonly Captured[] = [
 ];
 
 /** Output of crun 1.8.1, from `crun create` and `crun exec`. Executing a directory gives EPERM. */
-const ofCrun: readonly Captured[] = [
+const crunCases: readonly Captured[] = [
   [
     "executable file `serve` not found in $PATH: No such file or directory",
     "COMMAND_NOT_FOUND",
@@ -79,7 +79,7 @@ const ofCrun: readonly Captured[] = [
 ];
 
 suite("startError", () => {
-  for (const [runtime, table] of Object.entries({ runc: ofRunc, crun: ofCrun })) {
+  for (const [runtime, table] of Object.entries({ runc: runcCases, crun: crunCases })) {
     test(`classifies ${runtime} error output`, () => {
       for (const [printed, code, message] of table) {
         const error = startError(printed, "serve");

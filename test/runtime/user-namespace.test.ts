@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import {
   entersUserNamespace,
-  idleCapabilities,
+  ineffectiveCapabilities,
   needsUserNamespace,
   type Privileges,
 } from "../../src/runtime/user-namespace.ts";
@@ -45,7 +45,10 @@ suite("container user namespaces", () => {
   });
 
   test("reports explicitly added capabilities that have no effect in a user namespace", () => {
-    assert.deepEqual(idleCapabilities(adding("NET_ADMIN", "SYS_PTRACE")), []);
-    assert.deepEqual(idleCapabilities(adding("NET_ADMIN", "sys_nice", "MKNOD")), ["SYS_NICE", "MKNOD"]);
+    assert.deepEqual(ineffectiveCapabilities(adding("NET_ADMIN", "SYS_PTRACE")), []);
+    assert.deepEqual(ineffectiveCapabilities(adding("NET_ADMIN", "sys_nice", "MKNOD")), [
+      "SYS_NICE",
+      "MKNOD",
+    ]);
   });
 });

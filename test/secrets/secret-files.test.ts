@@ -4,16 +4,16 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import type { Id } from "../../src/core/index.ts";
-import { mountPrivateFolder, unmountPrivateFolder } from "../../src/kernel/index.ts";
+import { mountPrivateDir, unmountPrivateDir } from "../../src/kernel/index.ts";
 import { SecretFiles } from "../../src/secrets/index.ts";
 
 const [task, secret] = ["a", "b"].map((digit) => digit.repeat(64)) as [Id, Id]; // hexadecimal digits
 
 test("mounts a task's secrets read-only from unswappable memory and removes them with the task", async (t) => {
   const root = mkdtempSync(join(tmpdir(), "weft-secrets-"));
-  mountPrivateFolder(join(root, "run"));
+  mountPrivateDir(join(root, "run"));
   t.after(() => {
-    unmountPrivateFolder(join(root, "run"));
+    unmountPrivateDir(join(root, "run"));
     rmSync(root, { recursive: true });
   });
   const files = new SecretFiles(root);

@@ -100,7 +100,7 @@ test("mounts each secret and config as a separate file", async () => {
     ),
     ["/run/secrets/key 0:0 444", "/run/secrets/a/b 1:2 400", "/c 0:0 444", "/key 0:0 444"],
   );
-  const refusals: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
+  const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
     [{ Secrets: [{ Name: "missing" }] }, /secret missing not found/],
     [{ Secrets: [{ Name: "key", Id }] }, /secret key not found/],
     [{ Configs: [{ Name: "other", Id }] }, /config other not found/],
@@ -116,7 +116,7 @@ test("mounts each secret and config as a separate file", async () => {
       /duplicate/,
     ],
   ];
-  for (const [fields, reason] of refusals)
+  for (const [fields, reason] of cases)
     await assert.rejects(world.services.create(service("bad", fields)), reason);
 });
 
@@ -168,18 +168,18 @@ test("a node can fetch secrets and registry credentials only for its own active 
   assert.ok(!JSON.stringify([task, services.all()]).includes("hush"));
   assert.throws(() => secretOfTask(store, node, task.id, foreign), { code: "SECRET_NOT_FOUND" });
 
-  const assertRefused = (asker: Id, id: Id) => {
-    assert.throws(() => secretOfTask(store, asker, id, own), { code: "TASK_NOT_FOUND" });
-    assert.throws(() => loginOfTask(store, asker, id), { code: "TASK_NOT_FOUND" });
+  const assertDenied = (caller: Id, id: Id) => {
+    assert.throws(() => secretOfTask(store, caller, id, own), { code: "TASK_NOT_FOUND" });
+    assert.throws(() => loginOfTask(store, caller, id), { code: "TASK_NOT_FOUND" });
   };
-  assertRefused(other, task.id);
+  assertDenied(other, task.id);
   await world.fail(task);
-  assertRefused(node, task.id);
+  assertDenied(node, task.id);
   await world.run(10_000);
   const successor = world.running[0] ?? assert.fail();
   await services.remove("db");
   await world.decide();
-  assertRefused(successor.node ?? assert.fail(), successor.id);
+  assertDenied(successor.node ?? assert.fail(), successor.id);
   assert.deepEqual(loginTable.list(store), []);
 });
 

@@ -4,29 +4,29 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { HostServices } from "../../src/services/index.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/node/service-scene.ts";
 import { nfs, specWith, volume } from "./manager/stateful-world.ts";
 
 async function threeHosts() {
-  const scene = await ServiceScene.create(3);
-  const { node, policies } = scene.host(1);
+  const fixture = await ServiceFixture.create(3);
+  const { node, policies } = fixture.host(1);
   const services = new HostServices(
     node,
-    scene.manager.clock,
+    fixture.manager.clock,
     async () => `sha256:${"5d".repeat(32)}`,
     policies,
   );
   const run = async <T>(work: Promise<T>) => {
-    const result = await scene.cluster.during(work);
-    await scene.pass(6);
+    const result = await fixture.cluster.during(work);
+    await fixture.pass(6);
     return result;
   };
   return {
-    scene,
+    scene: fixture,
     services,
     run,
     addVolume: (number: number, Options = {}, Mountpoint = "") =>
-      scene.host(number).containers.volumes.set("data", {
+      fixture.host(number).containers.volumes.set("data", {
         Name: "data",
         Labels: {},
         Options,
@@ -39,19 +39,19 @@ async function threeHosts() {
       return run(services.updateService("db", { ...Spec, ...fields }, Version));
     },
     list: async () =>
-      (await scene.cluster.during(services.clusterVolumes({}))).flatMap(({ Node, Items }) =>
+      (await fixture.cluster.during(services.clusterVolumes({}))).flatMap(({ Node, Items }) =>
         Items.map(({ Status, BoundTo }) => `${Node} ${Status} ${BoundTo}`),
       ),
   };
 }
 
 test("schedules a service on the node that has its volume, and prints each warning once", async () => {
-  const { scene, services, run, addVolume, update, list } = await threeHosts();
+  const { scene: fixture, services, run, addVolume, update, list } = await threeHosts();
   addVolume(3);
   const { Warnings } = await run(services.createService(specWith("db", [volume()])));
   assert.match(Warnings.join("\n"), /^.*existing volume data on host3\n.*will not fail over.*$/);
-  assert.deepEqual([scene.counts(), await list()], [[0, 0, 1], ["host3 present db.1"]]);
-  assert.deepEqual((await services.service("db")).BoundNodes, { [scene.idOf(3)]: ["data"] });
+  assert.deepEqual([fixture.counts(), await list()], [[0, 0, 1], ["host3 present db.1"]]);
+  assert.deepEqual((await services.service("db")).BoundNodes, { [fixture.idOf(3)]: ["data"] });
   for (const change of [{ ForceUpdate: 1 }, { Replicas: 0 }, { Replicas: 1 }])
     assert.deepEqual((await update(change)).Warnings, []);
   assert.match(
@@ -62,33 +62,33 @@ test("schedules a service on the node that has its volume, and prints each warni
 });
 
 test("recreates a missing volume only after it is released", async () => {
-  const { scene, services, run, update, list } = await threeHosts();
+  const { scene: fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await assert.rejects(run(services.releaseVolume("data", {})), { code: "VOLUME_IN_USE" });
   await assert.rejects(services.releaseVolume("data", { node: "host2" }), { code: "VOLUME_NOT_FOUND" });
   await update({ Replicas: 0 });
-  scene.host(1).containers.volumes.clear();
+  fixture.host(1).containers.volumes.clear();
   await update({ Replicas: 1 });
   assert.match((await services.service("db")).Problems.join(), /volume data has disappeared from node host1/);
-  assert.deepEqual([scene.counts(), await list()], [[0, 0, 0], ["host1 missing db.1"]]);
+  assert.deepEqual([fixture.counts(), await list()], [[0, 0, 0], ["host1 missing db.1"]]);
   await run(services.releaseVolume("data", { node: "host1" }));
   assert.match((await list()).join(), /^host\d present db.1$/);
 });
 
 test("releasing a lost node's volume moves the task to the node with the restored copy", async () => {
-  const { scene, services, run, addVolume, list } = await threeHosts();
+  const { scene: fixture, services, run, addVolume, list } = await threeHosts();
   addVolume(2);
   await run(services.createService(specWith("db", [volume()])));
-  await scene.host(2).powerOff();
-  await scene.pass(15);
+  await fixture.host(2).powerOff();
+  await fixture.pass(15);
   await assert.rejects(
     run(services.createService(specWith("other", [volume("new")]))),
     /cannot check whether node host2/,
   );
-  await run(scene.manager.removeNode(scene.idOf(2), { force: false }));
+  await run(fixture.manager.removeNode(fixture.idOf(2), { force: false }));
   addVolume(3);
   assert.deepEqual(
-    [scene.counts(), await list()],
+    [fixture.counts(), await list()],
     [
       [0, 0, 0],
       ["host3 present ", "host2 unknown db.1"],
@@ -99,31 +99,31 @@ test("releasing a lost node's volume moves the task to the node with the restore
     Copies: ["host3"],
     ReleasedCopies: [],
   });
-  assert.deepEqual(scene.counts(), [0, 0, 1]);
+  assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
 test("a task on an external network volume is not pinned, and moves on shutdown but not on a daemon crash", async () => {
-  const { scene, services, run, addVolume, list } = await threeHosts();
+  const { scene: fixture, services, run, addVolume, list } = await threeHosts();
   for (const number of [2, 3])
     addVolume(number, specWith("db", [nfs]).Container.Command.Mounts[0]?.Volume?.Options);
   await run(services.createService(specWith("db", [volume()])));
   assert.deepEqual(await list(), ["host2 present ", "host3 present "]);
-  const before = scene.tasks();
-  await scene.host(2).kill();
-  await scene.pass(30);
-  await run(scene.host(2).start());
-  assert.deepEqual([scene.counts(), scene.tasks()], [[0, 1, 0], before]);
-  await scene.host(2).stop("shutdown");
-  await scene.pass(5);
-  assert.deepEqual(scene.counts(), [0, 0, 1]);
+  const before = fixture.tasks();
+  await fixture.host(2).kill();
+  await fixture.pass(30);
+  await run(fixture.host(2).start());
+  assert.deepEqual([fixture.counts(), fixture.tasks()], [[0, 1, 0], before]);
+  await fixture.host(2).stop("shutdown");
+  await fixture.pass(5);
+  assert.deepEqual(fixture.counts(), [0, 0, 1]);
 });
 
 test("requires --to to choose between volume copies or return to a released one", async () => {
-  const { scene, services, run, addVolume, update } = await threeHosts();
+  const { scene: fixture, services, run, addVolume, update } = await threeHosts();
   const release = (to?: string) => run(services.releaseVolume("data", { to }));
   const restart = async () => {
     await update({ Replicas: 1 });
-    const counts = scene.counts();
+    const counts = fixture.counts();
     await update({ Replicas: 0 });
     return counts;
   };
@@ -140,14 +140,14 @@ test("requires --to to choose between volume copies or return to a released one"
   assert.deepEqual(await restart(), [0, 0, 1]);
 
   await assert.rejects(release(), /earlier copy on host[12], host[12].*--to NODE/);
-  await scene.host(2).stop();
+  await fixture.host(2).stop();
   await assert.rejects(release(), /earlier copy on host[12], host[12]/);
   assert.deepEqual((await release("host1")).Copies, ["host1"]);
   assert.deepEqual(await restart(), [1, 0, 0]);
 });
 
 test("a volume can move back to a node it was released from if it is recreated there", async (t) => {
-  const { scene, services, run, addVolume, update } = await threeHosts();
+  const { scene: fixture, services, run, addVolume, update } = await threeHosts();
   const copyTo = (number: number) => {
     const directory = mkdtempSync(join(tmpdir(), "weft-volume-"));
     t.after(() => rmSync(directory, { recursive: true }));
@@ -161,15 +161,15 @@ test("a volume can move back to a node it was released from if it is recreated t
     copyTo(number);
     await run(services.releaseVolume("data", {}));
     await update({ Replicas: 1 });
-    assert.equal(scene.counts().indexOf(1) + 1, number);
+    assert.equal(fixture.counts().indexOf(1) + 1, number);
   }
 });
 
 test("fails a volume release while a node that may have the new copy is unreachable", async () => {
-  const { scene, services, run, update, list } = await threeHosts();
+  const { scene: fixture, services, run, update, list } = await threeHosts();
   await run(services.createService(specWith("db", [volume()])));
   await update({ Replicas: 0 });
-  await scene.host(3).stop();
+  await fixture.host(3).stop();
   await assert.rejects(run(services.releaseVolume("data", {})), /cannot check whether node host3/);
   assert.deepEqual(await list(), ["host1 present db.1"]);
 });

@@ -5,21 +5,25 @@ import { fixedTable } from "../../src/cluster/manager/addresses.ts";
 import { parseAddress } from "../../src/core/index.ts";
 import { Services } from "../../src/services/manager/services.ts";
 import { virtualTable } from "../../src/services/records.ts";
-import { front, ServiceScene } from "../cluster/node/service-scene.ts";
+import { front, ServiceFixture } from "../cluster/node/service-scene.ts";
 
 const at = (IPv4Address: string, Network = "front") => ({
   Container: { Command: { Args: ["serve"] }, Networks: [{ Network, IPv4Address }] },
 });
 const Networks = [{ Network: "front" }];
 
-async function update(scene: ServiceScene, name: string, fields: Partial<ServiceSpecInput>): Promise<void> {
-  const services = Services.of(scene.manager);
+async function update(
+  fixture: ServiceFixture,
+  name: string,
+  fields: Partial<ServiceSpecInput>,
+): Promise<void> {
+  const services = Services.of(fixture.manager);
   const { spec, version } = services.find(name);
-  await scene.cluster.during(services.update(name, ServiceSpec.parse({ ...spec, ...fields }), version));
+  await fixture.cluster.during(services.update(name, ServiceSpec.parse({ ...spec, ...fields }), version));
 }
 
 /** Returns the names of the running hosts that have a container with `address`. */
-function hostsWith({ cluster }: ServiceScene, address: string): readonly string[] {
+function hostsWith({ cluster }: ServiceFixture, address: string): readonly string[] {
   return cluster.hosts
     .filter(
       (host) =>
@@ -32,29 +36,29 @@ function hostsWith({ cluster }: ServiceScene, address: string): readonly string[
     .map(({ name }) => name);
 }
 
-const vipsOf = ({ manager }: ServiceScene) =>
+const vipsOf = ({ manager }: ServiceFixture) =>
   virtualTable
     .list(manager.store)
     .flatMap(({ name, vips }) => `${name} ${vips}`)
     .sort();
-const fixedIn = ({ manager }: ServiceScene) =>
+const fixedIn = ({ manager }: ServiceFixture) =>
   [...fixedTable.entries(manager.store).keys()].map((key) => key.slice(65));
 
 test("assigns a requested VIP, even from a node's spare addresses, and releases the previous one", async () => {
-  const scene = await ServiceScene.create(2);
-  assert.equal(await scene.run(2, "box"), "10.0.0.1");
-  await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
-  await update(scene, "web", { FixedVIPs: ["10.0.0.80"] });
-  await scene.serve("db", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
-  await update(scene, "db", { FixedVIPs: [] });
-  assert.deepEqual(vipsOf(scene), ["db 10.0.0.4", "web 10.0.0.80"]);
+  const fixture = await ServiceFixture.create(2);
+  assert.equal(await fixture.run(2, "box"), "10.0.0.1");
+  await fixture.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
+  await update(fixture, "web", { FixedVIPs: ["10.0.0.80"] });
+  await fixture.serve("db", { Replicas: 0, FixedVIPs: ["10.0.0.4"] });
+  await update(fixture, "db", { FixedVIPs: [] });
+  assert.deepEqual(vipsOf(fixture), ["db 10.0.0.4", "web 10.0.0.80"]);
 });
 
 test("rejects invalid or conflicting static IPs without changing any state", async () => {
-  const scene = await ServiceScene.create(1);
-  await scene.run(1, "box");
-  await scene.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.80"], ...at("10.0.0.53") });
-  await update(scene, "web", { Labels: { keeps: "its addresses" } });
+  const fixture = await ServiceFixture.create(1);
+  await fixture.run(1, "box");
+  await fixture.serve("web", { Replicas: 0, FixedVIPs: ["10.0.0.80"], ...at("10.0.0.53") });
+  await update(fixture, "web", { Labels: { keeps: "its addresses" } });
   const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
     [
       { FixedVIPs: ["10.1.0.1"] },
@@ -76,105 +80,105 @@ test("rejects invalid or conflicting static IPs without changing any state", asy
     [{ ...at("10.0.0.9"), Mode: "global" }, /cannot share the address 10.0.0.9/],
     [{ ...at("10.0.0.9"), Update: { Order: "start-first" } }, /use --update-order stop-first/],
   ];
-  for (const [fields, message] of cases) await assert.rejects(scene.serve("other", fields), { message });
-  await assert.rejects(scene.run(1, "thief", "front", { ipv4Address: "10.0.0.53" }), {
+  for (const [fields, message] of cases) await assert.rejects(fixture.serve("other", fields), { message });
+  await assert.rejects(fixture.run(1, "thief", "front", { ipv4Address: "10.0.0.53" }), {
     message: /is fixed for/,
   });
-  assert.deepEqual([vipsOf(scene), fixedIn(scene)], [["web 10.0.0.80"], ["10.0.0.53"]]);
+  assert.deepEqual([vipsOf(fixture), fixedIn(fixture)], [["web 10.0.0.80"], ["10.0.0.53"]]);
 });
 
 test("a static IP follows its task off a drained or lost node and stays reserved for it", async () => {
-  const scene = await ServiceScene.create(3);
+  const fixture = await ServiceFixture.create(3);
   const drain = (number: number) =>
-    scene.cluster.during(scene.manager.updateNode(scene.idOf(number), { availability: "drain" }));
-  await scene.serve("db", at("10.0.0.3"));
-  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host1"]);
+    fixture.cluster.during(fixture.manager.updateNode(fixture.idOf(number), { availability: "drain" }));
+  await fixture.serve("db", at("10.0.0.3"));
+  assert.deepEqual(hostsWith(fixture, "10.0.0.3"), ["host1"]);
   await drain(1);
   for (let step = 0; step < 100; step++) {
-    await scene.pass(0.1);
-    assert.ok(hostsWith(scene, "10.0.0.3").length <= 1);
+    await fixture.pass(0.1);
+    assert.ok(hostsWith(fixture, "10.0.0.3").length <= 1);
   }
-  for (const name of ["a", "b", "c", "d", "e"]) await scene.run(1, name);
-  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host2"]);
+  for (const name of ["a", "b", "c", "d", "e"]) await fixture.run(1, name);
+  assert.deepEqual(hostsWith(fixture, "10.0.0.3"), ["host2"]);
 
-  await scene.host(2).powerOff();
-  await scene.pass(20);
-  assert.deepEqual(hostsWith(scene, "10.0.0.3"), ["host3"]);
+  await fixture.host(2).powerOff();
+  await fixture.pass(20);
+  assert.deepEqual(hostsWith(fixture, "10.0.0.3"), ["host3"]);
   assert.deepEqual(
-    scene
+    fixture
       .remotes(1)
       .filter(({ addresses }) => addresses[0] === "10.0.0.3")
       .map(({ vtep }) => vtep),
     ["192.0.2.3"],
   );
-  assert.equal(Services.of(scene.manager).tasks().length, 3);
+  assert.equal(Services.of(fixture.manager).tasks().length, 3);
 
-  await update(scene, "db", at("10.0.0.99"));
-  assert.deepEqual(fixedIn(scene), ["10.0.0.3", "10.0.0.99"]);
-  await scene.pass(15);
-  assert.deepEqual([fixedIn(scene), hostsWith(scene, "10.0.0.99")], [["10.0.0.99"], ["host3"]]);
-  await scene.run(1, "next", "front", { ipv4Address: "10.0.0.3" });
-  await scene.cluster.during(Services.of(scene.manager).remove("db"));
-  await scene.pass(2);
-  assert.deepEqual(fixedIn(scene), []);
+  await update(fixture, "db", at("10.0.0.99"));
+  assert.deepEqual(fixedIn(fixture), ["10.0.0.3", "10.0.0.99"]);
+  await fixture.pass(15);
+  assert.deepEqual([fixedIn(fixture), hostsWith(fixture, "10.0.0.99")], [["10.0.0.99"], ["host3"]]);
+  await fixture.run(1, "next", "front", { ipv4Address: "10.0.0.3" });
+  await fixture.cluster.during(Services.of(fixture.manager).remove("db"));
+  await fixture.pass(2);
+  assert.deepEqual(fixedIn(fixture), []);
 });
 
 test("does not auto-assign an address that a later service in the stack requests", async () => {
-  const scene = await ServiceScene.create(1);
+  const fixture = await ServiceFixture.create(1);
   const services = [
     { Container: { ...at("").Container, Networks } },
     at("10.0.0.1"),
     { Container: { ...at("").Container, Networks }, FixedVIPs: ["10.0.0.2"] },
   ].map((fields, number) => ServiceSpec.parse({ Name: `s${number}`, Replicas: 0, ...fields }));
-  await scene.cluster.during(
-    Services.of(scene.manager).deploy({ name: "s", networks: [], services, prune: false }),
+  await fixture.cluster.during(
+    Services.of(fixture.manager).deploy({ name: "s", networks: [], services, prune: false }),
   );
-  assert.deepEqual(vipsOf(scene), ["s0 10.0.0.3", "s1 10.0.0.4", "s2 10.0.0.2"]);
+  assert.deepEqual(vipsOf(fixture), ["s0 10.0.0.3", "s1 10.0.0.4", "s2 10.0.0.2"]);
 });
 
 test("denies a worker a static IP unless it runs the task, even if it claims to hold the address", async () => {
-  const scene = await ServiceScene.create(2);
-  await scene.serve("db", { ...at("10.0.0.53"), Constraints: ["node.hostname==host1"] });
-  await scene.serve("other", { Constraints: ["node.hostname==host2"] });
-  await scene.serve("idle", { ...at("10.0.0.54"), Replicas: 0 });
-  const ask = (Kept: string[], Chosen: string[]) => {
+  const fixture = await ServiceFixture.create(2);
+  await fixture.serve("db", { ...at("10.0.0.53"), Constraints: ["node.hostname==host1"] });
+  await fixture.serve("other", { Constraints: ["node.hostname==host2"] });
+  await fixture.serve("idle", { ...at("10.0.0.54"), Replicas: 0 });
+  const assign = (Kept: string[], Chosen: string[]) => {
     const request = { Subnet: "10.0.0.0/24", Kept, Chosen, Count: 0, Recall: false, Revision: 0 };
-    return scene.cluster.during(
-      scene.manager.assignAddresses(scene.idOf(2), scene.manager.networks()[0]?.id ?? "", request),
+    return fixture.cluster.during(
+      fixture.manager.assignAddresses(fixture.idOf(2), fixture.manager.networks()[0]?.id ?? "", request),
     );
   };
   for (const address of ["10.0.0.53", "10.0.0.54"]) {
-    await assert.rejects(ask([], [address]), { message: /is fixed for/ });
-    assert.ok(!(await ask([address], [])).Addresses.includes(address));
+    await assert.rejects(assign([], [address]), { message: /is fixed for/ });
+    assert.ok(!(await assign([address], [])).Addresses.includes(address));
   }
 });
 
 test("a task revived after a partition reclaims its static IP from its replacement", async () => {
-  const scene = await ServiceScene.create(3);
-  await scene.serve("db", {
+  const fixture = await ServiceFixture.create(3);
+  await fixture.serve("db", {
     ...at("10.0.0.53"),
     Constraints: ["node.role==worker"],
     Ports: [{ Published: 80, Target: 80 }], // no listener, so startup takes 30 s
   });
-  await scene.pass(45);
-  for (const other of [1, 3]) scene.cluster.cut(scene.host(2), scene.host(other));
-  await scene.pass(20);
-  assert.deepEqual(hostsWith(scene, "10.0.0.53"), ["host2", "host3"]);
-  scene.cluster.heal();
-  await scene.pass(15);
-  const { records } = scene.host(2).node;
+  await fixture.pass(45);
+  for (const other of [1, 3]) fixture.cluster.cut(fixture.host(2), fixture.host(other));
+  await fixture.pass(20);
+  assert.deepEqual(hostsWith(fixture, "10.0.0.53"), ["host2", "host3"]);
+  fixture.cluster.heal();
+  await fixture.pass(15);
+  const { records } = fixture.host(2).node;
   assert.deepEqual(
     [
-      hostsWith(scene, "10.0.0.53"),
+      hostsWith(fixture, "10.0.0.53"),
       records.addresses.holderOf(records.networks[0]?.id ?? assert.fail(), parseAddress("10.0.0.53")),
-      scene.host(2).failingJobs(),
+      fixture.host(2).failingJobs(),
     ],
-    [["host2"], scene.idOf(2), []],
+    [["host2"], fixture.idOf(2), []],
   );
 });
 
 test("moves in-use static IPs between a stack's services in a single deployment", async () => {
-  const scene = await ServiceScene.create(2);
+  const fixture = await ServiceFixture.create(2);
   const deploy = async (...services: readonly (readonly [string, number, number])[]) => {
     const specs = services.map(([Name, task, vip]) =>
       ServiceSpec.parse({
@@ -184,16 +188,16 @@ test("moves in-use static IPs between a stack's services in a single deployment"
         Restart: { Delay: 1 },
       }),
     );
-    await scene.cluster.during(
-      Services.of(scene.manager).deploy({ name: "s", networks: [], services: specs, prune: true }),
+    await fixture.cluster.during(
+      Services.of(fixture.manager).deploy({ name: "s", networks: [], services: specs, prune: true }),
     );
-    await scene.pass(10);
+    await fixture.pass(10);
     assert.deepEqual(
-      vipsOf(scene),
+      vipsOf(fixture),
       services.map(([name, , vip]) => `${name} 10.0.0.${vip}`),
     );
     assert.deepEqual(
-      services.map(([, task]) => hostsWith(scene, `10.0.0.${task}`).length),
+      services.map(([, task]) => hostsWith(fixture, `10.0.0.${task}`).length),
       [1, 1],
     );
   };
@@ -206,14 +210,14 @@ test("moves in-use static IPs between a stack's services in a single deployment"
 });
 
 test("starts a task with a static IP on a node that needs the subnet's last free address", async () => {
-  const scene = await ServiceScene.create(2);
-  await scene.cluster.during(
-    scene.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),
+  const fixture = await ServiceFixture.create(2);
+  await fixture.cluster.during(
+    fixture.host(1).node.networks.create({ ...front, name: "tiny", subnets: [{ subnet: "10.82.0.0/29" }] }),
   );
   for (const number of [1, 2])
-    await scene.serve(`s${number}`, {
+    await fixture.serve(`s${number}`, {
       ...at(`10.82.0.${7 - number}`, "tiny"),
       Constraints: [`node.hostname==host${number}`],
     });
-  assert.deepEqual(scene.counts(), [1, 1]);
+  assert.deepEqual(fixture.counts(), [1, 1]);
 });

@@ -6,7 +6,7 @@ import { HostCluster } from "../../src/daemon/operations/host-cluster.ts";
 import { checkContainer } from "../../src/services/host-services.ts";
 import { Services } from "../../src/services/index.ts";
 import { findTasks } from "../../src/services/task-list.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/node/service-scene.ts";
 
 function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: string): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];
@@ -33,43 +33,43 @@ test("a service cannot have both an image and a rootfs", () => {
 });
 
 test("returns a complete task list even if a service is removed during the listing", async () => {
-  const scene = await ServiceScene.create(1);
-  const services = Services.of(scene.manager);
+  const fixture = await ServiceFixture.create(1);
+  const services = Services.of(fixture.manager);
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   for (const [Name, Replicas] of [
     ["large", 1000],
     ["small", 1],
   ] as const)
-    await scene.cluster.during(
+    await fixture.cluster.during(
       services.create(ServiceSpec.parse({ Name, Replicas, Constraints: ["node.labels.a==b"], Container })),
     );
-  while (services.tasks().length < 1001) await scene.pass(0.1);
+  while (services.tasks().length < 1001) await fixture.pass(0.1);
   const {
     spec: { template },
   } = services.tasks().find(({ name }) => name.startsWith("small.")) ?? assert.fail();
-  const listing = findTasks(scene.host(1).node, {});
-  const { store } = scene.manager;
+  const listing = findTasks(fixture.host(1).node, {});
+  const { store } = fixture.manager;
   const get = store.get.bind(store);
   store.get = (key) => (key.endsWith(template) ? undefined : get(key)); // simulate service removal
   assert.equal((await listing).length, 1001);
 });
 
 test("a node with a duplicate hostname has the same unique name in tasks, nodes and RPC responses", async () => {
-  const scene = await ServiceScene.create(1);
-  const { node } = scene.host(1);
+  const fixture = await ServiceFixture.create(1);
+  const { node } = fixture.host(1);
   const own = node.records.own ?? assert.fail();
-  await scene.cluster.during(
-    Services.of(scene.manager).create(
+  await fixture.cluster.during(
+    Services.of(fixture.manager).create(
       ServiceSpec.parse({ Name: "web", Container: { Command: { Args: ["serve"] } } }),
     ),
   );
-  await scene.cluster.during(
-    scene.manager.store.transact((transaction) =>
-      nodeTable.put(transaction, own.id, { ...own, isNamesake: true }),
+  await fixture.cluster.during(
+    fixture.manager.store.transact((transaction) =>
+      nodeTable.put(transaction, own.id, { ...own, hasNameCollision: true }),
     ),
   );
-  await scene.pass(5);
-  const [task] = await scene.cluster.during(findTasks(node, {}));
+  await fixture.pass(5);
+  const [task] = await fixture.cluster.during(findTasks(node, {}));
   const { UniqueName } = await new HostCluster(node).node("self");
   assert.deepEqual(
     [task?.Node, UniqueName, node.questions.hostnameOf(own.id)],

@@ -9,7 +9,7 @@ import {
   StackSpec,
 } from "../../src/api/index.ts";
 import { HostServices, whereTasksRun } from "../../src/services/index.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/node/service-scene.ts";
 
 const { signal } = new AbortController();
 const digest = `sha256:${"5d".repeat(32)}`;
@@ -21,30 +21,30 @@ const specOf = (Name: string, Network = "front", fields: Partial<ServiceSpecInpu
   });
 
 async function twoHosts() {
-  const scene = await ServiceScene.create(2);
+  const fixture = await ServiceFixture.create(2);
   const on = (number: number) =>
     new HostServices(
-      scene.host(number).node,
-      scene.manager.clock,
+      fixture.host(number).node,
+      fixture.manager.clock,
       async () => digest,
-      scene.host(number).policies,
+      fixture.host(number).policies,
     );
   return {
-    scene,
+    scene: fixture,
     services: on(1),
     onWorker: on(2),
-    during: <T>(work: Promise<T>) => scene.cluster.during(work),
+    during: <T>(work: Promise<T>) => fixture.cluster.during(work),
   };
 }
 
 test("creates, lists, updates, rolls back and removes services, and shows their tasks and logs", async () => {
-  const { scene, services, onWorker, during } = await twoHosts();
+  const { scene: fixture, services, onWorker, during } = await twoHosts();
   await assert.rejects(onWorker.createService(specOf("web")), { code: "NOT_A_MANAGER" });
   await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
   await services.createService(specOf("agent", "front", { Mode: "global" }));
   const early = await services.service("web");
   assert.deepEqual([early.Running, early.Desired, early.Settled], [0, 2, false]);
-  await scene.pass(2);
+  await fixture.pass(2);
   const names = async (filters: Filters) => (await services.services(filters)).map(({ Spec }) => Spec.Name);
   assert.deepEqual(
     [await names({}), await names({ mode: ["global"] }), await names({ label: ["tier=front"] })],
@@ -58,7 +58,7 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
   );
 
   await services.updateService("web", { ...early.Spec, ForceUpdate: 1 }, early.Version);
-  await scene.pass(20);
+  await fixture.pass(20);
   assert.equal((await services.service("web")).UpdateStatus?.State, "completed");
   const tasks = (await services.tasks("web")).map(
     ({ Slot, DesiredState, State }) => `${Slot} ${DesiredState} ${State}`,
@@ -72,9 +72,9 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
   await services.rollbackService("web");
   assert.equal((await services.service("web")).Spec.ForceUpdate, 0);
 
-  await scene.host(2).stop();
-  const away = (await services.tasks("agent")).map(({ Node, Message }) => `${Node}: ${Message}`).sort();
-  assert.deepEqual(away, [
+  await fixture.host(2).stop();
+  const messages = (await services.tasks("agent")).map(({ Node, Message }) => `${Node}: ${Message}`).sort();
+  assert.deepEqual(messages, [
     "host1: ",
     "host2: node host2 is away: its daemon was stopped, and its containers go on",
   ]);
@@ -83,7 +83,7 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
 });
 
 test("stack removal waits for its tasks and keeps a network that another service uses", async () => {
-  const { scene, services, during } = await twoHosts();
+  const { scene: fixture, services, during } = await twoHosts();
   const Networks = ["shop_a", "shop_b"].map((Name) => ({ Name, Driver: "overlay" }));
   await services.deployStack(
     "shop",
@@ -94,9 +94,9 @@ test("stack removal waits for its tasks and keeps a network that another service
     "blog",
     StackSpec.parse({ Networks: [{ Name: "blog_a", Driver: "overlay" }], Services: [] }),
   );
-  await scene.pass(2);
+  await fixture.pass(2);
   const networks = () =>
-    scene.manager
+    fixture.manager
       .networks()
       .map(({ name }) => name)
       .sort();
@@ -104,7 +104,7 @@ test("stack removal waits for its tasks and keeps a network that another service
     during(services.removeStack("shop", signal)),
     /network shop_b is in use by service other/,
   );
-  assert.deepEqual([networks(), scene.tasks().flat().length], [["blog_a", "front", "shop_b"], 1]);
+  assert.deepEqual([networks(), fixture.tasks().flat().length], [["blog_a", "front", "shop_b"], 1]);
 
   await services.removeService("other");
   assert.deepEqual(await during(services.removeStack("shop", signal)), [
@@ -114,22 +114,22 @@ test("stack removal waits for its tasks and keeps a network that another service
 });
 
 test("stack removal does not wait for the tasks of a concurrent redeploy", async () => {
-  const { scene, services, during } = await twoHosts();
+  const { scene: fixture, services, during } = await twoHosts();
   const stack = StackSpec.parse({ Networks: [], Services: [specOf("shop_web")] });
   await services.deployStack("shop", stack);
-  await scene.pass(2);
+  await fixture.pass(2);
   const removal = services.removeStack("shop", signal);
-  await scene.pass(0.5);
+  await fixture.pass(0.5);
   await services.deployStack("shop", stack);
   assert.deepEqual(await during(removal), [{ Kind: "service", Name: "shop_web", Action: "removed" }]);
 });
 
 test("filters tasks across services, and points users to a task's node or to a manager", async () => {
-  const { scene, services, onWorker } = await twoHosts();
+  const { scene: fixture, services, onWorker } = await twoHosts();
   const on = (host: string) => ({ Constraints: [`node.hostname==${host}`] });
   await services.createService(specOf("web", "front", { ...on("host2"), Labels: { tier: "front" } }));
   await services.createService(specOf("db", "front", on("host1")));
-  await scene.pass(2);
+  await fixture.pass(2);
   const cases: readonly (readonly [Filters, string])[] = [
     [{}, "db,web"],
     [{ node: ["self"] }, "db"],
@@ -147,7 +147,7 @@ test("filters tasks across services, and points users to a task's node or to a m
 
   const [{ Name, Id, Networks } = assert.fail()] = await services.tasks("web");
   assert.deepEqual(Networks, ["front"]);
-  const where = (host: number, name: string) => whereTasksRun(scene.host(host).node, name) ?? "";
+  const where = (host: number, name: string) => whereTasksRun(fixture.host(host).node, name) ?? "";
   for (const name of ["web", "web.1", Name, Id, Id.slice(0, 12)]) {
     assert.match(where(1, name), new RegExp(`^task ${Name} runs on host2: `));
     assert.match(where(2, name), new RegExp(`^task ${Name} runs on this node: `));
@@ -173,25 +173,25 @@ test("create and update warn when an alias collides with another service's name"
 });
 
 test("lists a task with its image and host-mode ports", async () => {
-  const { scene, services } = await twoHosts();
-  const own = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
-  const Ports = [own, { Published: 82, Target: 80 }];
+  const { scene: fixture, services } = await twoHosts();
+  const hostPort = { Published: 81, Target: 80, Protocol: "tcp", Mode: "host" } as const;
+  const Ports = [hostPort, { Published: 82, Target: 80 }];
   const Container = { Command: { Image: "nginx:1" }, Networks: [{ Network: "front" }] };
   await services.createService(specOf("web", "front", { Container, Ports }));
-  await scene.pass(1);
+  await fixture.pass(1);
   const [task] = await services.tasks("web");
-  assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [own]]);
+  assert.deepEqual([task?.Image, task?.Ports], [`nginx:1@${digest}`, [hostPort]]);
 });
 
 test("sorts tasks by service and slot, newest first, and shows why a task is waiting", async () => {
-  const { scene, services } = await twoHosts();
+  const { scene: fixture, services } = await twoHosts();
   await services.createService(specOf("web", "front", { Replicas: 2 }));
   await services.createService(specOf("db"));
-  await scene.pass(2);
+  await fixture.pass(2);
   const { Version } = await services.service("db");
   const Container = { Command: { Args: ["serve", "anew"] }, Networks: [{ Network: "front" }] };
   await services.updateService("db", specOf("db", "front", { Container }), Version);
-  await scene.pass(0.5);
+  await fixture.pass(0.5);
   const rows = (await services.clusterTasks({})).map(({ Service, Slot, DesiredState, Message }) =>
     `${Service}.${Slot} ${DesiredState} ${Message}`.trimEnd(),
   );
@@ -203,38 +203,38 @@ test("sorts tasks by service and slot, newest first, and shows why a task is wai
   ]);
 });
 
-for (const way of ["create", "update", "deploy"] as const)
-  test(`a network auto-created by ${way} avoids the service's DNS server and extra host IPs`, async () => {
-    const { scene, services } = await twoHosts();
+for (const action of ["create", "update", "deploy"] as const)
+  test(`a network auto-created by ${action} avoids the service's DNS server and extra host IPs`, async () => {
+    const { scene: fixture, services } = await twoHosts();
     const Container = {
       Command: { Args: ["serve"] },
       Dns: ["10.0.1.2"],
       ExtraHosts: ["db:10.0.2.9", "host:host-gateway", "six=[2001:db8::5]"],
     };
     const spec = specOf("web", "", { Container });
-    if (way === "create") await services.createService(spec);
-    if (way === "update") {
+    if (action === "create") await services.createService(spec);
+    if (action === "update") {
       await services.createService(specOf("web"));
       await services.updateService("web", spec, 1);
     }
     // The first service triggers network creation, but the second has the IPs to avoid.
     const Services = [specOf("first", "ingress"), spec];
-    if (way === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
-    const ingress = scene.manager.networks().find(({ name }) => name === "ingress");
+    if (action === "deploy") await services.deployStack("shop", StackSpec.parse({ Networks: [], Services }));
+    const ingress = fixture.manager.networks().find(({ name }) => name === "ingress");
     assert.equal(ingress?.subnets[0]?.subnet, "10.0.3.0/24");
   });
 
 test("resolves image digests with the service's stored credentials unless new ones are given", async () => {
-  const scene = await ServiceScene.create(1);
+  const fixture = await ServiceFixture.create(1);
   const users: unknown[] = [];
   const services = new HostServices(
-    scene.host(1).node,
-    scene.manager.clock,
+    fixture.host(1).node,
+    fixture.manager.clock,
     async (_, login) => {
       users.push(login?.Username);
       return digest;
     },
-    scene.host(1).policies,
+    fixture.host(1).policies,
   );
   const spec = (tag: number) =>
     ServiceSpec.parse({ Name: "app_web", Container: { Command: { Image: `example.org/web:${tag}` } } });
@@ -255,10 +255,10 @@ test("resolves image digests with the service's stored credentials unless new on
 });
 
 test("the progress stream sends all tasks, then only changes, and ends when the service is removed", async () => {
-  const { scene, services, during } = await twoHosts();
+  const { scene: fixture, services, during } = await twoHosts();
   await during(services.createService(specOf("web", "front", { Replicas: 3 })));
   await during(services.createService(specOf("other")));
-  await scene.pass(8);
+  await fixture.pass(8);
   const lines: string[] = [];
   const read = async () => {
     for await (const { Services, Tasks, RemovedTasks } of services.serviceProgress(["web"], signal))
@@ -268,12 +268,12 @@ test("the progress stream sends all tasks, then only changes, and ends when the 
   };
   const reading = read();
   await during(services.removeService("other"));
-  await scene.pass(20);
+  await fixture.pass(20);
   assert.deepEqual(lines.splice(0), ["3: 1,2,3 -0"]);
 
   const { Spec, Version } = await services.service("web");
   await during(services.updateService("web", { ...Spec, Replicas: 2 }, Version));
-  await scene.pass(4);
+  await fixture.pass(4);
   assert.deepEqual(new Set(lines), new Set(["2:  -0", "2: 3 -0", "2:  -1"]));
   await during(services.removeService("web"));
   await during(reading);

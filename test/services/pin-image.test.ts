@@ -28,12 +28,12 @@ const cases = [
 ] as const;
 
 test("pins the image to a digest, and keeps the current digest if the registry is unreachable", async () => {
-  for (const [image, former, Resolve, registry, expected, warning = /^$/] of cases) {
+  for (const [image, previous, Resolve, registry, expected, warning = /^$/] of cases) {
     const digestOf = async () =>
       registry === "answers" ? now.slice(1) : Promise.reject(new Error("no route"));
     const { spec, warnings } = await pinImage(
       specOf(image),
-      former && specOf(former),
+      previous && specOf(previous),
       RegistryAccess.parse({ Resolve }),
       digestOf,
     );

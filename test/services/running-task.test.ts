@@ -1,20 +1,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runningTask, Services } from "../../src/services/index.ts";
-import { ServiceScene } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/node/service-scene.ts";
 
 test("resolves a service name to its lowest-slot running task on a reachable node", async () => {
-  const scene = await ServiceScene.create(3);
-  await scene.serve("web", { Replicas: 2, Constraints: ["node.role==worker"] });
-  await scene.serve("idle", { Replicas: 0 });
-  await scene.serve("stuck", { Constraints: ["node.hostname==none"] });
-  const find = (reference: string) => runningTask(scene.manager, reference);
+  const fixture = await ServiceFixture.create(3);
+  await fixture.serve("web", { Replicas: 2, Constraints: ["node.role==worker"] });
+  await fixture.serve("idle", { Replicas: 0 });
+  await fixture.serve("stuck", { Constraints: ["node.hostname==none"] });
+  const find = (reference: string) => runningTask(fixture.manager, reference);
   const [first, second] = [find("web"), find("web.2")];
   assert.deepEqual([first.slot, second.slot], [1, 2]);
   for (const reference of [second.name, second.id, second.id.slice(0, 12)])
     assert.equal(find(reference).id, second.id);
   for (const digits of [12, 64])
-    assert.equal(find(Services.of(scene.manager).find("web").id.slice(0, digits)).id, first.id);
+    assert.equal(find(Services.of(fixture.manager).find("web").id.slice(0, digits)).id, first.id);
 
   assert.throws(() => find("we"), { code: "SERVICE_NOT_FOUND", message: "no such service or task: we" });
   assert.throws(() => find("idle"), {
@@ -25,7 +25,7 @@ test("resolves a service name to its lowest-slot running task on a reachable nod
     message: /^task stuck\.1\.\w+ does not run: its state is pending; see weft service ps stuck$/,
   });
 
-  await scene.host(first.node === scene.idOf(2) ? 2 : 3).stop();
-  await scene.pass(1);
+  await fixture.host(first.node === fixture.idOf(2) ? 2 : 3).stop();
+  await fixture.pass(1);
   assert.deepEqual([find("web").id, find("web.1").id], [second.id, first.id]);
 });

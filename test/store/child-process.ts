@@ -10,9 +10,9 @@ function programPath(name: string): string {
 }
 
 /** Runs a test helper script as a child process and collects its stdout. */
-export class Program {
+export class TestProcess {
   readonly #child: ChildProcess;
-  readonly #ended: Promise<unknown>;
+  readonly #closed: Promise<unknown>;
   #output = "";
   #wake: () => void = () => {};
 
@@ -23,7 +23,7 @@ export class Program {
     const limited = ["sh", "-c", `ulimit -f ${(limitKiB ?? 0) * 2}; exec "$@"`, "sh", ...command];
     const [file = "", ...rest] = limitKiB === undefined ? command : limited;
     this.#child = spawn(file, rest, { stdio: ["pipe", "pipe", "ignore"] });
-    this.#ended = once(this.#child, "close");
+    this.#closed = once(this.#child, "close");
     atEnd(t, () => this.kill());
     this.#child.stdin?.on("error", () => {}); // it may have exited
     this.#child.stdout?.setEncoding("utf8").on("data", (text: string) => {
@@ -44,7 +44,7 @@ export class Program {
   }
 
   /** Waits until the process has written `count` lines or exited. */
-  async wrote(count: number): Promise<void> {
+  async waitForLines(count: number): Promise<void> {
     while (this.lines.length < count && this.#child.exitCode === null && this.#child.signalCode === null) {
       await new Promise<void>((resolve) => {
         this.#wake = resolve;
@@ -55,12 +55,12 @@ export class Program {
   /** Kills the process and waits until it has exited and its output is fully read. */
   async kill(): Promise<void> {
     this.#child.kill("SIGKILL");
-    await this.#ended;
+    await this.#closed;
   }
 
   /** Waits for the process to exit and returns its exit code or terminating signal. */
-  async end(): Promise<number | NodeJS.Signals | null> {
-    await this.#ended;
+  async wait(): Promise<number | NodeJS.Signals | null> {
+    await this.#closed;
     return this.#child.exitCode ?? this.#child.signalCode;
   }
 }

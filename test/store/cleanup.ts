@@ -1,17 +1,17 @@
 import type { TestContext } from "node:test";
 
-type Step = () => unknown;
+type Cleanup = () => unknown;
 
-const stepsOf = new WeakMap<TestContext, Step[]>();
+const stepsOf = new WeakMap<TestContext, Cleanup[]>();
 
 /**
  * Runs `step` after the test, pass or fail. Cleanups run in reverse order of registration, so a directory is
  * removed only after its writers have stopped.
  */
-export function atEnd(t: TestContext, step: Step): void {
-  const known = stepsOf.get(t);
-  if (known !== undefined) {
-    known.push(step);
+export function atEnd(t: TestContext, step: Cleanup): void {
+  const existing = stepsOf.get(t);
+  if (existing !== undefined) {
+    existing.push(step);
     return;
   }
   const steps = [step];

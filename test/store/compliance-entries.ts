@@ -94,14 +94,14 @@ export function testEntries(name: string, make: MakeStore): void {
     test("range() respects order and limit after thousands of inserts and deletes", async (t) => {
       const store = await make(t);
       const keys = Array.from({ length: 3000 }, (_, i) => `k/${(i * 7919) % 3000}`);
-      const isGone = (key: string) => key.startsWith("k/1") || key.endsWith("7");
+      const isDeleted = (key: string) => key.startsWith("k/1") || key.endsWith("7");
       await store.transact((tx) => {
         for (const key of keys) tx.put(key, 1);
       });
       await store.transact((tx) => {
-        for (const key of keys.filter(isGone)) tx.delete(key);
+        for (const key of keys.filter(isDeleted)) tx.delete(key);
       });
-      const left = keys.filter((key) => !isGone(key)).sort();
+      const left = keys.filter((key) => !isDeleted(key)).sort();
       for (const prefix of ["", "k/1", "k/2", "k/29", "k/999"])
         assert.deepEqual(
           keysOf(store, prefix),
@@ -131,26 +131,26 @@ export function testEntries(name: string, make: MakeStore): void {
       const store = await make(t);
       const bad = { "": /empty/, ["x".repeat(501)]: /501 characters/, "a\n": /printable/, é: /printable/ };
       for (const [key, message] of Object.entries(bad)) {
-        const refusal = { code: "INTERNAL", message };
-        assert.throws(() => store.get(key), refusal);
+        const error = { code: "INTERNAL", message };
+        assert.throws(() => store.get(key), error);
         await assert.rejects(
           store.transact((tx) => tx.put(key, 1)),
-          refusal,
+          error,
         );
         await assert.rejects(
           store.transact((tx) => tx.get(key)),
-          refusal,
+          error,
         );
         await assert.rejects(
           store.transact((tx) => tx.delete(key)),
-          refusal,
+          error,
         );
         if (key === "") continue;
-        assert.throws(() => store.range(key), refusal);
-        assert.throws(() => store.watch(key, () => {}), refusal);
+        assert.throws(() => store.range(key), error);
+        assert.throws(() => store.watch(key, () => {}), error);
         await assert.rejects(
           store.transact((tx) => tx.range(key)),
-          refusal,
+          error,
         );
       }
       const longest = "x".repeat(500);
@@ -160,8 +160,8 @@ export function testEntries(name: string, make: MakeStore): void {
 
     test("rejects non-JSON values and reports the path to the offending field", async (t) => {
       const store = await make(t);
-      const circle: Record<string, unknown> = {};
-      circle.self = circle;
+      const cyclic: Record<string, unknown> = {};
+      cyclic.self = cyclic;
       const bad: readonly (readonly [unknown, RegExp])[] = [
         [undefined, /for k: .*undefined/],
         [{ a: [1, Number.NaN] }, /at a\.1: .*NaN/],
@@ -174,7 +174,7 @@ export function testEntries(name: string, make: MakeStore): void {
         [{ at: new Date(0) }, /at at: .*Date/],
         [new Map(), /Map/],
         [new Uint8Array(1), /Uint8Array/],
-        [circle, /too deep/],
+        [cyclic, /too deep/],
       ];
       for (const [value, message] of bad) {
         await assert.rejects(

@@ -9,7 +9,7 @@ type Step =
   | { readonly do: "delete"; readonly key: string }
   | { readonly do: "read"; readonly key: string };
 
-interface Work {
+interface TxPlan {
   readonly steps: readonly Step[];
   readonly throws: boolean;
   /** Whether to await this transaction before starting the next, which varies batch sizes. */
@@ -23,7 +23,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ do: fc.constant("delete" as const), key }),
   fc.record({ do: fc.constant("read" as const), key }),
 );
-const work: fc.Arbitrary<Work> = fc.record({
+const txPlan: fc.Arbitrary<TxPlan> = fc.record({
   steps: fc.array(step, { maxLength: 8 }),
   throws: fc.boolean(),
   awaited: fc.boolean(),
@@ -36,14 +36,14 @@ export function testModel(name: string, make: MakeStore, sharesCommits: boolean)
       const store = await make(t);
       let revision = 0;
       await fc.assert(
-        fc.asyncProperty(fc.array(work, { maxLength: 12 }), async (works) => {
+        fc.asyncProperty(fc.array(txPlan, { maxLength: 12 }), async (plans) => {
           const model = new Map<string, number>();
           const watched = new Map<string, unknown>();
           const stop = store.watch("", ({ writes }) => {
             for (const w of writes)
               w.value === undefined ? watched.delete(w.key) : watched.set(w.key, w.value);
           });
-          const written = await runAll(store, model, works);
+          const written = await runAll(store, model, plans);
           assertSame(store, model);
           assert.deepEqual(sorted(watched), sorted(model));
           assert.ok(
@@ -60,10 +60,10 @@ export function testModel(name: string, make: MakeStore, sharesCommits: boolean)
 }
 
 /** Runs the transactions on the store and the model. Returns how many committed a write. */
-async function runAll(store: Store, model: Map<string, number>, works: readonly Work[]): Promise<number> {
+async function runAll(store: Store, model: Map<string, number>, plans: readonly TxPlan[]): Promise<number> {
   let written = 0;
   const running: Promise<void>[] = [];
-  for (const each of works) {
+  for (const each of plans) {
     const commit = store.transact((tx) => {
       const draft = new Map(model);
       const wrote = runSteps(tx, draft, model, each.steps);

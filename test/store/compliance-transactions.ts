@@ -113,13 +113,13 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
 
     test("an afterWatchers transaction runs only after watchers have seen all earlier writes", async (t) => {
       const store = await make(t);
-      let heard: unknown;
+      let lastSeen: unknown;
       store.watch("n", ({ writes }) => {
-        heard = writes[0]?.value;
+        lastSeen = writes[0]?.value;
       });
       const rounds = [1, 2, 3].flatMap((n) => [
         store.transact((tx) => tx.put("n", n)),
-        store.transact((tx) => assert.equal(tx.get("n"), heard), { afterWatchers: true }),
+        store.transact((tx) => assert.equal(tx.get("n"), lastSeen), { afterWatchers: true }),
       ]);
       await Promise.all(rounds);
     });
@@ -159,30 +159,30 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
 
     test("a transaction cannot be used after its callback returns", async (t) => {
       const store = await make(t);
-      const kept: Transaction = await store.transact((tx) => ({ ...methodsOf(tx) }));
-      const refusal = { code: "INTERNAL", message: /after its function had returned/ };
-      for (const use of [() => kept.get("a"), () => kept.put("a", 1), () => kept.delete("a")]) {
-        assert.throws(use, refusal);
+      const leaked: Transaction = await store.transact((tx) => ({ ...methodsOf(tx) }));
+      const expected = { code: "INTERNAL", message: /after its function had returned/ };
+      for (const use of [() => leaked.get("a"), () => leaked.put("a", 1), () => leaked.delete("a")]) {
+        assert.throws(use, expected);
       }
-      assert.throws(() => kept.range(""), refusal);
+      assert.throws(() => leaked.range(""), expected);
     });
 
     test("rejects direct store access from inside a transaction", async (t) => {
       const store = await make(t);
-      const refusal = { code: "INTERNAL", message: /inside a transaction/ };
+      const expected = { code: "INTERNAL", message: /inside a transaction/ };
       await assert.rejects(
         store.transact(() => store.get("a")),
-        refusal,
+        expected,
       );
       await assert.rejects(
         store.transact(() => [...store.range("a")]),
-        refusal,
+        expected,
       );
       let inner: Promise<void> | undefined;
       await store.transact(() => {
         inner = assert.rejects(
           store.transact((tx) => tx.put("a", 1)),
-          refusal,
+          expected,
         );
       });
       await inner;
@@ -203,11 +203,11 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       await closed;
       await Promise.all(commits);
       assert.deepEqual(seen, [1, 2, 3]);
-      const refusal = { code: "STORE", message: /is closed/ };
-      assert.throws(() => store.get("k1"), refusal);
-      assert.throws(() => store.range(""), refusal);
-      assert.throws(() => store.revision, refusal);
-      assert.throws(() => store.watch("", () => {}), refusal);
+      const expected = { code: "STORE", message: /is closed/ };
+      assert.throws(() => store.get("k1"), expected);
+      assert.throws(() => store.range(""), expected);
+      assert.throws(() => store.revision, expected);
+      assert.throws(() => store.watch("", () => {}), expected);
       await store.close();
     });
   });

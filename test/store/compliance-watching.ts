@@ -58,8 +58,8 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
           log.push(`done ${i}`);
         }),
       );
-      const told = log.filter((line) => line.startsWith("told"));
-      assert.deepEqual(told, sharesCommits ? told.toSorted() : ["told 1", "told 2", "told 3", "told 4"]);
+      const seen = log.filter((line) => line.startsWith("told"));
+      assert.deepEqual(seen, sharesCommits ? seen.toSorted() : ["told 1", "told 2", "told 3", "told 4"]);
       for (const i of [1, 2, 3, 4]) {
         const before = log.slice(0, log.indexOf(`done ${i}`));
         assert.ok(before.some((line) => line.startsWith("told") && line >= `told ${i}`));
@@ -68,17 +68,17 @@ export function testWatching(name: string, make: MakeStore, sharesCommits: boole
 
     test("a listener that mutates a value does not affect other listeners", async (t) => {
       const store = await make(t);
-      const told: unknown[] = [];
+      const seen: unknown[] = [];
       for (let i = 0; i < 2; i++) {
         store.watch("", ({ writes }) => {
           const value = writes[0]?.value;
           assert.ok(Array.isArray(value));
-          told.push([...value]);
+          seen.push([...value]);
           Reflect.set(value, 1, "spoiled"); // it may be frozen
         });
       }
       await store.transact((tx) => tx.put("a", [1]));
-      assert.deepEqual(told, [[1], [1]]);
+      assert.deepEqual(seen, [[1], [1]]);
       assert.deepEqual(store.get("a"), [1]);
     });
 

@@ -22,7 +22,7 @@ export function logValue(step: number): { readonly step: number; readonly paddin
 }
 
 /** Asserts that the store has at least `reported` steps, none of them partial. Returns the count. */
-export function assertWholeSteps(store: Store, reported: number): number {
+export function assertConsistent(store: Store, reported: number): number {
   const count = Number(store.get(counterKey) ?? 0);
   assert.ok(count >= reported, `step ${reported} was acknowledged, but the store has only ${count} steps`);
   assert.equal(store.revision, count);

@@ -29,8 +29,8 @@ const report = async () => {
   const done = await store.transact(step);
   writeSync(1, `${done}\n`);
 };
-for (let turn = 0; ; turn++) {
+for (let round = 0; ; round++) {
   // Alternate between a single transaction and a group commit that includes a rollback.
-  if (turn % 2 === 0) await report();
+  if (round % 2 === 0) await report();
   else await Promise.all([report(), store.transact(failingStep).catch(() => {}), report(), report()]);
 }

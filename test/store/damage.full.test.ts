@@ -5,42 +5,42 @@ import { describe, test } from "node:test";
 import { isWeftError } from "../../src/core/index.ts";
 import { checkStore, LmdbStore, type Schema } from "../../src/store/index.ts";
 import { seededRandom } from "../cnm/deterministic.ts";
-import { temporaryFolder } from "./temporary-folder.ts";
+import { temporaryDir } from "./temporary-folder.ts";
 
 const schema: Schema = { version: 1, migrations: [] };
 const pageBytes = 4096;
 const entries = 16;
 
 /** Corruption patterns. Each maps a page number and its original contents to corrupt contents. */
-const kinds: Readonly<Record<string, (page: number, was: Buffer) => Uint8Array>> = {
+const kinds: Readonly<Record<string, (page: number, original: Buffer) => Uint8Array>> = {
   zeros: () => Buffer.alloc(pageBytes),
   ones: () => Buffer.alloc(pageBytes, 0xff),
   garbage: (page) => seededRandom(`page ${page}`).bytes(pageBytes),
   // Corrupt the page's entry offsets so that they point at the wrong data or outside the file.
-  "other offsets": (page, was) => withBytes(was, 24, seededRandom(`offsets ${page}`).bytes(40)),
-  "one other offset": (page, was) => withBytes(was, 24, seededRandom(`offset ${page}`).bytes(2)),
+  "other offsets": (page, original) => withBytes(original, 24, seededRandom(`offsets ${page}`).bytes(40)),
+  "one other offset": (page, original) => withBytes(original, 24, seededRandom(`offset ${page}`).bytes(2)),
 };
 
 describe("corrupt store file", () => {
   test("corruption or truncation at any page either gives an actionable error or loses no entries", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     const store = await LmdbStore.open({ path, schema });
     // Use multiple commits so that the file also contains stale pages.
     for (let i = 0; i < entries; i++)
       await store.transact((tx) => tx.put(`entry/${i}`, { text: "x".repeat(900), number: i }));
     await store.close();
     const file = join(path, "data.mdb");
-    const whole = join(temporaryFolder(t), "whole");
-    copyFileSync(file, whole);
-    const pages = readFileSync(whole).length / pageBytes;
-    let refused = 0;
+    const intact = join(temporaryDir(t), "whole");
+    copyFileSync(file, intact);
+    const pages = readFileSync(intact).length / pageBytes;
+    let detected = 0;
     const check = async (what: string, damage: () => void) => {
-      copyFileSync(whole, file);
+      copyFileSync(intact, file);
       rmSync(join(path, "lock.mdb"), { force: true });
       damage();
       const outcome: unknown = await checkStore({ path, schema }).catch((error: unknown) => error);
       if (isWeftError(outcome, "STORE")) {
-        refused++;
+        detected++;
         assert.match(
           outcome.message,
           /: restore a backup$|is incomplete: its creation was interrupted/,
@@ -52,14 +52,14 @@ describe("corrupt store file", () => {
       await check(`cut after ${page}`, () => truncateSync(file, page * pageBytes));
       for (const [kind, contentOf] of Object.entries(kinds)) {
         await check(`${kind} in page ${page}`, () => {
-          const bytes = readFileSync(whole);
-          const was = bytes.subarray(page * pageBytes, (page + 1) * pageBytes);
-          bytes.set(contentOf(page, was), page * pageBytes);
+          const bytes = readFileSync(intact);
+          const original = bytes.subarray(page * pageBytes, (page + 1) * pageBytes);
+          bytes.set(contentOf(page, original), page * pageBytes);
           writeFileSync(file, bytes);
         });
       }
     }
-    assert.ok(refused > pages, `only ${refused} of ${6 * pages} corruptions were detected`);
+    assert.ok(detected > pages, `only ${detected} of ${6 * pages} corruptions were detected`);
   });
 });
 

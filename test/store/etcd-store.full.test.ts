@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, type TestContext, test } from "node:test";
 import { systemClock, systemRandom } from "../../src/core/index.ts";
-import { EtcdClient, EtcdStore, type Store, toEtcd, writeInPieces } from "../../src/store/index.ts";
+import { EtcdClient, EtcdStore, type Store, toEtcd, writeBatched } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 import { until } from "../e2e/until.ts";
 import { findProgram } from "../peers/programs.ts";
@@ -16,8 +16,8 @@ import { atEnd } from "./cleanup.ts";
 import { testStore } from "./store-compliance.ts";
 
 // Run a real etcd on Unix sockets only, so that it stays off the host network.
-const folder = mkdtempSync(join(tmpdir(), "weft-etcd-"));
-const socket = join(folder, "client:0");
+const dir = mkdtempSync(join(tmpdir(), "weft-etcd-"));
+const socket = join(dir, "client:0");
 const [clients, peers] = ["unix://client:0", "unix://localhost:0"];
 const etcd = spawn(
   findProgram("etcd"),
@@ -30,7 +30,7 @@ const etcd = spawn(
     "--max-txn-ops=100000",
     "--max-request-bytes=10000000",
   ],
-  { cwd: folder, stdio: "ignore" },
+  { cwd: dir, stdio: "ignore" },
 );
 const direct = new EtcdClient(socket);
 const everything = { key: toEtcd("\0"), range_end: toEtcd("\0") };
@@ -48,34 +48,34 @@ after(async () => {
   direct.close();
   etcd.kill("SIGKILL");
   await once(etcd, "exit");
-  rmSync(folder, { recursive: true });
+  rmSync(dir, { recursive: true });
 });
 
-let wires = 0;
+let proxyCount = 0;
 
-/** Opens a store via a proxy that drops all connections when `breaks` returns true for a chunk. */
+/** Opens a store via a proxy that drops all connections when `shouldDrop` returns true for a chunk. */
 async function open(
   t: TestContext,
-  breaks = (_piece: string) => false,
+  shouldDrop = (_chunk: string) => false,
   giveUpAfterMs = 60_000,
 ): Promise<Store> {
-  const path = join(folder, `wire${wires++}`);
+  const path = join(dir, `wire${proxyCount++}`);
   const ends = new Set<Socket>();
   let isOpen = false;
   const pass = (from: Socket, to: Socket) => {
     ends.add(from);
     from.on("error", () => {}).on("close", () => ends.delete(from) && to.destroy());
-    from.on("data", (piece) => {
-      if (isOpen && breaks(piece.toString())) for (const end of ends) end.destroy();
-      else to.write(piece);
+    from.on("data", (chunk) => {
+      if (isOpen && shouldDrop(chunk.toString())) for (const end of ends) end.destroy();
+      else to.write(chunk);
     });
   };
-  const wire = createServer((near) => {
+  const proxy = createServer((near) => {
     const far = connect(socket);
     pass(near, far);
     pass(far, near);
   });
-  await once(wire.listen(path), "listening");
+  await once(proxy.listen(path), "listening");
   const client = new EtcdClient(path);
   const store = await EtcdStore.open({
     client,
@@ -88,23 +88,23 @@ async function open(
   atEnd(t, async () => {
     await store.close();
     client.close();
-    wire.close();
+    proxy.close();
   });
   return store;
 }
 
 /** Drops connections at growing intervals, to hit every transaction phase yet let large values pass. */
-function nowAndThen(): () => boolean {
-  let [count, distance] = [0, 2];
+function flaky(): () => boolean {
+  let [count, interval] = [0, 2];
   return () => {
-    if (++count < distance) return false;
-    [count, distance] = [0, distance + 1 + Math.floor(distance / 10)];
+    if (++count < interval) return false;
+    [count, interval] = [0, interval + 1 + Math.floor(interval / 10)];
     return true;
   };
 }
 
 testStore("EtcdStore", (t) => clear().then(() => open(t)), { sharesCommits: true });
-testStore("EtcdStore with flaky connections", (t) => clear().then(() => open(t, nowAndThen())), {
+testStore("EtcdStore with flaky connections", (t) => clear().then(() => open(t, flaky())), {
   sharesCommits: true,
 });
 
@@ -117,27 +117,27 @@ const increment = (store: Store) =>
 
 test("three hosts with flaky connections increment atomically and each see every commit once", async (t) => {
   await clear();
-  const stores = await Promise.all([1, 2, 3].map(() => open(t, nowAndThen())));
-  const heard = stores.map((store) => {
+  const stores = await Promise.all([1, 2, 3].map(() => open(t, flaky())));
+  const seen = stores.map((store) => {
     const values: unknown[] = [];
     store.watch("", ({ writes }) => values.push(writes[0]?.value));
     return values;
   });
-  const oneAfterTheOther = async (store: Store) => {
+  const runSerially = async (store: Store) => {
     const own: number[] = [];
     while (own.length < 40) own.push(await increment(store));
     return own;
   };
-  const numbers = (await Promise.all(stores.map(oneAfterTheOther))).flat();
+  const numbers = (await Promise.all(stores.map(runSerially))).flat();
   for (const store of stores) await store.transact(() => {});
   const expected = Array.from({ length: 120 }, (_, i) => i + 1);
-  for (const values of [numbers.sort((a, b) => a - b), ...heard]) assert.deepEqual(values, expected);
+  for (const values of [numbers.sort((a, b) => a - b), ...seen]) assert.deepEqual(values, expected);
 
-  const together = await Promise.all(
+  const concurrent = await Promise.all(
     stores.flatMap((store) => Array.from({ length: 40 }, () => increment(store))),
   );
   assert.deepEqual(
-    together.sort((a, b) => a - b),
+    concurrent.sort((a, b) => a - b),
     expected.map((number) => number + 120),
   );
 });
@@ -145,7 +145,7 @@ test("three hosts with flaky connections increment atomically and each see every
 test("a paginated load sees a consistent snapshot while another host writes", async (t) => {
   await clear();
   const writer = await open(t);
-  await writeInPieces(
+  await writeBatched(
     writer,
     Array.from({ length: 8000 }, (_, i) => ({ key: `k/${i}`, value: 0 })),
   );
@@ -170,17 +170,17 @@ test("a partitioned host rejects writes, then catches up even after etcd compact
   let isCut = false;
   const other = await open(t);
   await other.transact((transaction) => transaction.put("old", 1));
-  const away = await open(t, () => isCut, 300);
+  const isolated = await open(t, () => isCut, 300);
   isCut = true;
-  await assert.rejects(increment(away), { code: "NO_QUORUM", message: /nothing has changed/ });
+  await assert.rejects(increment(isolated), { code: "NO_QUORUM", message: /nothing has changed/ });
   await other.transact((transaction) => transaction.delete("old"));
   for (let i = 0; i < 2; i++) await increment(other);
   const { revision } = (await direct.call("kv/range", everything)).header;
   // `EtcdClient` has no compaction call because weft never needs one.
   const compaction = request({ socketPath: socket, method: "POST", path: "/v3/kv/compaction", agent: false });
-  const [answer] = await once(compaction.end(JSON.stringify({ revision })), "response");
-  assert.equal(answer.resume().statusCode, 200);
+  const [response] = await once(compaction.end(JSON.stringify({ revision })), "response");
+  assert.equal(response.resume().statusCode, 200);
   isCut = false;
-  await until("the host has caught up", () => away.revision === other.revision);
-  assert.deepEqual([...away.range("")], [{ key: "count", value: 2 }]);
+  await until("the host has caught up", () => isolated.revision === other.revision);
+  assert.deepEqual([...isolated.range("")], [{ key: "count", value: 2 }]);
 });

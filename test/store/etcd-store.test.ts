@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { systemClock, systemRandom } from "../../src/core/index.ts";
-import type { EtcdAnswers, EtcdNews } from "../../src/store/etcd-client.ts";
+import type { EtcdResponses, EtcdWatchResponse } from "../../src/store/etcd-client.ts";
 import { EtcdClient, EtcdStore, toEtcd } from "../../src/store/index.ts";
 import { testJobs } from "../core/job-fixture.ts";
 
@@ -19,19 +19,19 @@ class LargeEtcd extends EtcdClient {
     mod_revision: "2",
   }));
 
-  override async call<Path extends keyof EtcdAnswers>(_: Path, body: object): Promise<EtcdAnswers[Path]> {
+  override async call<Path extends keyof EtcdResponses>(_: Path, body: object): Promise<EtcdResponses[Path]> {
     const { key, limit } = body as { readonly key: string; readonly limit?: number }; // the store only reads
     const header = { revision: "2" };
-    const answer = (range: EtcdAnswers["kv/range"]) => range as EtcdAnswers[Path]; // as above
-    if (limit === undefined) return answer({ header, kvs: [{ key, version: "1", mod_revision: "2" }] });
+    const reply = (range: EtcdResponses["kv/range"]) => range as EtcdResponses[Path]; // as above
+    if (limit === undefined) return reply({ header, kvs: [{ key, version: "1", mod_revision: "2" }] });
     this.limits.push(limit);
     const rest = this.#entries.filter((entry) => atob(entry.key) >= atob(key));
     const kvs = rest.slice(0, limit);
     if (JSON.stringify(kvs).length > 10e6) throw new Error("The operation was aborted");
-    return answer({ header, kvs, more: rest.length > limit });
+    return reply({ header, kvs, more: rest.length > limit });
   }
 
-  override async *watch(_: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
+  override async *watch(_: object, signal: AbortSignal): AsyncIterable<EtcdWatchResponse> {
     await once(signal, "abort");
     yield {};
   }

@@ -1,7 +1,7 @@
-import { deleteInPieces, type Store, type StoreEntry, writeInPieces } from "../../src/store/index.ts";
+import { deleteBatched, type Store, type StoreEntry, writeBatched } from "../../src/store/index.ts";
 
 /** Replaces all entries in a store, simulating a restore from a disk snapshot. */
 export async function replaceEntries(store: Store, entries: readonly StoreEntry[]): Promise<void> {
-  await deleteInPieces(store);
-  await writeInPieces(store, entries);
+  await deleteBatched(store);
+  await writeBatched(store, entries);
 }

@@ -4,9 +4,9 @@ import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { LmdbStore, type Migration, type Schema } from "../../src/store/index.ts";
-import { Program } from "./child-process.ts";
+import { TestProcess } from "./child-process.ts";
 import { crashingMigrations } from "./migration-crasher.ts";
-import { temporaryFolder } from "./temporary-folder.ts";
+import { temporaryDir } from "./temporary-folder.ts";
 
 const version1: Schema = { version: 1, migrations: [] };
 
@@ -20,7 +20,7 @@ const append = (from: number): Migration => ({
 
 describe("schema versioning", () => {
   test("creates a new store at the current version without running migrations", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     const never: Migration = { from: 1, migrate: () => assert.fail("nothing to migrate") };
     for (let i = 0; i < 2; i++) {
       const store = await LmdbStore.open({ path, schema: { version: 2, migrations: [never] } });
@@ -30,7 +30,7 @@ describe("schema versioning", () => {
   });
 
   test("runs each migration once, in order, on an older store", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     await fill(path);
     const schema: Schema = { version: 4, migrations: [append(3), append(1), append(2)] };
     for (let i = 0; i < 2; i++) {
@@ -48,7 +48,7 @@ describe("schema versioning", () => {
   });
 
   test("rejects a store with a newer schema and leaves it unchanged", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     await fill(path, { version: 7, migrations: [] });
     const before = fingerprint(path);
     await assert.rejects(LmdbStore.open({ path, schema: version1 }), {
@@ -64,7 +64,7 @@ describe("schema versioning", () => {
   });
 
   test("rejects an incomplete migration path before running any migration", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     await fill(path);
     const schema: Schema = { version: 3, migrations: [append(1)] };
     const before = fingerprint(path);
@@ -76,7 +76,7 @@ describe("schema versioning", () => {
   });
 
   test("rolls back a migration that throws", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     await fill(path);
     const failing: Migration = {
       from: 2,
@@ -98,9 +98,9 @@ describe("schema versioning", () => {
   });
 
   test("rolls back a migration if the process is killed partway through", async (t) => {
-    const path = temporaryFolder(t);
+    const path = temporaryDir(t);
     await fill(path);
-    assert.equal(await new Program(t, "migration-crasher", [path]).end(), "SIGKILL");
+    assert.equal(await new TestProcess(t, "migration-crasher", [path]).wait(), "SIGKILL");
     await assert.rejects(LmdbStore.open({ path, schema: version1 }), {
       details: { path, stored: 2, supported: 1 },
     });
@@ -119,7 +119,7 @@ describe("schema versioning", () => {
   });
 
   test("rejects an invalid schema before creating the directory", async (t) => {
-    const path = join(temporaryFolder(t), "store");
+    const path = join(temporaryDir(t), "store");
     const bad: readonly (readonly [Schema, RegExp])[] = [
       [{ version: 0, migrations: [] }, /version 0/],
       [{ version: 1.5, migrations: [] }, /version 1\.5/],

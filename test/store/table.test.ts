@@ -55,11 +55,11 @@ test("keeps indexes in sync with writes and leaves no stale index entries", asyn
 
 test("watch reports changed keys, and an unchanged index is not rewritten", async () => {
   const store = await storeWith({ rex: pet("dog") });
-  const heard: (readonly string[])[] = [];
-  pets.watch(store, (keys) => heard.push(keys));
-  store.watch("", ({ writes }) => heard.push(writes.map(({ key }) => key)));
+  const seen: (readonly string[])[] = [];
+  pets.watch(store, (keys) => seen.push(keys));
+  store.watch("", ({ writes }) => seen.push(writes.map(({ key }) => key)));
   await store.transact((transaction) => pets.put(transaction, "rex", pet("dog", 2)));
-  assert.deepEqual(heard, [["rex"], ["pets/rex"]]);
+  assert.deepEqual(seen, [["rex"], ["pets/rex"]]);
 });
 
 test("applies defaults to older records and preserves unknown fields in newer ones", async () => {
@@ -83,16 +83,16 @@ test("the error for an invalid record names the key and field but not the value"
     assert.throws(read, { code: "STORE", message });
 });
 
-for (const [schema, right, wrong] of [
+for (const [schema, valid, invalid] of [
   [IdText, ["a".repeat(64)], ["a".repeat(63), 7]],
   [AddressText, ["10.0.0.1", "fd00::1"], ["10.0.0", "10.0.0.0/8", ["10.0.0.1"]]],
   [PrefixText, ["10.0.0.0/8", "fd00::/128"], ["10.0.0.0", "x/8", "10.0.0.0/x"]],
   [InterfaceAddressText, ["10.0.0.7/8"], ["10.0.0.7"]],
   [MacText, ["02:42:0a:00:00:01"], ["02:42:0a:00:00", "02:42:0A:00:00:01"]],
 ] as const)
-  test(`the schema for values like ${right[0]} rejects malformed input`, () => {
-    for (const text of right) assert.ok(schema.safeParse(text).success, text);
-    for (const text of wrong) assert.ok(!schema.safeParse(text).success, String(text));
+  test(`the schema for values like ${valid[0]} rejects malformed input`, () => {
+    for (const text of valid) assert.ok(schema.safeParse(text).success, text);
+    for (const text of invalid) assert.ok(!schema.safeParse(text).success, String(text));
   });
 
 test("rejects a write that does not match the schema", async () => {

@@ -5,8 +5,8 @@ import type { TestContext } from "node:test";
 import { atEnd } from "./cleanup.ts";
 
 /** Creates a temporary directory that is removed when the test ends, pass or fail. */
-export function temporaryFolder(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), "weft-store-"));
-  atEnd(t, () => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+export function temporaryDir(t: TestContext): string {
+  const dir = mkdtempSync(join(tmpdir(), "weft-store-"));
+  atEnd(t, () => rmSync(dir, { recursive: true, force: true }));
+  return dir;
 }

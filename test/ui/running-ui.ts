@@ -14,8 +14,8 @@ export interface RunningUi {
 }
 
 /** Starts the bundled CLI with the given arguments and environment, and waits for its URL. */
-export async function startUi(words: readonly string[], env: NodeJS.ProcessEnv): Promise<RunningUi> {
-  const child = spawn(process.execPath, [weftProgram, ...words], { env: { PATH: process.env.PATH, ...env } });
+export async function startUi(args: readonly string[], env: NodeJS.ProcessEnv): Promise<RunningUi> {
+  const child = spawn(process.execPath, [weftProgram, ...args], { env: { PATH: process.env.PATH, ...env } });
   const closed = once(child, "close");
   let errors = "";
   child.stderr.on("data", (chunk) => {

@@ -13,7 +13,7 @@ import { groupBy } from "../../src/core/index.ts";
 import { emptyFabric, type Fabric } from "../../src/ui/fabric.ts";
 import { itemsOf } from "../../src/ui/watch/items.ts";
 import { problemsOf } from "../../src/ui/watch/problems.ts";
-import type { Records } from "../../src/ui/watch/records.ts";
+import type { DaemonRecords } from "../../src/ui/watch/records.ts";
 import { trafficOf } from "../../src/ui/watch/traffic.ts";
 import {
   type AllOperations,
@@ -26,7 +26,7 @@ import {
 } from "../api/fake-service.ts";
 
 /** A manager's records, plus the containers and flows reported by its nodes. */
-export interface SampleCluster extends Records {
+export interface SampleCluster extends DaemonRecords {
   readonly containers: readonly NodeList<ContainerSummary>[];
   readonly flows: readonly Flow[];
 }
@@ -46,7 +46,7 @@ const stackNames = [
 /** The services of each stack, with their networks. */
 const roles = { proxy: ["front"], app: ["front", "back"], db: ["back"], cache: ["back"], report: ["back"] };
 /** Each row is [client, server, port, bytes]. The last one is denied by a policy. */
-const talks = [
+const connections = [
   ["proxy", "app", 8000, 4e6],
   ["app", "db", 5432, 1e5],
   ["app", "cache", 6379, 900],
@@ -101,7 +101,7 @@ export function sampleCluster({
       Network: task.Networks[0],
     }));
   const flowsOf = (stack: string) =>
-    talks.flatMap(([client, server, Port, Bytes]) =>
+    connections.flatMap(([client, server, Port, Bytes]) =>
       endsOf(`${stack}_${client}`).flatMap((From) =>
         endsOf(`${stack}_${server}`).map(
           (To): Flow => ({
@@ -174,11 +174,11 @@ export async function* openStream<T>(items: readonly T[], signal: AbortSignal): 
   if (!signal.aborted) await once(signal, "abort");
 }
 
-/** Returns fake daemon operations that serve the cluster returned by `now`. */
-export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
+/** Returns fake daemon operations that serve the cluster returned by `current`. */
+export function daemonOf(current: () => SampleCluster): Partial<AllOperations> {
   return {
     info: () => ({
-      ...now().info,
+      ...current().info,
       Pid: 1,
       RootDir: "/",
       RunDir: "/",
@@ -188,17 +188,17 @@ export function daemonOf(now: () => SampleCluster): Partial<AllOperations> {
       MemoryBytes: 0,
       StoreRevision: 0,
     }),
-    nodes: async () => now().nodes,
-    networks: () => now().networks,
-    services: async () => now().services,
-    policies: () => now().policies,
-    clusterTasks: async () => now().tasks,
-    clusterContainers: async () => now().containers,
+    nodes: async () => current().nodes,
+    networks: () => current().networks,
+    services: async () => current().services,
+    policies: () => current().policies,
+    clusterTasks: async () => current().tasks,
+    clusterContainers: async () => current().containers,
     clusterDoctor: async () => [],
     events: ({ signal }) => openStream([], signal),
     flows: ({ follow, signal }) =>
       openStream<FlowReport>(
-        [{ Type: "complete", Node: "node1" }, ...now().flows],
+        [{ Type: "complete", Node: "node1" }, ...current().flows],
         follow ? signal : AbortSignal.abort(),
       ),
   };

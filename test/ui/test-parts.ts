@@ -1,5 +1,5 @@
 import { type Clock, systemRandom, unlessAborted } from "../../src/core/index.ts";
-import type { UiParts } from "../../src/ui/watch/ask-daemon.ts";
+import type { UiDeps } from "../../src/ui/watch/ask-daemon.ts";
 import { type AllOperations, type Call, fakeService } from "../api/fake-service.ts";
 import { withServer } from "../api/http-fixture.ts";
 import { until } from "../e2e/until.ts";
@@ -8,7 +8,7 @@ import { until } from "../e2e/until.ts";
  * A clock whose sleeps resolve only when the test selects them by duration. This lets a test distinguish
  * event-driven updates from periodic polling.
  */
-class StillClock implements Clock {
+class SelectiveClock implements Clock {
   #time = 0;
   readonly #sleepers = new Map<() => void, number>();
   readonly now = () => this.#time++;
@@ -23,10 +23,10 @@ class StillClock implements Clock {
     return [...this.#sleepers.values()].includes(ms);
   }
 
-  /** Resolves sleeps of up to 2 s, and those with a duration in `longer`, until `isSo` returns true. */
-  until(what: string, isSo: () => boolean, ...longer: readonly number[]): Promise<void> {
+  /** Resolves sleeps of up to 2 s, and those with a duration in `longer`, until `isDone` returns true. */
+  until(what: string, isDone: () => boolean, ...longer: readonly number[]): Promise<void> {
     return until(what, () => {
-      if (isSo()) return true;
+      if (isDone()) return true;
       for (const [wake, ms] of this.#sleepers)
         if ((ms <= 2000 || longer.includes(ms)) && this.#sleepers.delete(wake)) wake();
       return false;
@@ -35,18 +35,18 @@ class StillClock implements Clock {
 }
 
 /** Test dependencies for `weft ui`, with a fake daemon on a real socket. */
-export interface TestParts extends UiParts {
-  readonly clock: StillClock;
+export interface TestDeps extends UiDeps {
+  readonly clock: SelectiveClock;
   readonly calls: readonly Call[];
 }
 
 /** Runs `work` against a fake daemon that implements `operations`. */
-export function withParts(
+export function withDeps(
   operations: Partial<AllOperations>,
-  work: (parts: TestParts) => Promise<void>,
+  work: (deps: TestDeps) => Promise<void>,
 ): Promise<void> {
   const { service, calls } = fakeService(operations);
   return withServer(service, ({ socketPath }) =>
-    work({ daemon: () => ({ socketPath }), clock: new StillClock(), random: systemRandom, calls }),
+    work({ daemon: () => ({ socketPath }), clock: new SelectiveClock(), random: systemRandom, calls }),
   );
 }

@@ -14,7 +14,7 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { until } from "../e2e/until.ts";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { debianKernel } from "./debian-kernel.ts";
 import { runInGuest } from "./guest.ts";
 
@@ -23,29 +23,29 @@ const quiet = () => {};
 /** Runs `work` in a fake checkout containing the given test files, which must be plain JavaScript. */
 async function inCheckout(
   files: Readonly<Record<string, string>>,
-  work: (folder: string) => Promise<void>,
+  work: (dir: string) => Promise<void>,
 ): Promise<void> {
-  const folder = mkdtempSync(path.join(tmpdir(), "weft-checkout-"));
+  const dir = mkdtempSync(path.join(tmpdir(), "weft-checkout-"));
   try {
-    for (const one of ["test", "dist/test"]) mkdirSync(path.join(folder, one), { recursive: true });
-    writeFileSync(path.join(folder, "package.json"), '{ "type": "module" }');
+    for (const one of ["test", "dist/test"]) mkdirSync(path.join(dir, one), { recursive: true });
+    writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
     for (const [name, text] of Object.entries(files)) {
-      writeFileSync(path.join(folder, "test", `${name}.test.ts`), text);
-      writeFileSync(path.join(folder, "dist/test", `${name}.test.js`), text);
+      writeFileSync(path.join(dir, "test", `${name}.test.ts`), text);
+      writeFileSync(path.join(dir, "dist/test", `${name}.test.js`), text);
     }
-    await work(folder);
+    await work(dir);
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
 /** Spawns the test runner and captures its output. */
-function runTests(folder: string, args: readonly string[], settings: Readonly<Record<string, string>> = {}) {
-  const script = path.join(repositoryFolder(), "scripts/test.mjs");
+function runTests(dir: string, args: readonly string[], settings: Readonly<Record<string, string>> = {}) {
+  const script = path.join(repositoryDir(), "scripts/test.mjs");
   // Unset NODE_TEST_CONTEXT, or the runner would behave as a node:test child process.
   const { NODE_TEST_CONTEXT: _, ...env } = process.env;
   const child = spawn(process.execPath, [script, ...args], {
-    cwd: folder,
+    cwd: dir,
     env: { ...env, ...settings },
     stdio: ["ignore", "pipe", "pipe"],
   });
@@ -93,8 +93,8 @@ test("fails", () => { throw new Error("as it should"); });
 
 test("a guest test failure fails the run with full output, and guest writes never reach the host", async () => {
   const marker = `weft-guest-${process.pid}`;
-  await inCheckout({ passing: passing(marker), failing }, async (folder) => {
-    const { child, closed } = runTests(folder, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
+  await inCheckout({ passing: passing(marker), failing }, async (dir) => {
+    const { child, closed } = runTests(dir, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
     const printed = await closed;
     assert.equal(child.exitCode, 1, printed);
     assert.match(printed, /2 files of tests in a guest with Linux 6\./);
@@ -107,17 +107,17 @@ test("a guest test failure fails the run with full output, and guest writes neve
       "Error: as it should",
     ])
       assert.ok(printed.includes(line), `${line}: ${printed}`);
-    for (const place of ["/etc", "/var/lib", tmpdir(), folder, "/"])
+    for (const place of ["/etc", "/var/lib", tmpdir(), dir, "/"])
       assert.ok(!existsSync(path.join(place, marker)), place);
   });
 });
 
 test("a full run executes each test file exactly once, on either the host or the guest", async () => {
-  const dist = path.join(repositoryFolder(), "dist/test/needs-kernel.js");
+  const dist = path.join(repositoryDir(), "dist/test/needs-kernel.js");
   const plain = 'import { test } from "node:test";\ntest("ran in " + process.pid, () => {});\n';
   const needing = `import { needsKernel } from ${JSON.stringify(dist)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;
-  await inCheckout({ plain, needing }, async (folder) => {
-    const { child, closed } = runTests(folder, ["--full"]);
+  await inCheckout({ plain, needing }, async (dir) => {
+    const { child, closed } = runTests(dir, ["--full"]);
     const printed = await closed;
     assert.equal(child.exitCode, 0, printed);
     assert.equal(printed.match(/✔ ran in/g)?.length, 2, printed);
@@ -127,8 +127,8 @@ test("a full run executes each test file exactly once, on either the host or the
 test("kills a guest that times out and reports the timeout", async () => {
   const started = runInGuest(debianKernel(quiet), {
     command: ["sleep", "infinity"],
-    folder: "/",
-    limitMs: 100,
+    dir: "/",
+    timeoutMs: 100,
     output: quiet,
   });
   await assert.rejects(started, /^Error: the guest was killed: it was not done after 0\.1 seconds$/);
@@ -141,15 +141,15 @@ test("reports the exit code and output when QEMU fails to start", async () => {
   const output = (chunk: Buffer) => {
     printed += String(chunk);
   };
-  const broken = { ...kernel, image: path.join(kernel.folder, "no-such-image") };
-  const command = { command: ["true"], folder: "/", limitMs: 60_000, output };
+  const broken = { ...kernel, image: path.join(kernel.dir, "no-such-image") };
+  const command = { command: ["true"], dir: "/", timeoutMs: 60_000, output };
   await assert.rejects(runInGuest(broken, command), /^Error: qemu-system-x86_64 ended with 1$/);
   assert.match(printed, /no-such-image/);
 });
 
 test("includes the end of the console log in the error when the guest kernel panics", async () => {
   const crash = ["sh", "-c", "echo c >/proc/sysrq-trigger"];
-  const command = { command: crash, folder: "/", limitMs: 120_000, output: quiet };
+  const command = { command: crash, dir: "/", timeoutMs: 120_000, output: quiet };
   await assert.rejects(
     runInGuest(debianKernel(quiet), command),
     /^Error: the guest ended without an exit status; [\s\S]*Kernel panic - not syncing: sysrq triggered crash/,
@@ -159,8 +159,8 @@ test("includes the end of the console log in the error when the guest kernel pan
 for (const signal of ["SIGINT", "SIGKILL"] as const)
   test(`leaves no guest process or temporary files after the runner receives ${signal}`, async () => {
     const before = readdirSync(tmpdir()).filter((name) => name.startsWith("weft-guest-"));
-    await inCheckout({ endless: "setInterval(() => {}, 1000);" }, async (folder) => {
-      const { child, closed } = runTests(folder, ["--vm", "endless"]);
+    await inCheckout({ endless: "setInterval(() => {}, 1000);" }, async (dir) => {
+      const { child, closed } = runTests(dir, ["--vm", "endless"]);
       let guests: readonly string[] = [];
       await until("the guest is running", () => {
         guests = guestsOf(child);
@@ -181,7 +181,7 @@ test("retries once when the guest boot times out, then fails", async () => {
   const output = (chunk: Buffer) => {
     printed += chunk;
   };
-  const command = { command: ["true"], folder: "/", limitMs: 600_000, bootLimitMs: 1, output };
+  const command = { command: ["true"], dir: "/", timeoutMs: 600_000, bootLimitMs: 1, output };
   await assert.rejects(runInGuest(debianKernel(quiet), command), /has not booted after 0.001 seconds$/);
   assert.equal(printed, "the guest has not booted after 0.001 seconds: it boots once more\n");
 });

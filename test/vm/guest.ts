@@ -3,21 +3,21 @@ import { once } from "node:events";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import path from "node:path";
-import { repositoryFolder } from "../fixture-file.ts";
-import { findProgram, programFolders } from "../peers/programs.ts";
+import { repositoryDir } from "../fixture-file.ts";
+import { findProgram, programDirs } from "../peers/programs.ts";
 import { type DebianKernel, moduleFiles } from "./debian-kernel.ts";
-import { type DiskFile, memoryDisk } from "./memory-disk.ts";
+import { type CpioEntry, initramfs } from "./memory-disk.ts";
 
 /** A command to run in a guest VM. */
 export interface GuestCommand {
   /** The executable and its arguments. Host paths work because the guest mounts the host's root. */
   readonly command: readonly string[];
   /** The working directory. */
-  readonly folder: string;
+  readonly dir: string;
   /** Environment variables in addition to the default PATH, HOME and TMPDIR. */
   readonly env?: Readonly<Record<string, string>>;
   /** Timeout for the whole run, including boot. */
-  readonly limitMs: number;
+  readonly timeoutMs: number;
   /** Boot timeout. Defaults to two minutes, though a boot normally takes seconds. */
   readonly bootLimitMs?: number;
   /**
@@ -32,9 +32,9 @@ export interface GuestCommand {
 }
 
 /** Guest RAM in MiB, which also backs all guest file writes. The host allocates it on demand. */
-const memory = 3072;
+const memoryMiB = 3072;
 /** Modules that the initramfs loads to mount the host's root over 9p with an overlay on top. */
-const firstModules = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
+const bootModules = ["virtio_pci", "9pnet_virtio", "9p", "overlay"];
 
 /**
  * Runs a command in a VM with the given kernel and returns its exit code. The guest sees the host's files,
@@ -56,15 +56,17 @@ class BootHang extends Error {}
 
 async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<number> {
   // Both files are unlinked once open. QEMU accesses them as file descriptors 3 and 4.
-  const disk = namelessFile(memoryDisk(diskFiles(kernel, command)));
-  const log = namelessFile(Buffer.alloc(0));
+  const disk = unlinkedFile(initramfs(diskFiles(kernel, command)));
+  const log = unlinkedFile(Buffer.alloc(0));
   const readLog = () => readFileSync(`/proc/self/fd/${log}`, "utf8");
   try {
     await runQemu(kernel, command, [disk, log], () => /^booted\r?$/m.test(readLog()));
-    const said = readLog();
-    const [, status] = /^status (\d+)\r?$/m.exec(said) ?? [];
+    const logText = readLog();
+    const [, status] = /^status (\d+)\r?$/m.exec(logText) ?? [];
     if (status !== undefined) return Number(status);
-    throw new Error(`the guest ended without an exit status; its console's last words:\n${lastLines(said)}`);
+    throw new Error(
+      `the guest ended without an exit status; its console's last words:\n${lastLines(logText)}`,
+    );
   } finally {
     closeSync(disk);
     closeSync(log);
@@ -78,12 +80,12 @@ async function runQemu(
   hasBooted: () => boolean,
 ): Promise<void> {
   // With --pdeathsig, the kernel kills QEMU if this process exits for any reason.
-  const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...machine(image, command)];
+  const args = ["--pdeathsig", "KILL", findProgram("qemu-system-x86_64"), ...qemuArgs(image, command)];
   const child = spawn(findProgram("setpriv"), args, { stdio: ["ignore", "pipe", "pipe", ...fds] });
   child.stdout?.on("data", command.output);
   child.stderr?.on("data", command.output);
   const ended = once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>; // [code, signal]
-  const killer = killWhen(child, command, hasBooted);
+  const killer = watchdog(child, command, hasBooted);
   try {
     const [code, by] = await ended;
     if (killer.reason !== undefined) throw killer.reason;
@@ -94,9 +96,9 @@ async function runQemu(
 }
 
 /** Kills the guest on timeout or abort, and records the reason. */
-function killWhen(
+function watchdog(
   child: ChildProcess,
-  { limitMs, bootLimitMs = 120_000, signal }: GuestCommand,
+  { timeoutMs, bootLimitMs = 120_000, signal }: GuestCommand,
   hasBooted: () => boolean,
 ) {
   const killer = { reason: undefined as Error | undefined, stop };
@@ -106,8 +108,8 @@ function killWhen(
   };
   const interrupted = () => kill(new Error("the guest was killed: the run was interrupted"));
   const limit = setTimeout(
-    () => kill(new Error(`the guest was killed: it was not done after ${limitMs / 1000} seconds`)),
-    limitMs,
+    () => kill(new Error(`the guest was killed: it was not done after ${timeoutMs / 1000} seconds`)),
+    timeoutMs,
   );
   const bootLimit = setTimeout(() => {
     if (!hasBooted()) kill(new BootHang(`the guest has not booted after ${bootLimitMs / 1000} seconds`));
@@ -127,12 +129,12 @@ function killWhen(
  * Returns the QEMU arguments. Uses software emulation because stock kernels fail to boot under nested KVM on
  * some hosts. The first serial port carries the command's output and the second is the console.
  */
-function machine(image: string, { countsInstructions = false }: GuestCommand): readonly string[] {
+function qemuArgs(image: string, { countsInstructions = false }: GuestCommand): readonly string[] {
   const processors = countsInstructions
     ? ["-accel", "tcg", "-icount", "shift=0"]
     : ["-accel", "tcg,thread=multi", "-smp", String(Math.min(availableParallelism(), 4))];
   return [
-    ...[...processors, "-cpu", "max", "-m", String(memory)],
+    ...[...processors, "-cpu", "max", "-m", String(memoryMiB)],
     ...["-kernel", image, "-initrd", "/proc/self/fd/3"],
     ...["-append", "console=ttyS1 panic=-1 quiet mitigations=off"],
     ...["-display", "none", "-monitor", "none", "-nic", "none", "-no-reboot"],
@@ -142,9 +144,9 @@ function machine(image: string, { countsInstructions = false }: GuestCommand): r
   ];
 }
 
-function diskFiles(kernel: DebianKernel, command: GuestCommand): readonly DiskFile[] {
-  const script = (name: string) => readFileSync(path.join(repositoryFolder(), "test/vm", name));
-  const modules = moduleFiles(kernel, firstModules).map((file, i) => ({
+function diskFiles(kernel: DebianKernel, command: GuestCommand): readonly CpioEntry[] {
+  const script = (name: string) => readFileSync(path.join(repositoryDir(), "test/vm", name));
+  const modules = moduleFiles(kernel, bootModules).map((file, i) => ({
     name: `modules/${String(i).padStart(2, "0")}-${path.basename(file)}`,
     content: readFileSync(file),
   }));
@@ -160,15 +162,12 @@ function diskFiles(kernel: DebianKernel, command: GuestCommand): readonly DiskFi
 }
 
 /** Generates the script that stage.sh sources: module path, environment and `run_command`. */
-function commandScript(
-  { folder: kernel }: DebianKernel,
-  { command, folder, env = {} }: GuestCommand,
-): string {
-  const variables = { PATH: programFolders, HOME: "/root", TMPDIR: "/guest-tmp", ...env };
+function commandScript({ dir: kernel }: DebianKernel, { command, dir, env = {} }: GuestCommand): string {
+  const variables = { PATH: programDirs, HOME: "/root", TMPDIR: "/guest-tmp", ...env };
   return [
     `MODULES=${quoted(path.join(kernel, "lib/modules"))}`,
     ...Object.entries(variables).map(([name, value]) => `export ${name}=${quoted(value)}`),
-    `run_command() { cd ${quoted(folder)} && ${command.map(quoted).join(" ")}; }`,
+    `run_command() { cd ${quoted(dir)} && ${command.map(quoted).join(" ")}; }`,
     "",
   ].join("\n");
 }
@@ -186,13 +185,13 @@ function quoted(text: string): string {
 }
 
 /** Returns the descriptor of an unlinked temporary file, which is freed on last close. */
-function namelessFile(content: Uint8Array): number {
-  const folder = mkdtempSync(path.join(tmpdir(), "weft-guest-"));
+function unlinkedFile(content: Uint8Array): number {
+  const dir = mkdtempSync(path.join(tmpdir(), "weft-guest-"));
   try {
-    const file = path.join(folder, "file");
+    const file = path.join(dir, "file");
     writeFileSync(file, content);
     return openSync(file, "r+");
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }

@@ -5,31 +5,31 @@ import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
 import { findProgram } from "../peers/programs.ts";
-import { type DiskFile, memoryDisk } from "./memory-disk.ts";
+import { type CpioEntry, initramfs } from "./memory-disk.ts";
 
 test("cpio extracts the archive correctly for every name and content alignment", () => {
-  const files: readonly DiskFile[] = [
+  const files: readonly CpioEntry[] = [
     { name: "folder", content: "folder" },
     ...["", "a", "ab", "abc", "abcd", "\0\n".repeat(4000)].map((content, i) => ({
       name: `folder/${"n".repeat(i + 1)}`,
       content: Buffer.from(content),
     })),
   ];
-  const folder = mkdtempSync(path.join(tmpdir(), "weft-memory-disk-"));
+  const dir = mkdtempSync(path.join(tmpdir(), "weft-memory-disk-"));
   try {
     const { status, stderr } = spawnSync(findProgram("busybox"), ["cpio", "-i"], {
-      cwd: folder,
-      input: memoryDisk(files),
+      cwd: dir,
+      input: initramfs(files),
       encoding: "utf8",
     });
     assert.equal(status, 0, stderr);
     for (const { name, content } of files) {
-      const file = path.join(folder, name);
+      const file = path.join(dir, name);
       assert.equal(statSync(file).mode & 0o777, 0o755, name);
       if (content === "folder") assert.ok(statSync(file).isDirectory());
       else assert.deepEqual(readFileSync(file), content, name);
     }
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });

@@ -1,23 +1,23 @@
 /** A file or directory in an initramfs. */
-export interface DiskFile {
+export interface CpioEntry {
   /** Path without a leading slash. The parent directory must appear as an earlier entry. */
   readonly name: string;
   readonly content: Uint8Array | "folder";
 }
 
 /** File type and permission bits from include/uapi/linux/stat.h. */
-const folderMode = 0o040755;
-const programMode = 0o100755;
+const dirMode = 0o040755;
+const fileMode = 0o100755;
 
 /**
  * Builds an initramfs in the cpio "newc" format, as specified in the kernel's
  * Documentation/driver-api/early-userspace/buffer-format.rst. All files are owned by root.
  */
-export function memoryDisk(files: readonly DiskFile[]): Buffer {
+export function initramfs(files: readonly CpioEntry[]): Buffer {
   const parts: Buffer[] = [];
   for (const [i, { name, content }] of files.entries()) {
     const bytes = content === "folder" ? Buffer.alloc(0) : Buffer.from(content);
-    parts.push(...entry(name, content === "folder" ? folderMode : programMode, bytes, i + 1));
+    parts.push(...entry(name, content === "folder" ? dirMode : fileMode, bytes, i + 1));
   }
   parts.push(...entry("TRAILER!!!", 0, Buffer.alloc(0), 0));
   return Buffer.concat(parts);

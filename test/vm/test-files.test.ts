@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
 import { test } from "node:test";
-import { repositoryFolder } from "../fixture-file.ts";
+import { repositoryDir } from "../fixture-file.ts";
 import { divide, findTestFiles, kernelTests, neededFeatures, type TestFile, usesPeer } from "./test-files.ts";
 
 test("parses single-line and multiline needsKernel calls", () => {
@@ -24,7 +24,7 @@ test("rejects malformed needsKernel calls and unknown features", () => {
     [/needs "vlan" of the kernel, which src\/facts does not know/, 'needsKernel("vlan");'],
     [/needs names of the kernel/, "needsKernel(names);"],
   ];
-  for (const [words, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), words);
+  for (const [message, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), message);
 });
 
 test("assigns a test file to the guest only if the host is missing a feature it needs", () => {
@@ -45,7 +45,7 @@ test("assigns a test file to the guest only if the host is missing a feature it 
 test("rejects an uncompiled test file instead of silently skipping it", () => {
   const root = mkdtempSync(path.join(tmpdir(), "weft-test-files-"));
   try {
-    for (const folder of ["test/deep", "dist/test"]) mkdirSync(path.join(root, folder), { recursive: true });
+    for (const dir of ["test/deep", "dist/test"]) mkdirSync(path.join(root, dir), { recursive: true });
     writeFileSync(path.join(root, "test/a.test.ts"), "");
     writeFileSync(path.join(root, "dist/test/a.test.js"), "");
     writeFileSync(path.join(root, "test/deep/b.test.ts"), "");
@@ -60,7 +60,7 @@ test("rejects an uncompiled test file instead of silently skipping it", () => {
 });
 
 test("classifies files that directly or indirectly create a namespace as kernel tests", () => {
-  const root = repositoryFolder();
+  const root = repositoryDir();
   const files = findTestFiles(root, []);
   const kernel = new Set(kernelTests(root, files).map(({ source }) => source));
   const some = [
@@ -76,7 +76,7 @@ test("classifies files that directly or indirectly create a namespace as kernel 
 });
 
 test("detects which test files need Docker downloaded before the guest starts", () => {
-  const root = repositoryFolder();
+  const root = repositoryDir();
   const needs = (word: string) => usesPeer(root, findTestFiles(root, [word]), "docker-releases.ts");
   assert.deepEqual([needs("cluster/docker/ipvlan"), needs("e2e/vlan-trunk")], [true, false]);
 });

@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
-import { type Need, needNames } from "../kernel-needs.ts";
+import { type KernelNeed, needNames } from "../kernel-needs.ts";
 
 export interface TestFile {
   /** The source path, such as `test/e2e/boot.test.ts`. */
@@ -8,18 +8,18 @@ export interface TestFile {
   /** The compiled path, such as `dist/test/e2e/boot.test.js`. */
   readonly compiled: string;
   /** The kernel features that the file declares with `needsKernel`. */
-  readonly needs: readonly Need[];
+  readonly needs: readonly KernelNeed[];
 }
 
 /**
- * Finds the test files under `root`/test whose path contains any of `words`, or all of them if the list is
+ * Finds the test files under `root`/test whose path contains any of `filters`, or all of them if the list is
  * empty. Throws if a file is not compiled, since it would otherwise be skipped.
  */
-export function findTestFiles(root: string, words: readonly string[]): readonly TestFile[] {
+export function findTestFiles(root: string, filters: readonly string[]): readonly TestFile[] {
   return readdirSync(path.join(root, "test"), { recursive: true, encoding: "utf8" })
     .filter((name) => name.endsWith(".test.ts"))
     .map((name) => path.join("test", name))
-    .filter((source) => words.length === 0 || words.some((word) => source.includes(word)))
+    .filter((source) => filters.length === 0 || filters.some((filter) => source.includes(filter)))
     .sort()
     .map((source) => {
       const compiled = path.join("dist", source.replace(/\.ts$/, ".js"));
@@ -34,7 +34,7 @@ export function findTestFiles(root: string, words: readonly string[]): readonly 
 }
 
 /** Extracts the needsKernel() arguments from source text. Throws if a call cannot be parsed. */
-export function neededFeatures(file: string, text: string): readonly Need[] {
+export function neededFeatures(file: string, text: string): readonly KernelNeed[] {
   const calls = [...text.matchAll(/^needsKernel\(([^)]*)\);$/gm)];
   const mentions = text.match(/^[ \t]*needsKernel\(/gm)?.length ?? 0;
   if (calls.length !== mentions)
@@ -45,7 +45,7 @@ export function neededFeatures(file: string, text: string): readonly Need[] {
   });
 }
 
-function featureNamed(file: string, quoted: string): Need {
+function featureNamed(file: string, quoted: string): KernelNeed {
   const name = needNames.find((one) => `"${one}"` === quoted);
   if (name !== undefined) return name;
   throw new Error(`${file} needs ${quoted} of the kernel, which src/facts does not know`);
@@ -54,21 +54,21 @@ function featureNamed(file: string, quoted: string): Need {
 /** Splits files between host and guest. A file runs in the guest if it needs a `missing` feature. */
 export function divide(
   files: readonly TestFile[],
-  missing: ReadonlySet<Need>,
+  missing: ReadonlySet<KernelNeed>,
 ): { readonly host: readonly TestFile[]; readonly guest: readonly TestFile[] } {
-  const lacking = ({ needs }: TestFile) => needs.some((name) => missing.has(name));
-  return { host: files.filter((file) => !lacking(file)), guest: files.filter(lacking) };
+  const needsGuest = ({ needs }: TestFile) => needs.some((name) => missing.has(name));
+  return { host: files.filter((file) => !needsGuest(file)), guest: files.filter(needsGuest) };
 }
 
 /** Directories whose tests depend on the kernel, usually in ways that their imports do not show. */
-const kernelFolders = ["kernel", "runtime", "e2e"].map((folder) => path.join("test", folder, path.sep));
+const kernelDirs = ["kernel", "runtime", "e2e"].map((dir) => path.join("test", dir, path.sep));
 
-/** Selects the files that are in `kernelFolders`, declare kernel needs or import the netns fixture. */
+/** Selects the files that are in `kernelDirs`, declare kernel needs or import the netns fixture. */
 export function kernelTests(root: string, files: readonly TestFile[]): readonly TestFile[] {
   const fixture = path.join("test", "netns-fixture.ts");
   return files.filter(
     ({ source, needs }) =>
-      kernelFolders.some((folder) => source.startsWith(folder)) ||
+      kernelDirs.some((dir) => source.startsWith(dir)) ||
       needs.length > 0 ||
       importsOf(root, source).has(fixture),
   );

@@ -27,15 +27,15 @@ function withNfsVolume(
   work: (daemon: TestDaemon, read: (file: string) => string) => Promise<void>,
 ): Promise<void> {
   return withDaemon(async (daemon) => {
-    const { folder, netns } = daemon;
-    for (const name of ["export", "nfsd"]) mkdirSync(join(folder, name));
-    netns.exec("sh", "-ec", startServer, folder);
+    const { dir, netns } = daemon;
+    for (const name of ["export", "nfsd"]) mkdirSync(join(dir, name));
+    netns.exec("sh", "-ec", startServer, dir);
     try {
       const options = ["type=nfs", "o=addr=localhost,nfsvers=4,soft", "device=:/"];
       await daemon.ok("volume", "create", ...options.flatMap((option) => ["-o", option]), "shared");
-      await work(daemon, (file) => readFileSync(join(folder, "export", file), "utf8"));
+      await work(daemon, (file) => readFileSync(join(dir, "export", file), "utf8"));
     } finally {
-      netns.exec("sh", "-c", stopServer, folder);
+      netns.exec("sh", "-c", stopServer, dir);
     }
   });
 }

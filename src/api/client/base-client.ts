@@ -1,6 +1,6 @@
 import { WeftError } from "../../core/index.ts";
 import { Channel } from "./channel.ts";
-import { type ApiRequest, Connection, type DaemonAddress } from "./connection.ts";
+import { ApiConnection, type ApiRequest, type DaemonAddress } from "./connection.ts";
 import { checkLength, linesOf } from "./lines.ts";
 import { type Call, requestOf } from "./request-of.ts";
 
@@ -13,11 +13,11 @@ export type ClientOptions = DaemonAddress & {
 
 /** Transport for the generated WeftClient, with one method per response format. */
 export class BaseClient {
-  readonly #connection: Connection;
+  readonly #connection: ApiConnection;
   readonly #signal: AbortSignal | undefined;
 
   constructor({ keepAlive = false, signal, ...daemon }: ClientOptions) {
-    this.#connection = new Connection(daemon, keepAlive);
+    this.#connection = new ApiConnection(daemon, keepAlive);
     this.#signal = signal;
   }
 
@@ -56,8 +56,8 @@ export class BaseClient {
 
   /** Yields the response body. All requests except channel upgrades go through this method. */
   protected async *send(request: ApiRequest): AsyncGenerator<Uint8Array> {
-    const answer = await this.#connection.send(request, this.#signal);
-    yield* this.#connection.chunks(answer, this.#signal);
+    const response = await this.#connection.send(request, this.#signal);
+    yield* this.#connection.chunks(response, this.#signal);
   }
 }
 

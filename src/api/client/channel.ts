@@ -3,10 +3,10 @@ import { Duplex } from "node:stream";
 import { type AttachedProcess, mergedOutput, WeftError } from "../../core/index.ts";
 import { channelOptions, channelPaths, connectionWindowBytes, widenWindow } from "../channel-protocol.ts";
 import type { ChannelAttach, ChannelControl, ChannelExecInput } from "../schema/index.ts";
-import { errorOfAnswer } from "./connection.ts";
+import { errorOfResponse } from "./connection.ts";
 
 /** Size limit for responses other than process output. The peer may be a malicious worker. */
-const longestAnswer = 65_536;
+const maxResponseBytes = 65_536;
 
 /** A connection to one container, multiplexing one process and any number of forwarded ports. */
 export class Channel {
@@ -22,7 +22,7 @@ export class Channel {
     const { connect } = process.getBuiltinModule("node:http2");
     const session = connect("http://weft", {
       ...channelOptions,
-      createConnection: () => readingAhead(connection),
+      createConnection: () => withReadAhead(connection),
     });
     const close = () => this.close();
     signal?.addEventListener("abort", close);
@@ -78,21 +78,21 @@ export class Channel {
     const status = this.#exitStatus(control);
     status.catch(() => {}); // never awaited if the client detaches
     const lost = () => this.#lost();
-    let hasLeft = false;
+    let detached = false;
     return {
       input: stdio,
       async *output() {
         try {
           yield* mergedOutput(stdio, stderr);
         } catch {
-          if (!hasLeft) throw lost();
+          if (!detached) throw lost();
         }
       },
       exitStatus: () => status,
       resize: (Size) => send({ Size }),
       kill: (Signal) => send({ Signal }),
-      leave: () => {
-        hasLeft = true;
+      detach: () => {
+        detached = true;
         this.close();
       },
     };
@@ -120,7 +120,7 @@ export class Channel {
     if (status === 200) return;
     const text = await this.#text(stream);
     stream.end();
-    throw errorOfAnswer(status, text);
+    throw errorOfResponse(status, text);
   }
 
   #text(stream: ClientHttp2Stream): Promise<string> {
@@ -128,7 +128,7 @@ export class Channel {
     return new Promise((resolve, reject) => {
       stream.setEncoding("utf8").on("data", (chunk) => {
         text += chunk;
-        if (text.length <= longestAnswer) return;
+        if (text.length <= maxResponseBytes) return;
         reject(this.#invalid());
         stream.destroy();
       });
@@ -156,7 +156,7 @@ export class Channel {
  * HTTP/2 stops reading while a write is pending, so heavy traffic in both directions would otherwise
  * deadlock.
  */
-function readingAhead(connection: Duplex): Duplex {
+function withReadAhead(connection: Duplex): Duplex {
   const ahead = new Duplex({
     readableHighWaterMark: 2 * connectionWindowBytes,
     read: () => connection.resume(),

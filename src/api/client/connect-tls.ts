@@ -4,7 +4,7 @@ import type { ConnectionOptions, TLSSocket } from "node:tls";
 import { CertificateFilter, filteredTls, muteAfterEnd, recordHeaderBytes } from "../certificate-filter.ts";
 
 /** Size limit for the server's handshake. A manager sends its certificate and at most two CAs. */
-const handshakeBytes = 5000;
+const maxHandshakeBytes = 5000;
 
 /**
  * Like tls.connect() with TLS 1.3, but hardened against a malicious server. Fails with
@@ -26,21 +26,21 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
   });
   // Loaded lazily, because the CLI imports this file and node:tls would slow down its startup.
   const socket = process.getBuiltinModule("node:tls").connect({ ...options, ...filteredTls, socket: gate });
-  let left = handshakeBytes;
+  let remaining = maxHandshakeBytes;
   /** Bytes received from the server but not yet passed to OpenSSL. */
-  let held: Buffer = Buffer.alloc(0);
+  let pending: Buffer = Buffer.alloc(0);
   const pass = () => {
     let wantsMore = true;
-    while (held.length >= recordHeaderBytes) {
-      const size = recordHeaderBytes + held.readUInt16BE(3);
-      if (!filter.isFinished && size > left) return void socket.destroy(tooLarge());
-      if (size > held.length) break;
-      const record = held.subarray(0, size);
+    while (pending.length >= recordHeaderBytes) {
+      const size = recordHeaderBytes + pending.readUInt16BE(3);
+      if (!filter.isFinished && size > remaining) return void socket.destroy(tooLarge());
+      if (size > pending.length) break;
+      const record = pending.subarray(0, size);
       const verdict = filter.judge(record);
       if (verdict === "wait") return void connection.pause();
-      if (verdict === "refuse") return void socket.destroy(unfitKey());
-      left -= size;
-      held = held.subarray(size);
+      if (verdict === "refuse") return void socket.destroy(unsupportedKey());
+      remaining -= size;
+      pending = pending.subarray(size);
       wantsMore = gate.push(record);
     }
     if (connection.readableEnded) gate.push(null);
@@ -51,7 +51,7 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
   muteAfterEnd(gate, socket);
   connection
     .on("data", (chunk: Buffer) => {
-      held = held.length === 0 ? chunk : Buffer.concat([held, chunk]);
+      pending = pending.length === 0 ? chunk : Buffer.concat([pending, chunk]);
       pass();
     })
     .on("end", pass)
@@ -60,9 +60,9 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
 
   // For checkServerIdentity, Node converts every certificate that the server sent, even untrusted ones, and a
   // long OID in any of them crashes the process. Expose only the leaf certificate, which is already verified.
-  const ownCertificate = socket.getPeerCertificate.bind(socket, false);
+  const leafCertificate = socket.getPeerCertificate.bind(socket, false);
   return Object.assign(socket, {
-    getPeerCertificate: ownCertificate,
+    getPeerCertificate: leafCertificate,
     allowHalfOpen: false, // or the HTTP agent would pool connections closed by the server
     // An idle pooled connection must not keep the process alive.
     ref: () => connection.ref() && socket,
@@ -71,11 +71,11 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
 }
 
 function tooLarge(): Error {
-  const error = new Error(`its handshake has more than ${handshakeBytes} bytes`);
+  const error = new Error(`its handshake has more than ${maxHandshakeBytes} bytes`);
   return Object.assign(error, { code: "ERR_TLS_HANDSHAKE_TOO_LARGE" });
 }
 
-function unfitKey(): Error {
+function unsupportedKey(): Error {
   const error = new Error("its handshake is invalid, or has a key that is not of the curve P-256");
   return Object.assign(error, { code: "ERR_TLS_CERT_KEY" });
 }

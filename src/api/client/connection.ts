@@ -16,8 +16,8 @@ import type { PlanRequest } from "../schema/index.ts";
 import { connectTls } from "./connect-tls.ts";
 
 /** Retry count and delay for when the listen backlog of the daemon's socket is full. */
-const fullQueueRetries = 40;
-const fullQueueWaitMs = 25;
+const backlogRetries = 40;
+const backlogRetryMs = 25;
 
 /**
  * Defined outside the class, where TypeScript 7 would confuse the first key with the class name and rename
@@ -34,7 +34,7 @@ export interface ApiRequest {
   readonly token?: string;
   /** Marks the request as safe to retry, so it can use a pooled connection like a GET. */
   readonly isIdempotent?: true;
-  /** Set only by {@link Connection.upgrade}. */
+  /** Set only by {@link ApiConnection.upgrade}. */
   readonly isUpgrade?: true;
 }
 
@@ -57,7 +57,7 @@ export type ServerAddress =
   | { readonly host: string; readonly port: number; readonly tls: ConnectionOptions };
 
 /** Sends HTTP requests to a daemon or a manager. */
-export class Connection {
+export class ApiConnection {
   readonly #server: ServerAddress;
   readonly #agent: http.Agent | undefined;
 
@@ -87,10 +87,10 @@ export class Connection {
    * MANAGER_UNREACHABLE, CERTIFICATE_REJECTED or an error from the custom TLS checks for a manager.
    */
   async send(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
-    const answer = await this.#reach(request, signal);
-    const status = answer.statusCode ?? 0;
-    if (status >= 200 && status < 300) return answer;
-    throw errorOfAnswer(status, await this.text(answer, signal));
+    const response = await this.#roundTrip(request, signal);
+    const status = response.statusCode ?? 0;
+    if (status >= 200 && status < 300) return response;
+    throw errorOfResponse(status, await this.text(response, signal));
   }
 
   /**
@@ -101,42 +101,42 @@ export class Connection {
     request: ApiRequest,
     signal: AbortSignal | undefined,
   ): Promise<{ readonly connection: Duplex; readonly peer: string }> {
-    const answer = await this.#reach({ ...request, isUpgrade: true }, signal);
-    const { statusCode = 0, socket, headers } = answer;
-    if (statusCode !== 101) throw errorOfAnswer(statusCode, await this.text(answer, signal));
+    const response = await this.#roundTrip({ ...request, isUpgrade: true }, signal);
+    const { statusCode = 0, socket, headers } = response;
+    if (statusCode !== 101) throw errorOfResponse(statusCode, await this.text(response, signal));
     return { connection: socket, peer: decodeURIComponent(String(headers[peerHeader] ?? "")) };
   }
 
   /** Reads the full response body. Throws RESPONSE_LOST if it is truncated, or ABORTED if `signal` fires. */
-  async text(answer: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
+  async text(response: http.IncomingMessage, signal: AbortSignal | undefined): Promise<string> {
     const chunks: Buffer[] = [];
-    for await (const chunk of this.chunks(answer, signal)) chunks.push(chunk);
+    for await (const chunk of this.chunks(response, signal)) chunks.push(chunk);
     return Buffer.concat(chunks).toString("utf8");
   }
 
   /** Streams the response body. Breaking out of the loop closes the connection. */
-  async *chunks(answer: http.IncomingMessage, signal: AbortSignal | undefined): AsyncGenerator<Buffer> {
+  async *chunks(response: http.IncomingMessage, signal: AbortSignal | undefined): AsyncGenerator<Buffer> {
     try {
-      for await (const chunk of answer) yield chunk;
+      for await (const chunk of response) yield chunk;
     } catch (error) {
       throw this.#failure(error, signal);
     }
   }
 
-  async #reach(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
+  async #roundTrip(request: ApiRequest, signal: AbortSignal | undefined): Promise<http.IncomingMessage> {
     let agent = request.Method === "GET" || request.isIdempotent ? this.#agent : undefined;
     for (let attempt = 0; ; attempt++) {
       const outgoing = this.#request(request, agent, signal);
       try {
-        return await answerTo(outgoing);
+        return await responseTo(outgoing);
       } catch (error) {
         if (outgoing.reusedSocket && !isConnectError(error) && !signal?.aborted) {
           agent = undefined; // the daemon has closed the idle connection
           continue;
         }
         // Unlike TCP, a Unix socket with a full backlog fails immediately (EAGAIN in connect(2)).
-        if (codeOf(error) !== "EAGAIN" || attempt >= fullQueueRetries) throw this.#failure(error, signal);
-        await delay(fullQueueWaitMs);
+        if (codeOf(error) !== "EAGAIN" || attempt >= backlogRetries) throw this.#failure(error, signal);
+        await delay(backlogRetryMs);
       }
     }
   }
@@ -171,7 +171,7 @@ export class Connection {
         ? { host, port, createConnection: () => open(server) }
         : { host, port, agent };
     }
-    if ("connect" in server) return { createConnection: connectBy(server.connect, signal) };
+    if ("connect" in server) return { createConnection: connectVia(server.connect, signal) };
     const { socketPath } = server;
     return agent === undefined ? { createConnection: () => net.connect(socketPath) } : { socketPath, agent };
   }
@@ -215,7 +215,7 @@ function daemonFailure(daemon: DaemonAddress, cause: unknown): Failure {
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
 }
 
-function certificateAdvice(code: string): string {
+function certificateHint(code: string): string {
   if (/EXPIRED|NOT_YET/.test(code)) return ": set the clocks of both machines";
   if (!/SELF_SIGNED|UNABLE_TO_(VERIFY|GET)/.test(code)) return "";
   return ". If it is one, the cluster has replaced its CA without this host, and a thief may speak in this node's name: remove the node, and let it join again";
@@ -229,8 +229,8 @@ function managerFailure(
   const init = { cause, details: { host, port } };
   // Node uses OpenSSL's codes for TLS handshake errors, such as CERT_HAS_EXPIRED.
   if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
-    const advice = certificateAdvice(String(codeOf(cause)));
-    const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${advice}`;
+    const hint = certificateHint(String(codeOf(cause)));
+    const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${hint}`;
     return { subject, unreachable: new WeftError("CERTIFICATE_REJECTED", message, init) };
   }
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
@@ -243,7 +243,7 @@ function open({ host, port, tls }: Extract<ServerAddress, { readonly tls: unknow
 }
 
 /** Builds a `createConnection` callback that honors `signal`, which Node ignores until connected. */
-function connectBy(
+function connectVia(
   connect: () => Promise<Duplex>,
   signal: AbortSignal | undefined,
 ): NonNullable<http.RequestOptions["createConnection"]> {
@@ -269,13 +269,13 @@ function loadHttps() {
 }
 
 /** Resolves once the response headers arrive. Later errors surface while reading the body. */
-function answerTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
+function responseTo(outgoing: http.ClientRequest): Promise<http.IncomingMessage> {
   return new Promise((resolve, reject) => {
     outgoing.on("response", resolve);
-    outgoing.on("upgrade", (answer, socket, head) => {
+    outgoing.on("upgrade", (response, socket, head) => {
       socket.on("error", () => {}); // the reader will see `close`
       socket.unshift(head);
-      resolve(answer);
+      resolve(response);
     });
     outgoing.on("error", reject);
   });
@@ -298,7 +298,7 @@ function codeOf(error: unknown): unknown {
  * Converts an error response back into the WeftError that the daemon threw. An unknown code from a newer
  * daemon becomes INVALID_RESPONSE, keeping the message and putting the original code in the details.
  */
-export function errorOfAnswer(status: number, text: string): WeftError {
+export function errorOfResponse(status: number, text: string): WeftError {
   const body = parse(text);
   if (body === undefined)
     return new WeftError(
@@ -310,13 +310,13 @@ export function errorOfAnswer(status: number, text: string): WeftError {
   return new WeftError("INVALID_RESPONSE", message, { details: { ...details, code, status } });
 }
 
-interface ErrorAnswer {
+interface ErrorResponse {
   readonly message: string;
   readonly code: string;
   readonly details: Readonly<Record<string, unknown>>;
 }
 
-function parse(text: string): ErrorAnswer | undefined {
+function parse(text: string): ErrorResponse | undefined {
   let body: unknown;
   try {
     body = JSON.parse(text);

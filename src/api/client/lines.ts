@@ -1,11 +1,11 @@
 import { WeftError } from "../../core/index.ts";
 
 /** Size limit for a response or a streamed line. The daemon may run on a less trusted host. */
-const longestBytes = 256 * 1024 * 1024;
+const maxBytes = 256 * 1024 * 1024;
 
 /** Throws INVALID_RESPONSE if a response or line exceeds the size limit. */
 export function checkLength(bytes: number): void {
-  if (bytes > longestBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's answer has no end");
+  if (bytes > maxBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's answer has no end");
 }
 
 /** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
@@ -43,7 +43,7 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
     const text = Buffer.concat([rest, chunk]);
     let from = 0;
     for (let end = text.indexOf(newline); end >= 0; end = text.indexOf(newline, from)) {
-      yield lineIn(text.subarray(from, end + 1));
+      yield parseLogLine(text.subarray(from, end + 1));
       from = end + 1;
     }
     rest = text.subarray(from);
@@ -51,7 +51,7 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
   }
 }
 
-function lineIn(line: Buffer): LogLine {
+function parseLogLine(line: Buffer): LogLine {
   const [head = "", time = "", stream, part] = format.exec(line.toString("latin1", 0, 80)) ?? [];
   if (stream !== "stdout" && stream !== "stderr")
     throw new WeftError("INVALID_RESPONSE", "the daemon answered an invalid log line");

@@ -1,5 +1,5 @@
 import type { Plan } from "../schema/index.ts";
-import { type ApiRequest, errorOfAnswer } from "./connection.ts";
+import { type ApiRequest, errorOfResponse } from "./connection.ts";
 import { WeftClient } from "./weft-client.ts";
 
 /**
@@ -14,7 +14,7 @@ export class PlanningClient extends WeftClient {
     const { Method, Path, Body } = request;
     if (Method === "GET" || Path === "/v1/plan") return yield* super.send(request);
     const { Status, Response, Steps } = await this.plan({ Method, Path, Body });
-    if (Status >= 400) throw errorOfAnswer(Status, JSON.stringify(Response));
+    if (Status >= 400) throw errorOfResponse(Status, JSON.stringify(Response));
     this.steps.push(...Steps);
     yield Buffer.from(JSON.stringify(Response));
   }

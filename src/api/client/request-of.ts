@@ -16,19 +16,20 @@ export type Call = readonly [method: ApiRequest["Method"], path: string, input?:
 /** Builds the HTTP request for a call. Throws INVALID_NAME if the reference is not a valid path segment. */
 export function requestOf(...[method, path, input = {}]: Call): ApiRequest {
   const { reference = "", query = {}, body } = input;
-  const Path = path.replace(/\{\w+\}/, () => segment(reference)) + queryText(query);
+  const Path = path.replace(/\{\w+\}/, () => segment(reference)) + queryString(query);
   return { Method: method, Path, Body: body };
 }
 
 /** Omits undefined values, false values and empty filters. */
-function queryText(query: Query): string {
-  const words: string[] = [];
+function queryString(query: Query): string {
+  const params: string[] = [];
   for (const [key, value] of Object.entries(query)) {
     if (value === undefined || value === false) continue;
-    if (typeof value !== "object") words.push(`${key}=${encodeURIComponent(value)}`);
-    else if (Object.keys(value).length > 0) words.push(`${key}=${encodeURIComponent(JSON.stringify(value))}`);
+    if (typeof value !== "object") params.push(`${key}=${encodeURIComponent(value)}`);
+    else if (Object.keys(value).length > 0)
+      params.push(`${key}=${encodeURIComponent(JSON.stringify(value))}`);
   }
-  return words.length === 0 ? "" : `?${words.join("&")}`;
+  return params.length === 0 ? "" : `?${params.join("&")}`;
 }
 
 /** Escapes a path segment. Rejects "", "." and "..", which WHATWG URL parsers drop even if escaped. */

@@ -49,32 +49,32 @@ export function jsonText(value: unknown): string {
     return JSON.stringify(value);
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
-    return JSON.stringify(value, bigintAsText); // several times slower, so only when needed
+    return JSON.stringify(value, bigintReplacer); // several times slower, so only when needed
   }
 }
 
-function bigintAsText(_key: string, value: unknown): unknown {
+function bigintReplacer(_key: string, value: unknown): unknown {
   return typeof value === "bigint" ? value.toString() : value;
 }
 
 /** Approximate chunk size for list responses, in characters. */
-const pieceLength = 65_536;
+const listChunkLength = 65_536;
 
 /** Streams `items` as a JSON array, respecting backpressure. Stops if the client disconnects. */
 export async function sendList(outgoing: ServerResponse, items: readonly unknown[]): Promise<void> {
   outgoing.writeHead(200, { "Content-Type": "application/json" });
-  let piece = "[";
+  let chunk = "[";
   for (const [index, item] of items.entries()) {
-    piece += index === 0 ? jsonText(item) : `,${jsonText(item)}`;
-    if (piece.length < pieceLength) continue;
-    if (!(await send(outgoing, piece))) return;
-    piece = "";
+    chunk += index === 0 ? jsonText(item) : `,${jsonText(item)}`;
+    if (chunk.length < listChunkLength) continue;
+    if (!(await send(outgoing, chunk))) return;
+    chunk = "";
   }
-  outgoing.end(`${piece}]`);
+  outgoing.end(`${chunk}]`);
 }
 
-/** A stream whose first item has been requested by {@link begin}. */
-export interface BegunStream<T> {
+/** A stream whose first item has been requested by {@link prefetch}. */
+export interface PrefetchedStream<T> {
   /** All items, including the first. */
   readonly items: AsyncIterable<T>;
 }
@@ -83,29 +83,31 @@ export interface BegunStream<T> {
  * Waits up to `ms` for the first item of `source`, so that an early failure is thrown while the response can
  * still carry an error status.
  */
-export async function begin<T>(source: AsyncIterable<T>, ms: number): Promise<BegunStream<T>> {
+export async function prefetch<T>(source: AsyncIterable<T>, ms: number): Promise<PrefetchedStream<T>> {
   const iterator = source[Symbol.asyncIterator]();
   const first = iterator.next();
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<void>((resolve) => {
+  const timeout = new Promise<void>((resolve) => {
     timer = setTimeout(resolve, ms);
   });
   try {
-    await Promise.race([first, late]);
+    await Promise.race([first, timeout]);
   } finally {
     clearTimeout(timer);
   }
-  return { items: continued(iterator, [first]) };
+  return { items: resume(iterator, [first]) };
 }
 
-/** Pops the first item from `begun` so it can be freed: it may be megabytes, and streams can last days. */
-async function* continued<T>(
+/**
+ * Pops the first item from `prefetched` so it can be freed: it may be megabytes, and streams can last days.
+ */
+async function* resume<T>(
   iterator: AsyncIterator<T, unknown>,
-  begun: Promise<IteratorResult<T, unknown>>[],
+  prefetched: Promise<IteratorResult<T, unknown>>[],
 ): AsyncGenerator<T> {
   try {
     for (;;) {
-      const next = await (begun.pop() ?? iterator.next());
+      const next = await (prefetched.pop() ?? iterator.next());
       if (next.done === true) return;
       yield next.value;
     }
@@ -120,28 +122,28 @@ async function* continued<T>(
  */
 export async function sendLines(
   outgoing: ServerResponse,
-  { items }: BegunStream<unknown>,
+  { items }: PrefetchedStream<unknown>,
   heartbeatMs: number,
 ): Promise<void> {
   outgoing.writeHead(200, { "Content-Type": "application/x-ndjson" });
   outgoing.flushHeaders();
-  const heart = setInterval(() => {
+  const heartbeat = setInterval(() => {
     if (!outgoing.writableNeedDrain) outgoing.write("\n");
   }, heartbeatMs);
   try {
     for await (const item of items) {
-      if (!(await sendInPieces(outgoing, `${jsonText(item)}\n`))) return;
-      heart.refresh();
+      if (!(await sendInChunks(outgoing, `${jsonText(item)}\n`))) return;
+      heartbeat.refresh();
     }
   } finally {
-    clearInterval(heart);
+    clearInterval(heartbeat);
   }
 }
 
 /** Streams raw bytes, leaving the response open. */
 export async function sendBytes(
   outgoing: ServerResponse,
-  { items }: BegunStream<Uint8Array>,
+  { items }: PrefetchedStream<Uint8Array>,
   contentType: string,
 ): Promise<void> {
   outgoing.writeHead(200, { "Content-Type": contentType });
@@ -153,16 +155,16 @@ export async function sendBytes(
  * Size of one TLS record. Each TLS connection retains a buffer as large as its largest write, and a manager
  * has thousands of connections.
  */
-const pieceBytes = 16_384;
+const chunkBytes = 16_384;
 
 /**
  * Like {@link send}, but writes long strings in chunks. Timers only run between chunks under backpressure.
  */
-async function sendInPieces(outgoing: ServerResponse, text: string): Promise<boolean> {
-  if (text.length <= pieceBytes) return send(outgoing, text);
+async function sendInChunks(outgoing: ServerResponse, text: string): Promise<boolean> {
+  if (text.length <= chunkBytes) return send(outgoing, text);
   const bytes = Buffer.from(text);
-  for (let at = 0; at < bytes.length; at += pieceBytes)
-    if (!(await send(outgoing, bytes.subarray(at, at + pieceBytes)))) return false;
+  for (let at = 0; at < bytes.length; at += chunkBytes)
+    if (!(await send(outgoing, bytes.subarray(at, at + chunkBytes)))) return false;
   return true;
 }
 

@@ -5,17 +5,17 @@ import { getRequestListener, RequestError } from "@hono/node-server";
 import { RESPONSE_ALREADY_SENT } from "@hono/node-server/utils/response";
 import { type Context, Hono } from "hono";
 import { isWeftError, WeftError } from "../../core/index.ts";
-import type { PlannedService, Upgrade } from "../host-service.ts";
+import type { DryRunService, UpgradeHandler } from "../host-service.ts";
 import type { PlanRequest } from "../schema/index.ts";
-import { begin, errorBody, jsonText, sendBytes, sendLines, sendList, statusOf } from "./answers.ts";
-import { check, type Exchange, hasBody, readJson } from "./checked-request.ts";
-import { type ConnectionGuard, leaveUnread } from "./connection-guard.ts";
+import { errorBody, jsonText, prefetch, sendBytes, sendLines, sendList, statusOf } from "./answers.ts";
+import { check, type HttpExchange, hasBody, readJson } from "./checked-request.ts";
+import { type ConnectionGuard, lingerIfUnread } from "./connection-guard.ts";
 import type { HttpLimits, HttpLog, Observe } from "./http-options.ts";
-import type { AnswerShape, AnyRoute, RouteInput } from "./route.ts";
+import type { AnyRoute, ResponseShape, RouteInput } from "./route.ts";
 import { expectBody } from "./tls-handshake.ts";
 import { checkUpgrade, responseToUpgrade, switchProtocols } from "./upgrade.ts";
 
-export interface AnswerParts<Service> {
+export interface ServeDeps<Service> {
   /** Returns the service that handles a connection's requests. */
   readonly sessionOf: (connection: Socket) => Service;
   readonly limits: HttpLimits;
@@ -27,7 +27,7 @@ export interface AnswerParts<Service> {
 }
 
 /** Response to an in-memory request. */
-export interface Dispatched {
+export interface DispatchResult {
   readonly Status: number;
   /** The parsed body, or null if empty. An ErrorBody for status 400 and above. */
   readonly Response: unknown;
@@ -43,31 +43,31 @@ export class Application<Service> {
       this.#app.on(route.method, route.path.replace(/\{(\w+)\}/, ":$1"), async (context) => {
         if (!isSupported(context, route)) throw noSuchRoute(context, methodsOf);
         await admit(route, context.env);
-        checkUpgrade(context.env.exchange, route.answer);
-        const input = await checkedInput(context, route);
+        checkUpgrade(context.env.exchange, route.response);
+        const input = await parseInput(context, route);
         const result = await run(route, input, context.env);
-        return sendAnswer(context, route.answer, result);
+        return sendResponse(context, route.response, result);
       });
-    this.#app.notFound((context) => refuse(context, noSuchRoute(context, methodsOf), methodsOf));
-    this.#app.onError((error, context) => refuse(context, error, methodsOf));
+    this.#app.notFound((context) => sendError(context, noSuchRoute(context, methodsOf), methodsOf));
+    this.#app.onError((error, context) => sendError(context, error, methodsOf));
   }
 
   /** Installs the request handlers on `server`. */
-  answerRequests(server: http.Server, parts: AnswerParts<Service>): void {
-    const answer = (
+  serve(server: http.Server, deps: ServeDeps<Service>): void {
+    const response = (
       incoming: http.IncomingMessage,
       outgoing: http.ServerResponse,
       awaitsContinue: boolean,
     ) => {
-      if (parts.guard.admit(incoming.socket, outgoing))
-        this.#answer({ incoming, outgoing, limits: parts.limits, awaitsContinue }, parts);
+      if (deps.guard.admit(incoming.socket, outgoing))
+        this.#handle({ incoming, outgoing, limits: deps.limits, awaitsContinue }, deps);
     };
-    server.on("request", (incoming, outgoing) => answer(incoming, outgoing, false));
+    server.on("request", (incoming, outgoing) => response(incoming, outgoing, false));
     // Without this handler, Node sends `100 Continue` before Content-Length has been checked.
-    server.on("checkContinue", (incoming, outgoing) => answer(incoming, outgoing, true));
+    server.on("checkContinue", (incoming, outgoing) => response(incoming, outgoing, true));
     server.on("upgrade", (incoming, _socket, head) => {
-      const outgoing = responseToUpgrade(incoming, head, parts.limits.lingerMs);
-      if (outgoing !== undefined) answer(incoming, outgoing, false);
+      const outgoing = responseToUpgrade(incoming, head, deps.limits.lingerMs);
+      if (outgoing !== undefined) response(incoming, outgoing, false);
     });
   }
 
@@ -76,7 +76,7 @@ export class Application<Service> {
    * POST /v1/plan uses this for dry runs on a copy of the host. Never throws. Returns status 400 if the route
    * doesn't support dry runs.
    */
-  async dispatch(service: PlannedService, request: PlanRequest): Promise<Dispatched> {
+  async dispatch(service: DryRunService, request: PlanRequest): Promise<DispatchResult> {
     const { Method, Path, Body } = request;
     if (!Path.startsWith("/")) {
       const error = invalid(`Path: expected a path that begins with "/"`);
@@ -84,35 +84,35 @@ export class Application<Service> {
     }
     const signal = new AbortController().signal;
     const bindings: Bindings = { service, signal, body: Body };
-    const answer = await this.#app.fetch(
+    const response = await this.#app.fetch(
       new Request(new URL(`http://localhost${Path}`), { method: Method }),
       bindings,
     );
-    const text = await answer.text();
-    return { Status: answer.status, Response: text === "" ? null : JSON.parse(text) };
+    const text = await response.text();
+    return { Status: response.status, Response: text === "" ? null : JSON.parse(text) };
   }
 
-  #answer(exchange: Exchange, { sessionOf, log, observe, stop }: AnswerParts<Service>): void {
+  #handle(exchange: HttpExchange, { sessionOf, log, observe, stop }: ServeDeps<Service>): void {
     const { incoming, outgoing } = exchange;
-    const begun = performance.now();
-    const gone = new AbortController();
-    const leave = () => gone.abort(new WeftError("ABORTED", "the daemon is shutting down"));
-    const open = openRequestsOf(stop).add(leave);
+    const start = performance.now();
+    const controller = new AbortController();
+    const abort = () => controller.abort(new WeftError("ABORTED", "the daemon is shutting down"));
+    const open = openRequestsOf(stop).add(abort);
     outgoing.once("close", () => {
-      open.delete(leave);
-      gone.abort(new WeftError("ABORTED", "the client disconnected"));
+      open.delete(abort);
+      controller.abort(new WeftError("ABORTED", "the client disconnected"));
       if (stop.aborted) incoming.socket.destroySoon();
-      logRequest(log, exchange, performance.now() - begun);
+      logRequest(log, exchange, performance.now() - start);
     });
     const service = sessionOf(incoming.socket);
-    const bindings: Bindings = { service, signal: gone.signal, log, observe, exchange };
+    const bindings: Bindings = { service, signal: controller.signal, log, observe, exchange };
     const listener = getRequestListener((request) => this.#app.fetch(request, bindings), {
       hostname: "localhost",
       overrideGlobalObjects: false,
       autoCleanupIncoming: false,
       errorHandler: (error) => {
         if (!(error instanceof RequestError)) log.error({ err: error }, "request failed");
-        return refuseRaw(error, exchange);
+        return rawErrorResponse(error, exchange);
       },
     });
     void listener(incoming, outgoing);
@@ -130,14 +130,14 @@ function openRequestsOf(stop: AbortSignal): Set<() => void> {
   if (known !== undefined) return known;
   const open = new Set<() => void>();
   stop.addEventListener("abort", () => {
-    for (const leave of open) leave();
+    for (const abort of open) abort();
   });
   openRequests.set(stop, open);
   return open;
 }
 
 /** Logs one line per request, omitting the query and body because they may contain secrets. */
-function logRequest(log: HttpLog, { incoming, outgoing }: Exchange, ms: number): void {
+function logRequest(log: HttpLog, { incoming, outgoing }: HttpExchange, ms: number): void {
   const { method, url = "" } = incoming;
   const [path] = url.split("?", 1);
   const status = outgoing.headersSent ? outgoing.statusCode : undefined;
@@ -149,20 +149,20 @@ function logRequest(log: HttpLog, { incoming, outgoing }: Exchange, ms: number):
 
 /** Per-request state passed to Hono handlers. */
 interface Bindings {
-  /** The application's `Service`, or a `PlannedService` for in-memory requests. */
+  /** The application's `Service`, or a `DryRunService` for in-memory requests. */
   readonly service: unknown;
   /** Fires when the client disconnects or the server closes. */
   readonly signal: AbortSignal;
   readonly log?: HttpLog;
   readonly observe?: Observe | undefined;
   /** Undefined for in-memory requests. */
-  readonly exchange?: Exchange;
+  readonly exchange?: HttpExchange;
   /** Body of an in-memory request, if any. */
   readonly body?: unknown;
 }
 
 /** A route without its handler. */
-type RouteFacts = Omit<AnyRoute<never>, "run">;
+type RouteInfo = Omit<AnyRoute<never>, "run">;
 
 type AppContext = Context<{ Bindings: Bindings }>;
 
@@ -173,23 +173,23 @@ type MethodFinder = (path: string) => readonly string[];
  * Returns false for HEAD on a streaming route. Throws INVALID_REQUEST for a dry run (POST /v1/plan) of a
  * route that doesn't support it.
  */
-function isSupported(context: AppContext, { method, path, answer, isPlanned }: RouteFacts): boolean {
-  if (context.env.exchange === undefined && isPlanned !== true)
+function isSupported(context: AppContext, { method, path, response, canDryRun }: RouteInfo): boolean {
+  if (context.env.exchange === undefined && canDryRun !== true)
     throw new WeftError(
       "INVALID_REQUEST",
       `${method} ${path} cannot be planned: only changes of networks and sandboxes can`,
     );
-  const isStream = answer.kind === "lines" || answer.kind === "bytes";
+  const isStream = response.kind === "lines" || response.kind === "bytes";
   return !isStream || context.req.method !== "HEAD";
 }
 
 /** Runs the route's admission check. A rejected client is disconnected after the response. */
-async function admit(route: RouteFacts, { service, exchange }: Bindings): Promise<void> {
+async function admit(route: RouteInfo, { service, exchange }: Bindings): Promise<void> {
   if (exchange === undefined) return;
   const { incoming, outgoing, limits } = exchange;
   const { authorization = "", "content-length": length } = incoming.headers;
-  const most = route.bodyBytes ?? limits.bodyBytes;
-  const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? most), most) : 0;
+  const maxBytes = route.bodyBytes ?? limits.bodyBytes;
+  const bodyBytes = hasBody(incoming) ? Math.min(Number(length ?? maxBytes), maxBytes) : 0;
   try {
     // Safe cast: the route and the service belong to the same application.
     await route.admit?.(service as never, {
@@ -207,12 +207,9 @@ async function admit(route: RouteFacts, { service, exchange }: Bindings): Promis
  * Parses a request with its route's schemas. Throws INVALID_REQUEST, UNSUPPORTED_MEDIA_TYPE and
  * BODY_TOO_LARGE.
  */
-async function checkedInput(
-  { req, env }: AppContext,
-  route: RouteFacts,
-): Promise<RouteInput<unknown, unknown>> {
+async function parseInput({ req, env }: AppContext, route: RouteInfo): Promise<RouteInput<unknown, unknown>> {
   const { exchange, signal } = env;
-  const query = checkedQuery(new URL(req.url).searchParams, route);
+  const query = parseQuery(new URL(req.url).searchParams, route);
   const reference = Object.values(req.param())[0] ?? "";
   if (route.body !== undefined) {
     const body = exchange === undefined ? env.body : await readJson(exchange, route.bodyBytes);
@@ -223,7 +220,7 @@ async function checkedInput(
   return { reference, query, body: undefined, signal };
 }
 
-function checkedQuery(parameters: URLSearchParams, route: RouteFacts): unknown {
+function parseQuery(parameters: URLSearchParams, route: RouteInfo): unknown {
   for (const name of parameters.keys()) {
     if (route.query === undefined)
       throw invalid(`query: unknown parameter ${JSON.stringify(name)}; none are allowed`);
@@ -242,11 +239,11 @@ async function run<Service>(
   input: RouteInput<unknown, unknown>,
   { service: given, observe }: Bindings,
 ): Promise<unknown> {
-  const { operation, answer, notMeasured } = route;
-  // Safe cast: the route and service belong to the same application, and a `PlannedService` only reaches
+  const { operation, response, notMeasured } = route;
+  // Safe cast: the route and service belong to the same application, and a `DryRunService` only reaches
   // dry-run routes.
   const service = given as Service;
-  const isMeasured = (answer.kind === "json" || answer.kind === "nothing") && notMeasured !== true;
+  const isMeasured = (response.kind === "json" || response.kind === "nothing") && notMeasured !== true;
   if (!isMeasured || observe === undefined) return route.run(service, input);
   const start = performance.now();
   let outcome = "ok";
@@ -264,45 +261,55 @@ async function run<Service>(
  * Sends the handler's result. Throws if a stream fails before its first item. A later failure closes the
  * connection without terminating the body, so the client can tell that the response is truncated.
  */
-async function sendAnswer(context: AppContext, answer: AnswerShape, result: unknown): Promise<Response> {
+async function sendResponse(
+  context: AppContext,
+  response: ResponseShape,
+  result: unknown,
+): Promise<Response> {
   const { exchange } = context.env;
-  switch (answer.kind) {
+  switch (response.kind) {
     case "nothing":
       return context.body(null, 204);
     case "text":
-      return context.body(String(result), 200, { "Content-Type": answer.contentType });
+      return context.body(String(result), 200, { "Content-Type": response.contentType });
     case "json":
-      return context.body(jsonText(result), answer.status, { "Content-Type": "application/json" });
+      return context.body(jsonText(result), response.status, { "Content-Type": "application/json" });
   }
   if (exchange === undefined)
     throw new WeftError("INTERNAL", "a stream cannot be the answer to a request in memory");
   const { outgoing, limits } = exchange;
   // Each route's type guarantees these casts, but the route table erases it.
-  switch (answer.kind) {
+  switch (response.kind) {
     case "upgrade":
-      switchProtocols(exchange, result as Upgrade, context.env.signal);
+      switchProtocols(exchange, result as UpgradeHandler, context.env.signal);
       return RESPONSE_ALREADY_SENT;
     case "list":
-      return written(context, sendList(outgoing, result as readonly unknown[]));
+      return finishResponse(context, sendList(outgoing, result as readonly unknown[]));
     case "lines": {
-      const stream = await begin(result as AsyncIterable<unknown>, limits.firstItemMs);
-      return written(context, ended(context, exchange, sendLines(outgoing, stream, limits.heartbeatMs)));
+      const stream = await prefetch(result as AsyncIterable<unknown>, limits.firstItemMs);
+      return finishResponse(
+        context,
+        endStream(context, exchange, sendLines(outgoing, stream, limits.heartbeatMs)),
+      );
     }
     case "bytes": {
-      const stream = await begin(result as AsyncIterable<Uint8Array>, limits.firstItemMs);
-      return written(context, ended(context, exchange, sendBytes(outgoing, stream, answer.contentType)));
+      const stream = await prefetch(result as AsyncIterable<Uint8Array>, limits.firstItemMs);
+      return finishResponse(
+        context,
+        endStream(context, exchange, sendBytes(outgoing, stream, response.contentType)),
+      );
     }
   }
 }
 
 /** Ends a streamed response, or drops the connection if daemon shutdown interrupted the stream. */
-async function ended({ env }: AppContext, exchange: Exchange, sending: Promise<void>): Promise<void> {
+async function endStream({ env }: AppContext, exchange: HttpExchange, sending: Promise<void>): Promise<void> {
   await sending;
   if (env.signal.aborted) exchange.incoming.socket.destroySoon();
   else exchange.outgoing.end();
 }
 
-async function written(context: AppContext, sending: Promise<void>): Promise<Response> {
+async function finishResponse(context: AppContext, sending: Promise<void>): Promise<Response> {
   const { exchange, signal, log } = context.env;
   try {
     await sending;
@@ -316,19 +323,19 @@ async function written(context: AppContext, sending: Promise<void>): Promise<Res
 }
 
 /** Sends an error response and logs server-side (5xx) errors. */
-function refuse(context: AppContext, error: unknown, methodsOf: MethodFinder): Response {
+function sendError(context: AppContext, error: unknown, methodsOf: MethodFinder): Response {
   const { exchange, signal, log } = context.env;
   const status = statusOf(error);
   const headers: Record<string, string> = { "Content-Type": "application/json" };
   if (status === 405) headers.Allow = methodsOf(context.req.path).join(", ");
-  if (exchange !== undefined && leaveUnread(exchange.incoming, exchange.limits.lingerMs))
+  if (exchange !== undefined && lingerIfUnread(exchange.incoming, exchange.limits.lingerMs))
     headers.Connection = "close";
   // A request that matches no route skips admission, so a TLS client may be unauthenticated.
-  const isRouteless = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
-  if (isRouteless && exchange !== undefined && "encrypted" in exchange.incoming.socket)
+  const isUnmatched = isWeftError(error, "ROUTE_NOT_FOUND") || isWeftError(error, "METHOD_NOT_ALLOWED");
+  if (isUnmatched && exchange !== undefined && "encrypted" in exchange.incoming.socket)
     headers.Connection = "close";
-  const vanished = isWeftError(error, "ABORTED") && signal.aborted;
-  if (status >= 500 && !vanished)
+  const wasAborted = isWeftError(error, "ABORTED") && signal.aborted;
+  if (status >= 500 && !wasAborted)
     log?.error({ err: error, method: context.req.method, path: context.req.path, status }, "request failed");
   return context.body(jsonText(errorBody(error)), status, headers);
 }
@@ -347,7 +354,7 @@ function noSuchRoute(context: AppContext, methodsOf: MethodFinder): WeftError {
   );
 }
 
-function methodFinder(routes: readonly RouteFacts[]): MethodFinder {
+function methodFinder(routes: readonly RouteInfo[]): MethodFinder {
   const matchers = routes.map(({ method, path }) => ({
     method,
     matches: new RegExp(`^${path.replace(/[.]/g, "\\.").replace(/\{\w+\}/, "[^/]+")}$`),
@@ -356,9 +363,9 @@ function methodFinder(routes: readonly RouteFacts[]): MethodFinder {
 }
 
 /** Responds to a request that failed before routing, due to an invalid path or Host header, or a bug. */
-function refuseRaw(cause: unknown, { incoming, limits }: Exchange): Response {
+function rawErrorResponse(cause: unknown, { incoming, limits }: HttpExchange): Response {
   const error = cause instanceof RequestError ? invalid(cause.message) : cause;
-  leaveUnread(incoming, limits.lingerMs);
+  lingerIfUnread(incoming, limits.lingerMs);
   return new Response(jsonText(errorBody(error)), {
     status: statusOf(error),
     headers: { "Content-Type": "application/json", Connection: "close" },

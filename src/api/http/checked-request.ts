@@ -1,11 +1,11 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
-import { isWeftError, KeyedLock, parseForeignJson, WeftError } from "../../core/index.ts";
+import { isWeftError, KeyedLock, parseUntrustedJson, WeftError } from "../../core/index.ts";
 import type { HttpLimits } from "./http-options.ts";
 
 /** An HTTP request and its response. */
-export interface Exchange {
+export interface HttpExchange {
   readonly incoming: IncomingMessage;
   readonly outgoing: ServerResponse;
   readonly limits: HttpLimits;
@@ -26,7 +26,7 @@ export function hasBody(incoming: IncomingMessage): boolean {
  * INVALID_REQUEST, or ABORTED if the connection closes mid-body.
  */
 export async function readJson(
-  { incoming, outgoing, limits, awaitsContinue }: Exchange,
+  { incoming, outgoing, limits, awaitsContinue }: HttpExchange,
   bodyBytes = limits.bodyBytes,
 ): Promise<unknown> {
   const type = incoming.headers["content-type"] ?? "";
@@ -38,20 +38,20 @@ export async function readJson(
   if (Number(incoming.headers["content-length"] ?? 0) > bodyBytes) throw tooLarge(bodyBytes);
   if (awaitsContinue) outgoing.writeContinue();
   const bytes = await readBody(incoming, bodyBytes);
-  if (bytes.length > smallBodyBytes) await turnToParse(incoming.socket.remoteAddress ?? "");
+  if (bytes.length > smallBodyBytes) await waitForParseSlot(incoming.socket.remoteAddress ?? "");
   return parseBody(bytes);
 }
 
 /** Bodies up to this size parse and validate within a millisecond. */
 const smallBodyBytes = 4096;
-const parsingTurns = new KeyedLock();
+const parseLock = new KeyedLock();
 
 /**
  * Allows one parse per event-loop iteration, round-robin across client addresses. Otherwise a client could
  * withhold the last bytes of many bodies, release them together, and block the event loop for seconds.
  */
-function turnToParse(address: string): Promise<void> {
-  return parsingTurns.run(`from ${address}`, () => parsingTurns.run("all", () => setImmediate()));
+function waitForParseSlot(address: string): Promise<void> {
+  return parseLock.run(`from ${address}`, () => parseLock.run("all", () => setImmediate()));
 }
 
 /** Stops reading when more than `limit` bytes have arrived. */
@@ -59,27 +59,27 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let length = 0;
-    const leave = () => {
-      incoming.off("data", take).off("end", end).off("close", lost).off("error", lost);
+    const cleanup = () => {
+      incoming.off("data", onData).off("end", onEnd).off("close", onClose).off("error", onClose);
     };
-    const take = (chunk: Buffer) => {
+    const onData = (chunk: Buffer) => {
       chunks.push(chunk);
       length += chunk.length;
       if (length <= limit) return;
-      leave();
+      cleanup();
       incoming.pause();
       reject(tooLarge(limit));
     };
-    const end = () => {
-      leave();
+    const onEnd = () => {
+      cleanup();
       resolve(Buffer.concat(chunks, length));
     };
-    const lost = () => {
-      leave();
+    const onClose = () => {
+      cleanup();
       reject(new WeftError("ABORTED", "the client disconnected before the end of its request"));
     };
-    incoming.on("data", take).on("end", end).on("close", lost).on("error", lost);
-    if (incoming.destroyed) lost(); // the client disconnected during admission
+    incoming.on("data", onData).on("end", onEnd).on("close", onClose).on("error", onClose);
+    if (incoming.destroyed) onClose(); // the client disconnected during admission
   });
 }
 
@@ -89,16 +89,16 @@ function parseBody(bytes: Uint8Array): unknown {
     throw new WeftError("INVALID_REQUEST", "invalid request: body: missing; expected a JSON object");
   try {
     const text = utf8.decode(bytes);
-    return parseForeignJson(text, text.includes("__proto__") ? refuseProto : undefined);
+    return parseUntrustedJson(text, text.includes("__proto__") ? rejectProto : undefined);
   } catch (cause) {
-    const why = cause instanceof Error ? cause.message : String(cause);
-    throw new WeftError("INVALID_REQUEST", `invalid request: body: expected JSON, ${why}`, { cause });
+    const reason = cause instanceof Error ? cause.message : String(cause);
+    throw new WeftError("INVALID_REQUEST", `invalid request: body: expected JSON, ${reason}`, { cause });
   }
 }
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 
-function refuseProto(key: string, value: unknown): unknown {
+function rejectProto(key: string, value: unknown): unknown {
   if (key === "__proto__") throw new SyntaxError('without the key "__proto__"');
   return value;
 }
@@ -153,8 +153,8 @@ function fieldErrorOf(issue: z.core.$ZodIssue, schema: z.ZodType, where: string)
   if (issue.code === "unrecognized_keys") {
     const unknown = issue.keys.map((key) => JSON.stringify(key)).join(", ");
     const known = knownKeys(schema, issue.path);
-    const right = known.length === 0 ? "none are allowed" : `known are ${known.join(", ")}`;
-    return { field, problem: `unknown ${where === "query" ? "parameter" : "field"} ${unknown}; ${right}` };
+    const hint = known.length === 0 ? "none are allowed" : `known are ${known.join(", ")}`;
+    return { field, problem: `unknown ${where === "query" ? "parameter" : "field"} ${unknown}; ${hint}` };
   }
   if (issue.code === "invalid_type" && issue.input === undefined)
     return { field, problem: `missing; expected ${typeName(issue.expected)}` };

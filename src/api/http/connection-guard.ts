@@ -6,14 +6,14 @@ import { hasBody } from "./checked-request.ts";
 import type { HttpLimits, HttpLog } from "./http-options.ts";
 
 /** How many over-limit connections get an error response at a time. The rest are dropped to save fds. */
-const refusedAtATime = 64;
+const maxPendingRejections = 64;
 
 /** Enforces a server's connection limit and rejects connections that send invalid HTTP. */
 export class ConnectionGuard {
   readonly #limits: HttpLimits;
   readonly #log: HttpLog;
-  readonly #refused = new WeakSet<Socket>();
-  readonly #answers = new WeakMap<Socket, ServerResponse>();
+  readonly #rejected = new WeakSet<Socket>();
+  readonly #responses = new WeakMap<Socket, ServerResponse>();
   readonly #open = new Set<Socket>();
   /** A TLS server is exposed to unauthenticated clients. */
   readonly #hasTls: boolean;
@@ -21,14 +21,16 @@ export class ConnectionGuard {
   constructor(server: Server, limits: HttpLimits, log: HttpLog) {
     this.#limits = limits;
     this.#log = log;
-    server.maxConnections = limits.connections + refusedAtATime;
+    server.maxConnections = limits.connections + maxPendingRejections;
     this.#hasTls = "setSecureContext" in server;
     // TLS requests arrive on the TLSSocket, not on the underlying TCP socket.
-    server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#take(socket));
+    server.on(this.#hasTls ? "secureConnection" : "connection", (socket: Socket) => this.#accept(socket));
     // Node.js would respond to unknown Expect headers without limit. Cluster nodes never send them.
     if (this.#hasTls) server.on("checkExpectation", ({ socket }) => this.#drop(socket));
     // An http server always passes a Socket.
-    server.on("clientError", (error: NodeJS.ErrnoException, socket) => this.#fault(error, socket as Socket));
+    server.on("clientError", (error: NodeJS.ErrnoException, socket) =>
+      this.#onClientError(error, socket as Socket),
+    );
   }
 
   /** Number of open connections, including those being rejected. */
@@ -37,60 +39,60 @@ export class ConnectionGuard {
   }
 
   /** Tracks the connection's pending response. Returns false if the connection was rejected. */
-  admit(socket: Socket, answer: ServerResponse): boolean {
+  admit(socket: Socket, response: ServerResponse): boolean {
     // Reject pipelining, which cluster nodes never use: one packet could start thousands of concurrent
     // requests.
-    if (this.#hasTls && this.#answers.get(socket)?.writableEnded === false) this.#drop(socket);
+    if (this.#hasTls && this.#responses.get(socket)?.writableEnded === false) this.#drop(socket);
     // Reject chunked bodies, since one-byte chunks are disproportionately expensive. Cluster nodes always
     // send Content-Length.
-    if (this.#hasTls && "transfer-encoding" in answer.req.headers) this.#drop(socket);
-    if (this.#refused.has(socket)) return false;
-    this.#answers.set(socket, answer);
+    if (this.#hasTls && "transfer-encoding" in response.req.headers) this.#drop(socket);
+    if (this.#rejected.has(socket)) return false;
+    this.#responses.set(socket, response);
     return true;
   }
 
   /** Closes idle connections. Node's built-in method skips those that have never sent a request. */
-  endIdle(): void {
+  closeIdle(): void {
     for (const socket of this.#open)
-      if (this.#answers.get(socket)?.writableFinished !== false) socket.destroySoon();
+      if (this.#responses.get(socket)?.writableFinished !== false) socket.destroySoon();
   }
 
-  #take(socket: Socket): void {
+  #accept(socket: Socket): void {
     this.#open.add(socket);
     socket.once("close", () => this.#open.delete(socket));
-    const most = this.#limits.connections;
-    if (this.#open.size <= most) return;
-    this.#refuse(
+    const max = this.#limits.connections;
+    if (this.#open.size <= max) return;
+    this.#reject(
       socket,
       new WeftError(
         "TOO_MANY_CONNECTIONS",
-        `the daemon already has ${most} connections, which is the limit: try again later`,
+        `the daemon already has ${max} connections, which is the limit: try again later`,
       ),
     );
   }
 
-  #fault(error: NodeJS.ErrnoException, socket: Socket): void {
-    if (this.#refused.has(socket)) return;
-    const begun = this.#answers.get(socket);
-    if (error.code === "ECONNRESET" || (begun?.headersSent === true && !begun.writableFinished))
+  #onClientError(error: NodeJS.ErrnoException, socket: Socket): void {
+    if (this.#rejected.has(socket)) return;
+    const response = this.#responses.get(socket);
+    if (error.code === "ECONNRESET" || (response?.headersSent === true && !response.writableFinished))
       return void socket.destroy();
-    this.#refuse(socket, refusalOf(error, this.#limits));
+    this.#reject(socket, toApiError(error, this.#limits));
   }
 
   #drop(socket: Socket): void {
-    this.#refused.add(socket);
+    this.#rejected.add(socket);
     socket.destroy();
   }
 
-  #refuse(socket: Socket, error: WeftError): void {
-    this.#refused.add(socket);
+  #reject(socket: Socket, error: WeftError): void {
+    this.#rejected.add(socket);
     this.#log.debug({ code: error.code, status: statusOf(error) }, "connection refused");
-    refuseConnection(socket, error, this.#limits.lingerMs);
+    rejectConnection(socket, error, this.#limits.lingerMs);
   }
 }
 
 /** Maps a Node `clientError` to an API error. */
-function refusalOf(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError {
+function toApiError(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError {
   if (error.code === "ERR_HTTP_REQUEST_TIMEOUT")
     return new WeftError(
       "REQUEST_TIMEOUT",
@@ -105,7 +107,7 @@ function refusalOf(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError 
 }
 
 /** Writes a raw HTTP error response and closes the connection without reading any more input. */
-function refuseConnection(socket: Socket, error: WeftError, lingerMs: number): void {
+function rejectConnection(socket: Socket, error: WeftError, lingerMs: number): void {
   if (!socket.writable) return void socket.destroy();
   const status = statusOf(error);
   const body = JSON.stringify(errorBody(error));
@@ -121,7 +123,7 @@ function refuseConnection(socket: Socket, error: WeftError, lingerMs: number): v
  * connection and could lose the response, so this stops reading and closes the write side first. Returns true
  * if there is an unread body, in which case the response must include `Connection: close`.
  */
-export function leaveUnread(incoming: IncomingMessage, lingerMs: number): boolean {
+export function lingerIfUnread(incoming: IncomingMessage, lingerMs: number): boolean {
   if (incoming.complete || !hasBody(incoming)) return false;
   incoming.read(0); // marks the body as being read; otherwise Node reads and discards it
   incoming.pause();

@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { upgradeProtocol } from "../channel-protocol.ts";
 import { ErrorBody } from "../schema/index.ts";
-import { type AnswerShape, type AnyRoute, FiltersText } from "./route.ts";
+import { type AnyRoute, FiltersParam, type ResponseShape } from "./route.ts";
 import { SchemaCollection } from "./schema-collection.ts";
 
 type Json = Readonly<Record<string, unknown>>;
@@ -14,7 +14,7 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
     paths[route.path] ??= pathItem(route.path);
     Object.assign(paths[route.path] ?? {}, { [route.method.toLowerCase()]: operation(route, schemas) });
   }
-  const refusal = {
+  const errorResponse = {
     description: "The request was refused and changed nothing.",
     content: jsonContent(schemas.answer(ErrorBody)),
   };
@@ -30,7 +30,7 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
     },
     servers: [{ url: "http://localhost", description: "The Unix socket. The host name has no meaning." }],
     paths,
-    components: { responses: { Refusal: refusal } },
+    components: { responses: { Refusal: errorResponse } },
   };
   return schemas.resolve(document);
 }
@@ -43,7 +43,7 @@ function pathItem(path: string): Record<string, unknown> {
 }
 
 function operation(route: AnyRoute, schemas: SchemaCollection): Json {
-  const { operation: operationId, summary, query, body, answer } = route;
+  const { operation: operationId, summary, query, body, response } = route;
   const parameters = query === undefined ? [] : queryParameters(query, schemas);
   return {
     operationId,
@@ -53,15 +53,15 @@ function operation(route: AnyRoute, schemas: SchemaCollection): Json {
       ? {}
       : { requestBody: { required: true, content: jsonContent(schemas.request(body)) } }),
     responses: {
-      ...answerOf(answer, schemas),
+      ...responsesOf(response, schemas),
       default: { $ref: "#/components/responses/Refusal" },
     },
   };
 }
 
 function queryParameters(query: z.ZodObject, schemas: SchemaCollection): readonly Json[] {
-  return Object.entries(query.shape).map(([name, word]) => {
-    if (word === FiltersText)
+  return Object.entries(query.shape).map(([name, param]) => {
+    if (param === FiltersParam)
       return {
         name,
         in: "query",
@@ -69,7 +69,7 @@ function queryParameters(query: z.ZodObject, schemas: SchemaCollection): readonl
           "Filters as JSON. An object must match every key. For each key it must match at least one value, but for `label` all values. For a key with `!` at its end, such as `label!`, it must match none.",
         content: jsonContent({ $ref: "#/components/schemas/Filters" }),
       };
-    const type = word as z.ZodType; // a shape's values are schemas
+    const type = param as z.ZodType; // a shape's values are schemas
     const { description, ...schema } = schemas.request(type);
     return {
       name,
@@ -81,18 +81,18 @@ function queryParameters(query: z.ZodObject, schemas: SchemaCollection): readonl
   });
 }
 
-function answerOf(answer: AnswerShape, schemas: SchemaCollection): Json {
-  switch (answer.kind) {
+function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
+  switch (response.kind) {
     case "json":
       return {
-        [answer.status]: {
-          description: answer.status === 201 ? "Created." : "Done.",
-          content: jsonContent(schemas.answer(answer.schema)),
+        [response.status]: {
+          description: response.status === 201 ? "Created." : "Done.",
+          content: jsonContent(schemas.answer(response.schema)),
         },
       };
     case "list":
       return {
-        200: { description: "The list.", content: jsonContent(schemas.answer(z.array(answer.item))) },
+        200: { description: "The list.", content: jsonContent(schemas.answer(z.array(response.item))) },
       };
     case "nothing":
       return { 204: { description: "Done." } };
@@ -100,7 +100,7 @@ function answerOf(answer: AnswerShape, schemas: SchemaCollection): Json {
       return {
         200: {
           description: "Plain text.",
-          content: { [answer.contentType]: { schema: { type: "string" } } },
+          content: { [response.contentType]: { schema: { type: "string" } } },
         },
       };
     case "lines":
@@ -108,11 +108,11 @@ function answerOf(answer: AnswerShape, schemas: SchemaCollection): Json {
         200: {
           description:
             "A stream with one JSON document per line. Empty lines only show that the daemon is alive.",
-          content: { "application/x-ndjson": { schema: schemas.answer(answer.item) } },
+          content: { "application/x-ndjson": { schema: schemas.answer(response.item) } },
         },
       };
     case "bytes":
-      return { 200: { description: "A stream of bytes.", content: { [answer.contentType]: {} } } };
+      return { 200: { description: "A stream of bytes.", content: { [response.contentType]: {} } } };
     case "upgrade":
       return {
         101: {

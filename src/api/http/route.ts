@@ -1,9 +1,9 @@
 import { z } from "zod";
-import type { HostService, PlannedService, Upgrade } from "../host-service.ts";
+import type { DryRunService, HostService, UpgradeHandler } from "../host-service.ts";
 import { Filters } from "../schema/index.ts";
 
 /** The format of a route's success response. */
-export type AnswerShape =
+export type ResponseShape =
   /** A single JSON document. */
   | { readonly kind: "json"; readonly status: 200 | 201; readonly schema: z.ZodType }
   /** A JSON array, streamed in chunks. */
@@ -18,7 +18,7 @@ export type AnswerShape =
   | { readonly kind: "upgrade" };
 
 /** The handler's return type for a given response format. */
-type AnswerOf<A extends AnswerShape> = A extends {
+type ResultOf<A extends ResponseShape> = A extends {
   readonly kind: "json";
   readonly schema: infer S extends z.ZodType;
 }
@@ -32,7 +32,7 @@ type AnswerOf<A extends AnswerShape> = A extends {
         : A extends { readonly kind: "lines"; readonly item: infer S extends z.ZodType }
           ? AsyncIterable<z.output<S>>
           : A extends { readonly kind: "upgrade" }
-            ? Upgrade
+            ? UpgradeHandler
             : AsyncIterable<Uint8Array>;
 
 /** A request that has been validated against its route's schemas. */
@@ -54,11 +54,11 @@ export interface RequestHead {
 }
 
 /** Defines one HTTP endpoint. The OpenAPI document and the client are generated from these. */
-export interface Route<
+export interface HttpRoute<
   Service,
   Query extends z.ZodObject = z.ZodObject,
   Body extends z.ZodType = z.ZodType,
-  Answer extends AnswerShape = AnswerShape,
+  Shape extends ResponseShape = ResponseShape,
 > {
   readonly method: "GET" | "POST" | "DELETE";
   /** OpenAPI path template with at most one `{name}` parameter. */
@@ -73,37 +73,37 @@ export interface Route<
   readonly bodyBytes?: number;
   /** Admission check that throws to reject the request. Runs before the query and body are read. */
   admit?(service: Service, head: RequestHead): Promise<void> | void;
-  readonly answer: Answer;
+  readonly response: Shape;
   /** Excludes the route from latency metrics, because it is trivial or blocks on an event. */
   readonly notMeasured?: true;
   run(
     service: Service,
     input: RouteInput<z.output<Query>, z.output<Body>>,
-  ): AnswerOf<Answer> | Promise<AnswerOf<Answer>>;
+  ): ResultOf<Shape> | Promise<ResultOf<Shape>>;
 }
 
 /** A route with its schema types erased after {@link routeFor} has checked them. */
-export type AnyRoute<Service = HostService> = Omit<Route<Service>, "run"> & {
-  /** Set only by {@link plannedRoute}. */
-  readonly isPlanned?: true;
+export type AnyRoute<Service = HostService> = Omit<HttpRoute<Service>, "run"> & {
+  /** Set only by {@link dryRunRoute}. */
+  readonly canDryRun?: true;
   run(service: Service, input: RouteInput<unknown, unknown>): unknown;
 };
 
 /** Returns a helper that type-checks a route's handler against its schemas, then erases the types. */
 function routeFor<Service>() {
-  return <Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
-    definition: Route<Service, Query, Body, Answer>,
+  return <Query extends z.ZodObject, Body extends z.ZodType, Shape extends ResponseShape>(
+    definition: HttpRoute<Service, Query, Body, Shape>,
   ): AnyRoute<Service> => definition as unknown as AnyRoute<Service>; // `run` only receives validated input
 }
 
 /** Defines a daemon API route that does not support dry runs (POST /v1/plan). */
 export const route = routeFor<HostService>();
 
-/** Defines a route that supports dry runs (POST /v1/plan), so it may only use `PlannedService`. */
-export function plannedRoute<Query extends z.ZodObject, Body extends z.ZodType, Answer extends AnswerShape>(
-  definition: Route<PlannedService, Query, Body, Answer>,
+/** Defines a route that supports dry runs (POST /v1/plan), so it may only use `DryRunService`. */
+export function dryRunRoute<Query extends z.ZodObject, Body extends z.ZodType, Shape extends ResponseShape>(
+  definition: HttpRoute<DryRunService, Query, Body, Shape>,
 ): AnyRoute {
-  return { ...routeFor<PlannedService>()(definition), isPlanned: true };
+  return { ...routeFor<DryRunService>()(definition), canDryRun: true };
 }
 
 // Query parameters arrive as strings. `meta` overrides that with their logical type for OpenAPI.
@@ -117,7 +117,7 @@ export function flag(description: string) {
     .string()
     .optional()
     .transform((text, context) => {
-      const on = text === undefined ? false : switches.get(text);
+      const on = text === undefined ? false : booleans.get(text);
       if (on !== undefined) return on;
       context.issues.push({ code: "custom", message: "expected true, 1, false or 0", input: text });
       return z.NEVER;
@@ -125,7 +125,7 @@ export function flag(description: string) {
     .meta({ type: "boolean", description });
 }
 
-const switches = new Map([
+const booleans = new Map([
   ["", true],
   ["1", true],
   ["true", true],
@@ -162,7 +162,7 @@ export const LogTime = z
   .meta({ description: "RFC 3339, seconds since 1970, or a duration before now, such as 10m." });
 
 /** JSON-encoded filters, as in the Docker API: `?filters={"driver":["bridge"]}`. */
-export const FiltersText = z
+export const FiltersParam = z
   .string()
   .default("{}")
   .transform((text, context) => {

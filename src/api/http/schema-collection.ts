@@ -35,7 +35,7 @@ export class SchemaCollection {
     for (const [id, schema] of answer) schemas[this.#name(id, "answer")] = schema;
     const sorted = Object.fromEntries(Object.entries(schemas).sort(([a], [b]) => (a < b ? -1 : 1)));
     const whole = { ...document, components: { schemas: sorted, ...document.components } };
-    return this.#renamed(whole) as Record<string, unknown>; // preserves the shape
+    return this.#resolveRefs(whole) as Record<string, unknown>; // preserves the shape
   }
 
   #add(schema: z.ZodType, direction: Direction): Json {
@@ -45,17 +45,17 @@ export class SchemaCollection {
       $defs,
       ...text
     } = z.toJSONSchema(schema, { io, override: (context) => tidy(context, io) });
-    // The cast is safe because `marked` preserves the value's shape.
+    // The cast is safe because `tagRefs` preserves the value's shape.
     for (const [id, definition] of Object.entries($defs ?? {}))
-      this.#found[direction].set(id, marked(definition, direction) as Json);
-    return marked(text, direction) as Json;
+      this.#found[direction].set(id, tagRefs(definition, direction) as Json);
+    return tagRefs(text, direction) as Json;
   }
 
   #name(id: string, direction: Direction): string {
     return direction === "answer" && this.#found.request.has(id) ? `${id}Output` : id;
   }
 
-  #renamed(value: unknown): unknown {
+  #resolveRefs(value: unknown): unknown {
     return mapReferences(value, (reference) => {
       const [, direction, id] = reference.match(/^(request|answer):(.+)$/) ?? [];
       if (id === undefined) return reference;
@@ -65,7 +65,7 @@ export class SchemaCollection {
 }
 
 /** Tags each `$ref` with its direction, since names aren't final until all schemas are collected. */
-function marked(value: unknown, direction: Direction): unknown {
+function tagRefs(value: unknown, direction: Direction): unknown {
   return mapReferences(value, (reference) => reference.replace("#/$defs/", `${direction}:`));
 }
 

@@ -24,14 +24,14 @@ export interface HttpServer {
    * Stops accepting requests, removes the socket file and aborts streams. Resolves once in-flight requests
    * have completed.
    *
-   * After `graceMs`, calls `giveUp` to fail the remaining requests, allows one more second for their
+   * After `graceMs`, calls `abortRequests` to fail the remaining requests, allows one more second for their
    * responses, and then closes all connections.
    */
-  close(graceMs?: number, giveUp?: () => void): Promise<void>;
+  close(graceMs?: number, abortRequests?: () => void): Promise<void>;
 }
 
 /** Time allowed for sending error responses after the shutdown grace period. */
-const lastAnswersMs = 1000;
+const finalResponsesMs = 1000;
 
 /** Listen backlog. The kernel caps it at net.core.somaxconn (4096). */
 const backlog = 4096;
@@ -48,7 +48,7 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
   const stop = new AbortController();
   setMaxListeners(0, stop.signal); // one listener per in-flight request
   const main = newServer(limits, log);
-  hostApplication.answerRequests(main.server, {
+  hostApplication.serve(main.server, {
     sessionOf: () => service,
     limits,
     log,
@@ -74,10 +74,10 @@ export async function serveHttp(service: HostService, options: HttpOptions): Pro
     get connections() {
       return main.guard.open;
     },
-    async close(graceMs = 10_000, giveUp) {
+    async close(graceMs = 10_000, abortRequests) {
       removeFile();
       stop.abort();
-      await closeAll(metrics === undefined ? [main] : [main, metrics], graceMs, giveUp);
+      await closeAll(metrics === undefined ? [main] : [main, metrics], graceMs, abortRequests);
     },
   };
 }
@@ -114,23 +114,23 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
   const { server, guard } = listener;
   const { createSecureContext } = process.getBuiltinModule("node:tls");
   let context = createSecureContext(tls);
-  const shaking = new Set<Socket>();
+  const handshaking = new Set<Socket>();
   server.removeAllListeners("connection").on("connection", (connection: Socket) => {
     if (!options.accepts(connection)) return void connection.destroy();
     const socket = answerHandshake(connection, context, options.handshake);
     const timer = setTimeout(() => socket.destroy(), limits.headersMs);
     const end = () => {
       clearTimeout(timer);
-      shaking.delete(socket);
+      handshaking.delete(socket);
     };
-    shaking.add(socket);
+    handshaking.add(socket);
     socket.once("close", end).once("secure", () => {
       end();
       server.emit("secureConnection", socket);
       socket.on("data", () => {}); // without a listener, Node's HTTP parser bypasses the socket stream
     });
   });
-  application.answerRequests(server, {
+  application.serve(server, {
     sessionOf,
     limits,
     log,
@@ -144,10 +144,10 @@ export async function serveTls<Service>(options: TlsServerOptions<Service>): Pro
     setTls: (renewed) => {
       context = createSecureContext(renewed);
     },
-    async close(graceMs = 10_000, giveUp) {
+    async close(graceMs = 10_000, abortRequests) {
       stop.abort();
-      for (const socket of shaking) socket.destroy();
-      await closeAll([listener], graceMs, giveUp);
+      for (const socket of handshaking) socket.destroy();
+      await closeAll([listener], graceMs, abortRequests);
     },
   };
 }
@@ -180,13 +180,13 @@ async function listenForMetrics(
 ): Promise<Listener> {
   const listener = newServer(limits, log);
   const { server } = listener;
-  answerMetrics(server, service, log);
+  serveMetrics(server, service, log);
   await listening(server, () => server.listen({ port, host: "127.0.0.1" }));
   return listener;
 }
 
 /** Serves only GET /metrics, because unprivileged users can reach a TCP port. */
-function answerMetrics(server: http.Server, service: HostService, log: HttpLog): void {
+function serveMetrics(server: http.Server, service: HostService, log: HttpLog): void {
   server.on("request", (incoming, outgoing) => {
     sendMetrics(incoming, outgoing, service).catch((error: unknown) => {
       const status = statusOf(error);
@@ -218,22 +218,22 @@ async function sendMetrics(
 async function closeAll(
   listeners: readonly Listener[],
   graceMs: number,
-  giveUp: (() => void) | undefined,
+  abortRequests: (() => void) | undefined,
 ): Promise<void> {
   const closed = listeners.map(({ server }) => new Promise<void>((resolve) => server.close(() => resolve())));
-  for (const { guard } of listeners) guard.endIdle();
-  const allAnswered = new AbortController();
-  const wait = (ms: number) => delay(ms, undefined, { signal: allAnswered.signal });
-  const late = async () => {
+  for (const { guard } of listeners) guard.closeIdle();
+  const drained = new AbortController();
+  const wait = (ms: number) => delay(ms, undefined, { signal: drained.signal });
+  const forceClose = async () => {
     await wait(graceMs);
-    giveUp?.();
-    if (giveUp !== undefined) await wait(lastAnswersMs);
+    abortRequests?.();
+    if (abortRequests !== undefined) await wait(finalResponsesMs);
     for (const { server } of listeners) server.closeAllConnections();
   };
-  const cut = late().catch((error: unknown) => {
-    if (!allAnswered.signal.aborted) throw error; // abort just cancels the timers
+  const forced = forceClose().catch((error: unknown) => {
+    if (!drained.signal.aborted) throw error; // abort just cancels the timers
   });
   await Promise.all(closed);
-  allAnswered.abort();
-  await cut;
+  drained.abort();
+  await forced;
 }

@@ -4,7 +4,7 @@ import path from "node:path";
 import { WeftError } from "../../core/index.ts";
 
 /** sun_path is 108 bytes, including the trailing NUL (unix(7)). */
-const longestPath = 107;
+const maxPathBytes = 107;
 /** Temporary file name suffix, used until the socket's owner and mode are set. */
 const suffix = ".new";
 
@@ -22,13 +22,13 @@ export interface SocketAccess {
  * it, or INVALID_SOCKET_PATH if a socket can't be created there.
  */
 export async function claimSocketPath(socketPath: string): Promise<void> {
-  const most = longestPath - suffix.length;
-  if (Buffer.byteLength(socketPath) > most)
-    throw invalid(`the path of the socket is too long: ${socketPath}: the limit is ${most} bytes`);
-  const folder = path.dirname(socketPath);
-  if (statOf(folder) === undefined)
+  const max = maxPathBytes - suffix.length;
+  if (Buffer.byteLength(socketPath) > max)
+    throw invalid(`the path of the socket is too long: ${socketPath}: the limit is ${max} bytes`);
+  const dir = path.dirname(socketPath);
+  if (statOf(dir) === undefined)
     // Checked explicitly because libuv would report ENOENT as a misleading EACCES.
-    throw invalid(`cannot create the socket ${socketPath}: the directory ${folder} does not exist`);
+    throw invalid(`cannot create the socket ${socketPath}: the directory ${dir} does not exist`);
   const found = statOf(socketPath);
   if (found === undefined) return;
   if (!found.isSocket())
@@ -65,10 +65,11 @@ export async function listenOnPath(
     server.close(); // also removes the file
     throw error;
   }
-  const own = statOf(socketPath);
+  const created = statOf(socketPath);
   return () => {
-    const now = statOf(socketPath);
-    if (now !== undefined && now.ino === own?.ino && now.dev === own.dev) rmSync(socketPath, { force: true });
+    const current = statOf(socketPath);
+    if (current !== undefined && current.ino === created?.ino && current.dev === created.dev)
+      rmSync(socketPath, { force: true });
   };
 }
 
@@ -101,14 +102,14 @@ function isAlive(socketPath: string): Promise<boolean> {
 
 /** Looks up the GID in a group(5) file (`name:password:gid:members`). Returns 0 if not found. */
 function groupId({ group, groupFile }: SocketAccess): number {
-  for (const line of textOf(groupFile).split("\n")) {
+  for (const line of readOrEmpty(groupFile).split("\n")) {
     const [name, , id] = line.split(":");
     if (name === group && id !== undefined && /^\d+$/.test(id)) return Number(id);
   }
   return 0;
 }
 
-function textOf(file: string): string {
+function readOrEmpty(file: string): string {
   try {
     return readFileSync(file, "utf8");
   } catch (error) {

@@ -2,9 +2,9 @@
 import { type IncomingMessage, ServerResponse } from "node:http";
 import { WeftError } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
-import type { Upgrade } from "../host-service.ts";
-import { type Exchange, hasBody } from "./checked-request.ts";
-import type { AnswerShape } from "./route.ts";
+import type { UpgradeHandler } from "../host-service.ts";
+import { type HttpExchange, hasBody } from "./checked-request.ts";
+import type { ResponseShape } from "./route.ts";
 import { expectStream } from "./tls-handshake.ts";
 
 /** Upgrade requests, whose sockets Node has detached from its HTTP parser. */
@@ -43,7 +43,7 @@ export function responseToUpgrade(
  * Throws INVALID_REQUEST if the route requires an upgrade and the request has none, or if an upgrade request
  * has a body, which Node would not read.
  */
-export function checkUpgrade(exchange: Exchange | undefined, answer: AnswerShape): void {
+export function checkUpgrade(exchange: HttpExchange | undefined, response: ResponseShape): void {
   if (exchange === undefined) return;
   const { incoming } = exchange;
   const isUpgrading = upgrading.has(incoming);
@@ -52,7 +52,7 @@ export function checkUpgrade(exchange: Exchange | undefined, answer: AnswerShape
       "INVALID_REQUEST",
       "invalid request: a request with a body cannot have the header Upgrade",
     );
-  if (answer.kind === "upgrade" && !(isUpgrading && incoming.headers.upgrade === upgradeProtocol))
+  if (response.kind === "upgrade" && !(isUpgrading && incoming.headers.upgrade === upgradeProtocol))
     throw new WeftError(
       "INVALID_REQUEST",
       `invalid request: it needs the headers "Connection: Upgrade" and "Upgrade: ${upgradeProtocol}"`,
@@ -61,8 +61,8 @@ export function checkUpgrade(exchange: Exchange | undefined, answer: AnswerShape
 
 /** Sends the 101 response and hands over the connection, destroying it when `signal` fires. */
 export function switchProtocols(
-  { incoming, outgoing }: Exchange,
-  upgrade: Upgrade,
+  { incoming, outgoing }: HttpExchange,
+  upgrade: UpgradeHandler,
   signal: AbortSignal,
 ): void {
   const { socket } = incoming;

@@ -75,7 +75,7 @@ export type ClusterInit = z.infer<typeof ClusterInit>;
 export type ClusterInitInput = z.input<typeof ClusterInit>;
 
 /** A backup is restored from a single base64 string, and Node limits strings to 512 MB. */
-export const mostBackupBytes = 256 * 1024 * 1024;
+export const maxBackupBytes = 256 * 1024 * 1024;
 
 /** Body of POST /v1/cluster/restore. The addresses apply only if the host is not in a cluster. */
 export const ClusterRestore = ClusterInit.pick({

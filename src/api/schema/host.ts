@@ -78,7 +78,7 @@ export type Finding = z.infer<typeof Finding>;
 export const Event = z
   .strictObject({
     Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
-    Time: Time,
+    Time,
     Type: z.enum(["network", "policy", "container", "host", "daemon", "node", "service", "task", "cluster"]),
     Action: z.string(),
     Actor: z.strictObject({ Id: z.string(), Name: z.string(), Attributes: z.record(z.string(), z.string()) }),

@@ -30,7 +30,7 @@ export function failuresOf(lists: readonly NodeList<unknown>[]): readonly string
 }
 
 /** Prints an error for each node with incomplete results, and throws ExitError(1) if there are any. */
-export async function refuseIncomplete(
+export async function failIfIncomplete(
   context: CliContext,
   lists: readonly NodeList<unknown>[],
 ): Promise<void> {

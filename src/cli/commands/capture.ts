@@ -26,7 +26,7 @@ export function captureCommand(command: Command, context: CliContext): void {
         if (write === "-" && terminals().stdout)
           throw new UsageError("packets are no text: add -w FILE, or | tcpdump -n -r -");
         await withContainerOrTask(context, name, async (container) => {
-          const drops = new DropReader();
+          const drops = new DropDetector();
           let file: FileHandle | undefined;
           try {
             for await (const chunk of context.client.capture(container, { port })) {
@@ -34,7 +34,7 @@ export function captureCommand(command: Command, context: CliContext): void {
               // may contain passwords.
               if (write !== "-") file ??= await openPrivate(resolve(cwd(), write));
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
-              if (drops.isFirst(chunk))
+              if (drops.hasFirstDrop(chunk))
                 await context.printWarnings([
                   "packets come too fast, so some are missing: choose fewer with --port",
                 ]);
@@ -61,11 +61,11 @@ function parsePort(text: string): number {
 }
 
 /** Detects the first pcapng statistics block, which the daemon emits when the kernel drops packets. */
-class DropReader {
+class DropDetector {
   #unread = Buffer.alloc(0);
   #isFound = false;
 
-  isFirst(chunk: Uint8Array): boolean {
+  hasFirstDrop(chunk: Uint8Array): boolean {
     if (this.#isFound) return false;
     this.#unread = Buffer.concat([this.#unread, chunk]);
     // Each block starts with a 32-bit type and a 32-bit length.

@@ -165,12 +165,12 @@ function joinCommand(command: Command, context: CliContext): void {
       );
       await context.print(`This host is now node ${idText(NodeId, false)} of the cluster.\n`);
       await context.printWarnings(Warnings);
-      await warnOfQuorum(context);
+      await warnAboutQuorum(context);
     });
 }
 
 /** Prints a warning if the manager quorum is at risk. Does nothing on a worker. */
-export async function warnOfQuorum(context: CliContext): Promise<void> {
+export async function warnAboutQuorum(context: CliContext): Promise<void> {
   // Workers reject this request. The change already succeeded, so errors here must not fail the command.
   const advice = await context.client.cluster().then(
     ({ Quorum }) => Quorum.Advice,
@@ -205,7 +205,7 @@ async function waitForNodes(context: CliContext): Promise<void> {
   const missing = async () => (await context.client.nodes()).filter(({ Status }) => Status !== "ready");
   const isSettled = async () => (await missing()).every(({ Status }) => Status !== "disconnected");
   if (!(await isSettled())) await context.print("Waiting for the other nodes …\n");
-  await waitUntil(systemClock, { withinMs: 15_000, everyMs: 250 }, isSettled);
+  await waitUntil(systemClock, { timeoutMs: 15_000, intervalMs: 250 }, isSettled);
   await context.printWarnings(
     (await missing()).map(({ Hostname, Status, Message }) => `node ${Hostname} is ${Status}: ${Message}`),
   );

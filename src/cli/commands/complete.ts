@@ -34,9 +34,9 @@ async function complete(
   // flags.
   const commandNames = program.commands.map((command) => command.name());
   const end = before.findIndex((word) => commandNames.includes(word));
-  const ownOptions = end < 0 ? before : before.slice(0, end);
-  daemon.host = valueIn(ownOptions, "-H", "--host") ?? daemon.host;
-  daemon.context = valueIn(ownOptions, "-c", "--context") ?? daemon.context;
+  const globalOptions = end < 0 ? before : before.slice(0, end);
+  daemon.host = valueIn(globalOptions, "-H", "--host") ?? daemon.host;
+  daemon.context = valueIn(globalOptions, "-c", "--context") ?? daemon.context;
   daemon.isBatch = true;
   const names = namesFrom(context);
   const position = positionAfter(program, before);
@@ -161,14 +161,14 @@ async function completionAt(position: Position, current: string, names: NameSour
     const assigned = command.options.find(({ long }) => `${long}=` === prefix);
     return assigned?.required ? optionValue(assigned, value, prefix, names) : nothing;
   }
-  if (current.startsWith("-") && optionsAllowed) return among(optionsOf(command), current);
-  if (command.commands.length > 0) return operands > 0 ? nothing : among(commandsOf(command), current);
+  if (current.startsWith("-") && optionsAllowed) return byPrefix(optionsOf(command), current);
+  if (command.commands.length > 0) return operands > 0 ? nothing : byPrefix(commandsOf(command), current);
 
   if (position.takesImage && operands === 0) return valuesOf("image", current, "", names);
   const known = command.registeredArguments;
   const argument = known[operands] ?? known.findLast(({ variadic }) => variadic);
   if (argument === undefined) return nothing;
-  if (argument.argChoices !== undefined) return among(argument.argChoices.map(candidate), current);
+  if (argument.argChoices !== undefined) return byPrefix(argument.argChoices.map(candidate), current);
   // Arguments to the nested command are often files.
   const kind = argument.name() === "command" && operands >= known.length ? "file" : argument.name();
   if (kind === "node" && command.parent?.name() === "lab") return nothing; // only cluster node names can be looked up
@@ -182,7 +182,7 @@ function candidate(value: string): Candidate {
 }
 
 /** Keeps the candidates that start with `current` and prepends `prefix`, such as `--network=`. */
-function among(candidates: readonly Candidate[], current: string, prefix = ""): Completion {
+function byPrefix(candidates: readonly Candidate[], current: string, prefix = ""): Completion {
   const matching = candidates.filter(({ value }) => value.startsWith(current));
   return { candidates: matching.map((one) => ({ ...one, value: prefix + one.value })), shellWords: "none" };
 }
@@ -203,7 +203,7 @@ async function optionValue(
   prefix: string,
   names: NameSource,
 ): Promise<Completion> {
-  if (option.argChoices !== undefined) return among(option.argChoices.map(candidate), current, prefix);
+  if (option.argChoices !== undefined) return byPrefix(option.argChoices.map(candidate), current, prefix);
   return valuesOf(/<([^>.]+)/.exec(option.flags)?.[1] ?? "", current, prefix, names);
 }
 
@@ -216,20 +216,20 @@ async function valuesOf(
 ): Promise<Completion> {
   if (kind === "network" && current.startsWith("container:")) {
     const containers = await names.containers();
-    return among(
+    return byPrefix(
       containers.map((name) => candidate(`container:${name}`)),
       current,
       prefix,
     );
   }
-  if (kind === "network") return among((await names.networks()).map(candidate), current, prefix);
-  if (kind === "node") return among((await names.nodes()).map(candidate), current, prefix);
-  if (kind === "container") return among((await names.containers()).map(candidate), current, prefix);
-  if (kind === "image") return among((await names.images()).map(candidate), current, prefix);
-  if (kind === "volume") return among((await names.volumes()).map(candidate), current, prefix);
-  if (kind === "context") return among(names.contexts().map(candidate), current, prefix);
+  if (kind === "network") return byPrefix((await names.networks()).map(candidate), current, prefix);
+  if (kind === "node") return byPrefix((await names.nodes()).map(candidate), current, prefix);
+  if (kind === "container") return byPrefix((await names.containers()).map(candidate), current, prefix);
+  if (kind === "image") return byPrefix((await names.images()).map(candidate), current, prefix);
+  if (kind === "volume") return byPrefix((await names.volumes()).map(candidate), current, prefix);
+  if (kind === "context") return byPrefix(names.contexts().map(candidate), current, prefix);
   const known = knownValues[kind];
-  if (known !== undefined) return among(known.map(candidate), current, prefix);
+  if (known !== undefined) return byPrefix(known.map(candidate), current, prefix);
   return { candidates: [], shellWords: shellWordsOf[kind] ?? "none" };
 }
 

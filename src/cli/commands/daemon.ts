@@ -6,13 +6,8 @@ import { defaultContext } from "../contexts/context-file.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
 import { ServiceManager } from "../daemon-process/service-manager.ts";
 import { ReadinessReport, spawnDaemon } from "../daemon-process/spawn-weft.ts";
-import { ExitError, lineOf, UsageError } from "../failures.ts";
-import {
-  addDaemonOptions,
-  type DaemonOptions,
-  daemonArguments,
-  foldersOf,
-} from "../options/daemon-options.ts";
+import { ExitError, errorLine, UsageError } from "../failures.ts";
+import { addDaemonOptions, type DaemonOptions, daemonArguments, dirsOf } from "../options/daemon-options.ts";
 
 export function daemonCommand(command: Command, context: CliContext): void {
   // Ignore the selected context, so that `weft context use` can't stop the daemon from starting at boot.
@@ -48,16 +43,16 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
   try {
     if (options.netns !== undefined) return await runInNetns(options, context, report, manager);
     manager.status("Restoring networks and sandboxes");
-    const folders = foldersOf(options, context);
+    const dirs = dirsOf(options, context);
     const { runDaemon } = await import("../../daemon/index.ts");
     await runDaemon({
-      ...folders,
+      ...dirs,
       config: options.config === undefined ? undefined : resolve(cwd(), options.config),
       onReady: (warnings) => {
         report.send({ pid: process.pid, warnings });
-        manager.ready(`Serving ${socketPath(folders.run)}`);
+        manager.ready(`Serving ${socketPath(dirs.run)}`);
       },
-      onEnding: () => manager.stopping(stoppingStatus),
+      onStopping: () => manager.stopping(stoppingStatus),
     });
   } catch (cause) {
     const error = isWeftError(cause, "CONTROLLER_RUNNING")
@@ -67,8 +62,8 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
           { cause },
         )
       : cause;
-    report.send({ error: lineOf(error) });
-    if (lineOf(error) !== "") manager.status(lineOf(error));
+    report.send({ error: errorLine(error) });
+    if (errorLine(error) !== "") manager.status(errorLine(error));
     throw error;
   }
 }
@@ -84,7 +79,7 @@ async function runInNetns(
   manager: ServiceManager,
 ): Promise<void> {
   const { args, netns } = daemonArguments(options, context);
-  const { child, ended, readiness } = await spawnDaemon(args, netns, "inherit");
+  const { child, exited, readiness } = await spawnDaemon(args, netns, "inherit");
   for (const signal of ["SIGTERM", "SIGINT", "SIGHUP", "SIGPWR", "SIGQUIT"] as const) {
     process.on(signal, () => {
       manager.stopping(stoppingStatus);
@@ -94,7 +89,7 @@ async function runInNetns(
   const result = await readiness;
   if (result !== undefined) report.send(result);
   if (result !== undefined && "pid" in result) manager.ready(`Process ${result.pid} serves ${netns}`);
-  const status = await ended;
+  const status = await exited;
   if (status === 0) return;
   // Don't repeat an error that the child has already printed.
   const hasPrinted = result !== undefined && "error" in result;

@@ -4,7 +4,7 @@ import { checkOf } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
-import type { Line } from "../text/colour.ts";
+import type { OutputLine } from "../text/colour.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
@@ -96,7 +96,7 @@ export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly O
 }
 
 /** Advice is printed below the table, because it would make the rows too wide for a terminal. */
-function adviceLines(findings: readonly Finding[]): readonly Line[] {
+function adviceLines(findings: readonly Finding[]): readonly OutputLine[] {
   const texts = new Set(
     findings.filter(({ Advice }) => Advice !== "").map(({ Check, Advice }) => `${Check}: ${Advice}`),
   );

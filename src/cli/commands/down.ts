@@ -2,15 +2,15 @@ import { closeSync, openSync, readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Command } from "commander";
-import { defaultFolders, type Folders, isWeftError, socketPath } from "../../core/index.ts";
+import { type Dirs, defaultDirs, isWeftError, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
-import { endOf, spawnWeft } from "../daemon-process/spawn-weft.ts";
+import { spawnWeft, waitForExit } from "../daemon-process/spawn-weft.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
-import { addFolderOptions, type FolderOptions, foldersOf, socketOf } from "../options/daemon-options.ts";
+import { addDirOptions, type DirOptions, dirsOf, socketOf } from "../options/daemon-options.ts";
 
-interface DownOptions extends FolderOptions {
+interface DownOptions extends DirOptions {
   readonly purge?: boolean;
   readonly volumes?: boolean;
   readonly force?: boolean;
@@ -19,7 +19,7 @@ interface DownOptions extends FolderOptions {
 }
 
 export function downCommand(command: Command, context: CliContext): void {
-  addFolderOptions(markLocalOnly(command, context))
+  addDirOptions(markLocalOnly(command, context))
     .option("--purge", "Remove all containers, networks, images and other weft data, except named volumes")
     .option("--volumes", "With --purge, also delete named volumes")
     .option("-f, --force", "Do not ask for confirmation of --purge")
@@ -42,7 +42,7 @@ export function downCommand(command: Command, context: CliContext): void {
 
 interface RunningDaemon {
   readonly pid: number;
-  readonly folders: Folders;
+  readonly dirs: Dirs;
 }
 
 /** Throws if the daemon runs in another container, since its PID and paths would be wrong here. */
@@ -55,7 +55,7 @@ async function runningDaemon(context: CliContext): Promise<RunningDaemon | undef
         1,
         `the daemon at ${context.socketPath} runs in another container: run weft down there`,
       );
-    return { pid: Pid, folders: { root: RootDir, run: RunDir } };
+    return { pid: Pid, dirs: { root: RootDir, run: RunDir } };
   } catch (error) {
     if (isWeftError(error, "DAEMON_UNREACHABLE")) return undefined;
     throw error;
@@ -67,18 +67,18 @@ async function purge(
   options: DownOptions,
   context: CliContext,
 ): Promise<void> {
-  const folders = daemon?.folders ?? foldersOf(options, context);
-  if (daemon === undefined) refuseUnclearFolders(options, context);
+  const dirs = daemon?.dirs ?? dirsOf(options, context);
+  if (daemon === undefined) requireExplicitDirs(options, context);
   else {
-    const { networkLossWarnings, refuseOtherFiles } = await import("../../daemon/index.ts");
-    refuseOtherFiles(folders); // before stopping the daemon
+    const { networkLossWarnings, assertNoForeignFiles } = await import("../../daemon/index.ts");
+    assertNoForeignFiles(dirs); // before stopping the daemon
     const { client } = context;
     await context.printWarnings(await networkLossWarnings(await client.engines(), await client.containers()));
   }
   const volumes = `Named volumes will be ${options.volumes ? "DELETED" : "kept"}.`;
-  const warning = `This will remove all containers, anonymous volumes, images and networks in ${folders.root}. ${volumes}`;
+  const warning = `This will remove all containers, anonymous volumes, images and networks in ${dirs.root}. ${volumes}`;
   if (options.force !== true) await confirm(warning, context);
-  const args = ["__purge", folders.root, folders.run];
+  const args = ["__purge", dirs.root, dirs.run];
   if (options.volumes) args.push("--volumes");
   if (options.force) args.push("--force");
   if (daemon !== undefined) args.push("--warned");
@@ -92,7 +92,7 @@ async function purge(
       path === undefined ? undefined : resolve(context.environment.cwd(), path),
       { stdio: "inherit" },
     );
-    const status = await endOf(child);
+    const status = await waitForExit(child);
     if (status !== 0) throw new ExitError(status);
   } finally {
     if (netns !== undefined) closeSync(netns);
@@ -108,28 +108,25 @@ async function confirm(warning: string, context: CliContext): Promise<void> {
  * Without a running daemon, there is no way to tell which directories belong to the socket. Require either
  * both --root and --run, or the defaults for everything.
  */
-function refuseUnclearFolders({ root, run }: DownOptions, { socketPath: socket }: CliContext): void {
+function requireExplicitDirs({ root, run }: DownOptions, { socketPath: socket }: CliContext): void {
   const isNamed = root !== undefined && run !== undefined;
-  const isDefault = root === undefined && run === undefined && socket === socketPath(defaultFolders.run);
+  const isDefault = root === undefined && run === undefined && socket === socketPath(defaultDirs.run);
   if (isNamed || isDefault) return;
   throw new ExitError(1, `no daemon runs at ${socket}: name the directories to purge with --root and --run`);
 }
 
 /** How long the daemon may take to stop. With SIGPWR, it also waits for containers to exit. */
-const daemonEndTimeoutsMs = { SIGTERM: 30_000, SIGPWR: 90_000 };
-const daemonEndCheckMs = 20;
+const stopTimeoutsMs = { SIGTERM: 30_000, SIGPWR: 90_000 };
+const exitPollMs = 20;
 
 /** Signals the daemon and polls until it exits, since Node can only wait on child processes. */
 async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM"): Promise<void> {
-  const daemonEndTimeoutMs = daemonEndTimeoutsMs[signal];
+  const timeoutMs = stopTimeoutsMs[signal];
   process.kill(pid, signal);
-  for (let waitedMs = 0; isRunning(pid); waitedMs += daemonEndCheckMs) {
-    if (waitedMs >= daemonEndTimeoutMs)
-      throw new ExitError(
-        1,
-        `the daemon, process ${pid}, still runs ${daemonEndTimeoutMs / 1000} s after ${signal}`,
-      );
-    await sleep(daemonEndCheckMs);
+  for (let waitedMs = 0; isRunning(pid); waitedMs += exitPollMs) {
+    if (waitedMs >= timeoutMs)
+      throw new ExitError(1, `the daemon, process ${pid}, still runs ${timeoutMs / 1000} s after ${signal}`);
+    await sleep(exitPollMs);
   }
 }
 
@@ -154,9 +151,9 @@ export function purgeCommand(command: Command, context: CliContext): void {
     .option("--warned", "The user has already seen which containers lose a network")
     .action(async (root: string, run: string, options: DownOptions & { readonly warned?: boolean }) => {
       const { purgeHost } = await import("../../daemon/index.ts");
-      const folders = { root, run };
+      const dirs = { root, run };
       const leftovers = new Set<string>();
-      const kept = await purgeHost(folders, {
+      const kept = await purgeHost(dirs, {
         volumes: options.volumes === true,
         onLeftover: (message) => leftovers.add(message),
         async confirm(warnings) {

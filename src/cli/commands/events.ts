@@ -34,8 +34,8 @@ A time is a duration before now (10m, 1h30m), RFC 3339, or seconds since 1970.`;
 
 /** Formats an event like `docker events`. Host events have no ID, so their name is shown instead. */
 function eventLine({ Time, Type, Action, Actor: { Id, Name, Attributes } }: Event): string {
-  const words = Object.entries({ ...Attributes, ...(Id !== "" && Name !== "" && { name: Name }) });
-  const attributes = words.map(([key, value]) => `${key}=${value}`).sort();
+  const entries = Object.entries({ ...Attributes, ...(Id !== "" && Name !== "" && { name: Name }) });
+  const attributes = entries.map(([key, value]) => `${key}=${value}`).sort();
   const suffix = attributes.length === 0 ? "" : `(${attributes.join(", ")})`;
   const parts = [Time, Type, Action, Id === "" ? Name : Id, suffix].filter((part) => part !== "");
   return `${printable(parts.join(" "))}\n`;

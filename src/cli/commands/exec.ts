@@ -18,12 +18,12 @@ export function execCommand(command: Command, context: CliContext): void {
     .passThroughOptions()
     .addHelpText("after", examples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
-      const program = await foregroundProgram(context, args, options);
+      const spec = await buildExecSpec(context, args, options);
       await withContainerOrAnyTask(
         context,
         name,
-        (container) => execInContainer(context, container, program),
-        async () => execByChannel(context, await context.client.taskStream(name), program),
+        (container) => execInContainer(context, container, spec),
+        async () => execOverChannel(context, await context.client.taskStream(name), spec),
       );
     });
 }
@@ -37,35 +37,31 @@ export function serviceExecCommand(command: Command, context: CliContext): void 
     .passThroughOptions()
     .addHelpText("after", serviceExamples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
-      const program = await foregroundProgram(context, args, options);
-      await execByChannel(context, await context.client.taskStream(name), program);
+      const spec = await buildExecSpec(context, args, options);
+      await execOverChannel(context, await context.client.taskStream(name), spec);
     });
 }
 
-async function execInContainer(
-  context: CliContext,
-  container: string,
-  program: ForegroundProgram,
-): Promise<void> {
+async function execInContainer(context: CliContext, container: string, spec: ExecSpec): Promise<void> {
   const { client } = context;
   const { Config } = await client.container(container);
   if (Config.Command !== undefined)
-    return execByChannel(context, await client.containerStream(container), program);
+    return execOverChannel(context, await client.containerStream(container), spec);
   // A bare sandbox has no container to enter, so start one in its network namespace.
-  const Command = { ...program.request, OpenStdin: program.input };
+  const Command = { ...spec.request, OpenStdin: spec.input };
   await runInForeground(context, { NetworkMode: `container:${container}`, AutoRemove: true, Command });
 }
 
 /** Execs a process over a channel, then closes the channel. Throws like `followProcess`. */
-function execByChannel(context: CliContext, channel: Channel, program: ForegroundProgram): Promise<void> {
-  const exec = (Size: TerminalSize) => channel.exec({ Program: program.request, Size });
-  return execInForeground(context, program, exec).finally(() => channel.close());
+function execOverChannel(context: CliContext, channel: Channel, spec: ExecSpec): Promise<void> {
+  const exec = (Size: TerminalSize) => channel.exec({ Program: spec.request, Size });
+  return execInForeground(context, spec, exec).finally(() => channel.close());
 }
 
 /** Connects the process started by `exec` to the CLI's stdio. Throws like `followProcess`. */
 export async function execInForeground(
   context: CliContext,
-  { request, input }: ForegroundProgram,
+  { request, input }: ExecSpec,
   exec: (size: TerminalSize) => AttachedProcess,
 ): Promise<void> {
   const signals = new SignalForwarder();
@@ -78,15 +74,15 @@ export async function execInForeground(
     await followProcess(context, start, signals, {
       input,
       hasTerminal: request.Tty === true,
-      isOwn: true,
-      endsOnLeave: true,
+      ownsProcess: true,
+      exitsOnDetach: true,
     });
   } finally {
     signals.close();
   }
 }
 
-const exitStatuses = `The exit status is the program's, or 125 if weft failed, 126 if the program cannot be executed,
+const exitCodeHelp = `The exit status is the program's, or 125 if weft failed, 126 if the program cannot be executed,
 127 if it was not found.`;
 
 const examples = `
@@ -97,7 +93,7 @@ Examples:
 The program gets the variables, the user and the directory of the sandbox's command, unless
 options say otherwise.
 
-${exitStatuses}`;
+${exitCodeHelp}`;
 
 const serviceExamples = `
 Examples:
@@ -108,24 +104,24 @@ Examples:
 For a service, weft takes the running task with the lowest slot. If the connection breaks, the
 program gets SIGHUP, and SIGKILL two seconds later.
 
-${exitStatuses}`;
+${exitCodeHelp}`;
 
 /** Parsed values of {@link processOptions}. */
 export type ProcessValues = FieldsOf<typeof processOptions>;
 
 /** A process to exec in a container, attached to the CLI's stdio. */
-export interface ForegroundProgram {
+export interface ExecSpec {
   readonly request: ExecCreateInput;
   /** Whether to forward stdin. */
   readonly input: boolean;
 }
 
 /** Builds an exec request from CLI arguments. Throws ExitError if `-it` is used without a terminal. */
-export async function foregroundProgram(
+export async function buildExecSpec(
   context: CliContext,
   args: readonly string[],
   { EnvFile = [], Env = [], OpenStdin = false, Tty: wantsTty = false, ...fields }: ProcessValues,
-): Promise<ForegroundProgram> {
+): Promise<ExecSpec> {
   const { environment } = context;
   requireTerminal(environment, OpenStdin && wantsTty);
   const { stdin, stdout } = environment.terminals();

@@ -35,7 +35,7 @@ export function flowsCommand(command: Command, context: CliContext): void {
       const flows: Flow[] = [];
       if (format === undefined && !isTable) await context.print(lineOf(header));
       for await (const report of context.client.flows(query)) {
-        if (report.Type !== "flow") await warnOfMissingFlows(context, report);
+        if (report.Type !== "flow") await warnIfFlowsMissing(context, report);
         else if (isTable) flows.push(report);
         else await context.print(render(report));
       }
@@ -44,7 +44,7 @@ export function flowsCommand(command: Command, context: CliContext): void {
 }
 
 /** Prints a warning if the report indicates dropped or missing flows. */
-export async function warnOfMissingFlows(context: CliContext, report: FlowReport): Promise<void> {
+export async function warnIfFlowsMissing(context: CliContext, report: FlowReport): Promise<void> {
   if (report.Type === "missing")
     await context.printWarnings([`flows of ${report.Node} are missing: ${report.Reason}`]);
   if (report.Type === "lost")

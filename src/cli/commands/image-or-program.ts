@@ -5,37 +5,37 @@ import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { shellWord } from "../options/shell-words.ts";
+import { shellQuote } from "../options/shell-words.ts";
 import { commandPath } from "../weft-command.ts";
 
 /** Splits positional arguments into an image and a command. */
-export function imageAndCommand(words: readonly string[], rootfs: string | undefined) {
-  const [Image, ...Args] = words;
-  return rootfs === undefined && Image !== undefined ? { Image, Args } : { Args: [...words] };
+export function imageAndCommand(args: readonly string[], rootfs: string | undefined) {
+  const [Image, ...Args] = args;
+  return rootfs === undefined && Image !== undefined ? { Image, Args } : { Args: [...args] };
 }
 
 /** Resolves a name to a host executable. Returns undefined if not found or if the daemon is remote. */
-export async function hostProgram(
-  word: string,
+export async function hostExecutable(
+  arg: string,
   { env, cwd, isRemote }: CliEnvironment,
 ): Promise<string | undefined> {
   if (isRemote) return undefined;
   const { findExecutable } = await import("../../runtime/index.ts"); // lazy, to keep CLI startup fast
-  return word.includes("/")
-    ? findExecutable(resolve(cwd(), word), ["/"])
-    : findExecutable(word, (env.PATH ?? "").split(delimiter));
+  return arg.includes("/")
+    ? findExecutable(resolve(cwd(), arg), ["/"])
+    : findExecutable(arg, (env.PATH ?? "").split(delimiter));
 }
 
 /** Formats an image error, suggesting `--rootfs /` if the image name matches a host executable. */
-export async function withRootfsAdvice(
+export async function withRootfsHint(
   problem: unknown,
   command: Command,
-  words: readonly string[],
+  args: readonly string[],
   environment: CliEnvironment,
 ): Promise<string> {
-  const [name = ""] = words;
-  if ((await hostProgram(name, environment)) === undefined) return messageOf(problem);
-  const options = (command.parent?.args ?? []).slice(1, -words.length).filter((word) => word !== "--");
-  const line = [...options, "--rootfs", "/", ...words].map(shellWord);
+  const [name = ""] = args;
+  if ((await hostExecutable(name, environment)) === undefined) return messageOf(problem);
+  const options = (command.parent?.args ?? []).slice(1, -args.length).filter((arg) => arg !== "--");
+  const line = [...options, "--rootfs", "/", ...args].map(shellQuote);
   return `${messageOf(problem)}; to run this host's ${name} instead: ${commandPath(command)} ${line.join(" ")}`;
 }

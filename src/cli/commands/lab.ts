@@ -1,8 +1,8 @@
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { ExecCreateInput } from "../../api/index.ts";
-import { compact, defaultLabFolder } from "../../core/index.ts";
-import type { Lab, LabNode, NodeState } from "../../lab/index.ts";
+import { compact, defaultLabDir } from "../../core/index.ts";
+import type { Lab, LabNode, LabNodeState } from "../../lab/index.ts";
 import type { ExecInit } from "../../runtime/index.ts";
 import type { CliContext } from "../context.ts";
 import { requireLinux } from "../contexts/local-only.ts";
@@ -19,7 +19,7 @@ import {
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, count, splitAtEquals } from "../weft-command.ts";
-import { execInForeground, foregroundProgram, type ProcessValues } from "./exec.ts";
+import { buildExecSpec, execInForeground, type ProcessValues } from "./exec.ts";
 import { addUiOptions, showUi, type UiOptions } from "./ui.ts";
 
 /** `weft lab` simulates a cluster on this machine, with each node's daemon in its own container. */
@@ -36,13 +36,13 @@ export function labCommand(command: Command, context: CliContext): void {
   add("cut", "Cut the connection between two nodes")
     .argument("<node>")
     .argument("<peer>")
-    .action(async (node: string, other: string) => (await openLab(context)).lose(node, other, 100));
+    .action(async (node: string, other: string) => (await openLab(context)).setLoss(node, other, 100));
   add("loss", "Lose a share of what two nodes send to each other")
     .argument("<node>")
     .argument("<peer>")
-    .argument("<percent>", "Such as 10%", percentOf)
+    .argument("<percent>", "Such as 10%", parsePercent)
     .action(async (node: string, other: string, percent: number) =>
-      (await openLab(context)).lose(node, other, percent),
+      (await openLab(context)).setLoss(node, other, percent),
     );
   add("heal", "Restore the connection between two nodes, or all connections")
     .argument("[node]")
@@ -67,7 +67,7 @@ export function labCommand(command: Command, context: CliContext): void {
   );
 }
 
-function percentOf(text: string): number {
+function parsePercent(text: string): number {
   const [, digits] = /^(\d{1,3})%?$/.exec(text) ?? [];
   const percent = Number(digits ?? 101);
   if (percent > 100) throw new InvalidArgumentError("It should be 0% to 100%.");
@@ -84,15 +84,15 @@ Examples:
   weft lab ui
   weft lab down
 
-The lab's files are in ${defaultLabFolder}. The variable WEFT_LAB names another directory.`;
+The lab's files are in ${defaultLabDir}. The variable WEFT_LAB names another directory.`;
 
-function folderOf({ environment }: CliContext): string {
-  return resolve(environment.cwd(), environment.env.WEFT_LAB || defaultLabFolder);
+function dirOf({ environment }: CliContext): string {
+  return resolve(environment.cwd(), environment.env.WEFT_LAB || defaultLabDir);
 }
 
 async function openLab(context: CliContext): Promise<Lab> {
   const { Lab } = await import("../../lab/index.ts"); // lazy, to keep CLI startup fast
-  return new Lab(folderOf(context));
+  return new Lab(dirOf(context));
 }
 
 function upCommand(command: Command, context: CliContext): void {
@@ -110,16 +110,16 @@ function upCommand(command: Command, context: CliContext): void {
         readonly managers: number;
         readonly cluster: boolean;
       }) => {
-        const { createLab, mostNodes } = await import("../../lab/index.ts");
-        if (nodes < 1 || nodes > mostNodes)
-          throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${mostNodes}`);
+        const { createLab, maxNodes } = await import("../../lab/index.ts");
+        if (nodes < 1 || nodes > maxNodes)
+          throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${maxNodes}`);
         if (managers < 1 || managers > nodes)
           throw new UsageError(`invalid --managers ${managers}: it should be 1 to ${nodes}`);
         if (managers > 1 && !cluster)
           throw new UsageError("conflicting options: --managers has no effect with --no-cluster");
         const program = process.argv[1] ?? "";
         await createLab({
-          folder: folderOf(context),
+          dir: dirOf(context),
           count: nodes,
           program,
           managers: cluster ? managers : 0,
@@ -128,15 +128,15 @@ function upCommand(command: Command, context: CliContext): void {
     );
 }
 
-interface NodeLine {
+interface NodeRow {
   readonly Name: string;
   readonly IPv4: string;
   readonly IPv6: string;
-  readonly State: NodeState;
+  readonly State: LabNodeState;
   readonly CutFrom: readonly string[];
 }
 
-const listing: Listing<NodeLine> = {
+const listing: Listing<NodeRow> = {
   columns: [
     { name: "Name", header: "NAME", value: ({ Name }) => Name },
     { name: "IPv4", header: "IPV4", value: ({ IPv4 }) => IPv4 },
@@ -151,14 +151,14 @@ function psCommand(command: Command, context: CliContext): void {
   addFormatOption(addColumnFilter(command, listing)).action(async (options: ListingOptions) => {
     const render = listingRenderer(listing, options);
     const lab = await openLab(context);
-    const lineOf = (node: LabNode): NodeLine => ({
+    const rowOf = (node: LabNode): NodeRow => ({
       Name: node.name,
       IPv4: node.ipv4,
       IPv6: node.ipv6,
       State: lab.stateOf(node),
       CutFrom: [...lab.lossesOf(node)].map(([other, loss]) => (loss === 100 ? other : `${other} (${loss}%)`)),
     });
-    await context.print(render(await filteredByColumns(listing, lab.nodes.map(lineOf), options), 0));
+    await context.print(render(await filteredByColumns(listing, lab.nodes.map(rowOf), options), 0));
   });
 }
 
@@ -181,7 +181,7 @@ function execCommand(command: Command, context: CliContext): void {
     .action(async (node: string, args: readonly string[], options: ProcessValues) => {
       const lab = await openLab(context);
       requireRoot(context.environment, "weft lab exec needs root to enter the node: use sudo");
-      const program = await foregroundProgram(context, args, options);
+      const program = await buildExecSpec(context, args, options);
       await execInForeground(context, program, (size) => lab.exec(node, execInit(program.request), size));
     });
 }

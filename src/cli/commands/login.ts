@@ -1,6 +1,6 @@
 import { text } from "node:stream/consumers";
 import type { Command } from "commander";
-import { findLogin, forgetLogin, hub, registryOf, saveLogin } from "../../images/registry/index.ts";
+import { findLogin, hub, registryOf, removeLogin, saveLogin } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 
@@ -42,7 +42,7 @@ export function logoutCommand(command: Command, context: CliContext): void {
       const { env } = context.environment;
       const registry = registryOf(server ?? hub);
       await context.print(
-        forgetLogin(registry, env)
+        removeLogin(registry, env)
           ? `Removed the login at ${registry}\n`
           : `weft has no login at ${registry}\n`,
       );

@@ -28,7 +28,7 @@ export function logsCommand(command: Command, context: CliContext): void {
         context,
         name,
         (container) => printLogs(context, container, options),
-        () => printLogsOfTask(context, name, options),
+        () => printRemoteLogs(context, name, options),
       ),
     );
 }
@@ -59,7 +59,7 @@ async function printLogs(context: CliContext, name: string, options: LogsOptions
 }
 
 /** Fetches the logs from the task's node, like `weft service logs --raw`. */
-async function printLogsOfTask(
+async function printRemoteLogs(
   { client, environment }: CliContext,
   name: string,
   options: LogsOptions,

@@ -16,16 +16,16 @@ import { UsageError } from "../failures.ts";
 import {
   addFieldOptions,
   collect,
+  collectKeyValues,
   collectPairs,
-  collectWords,
   type FieldsOf,
   flag,
   givenFields,
   hidden,
+  keyValues,
   markPlannable,
   type OptionsFor,
   text,
-  words,
 } from "../weft-command.ts";
 
 /** Options for `weft network create`, keyed by API request field. */
@@ -45,8 +45,8 @@ const networkOptions = {
   Attachable: flag("--attachable", "Allow manual connections if the driver restricts them"),
   ConfigOnly: flag("--config-only", "Create only a configuration for --config-from"),
   ConfigFrom: text("--config-from <network>", "Copy the configuration of a config-only network"),
-  Options: words("-o, --opt <key=value>", "Set a driver option"),
-  Labels: words("--label <key=value>", "Add a label"),
+  Options: keyValues("-o, --opt <key=value>", "Set a driver option"),
+  Labels: keyValues("--label <key=value>", "Add a label"),
 } satisfies OptionsFor<Omit<NetworkCreateInput, "Name" | "IPAM">>;
 
 interface CreateOptions extends FieldsOf<typeof networkOptions>, IpamOptions {
@@ -64,7 +64,7 @@ export function networkCreateCommand(command: Command, context: CliContext): voi
     .option("--gateway <ip>", "Gateway of a subnet (default: its first address)", collect)
     .option("--aux-address <name=ip>", "Reserve an address", collectPairs)
     .option("--ipam-driver <driver>", "Address management driver")
-    .option("--ipam-opt <key=value>", "Set an option of the address management driver", collectWords)
+    .option("--ipam-opt <key=value>", "Set an option of the address management driver", collectKeyValues)
     .addHelpText("after", examples)
     .action(async (name: string, options: CreateOptions) => {
       const config = ipamConfigOf(options);
@@ -122,8 +122,8 @@ function ipamConfigOf({
     config: { Subnet: text },
   }));
   // An unspecified address (0.0.0.0 or ::) requests any free subnet, so it can't overlap.
-  const named = configs.map(({ subnet }) => subnet).filter((subnet) => !/^(0\.0\.0\.0|::)\//.test(subnet));
-  if (named.some((subnet, at) => named.slice(0, at).some((former) => overlaps(former, subnet))))
+  const explicit = configs.map(({ subnet }) => subnet).filter((subnet) => !/^(0\.0\.0\.0|::)\//.test(subnet));
+  if (explicit.some((subnet, at) => explicit.slice(0, at).some((previous) => overlaps(previous, subnet))))
     throw new UsageError("multiple overlapping subnet configuration is not supported");
 
   const configFor = (what: string, isInside: (subnet: Prefix) => boolean): Config => {
@@ -139,27 +139,27 @@ function ipamConfigOf({
   }
   for (const text of gateways) {
     const gateway = parseAddress(text);
-    const config = configFor(`gateway ${text}`, (subnet) => canHaveRouter(subnet, gateway));
+    const config = configFor(`gateway ${text}`, (subnet) => isValidGateway(subnet, gateway));
     if (config.Gateway !== undefined) throw duplicate("gateways", config.Gateway, text, config.Subnet);
     config.Gateway = text;
   }
   for (const [name, text] of auxAddresses) {
     const address = parseAddress(text);
-    const config = configFor(`aux-address ${text}`, (subnet) => canHaveRouter(subnet, address));
+    const config = configFor(`aux-address ${text}`, (subnet) => isValidGateway(subnet, address));
     config.AuxiliaryAddresses = { ...config.AuxiliaryAddresses, [name]: text };
   }
   return configs.map(({ config }) => config);
 }
 
 /** Whether the address is a valid gateway: inside the subnet, or link-local for an IPv6 subnet. */
-function canHaveRouter(subnet: Prefix, address: IpAddress): boolean {
+function isValidGateway(subnet: Prefix, address: IpAddress): boolean {
   return (
     contains(subnet, address) || (familyOf(subnet) === 6 && familyOf(address) === 6 && isLinkLocal(address))
   );
 }
 
-function duplicate(what: string, former: string, later: string, subnet: string | undefined): UsageError {
+function duplicate(what: string, previous: string, later: string, subnet: string | undefined): UsageError {
   return new UsageError(
-    `cannot configure multiple ${what} (${former}, ${later}) on the same subnet (${subnet})`,
+    `cannot configure multiple ${what} (${previous}, ${later}) on the same subnet (${subnet})`,
   );
 }

@@ -106,11 +106,11 @@ function exposeCommand(command: Command, context: CliContext): void {
     .argument("<network...>", "Names or IDs")
     .addHelpText("after", exposeHelp)
     .action(async (names: readonly string[]) => {
-      const said = new Set<string>();
+      const printed = new Set<string>();
       await context.forEach(names, async (name) => {
         const { Domain, Warnings } = await context.client.exposeNetwork(name);
-        await context.printWarnings(Warnings.filter((warning) => !said.has(warning)));
-        for (const warning of Warnings) said.add(warning);
+        await context.printWarnings(Warnings.filter((warning) => !printed.has(warning)));
+        for (const warning of Warnings) printed.add(warning);
         await context.print(`${Domain}\n`);
       });
     });

@@ -3,11 +3,11 @@ import { type Command, Option } from "commander";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { addNode } from "../node-add/add-node.ts";
-import { ownPackage, packageFile } from "../node-add/weft-package.ts";
+import { localPackage, packageFile } from "../node-add/weft-package.ts";
 import { parseSshAddress } from "../ssh/ssh-address.ts";
 import { idText } from "../text/listing.ts";
 import { count } from "../weft-command.ts";
-import { warnOfQuorum } from "./cluster.ts";
+import { warnAboutQuorum } from "./cluster.ts";
 
 interface NodeAddOptions {
   readonly init?: boolean;
@@ -44,7 +44,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         );
       const source =
         options.package === undefined
-          ? ownPackage(process.argv[1] ?? "")
+          ? localPackage(process.argv[1] ?? "")
           : packageFile(resolve(context.environment.cwd(), options.package));
       const { Id, Hostname, Role, Address, Wireguard, Status, Message } = await addNode(context, address, {
         role: init ? "first" : manager ? "manager" : "worker",
@@ -59,7 +59,7 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
         `${address.host} is node ${idText(Id, false)} (${Hostname}), a ${Role} at ${Wireguard?.Endpoint ?? Address}.\n`,
       );
       if (Status !== "ready") await context.printWarnings([`the node is ${Status}: ${Message}`]);
-      if (manager) await warnOfQuorum(context);
+      if (manager) await warnAboutQuorum(context);
     });
 }
 

@@ -23,7 +23,7 @@ const listing: Listing<NodePing> = {
     },
   ],
   shown: ["From", "To", "RoundTrip", "MTU", "Path", "Problems"],
-  shownIfFilled: ["Path"],
+  hiddenIfEmpty: ["Path"],
 };
 
 const help = `

@@ -17,11 +17,11 @@ import {
   commandPath,
   type FieldsOf,
   flag,
+  keyValues,
   list,
   type OptionsFor,
-  words,
 } from "../weft-command.ts";
-import { warnOfQuorum } from "./cluster.ts";
+import { warnAboutQuorum } from "./cluster.ts";
 import { printObjects } from "./inspect.ts";
 import { nodeAddCommand } from "./node-add.ts";
 import { nodePingCommand } from "./node-ping.ts";
@@ -68,7 +68,7 @@ const listing: Listing<Node> = {
     "Self",
     "Message",
   ],
-  shownIfFilled: ["Endpoint", "Path"],
+  hiddenIfEmpty: ["Endpoint", "Path"],
   id: ({ Id }, { whole }) => idText(Id, whole),
 };
 
@@ -135,7 +135,7 @@ const updateOptions = {
     flag("--no-relay", "Take that back"),
   ],
   Force: flag("-f, --force", forceHelp),
-  Labels: words("--label-add <key=value>", "Add or change a label"),
+  Labels: keyValues("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   ConfirmedAddress: {
     flags: "--confirm-address <address>",
@@ -158,7 +158,7 @@ function updateCommand(command: Command, context: CliContext): void {
       await context.client.updateNode(node, changes);
       await context.print(`${node}\n`);
       await context.printWarnings(stranded);
-      if (changes.Role !== undefined) await warnOfQuorum(context);
+      if (changes.Role !== undefined) await warnAboutQuorum(context);
     });
 }
 
@@ -171,7 +171,7 @@ function roleCommand(command: Command, context: CliContext, Role: NodeRole): voi
         await context.client.updateNode(name, { Role, ...(force && { Force: true }) });
         await context.print(`${name}\n`);
       });
-      await warnOfQuorum(context);
+      await warnAboutQuorum(context);
     });
 }
 

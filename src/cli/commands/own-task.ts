@@ -28,8 +28,8 @@ export async function withContainerOrAnyTask(
     // NO_LOGS means that an external engine runs the task and holds its logs.
     const isElsewhere = isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "NO_LOGS");
     if (!isElsewhere || !taskReference.test(name)) throw error;
-    await useTask().catch((ofTask: unknown) => {
-      throw isWeftError(ofTask) && noSuchTask.includes(ofTask.code) ? error : ofTask;
+    await useTask().catch((taskError: unknown) => {
+      throw isWeftError(taskError) && noSuchTask.includes(taskError.code) ? error : taskError;
     });
   }
 }

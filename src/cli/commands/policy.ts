@@ -14,11 +14,11 @@ import {
   type ListingOptions,
   listingRenderer,
 } from "../text/listing.ts";
-import { refuseWithPlaces, withPlace } from "../text/places.ts";
+import { failWithLocations, withLocation } from "../text/places.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { collect } from "../weft-command.ts";
-import { flowTable, warnOfMissingFlows } from "./flows.ts";
+import { flowTable, warnIfFlowsMissing } from "./flows.ts";
 import { printObjects } from "./inspect.ts";
 
 export function policyCommand(command: Command, context: CliContext): void {
@@ -47,7 +47,7 @@ export function policyCommand(command: Command, context: CliContext): void {
         context,
         await context.client
           .removePolicies({ Names })
-          .catch((error: unknown) => refuseWithPlaces(context, new Map(), error)),
+          .catch((error: unknown) => failWithLocations(context, new Map(), error)),
       ),
     );
   addFormatOption(command.command("matrix"), "--format <format>")
@@ -77,14 +77,17 @@ function applyCommand(command: Command, context: CliContext): void {
           name === "-"
             ? { name: "stdin", text: await readStream(environment.stdin) }
             : { name, text: readUserFile(resolve(environment.cwd(), name)).toString() };
-        const { policies, errors, places } = readPolicyFiles(await Promise.all(file.map(read)));
+        const { policies, errors, locations } = readPolicyFiles(await Promise.all(file.map(read)));
         for (const error of errors) await context.printError(error);
         if (errors.length > 0) throw new ExitError(1);
         const report = await client
           .applyPolicies({ Policies: policies, DryRun: dryRun })
-          .catch((error: unknown) => refuseWithPlaces(context, places, error));
-        const placed = { ...report, Warnings: report.Warnings.map((warning) => withPlace(places, warning)) };
-        await (dryRun ? printDryRun : printReport)(context, placed);
+          .catch((error: unknown) => failWithLocations(context, locations, error));
+        const located = {
+          ...report,
+          Warnings: report.Warnings.map((warning) => withLocation(locations, warning)),
+        };
+        await (dryRun ? printDryRun : printReport)(context, located);
       },
     );
 }
@@ -209,7 +212,7 @@ async function watchFlows(context: CliContext, network: string, ms: number): Pro
           `watching network ${network} for ${durationText(ms).toLowerCase()}: use the application now`,
         );
       }
-      if (report.Type !== "flow") await warnOfMissingFlows(context, report);
+      if (report.Type !== "flow") await warnIfFlowsMissing(context, report);
       // Traffic from local host processes needs no policy rule.
       else if (report.From.Kind !== "node" || report.From.Name !== report.Node)
         flows.set(

@@ -4,7 +4,7 @@ import { isWeftError, messageOf, parseAddress, resetSocket, splice } from "../..
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { ForwardTarget } from "../foreground/forward-target.ts";
-import { addressOf, listenOn, placeOf } from "../foreground/local-server.ts";
+import { addressOf, hostPortOf, listenOn } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
 /** A parsed `weft port-forward` argument. */
@@ -22,7 +22,7 @@ export function portForwardCommand(command: Command, context: CliContext): void 
     .usage("[ADDRESS:]LOCALPORT:TARGET:PORT…")
     .argument("<forward...>", "TARGET is a service, a task or a sandbox")
     .addHelpText("after", examples)
-    .action((words: readonly string[]) => forwardPorts(context, parseForwards(words)));
+    .action((args: readonly string[]) => forwardPorts(context, parseForwards(args)));
 }
 
 const examples = `
@@ -34,16 +34,16 @@ weft listens on 127.0.0.1 and ::1, unless an address is given. The local port 0 
 The target can be on any node, and may listen only on its own loopback. For a service, weft uses
 one task, and another one when that has ended. Only TCP is forwarded. Ctrl-C ends the command.`;
 
-function parseForwards(words: readonly string[]): readonly Forward[] {
-  const forwards = words.map(parseForward);
+function parseForwards(args: readonly string[]): readonly Forward[] {
+  const forwards = args.map(parseForward);
   for (const forward of forwards)
-    if (forwards.some((other) => other !== forward && blocks(forward, other)))
+    if (forwards.some((other) => other !== forward && conflicts(forward, other)))
       throw new UsageError(`the local port ${forward.localPort} is given twice: each forward needs its own`);
   return forwards;
 }
 
 /** Whether two forwards conflict. Checked up front, since EADDRINUSE would suggest another process. */
-function blocks(one: Forward, other: Forward): boolean {
+function conflicts(one: Forward, other: Forward): boolean {
   if (one.localPort === 0 || one.localPort !== other.localPort) return false;
   const taken = localAddressesOf(one);
   return localAddressesOf(other).some(
@@ -81,17 +81,19 @@ async function forwardPorts(context: CliContext, forwards: readonly Forward[]): 
       const target = targets.get(forward.target) ?? new ForwardTarget(context, forward.target);
       targets.set(forward.target, target);
       const peer = await target.open();
-      const own = await listen(
+      const listeners = await listen(
         forward,
         (socket) => void forwardConnection(context, socket, target, forward.port),
       );
-      servers.push(...own.map((server) => server.on("error", (error) => context.printError(error))));
-      lines.push(`Forwarding ${own.map(placeOf).join(" and ")} to port ${forward.port} of ${peer}\n`);
+      servers.push(...listeners.map((server) => server.on("error", (error) => context.printError(error))));
+      lines.push(
+        `Forwarding ${listeners.map(hostPortOf).join(" and ")} to port ${forward.port} of ${peer}\n`,
+      );
     }
     signals = new SignalForwarder();
-    const signalled = new Promise((resolve) => signals?.forwardTo(resolve));
+    const signaled = new Promise((resolve) => signals?.forwardTo(resolve));
     await context.print(lines.join(""));
-    await Promise.race([signalled, context.daemon.untilBroken()]);
+    await Promise.race([signaled, context.daemon.untilDisconnected()]);
   } finally {
     signals?.close();
     for (const server of servers) server.close();
@@ -104,7 +106,7 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
   try {
     const stream = await target.connect(port);
     splice(socket, stream, () => {
-      if (!stream.destroyed) target.noteReset();
+      if (!stream.destroyed) target.recordReset();
       stream.destroy(new Error("the connection broke"));
       resetSocket(socket);
     });

@@ -11,7 +11,7 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { printable, shorten } from "../text/printable.ts";
-import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
+import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
 import { imageText } from "./tasks.ts";
 
 const listing: Listing<ContainerSummary> = {
@@ -55,7 +55,7 @@ export function psCommand(command: Command, context: CliContext): void {
       const render = listingRenderer(withNodeColumn(listing), options);
       const lists = await context.client.clusterContainers({ all, filters: options.filter });
       await context.print(render(itemsOf(lists), context.environment.now()));
-      return refuseIncomplete(context, lists);
+      return failIfIncomplete(context, lists);
     }
     const render = listingRenderer(listing, options);
     const containers = await context.client.containers({ all, filters: options.filter });

@@ -14,7 +14,7 @@ import {
 import { healthFields, healthOptions } from "../options/health-options.ts";
 import { addFieldOptions, type FieldsOf, markPlannable } from "../weft-command.ts";
 import { pull } from "./image.ts";
-import { hostProgram, imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
+import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 
 type RunOptions = ContainerValues &
   CommandValues &
@@ -51,10 +51,10 @@ function defineCreation(command: Command, context: CliContext, { start }: { read
   addContainerOptions(command, environment);
   addCommandOptions(command, environment);
   addFieldOptions(command, environment, "Health:", healthOptions).action(
-    async (words: readonly string[], options: RunOptions) => {
+    async (args: readonly string[], options: RunOptions) => {
       if (options.AutoRemove === true && (options.RestartPolicy?.Name ?? "no") !== "no")
         throw new UsageError("conflicting options: cannot specify both --restart and --rm");
-      const { Image, Args } = imageAndCommand(words, options.Rootfs);
+      const { Image, Args } = imageAndCommand(args, options.Rootfs);
       const request = {
         ...containerRequest(options),
         Health: healthFields(undefined, options),
@@ -64,7 +64,7 @@ function defineCreation(command: Command, context: CliContext, { start }: { read
         await pull(context, Image, { IfMissing: options.pull !== "always", quiet: options.quiet }).catch(
           async (cause: unknown) => {
             if (isWeftError(cause) && cause.code.startsWith("DAEMON_")) throw cause;
-            throw new ExitError(start ? 125 : 1, await withRootfsAdvice(cause, command, words, environment), {
+            throw new ExitError(start ? 125 : 1, await withRootfsHint(cause, command, args, environment), {
               cause,
             });
           },
@@ -75,7 +75,7 @@ function defineCreation(command: Command, context: CliContext, { start }: { read
         else await runInForeground(context, request, options.detachKeys);
       } catch (error) {
         if (options.Rootfs !== "/" || !isWeftError(error, "COMMAND_NOT_FOUND")) throw error;
-        throw await withAdvice(error, Args[0] ?? "", environment);
+        throw await withPathHint(error, Args[0] ?? "", environment);
       }
     },
   );
@@ -94,16 +94,16 @@ The exit status is the command's, or 125 if weft failed, 126 if the command cann
 executed, 127 if it was not found.`;
 
 /** Adds a hint if the missing executable is on the user's PATH, which containers don't inherit. */
-async function withAdvice(
+async function withPathHint(
   error: WeftError,
   program: string,
   environment: CliEnvironment,
 ): Promise<WeftError> {
-  const path = program.includes("/") ? undefined : await hostProgram(program, environment);
+  const path = program.includes("/") ? undefined : await hostExecutable(program, environment);
   if (path === undefined) return error;
   // Containers have their own /tmp and /run.
-  const advice = /^\/(tmp|run)\//.test(path)
+  const hint = /^\/(tmp|run)\//.test(path)
     ? `the sandbox does not see your ${path}: mount it with -v ${path}:/usr/bin/${program}`
     : `it is on your PATH, but not on the sandbox's: run ${path}, or add -e PATH`;
-  return new WeftError("COMMAND_NOT_FOUND", `${error.message}: ${advice}`, { cause: error });
+  return new WeftError("COMMAND_NOT_FOUND", `${error.message}: ${hint}`, { cause: error });
 }

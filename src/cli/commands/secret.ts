@@ -16,19 +16,19 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { collectWords } from "../weft-command.ts";
+import { collectKeyValues } from "../weft-command.ts";
 import { printObjects } from "./inspect.ts";
 
 /** Returns the setup function for `weft secret` or `weft config`. */
 export function secretCommand(kind: "secret" | "config"): (command: Command, context: CliContext) => void {
   return (command, context) => {
-    const capitalised = kind === "secret" ? "Secret" : "Config";
+    const capitalized = kind === "secret" ? "Secret" : "Config";
     command
       .command("create")
       .description(`Create a ${kind} from a file`)
       .argument("<name>", "Name")
       .argument("<file>", "File with the data, or - for stdin")
-      .option("-l, --label <key=value>", "Add a label", collectWords)
+      .option("-l, --label <key=value>", "Add a label", collectKeyValues)
       .action(
         async (
           Name: string,
@@ -39,7 +39,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
           const data =
             file === "-" ? await buffer(environment.stdin) : readUserFile(resolve(environment.cwd(), file));
           await context.printCreated(
-            await client[`create${capitalised}`]({ Name, Labels, Data: data.toString("base64") }),
+            await client[`create${capitalized}`]({ Name, Labels, Data: data.toString("base64") }),
           );
         },
       );
@@ -66,7 +66,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
       .argument(`<${kind}...>`, "Names or IDs")
       .action((names: readonly string[]) =>
         context.forEach(names, async (name) => {
-          await context.client[`remove${capitalised}`](name);
+          await context.client[`remove${capitalized}`](name);
           await context.print(`${name}\n`);
         }),
       );

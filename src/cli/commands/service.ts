@@ -24,11 +24,16 @@ import { shorten } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { serviceExecCommand } from "./exec.ts";
-import { imageAndCommand, withRootfsAdvice } from "./image-or-program.ts";
+import { imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
-import { addWaitOptions, type Change, type WaitOptions, waitForServices } from "./wait-for-services.ts";
+import {
+  addWaitOptions,
+  type PendingChange,
+  type WaitOptions,
+  waitForServices,
+} from "./wait-for-services.ts";
 
 export function serviceCommand(command: WeftCommand, context: CliContext): void {
   createCommand(command.command("create"), context);
@@ -60,14 +65,14 @@ function createCommand(command: Command, context: CliContext): void {
   });
   addServiceOptions(command, environment)
     .addHelpText("after", examples)
-    .action(async (words: readonly string[], given: CreateValues) => {
+    .action(async (args: readonly string[], given: CreateValues) => {
       const { name: Name, Mode = "replicated" } = given;
       if (Name === undefined) throw new UsageError("--name is missing: a service needs a name");
       if (Mode === "global" && given.Replicas !== undefined)
         throw new UsageError("conflicting options: --replicas has no effect with --mode global");
-      const { Image, Args } = imageAndCommand(words, given.Rootfs);
+      const { Image, Args } = imageAndCommand(args, given.Rootfs);
       const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
-      const explain = (problem: unknown) => withRootfsAdvice(problem, command, words, environment);
+      const explain = (problem: unknown) => withRootfsHint(problem, command, args, environment);
       // An image that the registry resolved has a digest, so it is not a mistaken host binary.
       const isUnresolved = (image?: string) => image !== undefined && !image.includes("@");
       try {
@@ -174,12 +179,12 @@ function scaleCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)
     .description("Change the number of tasks of services")
     .argument("<service=count...>", "Such as web=5")
-    .action(async (texts: readonly string[], options: WaitOptions) => {
-      const wrong = texts.find((text) => !/^[^=]+=\d+$/.test(text));
-      if (wrong !== undefined)
-        throw new UsageError(`invalid ${wrong}: it should be SERVICE=COUNT, with a count of 0 or more`);
-      const changes: Change[] = [];
-      await context.forEach(texts, async (text) => {
+    .action(async (args: readonly string[], options: WaitOptions) => {
+      const invalid = args.find((text) => !/^[^=]+=\d+$/.test(text));
+      if (invalid !== undefined)
+        throw new UsageError(`invalid ${invalid}: it should be SERVICE=COUNT, with a count of 0 or more`);
+      const changes: PendingChange[] = [];
+      await context.forEach(args, async (text) => {
         const [name, number] = splitAtEquals(text);
         const { Spec, Version } = await context.client.service(name);
         if (Spec.Mode === "global")

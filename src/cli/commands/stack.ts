@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { Filters, Service, ServiceSpecInput, StackChange } from "../../api/index.ts";
 import { discoverySocketPath, isDockerSocket, stackLabel } from "../../core/index.ts";
-import type { ProjectOptions, Translation } from "../compose/index.ts";
+import type { ComposeResult, ProjectOptions } from "../compose/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
 import { addRegistryOptions, type RegistryOptions, registryAccess } from "../options/registry-options.ts";
@@ -14,7 +14,7 @@ import {
   listingRenderer,
   withFilter,
 } from "../text/listing.ts";
-import { refuseWithPlaces, withPlace } from "../text/places.ts";
+import { failWithLocations, withLocation } from "../text/places.ts";
 import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
@@ -46,7 +46,7 @@ function deployCommand(command: Command, context: CliContext): void {
       "Mount weft's read-only socket for Traefik and Prometheus in place of Docker's",
     )
     .action(async (name: string, options: DeployOptions) => {
-      const { spec, places } = await translate(context, name, options);
+      const { spec, locations } = await translate(context, name, options);
       if (options.discoverySocket === true)
         spec.Services = spec.Services.map(
           replacingDockerSocket(discoverySocketPath((await context.client.info()).RunDir)),
@@ -59,8 +59,8 @@ function deployCommand(command: Command, context: CliContext): void {
       };
       const changes = await context.client
         .deployStack(name, request)
-        .catch((error: unknown) => refuseWithPlaces(context, places, error));
-      await printChanges(context, changes, places);
+        .catch((error: unknown) => failWithLocations(context, locations, error));
+      await printChanges(context, changes, locations);
       await waitForServices(
         context,
         changes.flatMap(({ Name, Version }) =>
@@ -105,7 +105,7 @@ async function translate(
   context: CliContext,
   stack: string | undefined,
   options: ProjectOptions,
-): Promise<Translation> {
+): Promise<ComposeResult> {
   const { readComposeFiles } = await import("../compose/index.ts"); // lazy, to keep the YAML parser out of CLI startup
   const translation = await readComposeFiles(stack, options, context.environment);
   await context.printWarnings(translation.warnings);
@@ -129,15 +129,15 @@ function listCommand(command: Command, context: CliContext): void {
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(stackListing, options);
       const filters = { label: [stackLabel] };
-      const ofServices = (await context.client.services({ filters })).flatMap(
+      const serviceStacks = (await context.client.services({ filters })).flatMap(
         ({ Spec }) => Spec.Labels[stackLabel] ?? [],
       );
-      const ofNetworks = (await context.client.networks({ filters })).flatMap(
+      const networkStacks = (await context.client.networks({ filters })).flatMap(
         ({ Labels }) => Labels[stackLabel] ?? [],
       );
-      const stacks = [...new Set([...ofServices, ...ofNetworks])]
+      const stacks = [...new Set([...serviceStacks, ...networkStacks])]
         .sort()
-        .map((Name) => ({ Name, Services: ofServices.filter((name) => name === Name).length }));
+        .map((Name) => ({ Name, Services: serviceStacks.filter((name) => name === Name).length }));
       await context.print(
         render(await filteredByColumns(stackListing, stacks, options), context.environment.now()),
       );
@@ -149,7 +149,9 @@ function servicesCommand(command: Command, context: CliContext): void {
     .description("List the services of a stack")
     .argument("<stack>", "Name")
     .action((name: string, options: ListingOptions) =>
-      printParts(context, name, serviceListing, options, (filters) => context.client.services({ filters })),
+      printStackItems(context, name, serviceListing, options, (filters) =>
+        context.client.services({ filters }),
+      ),
     );
 }
 
@@ -158,7 +160,9 @@ function tasksCommand(command: Command, context: CliContext): void {
     .description("List the tasks of a stack")
     .argument("<stack>", "Name")
     .action((name: string, options: ListingOptions) =>
-      printParts(context, name, taskListing, options, (filters) => context.client.clusterTasks({ filters })),
+      printStackItems(context, name, taskListing, options, (filters) =>
+        context.client.clusterTasks({ filters }),
+      ),
     );
 }
 
@@ -180,7 +184,7 @@ async function servicesOf({ client }: CliContext, stack: string): Promise<readon
 }
 
 /** Prints the stack's services or tasks that match the user's filters. */
-async function printParts<Item>(
+async function printStackItems<Item>(
   context: CliContext,
   stack: string,
   listing: Listing<Item>,
@@ -215,12 +219,12 @@ function removeCommand(command: Command, context: CliContext): void {
 async function printChanges(
   context: CliContext,
   changes: readonly StackChange[],
-  places: ReadonlyMap<string, string> = new Map(),
+  locations: ReadonlyMap<string, string> = new Map(),
 ): Promise<void> {
   await context.print(changes.map(({ Kind, Name, Action }) => `${Kind} ${Name} ${Action}\n`).join(""));
   await context.printWarnings(
     changes.flatMap(({ Kind, Warnings = [] }) =>
-      Warnings.map((one) => (Kind === "policy" ? withPlace(places, one) : one)),
+      Warnings.map((one) => (Kind === "policy" ? withLocation(locations, one) : one)),
     ),
   );
 }

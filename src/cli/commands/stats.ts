@@ -7,10 +7,10 @@ import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import {
   allNodesOption,
+  failIfIncomplete,
   failuresOf,
   itemsOf,
   type OnNode,
-  refuseIncomplete,
   withNodeColumn,
 } from "./all-nodes.ts";
 
@@ -21,10 +21,10 @@ interface Usage extends ContainerStats {
   readonly TxBytesPerSecond: number | undefined;
 }
 
-const known = (value: number | undefined, text: (value: number) => string) =>
+const orDash = (value: number | undefined, text: (value: number) => string) =>
   value === undefined ? "--" : text(value);
 const bytes = (...values: readonly (number | undefined)[]) =>
-  values.map((value) => known(value && Math.round(value), byteSizeText)).join(" / ");
+  values.map((value) => orDash(value && Math.round(value), byteSizeText)).join(" / ");
 
 /** Column names match `docker stats`, except for the added `NetRate`. */
 const listing: Listing<Usage> = {
@@ -33,7 +33,7 @@ const listing: Listing<Usage> = {
     {
       name: "CPUPerc",
       header: "CPU %",
-      value: ({ CpuPercent }) => known(CpuPercent, (value) => `${value.toFixed(2)}%`),
+      value: ({ CpuPercent }) => orDash(CpuPercent, (value) => `${value.toFixed(2)}%`),
     },
     { name: "MemUsage", header: "MEM USAGE", value: ({ MemoryBytes }) => bytes(MemoryBytes) },
     {
@@ -42,12 +42,12 @@ const listing: Listing<Usage> = {
       value: (usage) => bytes(usage.RxBytesPerSecond, usage.TxBytesPerSecond),
     },
     { name: "NetIO", header: "NET I/O", value: ({ RxBytes, TxBytes }) => bytes(RxBytes, TxBytes) },
-    { name: "PIDs", header: "PIDS", value: ({ Pids }) => known(Pids, String) },
+    { name: "PIDs", header: "PIDS", value: ({ Pids }) => orDash(Pids, String) },
   ],
   shown: ["Name", "CPUPerc", "MemUsage", "NetRate", "NetIO", "PIDs"],
 };
 
-const sampleMs = 1000;
+const sampleIntervalMs = 1000;
 /** Moves the cursor home and clears the screen (ECMA-48 §8.3.21 and §8.3.39). */
 const clearScreen = "\u001b[H\u001b[2J";
 
@@ -72,20 +72,20 @@ export function statsCommand(command: Command, context: CliContext): void {
         options.allNodes ? client.clusterStats() : [{ Node: "", Items: [...(await client.stats())] }];
       const isLive = options.stream && environment.terminals().stdout;
       for (let before = await sample(); ; ) {
-        const missing = names.find((name) => !itemsOf(before).some(({ Name }) => isCalled(Name, name)));
+        const missing = names.find((name) => !itemsOf(before).some(({ Name }) => matchesName(Name, name)));
         if (missing !== undefined)
           throw new ExitError(
             1,
             `no container or service ${missing} runs${options.allNodes ? "" : " on this host"}`,
           );
-        await systemClock.sleep(sampleMs);
+        await systemClock.sleep(sampleIntervalMs);
         const after = await sample();
         const shown = itemsOf(after).filter(
-          ({ Name }) => names.length === 0 || names.some((name) => isCalled(Name, name)),
+          ({ Name }) => names.length === 0 || names.some((name) => matchesName(Name, name)),
         );
         if (isLive) await write(environment.stdout, clearScreen);
         await context.print(render(withRates(itemsOf(before), shown), 0));
-        if (!isLive) return refuseIncomplete(context, after);
+        if (!isLive) return failIfIncomplete(context, after);
         await context.printWarnings(failuresOf(after));
         before = after;
       }
@@ -93,7 +93,7 @@ export function statsCommand(command: Command, context: CliContext): void {
 }
 
 /** Matches a container by its own name or, for a task, by its service name prefix. */
-function isCalled(container: string, name: string): boolean {
+function matchesName(container: string, name: string): boolean {
   return container === name || container.startsWith(`${name}.`);
 }
 
@@ -102,9 +102,9 @@ export function withRates(
   before: readonly OnNode<ContainerStats>[],
   after: readonly OnNode<ContainerStats>[],
 ): readonly OnNode<Usage>[] {
-  const former = new Map(before.map((stats) => [`${stats.Node} ${stats.Name}`, stats]));
+  const previous = new Map(before.map((stats) => [`${stats.Node} ${stats.Name}`, stats]));
   return after.map((now) => {
-    const then = former.get(`${now.Node} ${now.Name}`);
+    const then = previous.get(`${now.Node} ${now.Name}`);
     const rate = (counter: "CpuSeconds" | "RxBytes" | "TxBytes", factor = 1) => {
       const change = (now[counter] ?? Number.NaN) - (then?.[counter] ?? Number.NaN);
       const seconds = (Date.parse(now.Read) - Date.parse(then?.Read ?? "")) / 1000;

@@ -4,7 +4,7 @@ import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
-import type { Line } from "../text/colour.ts";
+import type { OutputLine } from "../text/colour.ts";
 import { alignColumns } from "../text/listing.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
@@ -23,7 +23,7 @@ interface Status {
 }
 
 /** Row limit per table, so that the output fits on one screen. */
-const mostRows = 12;
+const maxRows = 12;
 
 export function statusCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
@@ -54,16 +54,16 @@ async function readStatus({ client }: CliContext): Promise<Status> {
       Services,
     };
   } catch (error) {
-    const isAlone = isWeftError(error, "NOT_IN_CLUSTER");
+    const isStandalone = isWeftError(error, "NOT_IN_CLUSTER");
     if (
-      !isAlone &&
+      !isStandalone &&
       !(["NOT_A_MANAGER", "NO_QUORUM", "NODE_CLONED"] as const).some((code) => isWeftError(error, code))
     )
       throw error;
     const [findings, engines] = await Promise.all([client.doctor(), client.engines()]);
     const here = <Item>(Items: readonly Item[]) => itemsOf([{ Node: "", Items: [...Items] }]);
     return {
-      Scope: isAlone ? "host" : "node",
+      Scope: isStandalone ? "host" : "node",
       Problems: problemsIn(here(findings)),
       Nodes: [],
       Engines: here(engines),
@@ -73,7 +73,7 @@ async function readStatus({ client }: CliContext): Promise<Status> {
   }
 }
 
-function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: Status): readonly Line[] {
+function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: Status): readonly OutputLine[] {
   const enginesOn = (node: string) =>
     Engines.filter(({ Node }) => Node === node)
       .map(({ Name, Version }) => `${Name} ${Version}`.trim())
@@ -129,39 +129,39 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
   ];
 }
 
-function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly Line[] {
+function problemLines(problems: Status["Problems"], nodes: readonly Node[]): readonly OutputLine[] {
   if (problems.length === 0) return [{ text: "No problems found.", level: "ok" }];
   // Workers are untrusted, so cluster findings reported only by workers are attributed to them by name.
   const isWorker = (name: string) =>
     nodes.some(({ Role, Hostname }) => Role === "worker" && `${name}.`.startsWith(`${Hostname}.`));
   const lines = problems
-    .slice(0, mostRows)
-    .flatMap(({ Node, Code, Check, Level, Found, Advice }, at): Line[] => {
+    .slice(0, maxRows)
+    .flatMap(({ Node, Code, Check, Level, Found, Advice }, at): OutputLine[] => {
       const isShared = isClusterCheck(Code) || Code === "service" || Code === "node-unchecked";
-      const isOfHost = Node !== "" && (!isShared || Node.split(",").every(isWorker));
-      const text = `${Level.toUpperCase()}  ${isOfHost ? `${Node}: ` : ""}${Check}: ${Found}`;
-      const isSaidLater = at + 1 < mostRows && problems[at + 1]?.Advice === Advice;
+      const showsNode = Node !== "" && (!isShared || Node.split(",").every(isWorker));
+      const text = `${Level.toUpperCase()}  ${showsNode ? `${Node}: ` : ""}${Check}: ${Found}`;
+      const repeatsNext = at + 1 < maxRows && problems[at + 1]?.Advice === Advice;
       return [
         { text, level: Level },
-        ...(Advice === "" || isSaidLater ? [] : [{ text: `         ${Advice}` }]),
+        ...(Advice === "" || repeatsNext ? [] : [{ text: `         ${Advice}` }]),
       ];
     });
-  return [...lines, ...rest(problems.length, "weft doctor")];
+  return [...lines, ...overflowLine(problems.length, "weft doctor")];
 }
 
 function table(
   header: readonly string[],
   rows: readonly (readonly string[])[],
   command: string,
-): readonly Line[] {
+): readonly OutputLine[] {
   if (rows.length === 0) return [];
-  const cells = [header, ...rows.slice(0, mostRows)].map((row) => row.map((cell) => printable(cell)));
+  const cells = [header, ...rows.slice(0, maxRows)].map((row) => row.map((cell) => printable(cell)));
   return [
     ...["", ...alignColumns(cells).trimEnd().split("\n")].map((text) => ({ text })),
-    ...rest(rows.length, command),
+    ...overflowLine(rows.length, command),
   ];
 }
 
-function rest(count: number, command: string): readonly Line[] {
-  return count > mostRows ? [{ text: `and ${count - mostRows} more: see ${command}` }] : [];
+function overflowLine(count: number, command: string): readonly OutputLine[] {
+  return count > maxRows ? [{ text: `and ${count - maxRows} more: see ${command}` }] : [];
 }

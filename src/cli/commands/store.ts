@@ -10,7 +10,7 @@ import {
 } from "../backup/encryption.ts";
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
-import { addFolderOptions, type FolderOptions, foldersOf } from "../options/daemon-options.ts";
+import { addDirOptions, type DirOptions, dirsOf } from "../options/daemon-options.ts";
 import { fieldLines } from "../text/printable.ts";
 
 export function storeCommand(command: Command, context: CliContext): void {
@@ -57,22 +57,22 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
 }
 
 function restoreCommand(command: Command, context: CliContext): void {
-  addDecryptionOptions(addFolderOptions(markLocalOnly(command, context)))
+  addDecryptionOptions(addDirOptions(markLocalOnly(command, context)))
     .description("Replace the store of a stopped daemon by a backup")
     .argument("<file>", "File from `weft store backup`")
-    .action(async (file: string, options: FolderOptions & KeyOptions) => {
+    .action(async (file: string, options: DirOptions & KeyOptions) => {
       const { restoreStore } = await import("../../daemon/index.ts");
-      await restoreStore(foldersOf(options, context), await decryptBackup(context, file, options));
+      await restoreStore(dirsOf(options, context), await decryptBackup(context, file, options));
     });
 }
 
 function checkCommand(command: Command, context: CliContext): void {
-  addFolderOptions(markLocalOnly(command, context))
+  addDirOptions(markLocalOnly(command, context))
     .description("Check the store for damage")
     .addOption(new Option("-f, --format <format>", "Output format").choices(["json"]))
-    .action(async (options: FolderOptions & { readonly format?: string }) => {
+    .action(async (options: DirOptions & { readonly format?: string }) => {
       const { checkStore } = await import("../../daemon/index.ts");
-      const report = await checkStore(foldersOf(options, context));
+      const report = await checkStore(dirsOf(options, context));
       const text = options.format === "json" ? `${JSON.stringify(report)}\n` : fieldLines("Store", report);
       await context.print(text);
     });

@@ -44,9 +44,9 @@ export function addTaskListOptions(command: Command): Command {
 
 function stateText(task: Task, now: number): string {
   const { State, Changed, NotBefore } = task;
-  const words = (ms: number) => durationText(ms).toLowerCase();
+  const duration = (ms: number) => durationText(ms).toLowerCase();
   const waitMs = NotBefore === undefined ? 0 : Date.parse(NotBefore) - now;
-  if (State === "pending" && waitMs > 0) return `restarts in ${words(waitMs)}`;
-  const time = words(now - Date.parse(Changed));
+  if (State === "pending" && waitMs > 0) return `restarts in ${duration(waitMs)}`;
+  const time = duration(now - Date.parse(Changed));
   return hasEnded(task) ? `${State} ${time} ago` : `${State} for ${time}`;
 }

@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
-import type { Line } from "../text/colour.ts";
+import type { OutputLine } from "../text/colour.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 
@@ -64,19 +64,19 @@ function parseSize(text: string): number {
   throw new InvalidArgumentError("It should be a number of bytes from 100 to 65000.");
 }
 
-const lastSteps: readonly TraceHop["Step"][] = ["dropped", "lost", "not seen"];
+const failureSteps: readonly TraceHop["Step"][] = ["dropped", "lost", "not seen"];
 
-function traceLines({ Hops, Reachable, Verdict, Advice, OtherFindings }: Trace): readonly Line[] {
+function traceLines({ Hops, Reachable, Verdict, Advice, OtherFindings }: Trace): readonly OutputLine[] {
   const width = Math.max(0, ...Hops.map(({ Namespace }) => printable(Namespace).length));
-  const hops = Hops.flatMap(({ Namespace, Direction, Step, Text, Rules }, at): Line[] => {
-    const isLast = lastSteps.includes(Step);
-    const text = `${printable(Namespace).padEnd(width)}  ${(isLast ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
+  const hops = Hops.flatMap(({ Namespace, Direction, Step, Text, Rules }, at): OutputLine[] => {
+    const isFailure = failureSteps.includes(Step);
+    const text = `${printable(Namespace).padEnd(width)}  ${(isFailure ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
     return [
       ...(Direction === "return" && Hops[at - 1]?.Direction === "forward"
         ? [{ text: "" }, { text: "The answer:" }]
         : []),
       ...Rules.map((rule) => ({ text: `${" ".repeat(width + 2)}rule      ${rule}` })),
-      { text, level: isLast ? "problem" : undefined },
+      { text, level: isFailure ? "problem" : undefined },
     ];
   });
   return [

@@ -3,7 +3,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
 import { systemClock, systemRandom } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { listenOn, placeOf } from "../foreground/local-server.ts";
+import { hostPortOf, listenOn } from "../foreground/local-server.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 
 /** Options shared by `weft ui` and `weft lab ui`. */
@@ -49,14 +49,14 @@ export async function showUi(
   const { servePage } = await import("../../ui/index.ts"); // lazy, to keep CLI startup fast
   const { listener, path, ticketPath } = servePage({ daemon, clock: systemClock, random: systemRandom });
   const server = process.getBuiltinModule("node:http").createServer(listener);
-  const origin = `http://${placeOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;
+  const origin = `http://${hostPortOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;
   server.on("error", (error) => context.printError(error));
   const signals = new SignalForwarder();
   try {
-    const signalled = new Promise((resolve) => signals.forwardTo(resolve));
+    const signaled = new Promise((resolve) => signals.forwardTo(resolve));
     await context.print(`${origin}${path}\n`);
     if (open) openBrowser(context, `${origin}${ticketPath}`);
-    await Promise.race([signalled, context.daemon.untilBroken()]);
+    await Promise.race([signaled, context.daemon.untilDisconnected()]);
   } finally {
     signals.close();
     server.close();

@@ -2,42 +2,31 @@ import { closeSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { WeftClient } from "../../api/client/index.ts";
-import {
-  enableUnitCommand,
-  type Folders,
-  hasSystemdUnit,
-  isWeftError,
-  socketPath,
-} from "../../core/index.ts";
+import { type Dirs, enableUnitCommand, hasSystemdUnit, isWeftError, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { markLocalOnly } from "../contexts/local-only.ts";
 import { spawnDaemon } from "../daemon-process/spawn-weft.ts";
-import { ExitError, lineOf } from "../failures.ts";
-import {
-  addDaemonOptions,
-  type DaemonOptions,
-  daemonArguments,
-  foldersOf,
-} from "../options/daemon-options.ts";
+import { ExitError, errorLine } from "../failures.ts";
+import { addDaemonOptions, type DaemonOptions, daemonArguments, dirsOf } from "../options/daemon-options.ts";
 
 /** `weft up` starts the daemon in the background and waits until it is ready. */
 export function upCommand(command: Command, context: CliContext): void {
   addDaemonOptions(markLocalOnly(command, context))
     .addHelpText("after", examples)
     .action(async (options: DaemonOptions) => {
-      const folders = foldersOf(options, context);
-      await refuseSecondDaemon(socketPath(folders.run));
-      mkdirSync(folders.run, { recursive: true, mode: 0o755 });
-      const log = join(folders.run, "daemon.log");
+      const dirs = dirsOf(options, context);
+      await requireNoDaemon(socketPath(dirs.run));
+      mkdirSync(dirs.run, { recursive: true, mode: 0o755 });
+      const log = join(dirs.run, "daemon.log");
       const output = openSync(log, "a", 0o640);
       const { args, netns } = daemonArguments(options, context);
       const daemon = await spawnDaemon(args, netns, output).finally(() => closeSync(output));
       const readiness = await daemon.readiness;
-      if (readiness === undefined) throw new ExitError(1, await causeOfEnd(await daemon.ended, log, folders));
+      if (readiness === undefined) throw new ExitError(1, await exitReason(await daemon.exited, log, dirs));
       if ("error" in readiness) throw new ExitError(1, readiness.error);
       daemon.child.unref();
       await context.printWarnings(readiness.warnings);
-      if (hasSystemdUnit(socketPath(folders.run)))
+      if (hasSystemdUnit(socketPath(dirs.run)))
         await context.printWarnings([
           `systemd does not know this daemon, and will not start it after a boot: for that, run \`weft down && ${enableUnitCommand}\``,
         ]);
@@ -51,7 +40,7 @@ Examples:
   weft up --netns /run/netns/lab --root /tmp/lab/root --run /tmp/lab/run`;
 
 /** A second daemon would fail anyway, but its error mentions the locked directory, not the socket. */
-async function refuseSecondDaemon(socket: string): Promise<void> {
+async function requireNoDaemon(socket: string): Promise<void> {
   try {
     const { Pid } = await new WeftClient({ socketPath: socket }).info();
     throw new ExitError(1, `a daemon runs already at ${socket}, as process ${Pid}`);
@@ -61,14 +50,14 @@ async function refuseSecondDaemon(socket: string): Promise<void> {
 }
 
 /** Builds the error message for a daemon that exited without reporting readiness. */
-async function causeOfEnd(status: number, log: string, folders: Folders): Promise<string> {
+async function exitReason(status: number, log: string, dirs: Dirs): Promise<string> {
   if (status > 128) {
     // Killed by a signal. A corrupt store can cause this, because LMDB memory-maps it.
     try {
       const { checkStore } = await import("../../daemon/index.ts");
-      await checkStore(folders);
+      await checkStore(dirs);
     } catch (error) {
-      return lineOf(error);
+      return errorLine(error);
     }
   }
   const lastLine = readFileSync(log, "utf8").trimEnd().split("\n").at(-1) ?? "";

@@ -12,8 +12,8 @@ import {
   listingRenderer,
 } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { collectFilters, collectPairs, collectWords } from "../weft-command.ts";
-import { allNodesOption, itemsOf, refuseIncomplete, withNodeColumn } from "./all-nodes.ts";
+import { collectFilters, collectKeyValues, collectPairs } from "../weft-command.ts";
+import { allNodesOption, failIfIncomplete, itemsOf, withNodeColumn } from "./all-nodes.ts";
 import { printObjects } from "./inspect.ts";
 
 export function volumeCommand(command: Command, context: CliContext): void {
@@ -35,7 +35,7 @@ function createCommand(command: Command, context: CliContext): void {
     .description("Create a volume on this host")
     .argument("<name>", "Name")
     .option("-o, --opt <key=value>", "What to mount: type, device and o", collectPairs)
-    .option("--label <key=value>", "Add a label", collectWords)
+    .option("--label <key=value>", "Add a label", collectKeyValues)
     .addOption(new Option("-d, --driver <name>").choices(["local"]).hideHelp())
     .addHelpText("after", examples)
     .action(async (Name: string, { opt: Options, label: Labels }: CreateOptions) => {
@@ -89,7 +89,7 @@ function listCommand(command: Command, context: CliContext): void {
         const render = listingRenderer(clusterListing, options);
         const lists = await context.client.clusterVolumes({ filters: options.filter });
         await context.print(render(itemsOf(lists), context.environment.now()));
-        return refuseIncomplete(context, lists);
+        return failIfIncomplete(context, lists);
       }
       const render = listingRenderer(listing, options);
       await context.print(

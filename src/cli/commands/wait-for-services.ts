@@ -19,14 +19,14 @@ export function addWaitOptions(command: Command): Command {
 }
 
 /** A service change to wait for. */
-export interface Change {
+export interface PendingChange {
   readonly name: string;
   /** The service's version after the change. */
   readonly version: number;
 }
 
 /** The current state of a rollout. On failure, `task` is a task whose logs may explain it. */
-type Outcome =
+type RolloutState =
   | { readonly state: "pending" | "done" }
   | { readonly state: "failed"; readonly message: string; readonly task?: string | undefined };
 
@@ -36,7 +36,7 @@ const logLines = 10;
 /** Shows progress until all changes have rolled out and are stable. Throws ExitError if one fails. */
 export async function waitForServices(
   context: CliContext,
-  changes: readonly Change[],
+  changes: readonly PendingChange[],
   { detach = false, quiet = false }: WaitOptions,
 ): Promise<void> {
   if (detach || changes.length === 0) return;
@@ -45,7 +45,7 @@ export async function waitForServices(
     context,
     changes.map(({ name }) => name),
   )) {
-    const outcomes = services.map((service, at) => outcomeOf(service, changes[at]?.version ?? 0));
+    const outcomes = services.map((service, at) => rolloutState(service, changes[at]?.version ?? 0));
     const at = outcomes.findIndex(({ state }) => state !== "done");
     const [service, outcome] = [services.at(at), outcomes[at]];
     if (service !== undefined) await showProgress(service, tasks);
@@ -84,12 +84,12 @@ async function* follow({ client }: CliContext, names: readonly string[]) {
     for await (const { Services, Tasks, RemovedTasks } of client.serviceProgress({ Services: [...names] })) {
       for (const task of Tasks) tasks.set(task.Id, task);
       for (const id of RemovedTasks) tasks.delete(id);
-      yield { services: Services, tasks: [...tasks.values()].sort(inListOrder) };
+      yield { services: Services, tasks: [...tasks.values()].sort(compareTasks) };
     }
   }
 }
 
-function inListOrder(a: Task, b: Task): number {
+function compareTasks(a: Task, b: Task): number {
   const byNode = a.Slot === 0 ? a.Node.localeCompare(b.Node) : 0;
   return (
     a.Service.localeCompare(b.Service) || a.Slot - b.Slot || byNode || b.Created.localeCompare(a.Created)
@@ -97,7 +97,7 @@ function inListOrder(a: Task, b: Task): number {
 }
 
 /** Evaluates the rollout of `version`. Once the service has settled, problems are only warnings. */
-function outcomeOf(service: Service, version: number): Outcome {
+function rolloutState(service: Service, version: number): RolloutState {
   const {
     Settled,
     Stable,
@@ -105,7 +105,7 @@ function outcomeOf(service: Service, version: number): Outcome {
     UpdateStatus: update,
     Spec: { Name },
   } = service;
-  const failed = (reason: string, task?: string): Outcome => {
+  const failed = (reason: string, task?: string): RolloutState => {
     const undo =
       update?.State === "paused" && !update.IsRollback
         ? `, or undo the update with weft service rollback ${Name}`
@@ -142,15 +142,15 @@ function progressOf(context: CliContext): (service: Service, all: readonly Task[
   return async (service, all) => {
     endedBefore ??= new Set(all.filter(hasEnded).map(({ Id }) => Id));
     const tasks = all.filter(({ Id }) => endedBefore?.has(Id) !== true);
-    const movingFirst = [...tasks.filter(isMoving), ...tasks.filter((task) => !isMoving(task))];
+    const changingFirst = [...tasks.filter(isChanging), ...tasks.filter((task) => !isChanging(task))];
     await progress.show(
-      (tasks.length > progress.mostRows ? movingFirst : tasks).map(rowOf),
+      (tasks.length > progress.maxRows ? changingFirst : tasks).map(rowOf),
       summaryOf(service),
     );
   };
 }
 
-function isMoving(task: Task): boolean {
+function isChanging(task: Task): boolean {
   return !hasEnded(task) && (task.State !== "running" || task.DesiredState !== "running");
 }
 

@@ -1,21 +1,21 @@
 import { ServiceSpec, type StackSpecInput } from "../../api/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { composeText, placeText, type Remark, remarkLines } from "./compose-node.ts";
+import { composeText, type Diagnostic, formatDiagnostics, formatLocation } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
-import { declarationsOf, type StackOrigin } from "./declarations.ts";
-import { inStack, policyOf } from "./policies.ts";
+import { declarationsOf, type StackContext } from "./declarations.ts";
+import { policyOf, scopeToStack } from "./policies.ts";
 import { type ProjectOptions, readProject } from "./project.ts";
 import { serviceOf } from "./service.ts";
 import { reportUnsupported } from "./unsupported-keys.ts";
 
 /** Compose files translated into a deploy request. Warnings and errors start with `FILE:LINE`. */
-export interface Translation {
+export interface ComposeResult {
   /** Incomplete if there are errors. */
   readonly spec: StackSpecInput;
   readonly warnings: readonly string[];
   readonly errors: readonly string[];
   /** Maps a daemon error prefix, such as `service shop_db`, to that resource's `FILE:LINE`. */
-  readonly places: ReadonlyMap<string, string>;
+  readonly locations: ReadonlyMap<string, string>;
   /** Returns the merged Compose file with variables interpolated. */
   text(): string;
 }
@@ -25,20 +25,24 @@ export async function readComposeFiles(
   stack: string | undefined,
   options: ProjectOptions,
   environment: Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">,
-): Promise<Translation> {
-  const remarks: Remark[] = [];
-  const places = new Map<string, string>();
-  const remark = (one: Remark) => void remarks.push(one);
-  const { root, variables } = await readProject(options, environment, remark);
-  const file = new ComposeValue(root, remark);
-  const declare = (part: string, value: ComposeValue) => void places.set(part, placeText(value.place));
+): Promise<ComposeResult> {
+  const diagnostics: Diagnostic[] = [];
+  const locations = new Map<string, string>();
+  const report = (one: Diagnostic) => void diagnostics.push(one);
+  const { root, variables } = await readProject(options, environment, report);
+  const file = new ComposeValue(root, report);
+  const declare = (part: string, value: ComposeValue) =>
+    void locations.set(part, formatLocation(value.place));
   const name = stack ?? file.get("name")?.text() ?? "stack";
-  const spec = remarks.length > 0 ? { Services: [] } : stackOf(file, { stack: name, variables, declare });
-  const [warnings, errors] = [remarkLines(remarks, "warning"), remarkLines(remarks, "error")];
-  return { spec, warnings, errors, places, text: () => composeText(root) };
+  const spec = diagnostics.length > 0 ? { Services: [] } : stackOf(file, { stack: name, variables, declare });
+  const [warnings, errors] = [
+    formatDiagnostics(diagnostics, "warning"),
+    formatDiagnostics(diagnostics, "error"),
+  ];
+  return { spec, warnings, errors, locations, text: () => composeText(root) };
 }
 
-function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
+function stackOf(file: ComposeValue, origin: StackContext): StackSpecInput {
   file.get("version"); // obsolete (compose-spec, 04-version-and-name.md)
   const name = file.get("name");
   if (name?.text() !== origin.stack) name?.warn(`weft ignores this key: the stack's name is ${origin.stack}`);
@@ -47,15 +51,15 @@ function stackOf(file: ComposeValue, origin: StackOrigin): StackSpecInput {
     const spec = serviceOf(key, service, declarations);
     origin.declare(`service ${spec.Name}`, service);
     const [issue] = ServiceSpec.safeParse(spec).error?.issues ?? []; // the daemon's check has no line numbers
-    if (issue !== undefined) service.refuse(`${issue.path.join(".")}: ${issue.message}`);
+    if (issue !== undefined) service.reject(`${issue.path.join(".")}: ${issue.message}`);
     return spec;
   });
-  if (Services.length === 0) file.refuse("it has no services");
+  if (Services.length === 0) file.reject("it has no services");
   const keys = (file.get("services")?.entries() ?? []).map(([key]) => key);
   const networkOf = (key: string) => declarations.networks.get(key)?.name ?? key;
   const Policies = (file.get("x-weft-policies")?.items() ?? []).flatMap(
     (value) =>
-      policyOf(value, origin.declare, (policy) => inStack(policy, origin.stack, keys, networkOf)) ?? [],
+      policyOf(value, origin.declare, (policy) => scopeToStack(policy, origin.stack, keys, networkOf)) ?? [],
   );
   reportUnsupported(file.unread());
 

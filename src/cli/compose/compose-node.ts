@@ -3,33 +3,36 @@ import { messageOf } from "../../core/index.ts";
 import { interpolate, type Variables } from "./interpolate.ts";
 
 /** A position in a Compose file. */
-export interface Place {
+export interface SourceLocation {
   readonly file: string;
   readonly line: number;
 }
 
 /** An error or warning at a specific line of a Compose file. */
-export interface Remark extends Place {
+export interface Diagnostic extends SourceLocation {
   readonly level: "error" | "warning";
   readonly text: string;
 }
 
 /** Formats a location as `FILE:LINE`. */
-export function placeText({ file, line }: Place): string {
+export function formatLocation({ file, line }: SourceLocation): string {
   return `${file}:${line}`;
 }
 
 /** Formats the diagnostics of one level, sorted by location and deduplicated. */
-export function remarkLines(remarks: readonly Remark[], wanted: Remark["level"]): readonly string[] {
+export function formatDiagnostics(
+  remarks: readonly Diagnostic[],
+  wanted: Diagnostic["level"],
+): readonly string[] {
   const found = remarks.filter(({ level }) => level === wanted);
   found.sort((a, b) => a.file.localeCompare(b.file) || a.line - b.line);
-  return [...new Set(found.map((one) => `${placeText(one)}: ${one.text}`))];
+  return [...new Set(found.map((one) => `${formatLocation(one)}: ${one.text}`))];
 }
 
 /** A Compose AST node with anchors and variables resolved. Merging ASTs preserves source locations. */
 export type ComposeNode = {
   /** For a mapping entry, the location of its key. */
-  readonly place: Place;
+  readonly place: SourceLocation;
   /** Controls how the node replaces a value from an earlier file (compose-spec, 13-merge.md). */
   readonly tag?: "!reset" | "!override" | undefined;
 } & (
@@ -40,27 +43,27 @@ export type ComposeNode = {
       readonly text: string;
       readonly isQuoted?: boolean;
       /** Interpolation diagnostics, reported only if the value is used. */
-      readonly remarks?: readonly Pick<Remark, "level" | "text">[];
+      readonly remarks?: readonly Pick<Diagnostic, "level" | "text">[];
     }
   | { readonly form: "list"; readonly items: readonly ComposeNode[] }
   | { readonly form: "mapping"; readonly members: ReadonlyMap<string, ComposeNode> }
 );
 
 /** Limit on the number of values after alias expansion, to stop "billion laughs" attacks. */
-const mostValues = 1_000_000;
+const maxValues = 1_000_000;
 
 /** Parses a Compose file. Returns an empty node if the YAML is invalid. */
 export function parseCompose(
   source: string,
   file: string,
   variables: Variables,
-  remark: (remark: Remark) => void,
+  report: (report: Diagnostic) => void,
 ): ComposeNode {
-  const [root, further] = parseDocuments(source, file, variables, remark);
-  if (root !== undefined && further === undefined) return root;
-  if (further !== undefined)
-    remark({
-      ...further.start,
+  const [root, extra] = parseDocuments(source, file, variables, report);
+  if (root !== undefined && extra === undefined) return root;
+  if (extra !== undefined)
+    report({
+      ...extra.start,
       level: "error",
       text: "invalid YAML: a second document begins: put it into another file, and add -c FILE",
     });
@@ -72,23 +75,23 @@ export function parseDocuments(
   source: string,
   file: string,
   variables: Variables | undefined,
-  remark: (remark: Remark) => void,
-): readonly (ComposeNode & { readonly start: Place })[] {
+  report: (report: Diagnostic) => void,
+): readonly (ComposeNode & { readonly start: SourceLocation })[] {
   const lineCounter = new LineCounter();
   const documents = parseAllDocuments(source, { lineCounter, merge: true, prettyErrors: false });
-  const placeAt = (offset = 0) => ({ file, line: lineCounter.linePos(offset).line || 1 });
-  const mistakes = documents
+  const locationAt = (offset = 0) => ({ file, line: lineCounter.linePos(offset).line || 1 });
+  const problems = documents
     .flatMap(({ errors, warnings }) => [...errors, ...warnings])
     .filter(({ message }) => !/^Unresolved tag: !(reset|override)$/.test(message))
-    .map(({ pos: [offset], message }) => ({ ...placeAt(offset), message }));
+    .map(({ pos: [offset], message }) => ({ ...locationAt(offset), message }));
   const anchors = new Map<string, { readonly node: ComposeNode; readonly values: number }>();
   let values = 0;
 
-  const nodeOf = (yaml: unknown, place = placeAt(isNode(yaml) ? yaml.range?.[0] : 0)): ComposeNode => {
+  const nodeOf = (yaml: unknown, place = locationAt(isNode(yaml) ? yaml.range?.[0] : 0)): ComposeNode => {
     if (isAlias(yaml)) {
       const anchored = anchors.get(yaml.source);
       if (anchored === undefined)
-        mistakes.push({
+        problems.push({
           ...place,
           message: `no anchor comes before the alias ${yaml.source}${yaml.source.startsWith(".") ? ": put a name with * into quotes" : ""}`,
         });
@@ -111,32 +114,32 @@ export function parseDocuments(
     const members = new Map<string, ComposeNode>();
     for (const { key, value } of yaml.items) {
       const name = String(isScalar(key) ? key.source : key);
-      const member = nodeOf(value, placeAt(isNode(key) ? key.range?.[0] : 0));
+      const member = nodeOf(value, locationAt(isNode(key) ? key.range?.[0] : 0));
       if (name !== "<<") members.set(name, member);
-      else if (!addMissing(members, member))
-        mistakes.push({ ...member.place, message: "<< should have keys with values" });
+      else if (!applyMergeKey(members, member))
+        problems.push({ ...member.place, message: "<< should have keys with values" });
     }
     return { form: "mapping", members } as const;
   };
 
   // A trailing `---` starts an empty document.
-  const filled = documents.filter(
-    ({ contents }) => mistakes.length === 0 && (!isScalar(contents) || contents.value !== null),
+  const nonEmpty = documents.filter(
+    ({ contents }) => problems.length === 0 && (!isScalar(contents) || contents.value !== null),
   );
-  const roots = filled.map(({ contents, range }) => ({ ...nodeOf(contents), start: placeAt(range[0]) }));
-  if (values > mostValues)
-    mistakes.push({ ...placeAt(), message: `its aliases make more than ${mostValues} values` });
-  for (const { message, ...place } of mistakes)
-    remark({ ...place, level: "error", text: `invalid YAML: ${message}` });
-  return mistakes.length === 0 ? roots : [];
+  const roots = nonEmpty.map(({ contents, range }) => ({ ...nodeOf(contents), start: locationAt(range[0]) }));
+  if (values > maxValues)
+    problems.push({ ...locationAt(), message: `its aliases make more than ${maxValues} values` });
+  for (const { message, ...place } of problems)
+    report({ ...place, level: "error", text: `invalid YAML: ${message}` });
+  return problems.length === 0 ? roots : [];
 }
 
 /**
  * Applies a `<<` merge key without overwriting existing keys (yaml.org/type/merge.html). Returns false if its
  * value is not a mapping or a list of mappings.
  */
-function addMissing(members: Map<string, ComposeNode>, others: ComposeNode): boolean {
-  if (others.form === "list") return others.items.every((other) => addMissing(members, other));
+function applyMergeKey(members: Map<string, ComposeNode>, others: ComposeNode): boolean {
+  if (others.form === "list") return others.items.every((other) => applyMergeKey(members, other));
   if (others.form !== "mapping") return others.form === "nothing";
   for (const [name, member] of others.members) if (!members.has(name)) members.set(name, member);
   return true;
@@ -144,7 +147,7 @@ function addMissing(members: Map<string, ComposeNode>, others: ComposeNode): boo
 
 function withVariables(source: string, variables: Variables | undefined) {
   if (variables === undefined) return { form: "text", text: source } as const;
-  const remarks: Pick<Remark, "level" | "text">[] = [];
+  const remarks: Pick<Diagnostic, "level" | "text">[] = [];
   const onUnset = (name: string) =>
     remarks.push({ level: "warning", text: `variable ${name} is not set, so it counts as empty` });
   try {
@@ -179,15 +182,15 @@ export function changeAt(
   [step, ...rest]: readonly string[],
   change: (node: ComposeNode, key: string) => ComposeNode | undefined,
 ): ComposeNode {
-  const below = (child: ComposeNode, key: string) =>
+  const visit = (child: ComposeNode, key: string) =>
     rest.length === 0 ? change(child, key) : changeAt(child, rest, change);
   if (step === "[]")
     return node.form === "list"
-      ? { ...node, items: node.items.flatMap((item) => below(item, "") ?? []) }
-      : (below(node, "") ?? node);
+      ? { ...node, items: node.items.flatMap((item) => visit(item, "") ?? []) }
+      : (visit(node, "") ?? node);
   if (node.form !== "mapping") return node;
   const members = [...node.members].flatMap(([key, member]) => {
-    const changed = step === "*" || step === key ? below(member, key) : member;
+    const changed = step === "*" || step === key ? visit(member, key) : member;
     return changed === undefined ? [] : [[key, changed] as const];
   });
   return { ...node, members: new Map(members) };

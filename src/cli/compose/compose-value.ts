@@ -1,6 +1,6 @@
 import { messageOf, parseByteSize, parseDuration } from "../../core/index.ts";
 import { splitAtEquals } from "../weft-command.ts";
-import type { ComposeNode, Place, Remark } from "./compose-node.ts";
+import type { ComposeNode, Diagnostic, SourceLocation } from "./compose-node.ts";
 
 /**
  * Typed accessor for a value in a Compose file. It tracks which keys were read, so that none is silently
@@ -10,13 +10,13 @@ export class ComposeValue {
   /** Key path from the root of the file. */
   readonly path: readonly string[];
   readonly #node: ComposeNode;
-  readonly #report: (remark: Remark) => void;
+  readonly #report: (diagnostic: Diagnostic) => void;
   #members: Map<string, ComposeValue> | undefined;
   #items: readonly ComposeValue[] | undefined;
   #isRead = false;
-  #isRefused = false;
+  #hasError = false;
 
-  constructor(node: ComposeNode, report: (remark: Remark) => void, path: readonly string[] = []) {
+  constructor(node: ComposeNode, report: (diagnostic: Diagnostic) => void, path: readonly string[] = []) {
     this.path = path;
     this.#node = node;
     this.#report = report;
@@ -26,23 +26,23 @@ export class ComposeValue {
     return this.#node.form;
   }
 
-  get place(): Place {
+  get place(): SourceLocation {
     return this.#node.place;
   }
 
   /** Reports an error. Only the first per value is kept, since later ones are just consequences. */
-  refuse(reason: string): undefined {
-    if (!this.#isRefused) this.#remark("error", reason);
-    this.#isRefused = true;
+  reject(reason: string): undefined {
+    if (!this.#hasError) this.#emit("error", reason);
+    this.#hasError = true;
   }
 
   /** Reports a missing required key. */
-  refuseLack(key: string): void {
-    this.#remark("error", `it lacks the key ${key}`);
+  reportMissing(key: string): void {
+    this.#emit("error", `it lacks the key ${key}`);
   }
 
   warn(reason: string): void {
-    this.#remark("warning", reason);
+    this.#emit("warning", reason);
   }
 
   /** Looks up a key and marks it as read. Returns undefined if it is missing or null. */
@@ -79,15 +79,15 @@ export class ComposeValue {
   parse<T>(read: (text: string) => T): T | undefined {
     const node = this.#node;
     if (node.form === "list" || node.form === "mapping")
-      return this.refuse(`it should be a single value, and no ${node.form}`);
+      return this.reject(`it should be a single value, and no ${node.form}`);
     const { text, remarks = [] } = node.form === "text" ? node : { text: "" };
-    for (const remark of remarks)
-      if (remark.level === "warning") this.warn(remark.text);
-      else return this.refuse(remark.text);
+    for (const diagnostic of remarks)
+      if (diagnostic.level === "warning") this.warn(diagnostic.text);
+      else return this.reject(diagnostic.text);
     try {
       return read(text);
     } catch (error) {
-      return this.refuse(messageOf(error));
+      return this.reject(messageOf(error));
     }
   }
 
@@ -109,8 +109,8 @@ export class ComposeValue {
     return Object.fromEntries(this.pairs().map(([key, value = ""]) => [key, value]));
   }
 
-  oneOf<const Word extends string>(...words: readonly Word[]): Word | undefined {
-    return this.#expect(words.join(" or "), (text) => words.find((word) => word === text));
+  oneOf<const Choice extends string>(...choices: readonly Choice[]): Choice | undefined {
+    return this.#expect(choices.join(" or "), (text) => choices.find((choice) => choice === text));
   }
 
   flag(): boolean | undefined {
@@ -152,16 +152,16 @@ export class ComposeValue {
   }
 
   #expect<T>(what: string, read: (text: string) => T | undefined): T | undefined {
-    return this.parse((text) => read(text) ?? this.refuse(`${JSON.stringify(text)} should be ${what}`));
+    return this.parse((text) => read(text) ?? this.reject(`${JSON.stringify(text)} should be ${what}`));
   }
 
-  #remark(level: Remark["level"], reason: string): void {
+  #emit(level: Diagnostic["level"], reason: string): void {
     this.#report({ ...this.place, level, text: `${this.path.join(".") || "the file"}: ${reason}` });
   }
 
   #mapping(): ReadonlyMap<string, ComposeValue> {
     const node = this.#node;
-    if (node.form === "list" || node.form === "text") this.refuse("it should have keys with values");
+    if (node.form === "list" || node.form === "text") this.reject("it should have keys with values");
     this.#members ??= new Map(
       Array.from(node.form === "mapping" ? node.members : [], ([name, member]) => [
         name,

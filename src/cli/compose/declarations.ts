@@ -2,7 +2,7 @@
 // 09-secrets.md).
 import type { SecretCreate, StackSpecInput } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
-import type { Mount } from "../options/mounts.ts";
+import type { MountInput } from "../options/mounts.ts";
 import { readUserFile } from "../options/user-file.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
@@ -20,9 +20,9 @@ interface DeclaredVolume {
   /** The volume's actual name on the nodes. */
   readonly name: string;
   /** Undefined for an external volume. */
-  readonly settings: Mount["Volume"];
+  readonly settings: MountInput["Volume"];
   /** The `driver` value, if not `local`. This is only an error if a service mounts the volume. */
-  readonly foreignDriver: ComposeValue | undefined;
+  readonly unsupportedDriver: ComposeValue | undefined;
 }
 
 /** An entry under the top-level `secrets` or `configs` key. */
@@ -34,15 +34,15 @@ interface DeclaredSecret {
 }
 
 /** Context for translating Compose files into a stack. */
-export interface StackOrigin {
+export interface StackContext {
   readonly stack: string;
   readonly variables: Variables;
   /** Records the source location of a stack resource, such as `network shop_back`. */
-  readonly declare: (part: string, value: ComposeValue) => void;
+  readonly declare: (resource: string, value: ComposeValue) => void;
 }
 
 /** The resources that services can reference, keyed by their names in the Compose file. */
-export interface Declarations extends StackOrigin {
+export interface Declarations extends StackContext {
   readonly networks: ReadonlyMap<string, DeclaredNetwork>;
   readonly volumes: ReadonlyMap<string, DeclaredVolume>;
   readonly secrets: ReadonlyMap<string, DeclaredSecret>;
@@ -50,26 +50,26 @@ export interface Declarations extends StackOrigin {
 }
 
 /** Reads the top-level resources. The `default` network is declared implicitly. */
-export function declarationsOf(file: ComposeValue, origin: StackOrigin): Declarations {
-  const { stack } = origin;
-  const each = <Part extends { readonly name: string }>(
+export function declarationsOf(file: ComposeValue, context: StackContext): Declarations {
+  const { stack } = context;
+  const each = <Resource extends { readonly name: string }>(
     kind: string,
-    read: (key: string, value: ComposeValue) => Part,
+    read: (key: string, value: ComposeValue) => Resource,
   ) =>
     (file.get(`${kind}s`)?.entries() ?? []).map(([key, value]) => {
-      const part = read(key, value);
-      origin.declare(`${kind} ${part.name}`, value);
-      return [key, part] as const;
+      const resource = read(key, value);
+      context.declare(`${kind} ${resource.name}`, value);
+      return [key, resource] as const;
     });
   return {
-    ...origin,
+    ...context,
     networks: new Map([
       ["default", networkOf(stack, "default")],
       ...each("network", (key, value) => networkOf(stack, key, value)),
     ]),
     volumes: new Map(each("volume", (key, value) => volumeOf(stack, key, value))),
-    secrets: new Map(each("secret", (key, value) => secretOf(origin, key, value))),
-    configs: new Map(each("config", (key, value) => secretOf(origin, key, value))),
+    secrets: new Map(each("secret", (key, value) => secretOf(context, key, value))),
+    configs: new Map(each("config", (key, value) => secretOf(context, key, value))),
   };
 }
 
@@ -81,10 +81,14 @@ function volumeOf(stack: string, key: string, volume: ComposeValue): DeclaredVol
   const isLocal = isExternal || driver === undefined || ["local", ""].includes(driver.text());
   if (size !== undefined && isLocal)
     volume.get("driver_opts")?.warn("weft ignores the option size: a volume can use its whole disk");
-  return { name, settings: isExternal ? undefined : settings, foreignDriver: isLocal ? undefined : driver };
+  return {
+    name,
+    settings: isExternal ? undefined : settings,
+    unsupportedDriver: isLocal ? undefined : driver,
+  };
 }
 
-function secretOf({ stack, variables }: StackOrigin, key: string, secret: ComposeValue): DeclaredSecret {
+function secretOf({ stack, variables }: StackContext, key: string, secret: ComposeValue): DeclaredSecret {
   const { isExternal, name } = identityOf(stack, key, secret);
   const Labels = secret.get("labels")?.record() ?? {};
   const sources = {
@@ -101,9 +105,9 @@ function secretOf({ stack, variables }: StackOrigin, key: string, secret: Compos
     return value === undefined ? [] : [() => value.parse(read)];
   });
   if (isExternal) return { name };
-  if (given.length !== 1) secret.refuse("it needs exactly one of file, content, environment and external");
+  if (given.length !== 1) secret.reject("it needs exactly one of file, content, environment and external");
   const Data = given[0]?.()?.toString("base64");
-  if (Data === "") secret.refuse("its data is empty");
+  if (Data === "") secret.reject("its data is empty");
   return { name, request: { Name: name, Labels, Data: Data ?? "" } };
 }
 
@@ -126,7 +130,7 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
   if (isExternal) return { name };
   const isBridge = driver?.text() === "bridge";
   if (!isBridge && (driver?.text() ?? "overlay") !== "overlay")
-    driver?.refuse(`a stack creates only overlay networks: ${createFirst("--scope swarm")}`);
+    driver?.reject(`a stack creates only overlay networks: ${createFirst("--scope swarm")}`);
   const given = network?.get("driver_opts");
   // Docker enables encryption regardless of the option's value.
   const Options = /^(yes|on)$/i.test(given?.record().encrypted ?? "")
@@ -141,7 +145,7 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
     attachable.warn("weft ignores this key: containers can join every overlay network");
   const ipam = network?.get("ipam");
   if ((ipam?.get("driver")?.text() ?? "default") !== "default")
-    ipam?.get("driver")?.refuse(`a stack cannot wait for a plugin: ${createFirst("--ipam-driver")}`);
+    ipam?.get("driver")?.reject(`a stack cannot wait for a plugin: ${createFirst("--ipam-driver")}`);
   const pools = ipam?.get("config")?.items();
   const request = {
     Name: name,

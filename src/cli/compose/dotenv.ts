@@ -23,13 +23,13 @@ export function parseDotenv(
   outer: Variables,
 ): Readonly<Record<string, string>> {
   const text = source.replace(/^\uFEFF/, "").replaceAll("\r\n", "\n");
-  const own: Record<string, string> = {};
+  const parsed: Record<string, string> = {};
   for (let at = 0; at < text.length; at = entry.lastIndex) {
-    const mistake = () =>
+    const syntaxError = () =>
       new Error(`${file}:${text.slice(0, at).split("\n").length}: the line should be NAME=value`);
     entry.lastIndex = at;
     const groups = entry.exec(text)?.groups;
-    if (groups === undefined) throw mistake();
+    if (groups === undefined) throw syntaxError();
     const { name, single, double, plain } = groups;
     const raw =
       double?.replace(
@@ -38,11 +38,11 @@ export function parseDotenv(
       ) ?? plain?.trim();
     if (name === undefined) continue;
     try {
-      if (single !== undefined) own[name] = single.replaceAll("\\'", "'");
-      else if (raw !== undefined) own[name] = interpolate(raw, { ...own, ...outer }, () => {});
+      if (single !== undefined) parsed[name] = single.replaceAll("\\'", "'");
+      else if (raw !== undefined) parsed[name] = interpolate(raw, { ...parsed, ...outer }, () => {});
     } catch {
-      throw mistake();
+      throw syntaxError();
     }
   }
-  return own;
+  return parsed;
 }

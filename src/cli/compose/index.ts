@@ -1,3 +1,3 @@
-export { readComposeFiles, type Translation } from "./compose-file.ts";
+export { type ComposeResult, readComposeFiles } from "./compose-file.ts";
 export { readPolicyFiles } from "./policies.ts";
 export type { ProjectOptions } from "./project.ts";

@@ -7,62 +7,65 @@ import { type ComposeNode, changeAt, composeText, itemsOf, memberOf, textOf } fr
 /** List keys that are replaced instead of appended to. */
 const replaced = ["command", "entrypoint", "healthcheck.test", "ipam.config"];
 /** Keys that accept either list or mapping syntax. */
-const likeMappings = ["environment", "labels", "deploy.labels", "sysctls", "networks", "depends_on"];
+const mappingKeys = ["environment", "labels", "deploy.labels", "sysctls", "networks", "depends_on"];
 /** Keys that accept either a string or a list. */
-const likeLists = ["dns", "dns_search", "env_file", "tmpfs"];
+const listKeys = ["dns", "dns_search", "env_file", "tmpfs"];
 
-/** Merges `later` into `base`, both at key path `path`. Returns undefined if the value is `!reset`. */
+/** Merges `override` into `base`, both at key path `path`. Returns undefined if the value is `!reset`. */
 export function merge(
   base: ComposeNode | undefined,
-  later: ComposeNode,
+  override: ComposeNode,
   path: readonly string[] = [],
 ): ComposeNode | undefined {
-  if (later.tag === "!reset") return undefined;
+  if (override.tag === "!reset") return undefined;
   const key = path.slice(2).join("."); // relative to the service, network or volume
-  if (base === undefined || later.tag === "!override" || replaced.includes(key))
-    return later.form === "mapping" ? mergeMembers(undefined, later, path) : later;
-  if (later.form === "nothing") return /^environment\./.test(key) ? later : base; // a null value inherits from the shell
-  if (likeMappings.includes(key)) return mergeMembers(asMapping(base), asMapping(later), path);
+  if (base === undefined || override.tag === "!override" || replaced.includes(key))
+    return override.form === "mapping" ? mergeMembers(undefined, override, path) : override;
+  if (override.form === "nothing") return /^environment\./.test(key) ? override : base; // a null value inherits from the shell
+  if (mappingKeys.includes(key)) return mergeMembers(asMapping(base), asMapping(override), path);
   // A host can have several addresses, so merge as a list instead of a mapping.
-  if (key === "extra_hosts" && base.form !== later.form) return mergeItems(key, asList(base), asList(later));
-  if (key === "logging" && hasOtherDriver(base, later)) return later; // drop the old driver's options
-  if (later.form === "mapping") return mergeMembers(base, later, path);
-  if (!likeLists.includes(key) && (base.form !== "list" || later.form !== "list")) return later;
-  return mergeItems(key, base, later);
+  if (key === "extra_hosts" && base.form !== override.form)
+    return mergeItems(key, asList(base), asList(override));
+  if (key === "logging" && hasOtherDriver(base, override)) return override; // drop the old driver's options
+  if (override.form === "mapping") return mergeMembers(base, override, path);
+  if (!listKeys.includes(key) && (base.form !== "list" || override.form !== "list")) return override;
+  return mergeItems(key, base, override);
 }
 
-/** Returns `base` without the values that `later` marks with `!reset`. */
-export function withoutReset(base: ComposeNode, later: ComposeNode | undefined): ComposeNode {
-  if (later?.form !== "mapping") return base;
+/** Returns `base` without the values that `override` marks with `!reset`. */
+export function withoutReset(base: ComposeNode, override: ComposeNode | undefined): ComposeNode {
+  if (override?.form !== "mapping") return base;
   return changeAt(base, ["*"], (member, key) =>
-    memberOf(later, key)?.tag === "!reset" ? undefined : withoutReset(member, memberOf(later, key)),
+    memberOf(override, key)?.tag === "!reset" ? undefined : withoutReset(member, memberOf(override, key)),
   );
 }
 
-function mergeItems(key: string, base: ComposeNode, later: ComposeNode): ComposeNode {
+function mergeItems(key: string, base: ComposeNode, override: ComposeNode): ComposeNode {
   if (key === "ports") {
     // A file may publish the same port on several addresses, so only deduplicate across files.
-    const replaced = new Set(itemsOf(later).map((item) => identityOf(key, item)));
-    const kept = itemsOf(base).filter((item) => !replaced.has(identityOf(key, item)));
-    return { form: "list", place: later.place, items: [...kept, ...itemsOf(later)] };
+    const replaced = new Set(itemsOf(override).map((item) => mergeKeyOf(key, item)));
+    const kept = itemsOf(base).filter((item) => !replaced.has(mergeKeyOf(key, item)));
+    return { form: "list", place: override.place, items: [...kept, ...itemsOf(override)] };
   }
-  const items = new Map([...itemsOf(base), ...itemsOf(later)].map((item) => [identityOf(key, item), item]));
-  return { form: "list", place: later.place, items: [...items.values()] };
+  const items = new Map(
+    [...itemsOf(base), ...itemsOf(override)].map((item) => [mergeKeyOf(key, item), item]),
+  );
+  return { form: "list", place: override.place, items: [...items.values()] };
 }
 
 function mergeMembers(
   base: ComposeNode | undefined,
-  later: ComposeNode,
+  override: ComposeNode,
   path: readonly string[],
 ): ComposeNode {
-  if (later.form !== "mapping") return later;
+  if (override.form !== "mapping") return override;
   const members = new Map(base?.form === "mapping" ? base.members : []);
-  for (const [key, member] of later.members) {
+  for (const [key, member] of override.members) {
     const merged = merge(members.get(key), member, [...path, key]);
     if (merged === undefined) members.delete(key);
     else members.set(key, merged);
   }
-  return { ...later, members };
+  return { ...override, members };
 }
 
 /** Converts a `KEY=VALUE` list to a mapping. Other nodes are returned unchanged. */
@@ -94,8 +97,8 @@ function isPair(item: ComposeNode): boolean {
   return item.form === "text" && (item.text.includes("=") || (item.remarks ?? []).length === 0);
 }
 
-function hasOtherDriver(base: ComposeNode, later: ComposeNode): boolean {
-  const [before, after] = [base, later].map((logging) => textOf(memberOf(logging, "driver")));
+function hasOtherDriver(base: ComposeNode, override: ComposeNode): boolean {
+  const [before, after] = [base, override].map((logging) => textOf(memberOf(logging, "driver")));
   return before !== undefined && after !== undefined && before !== after;
 }
 
@@ -103,7 +106,7 @@ function hasOtherDriver(base: ComposeNode, later: ComposeNode): boolean {
  * Returns a list item's merge key, which is the same for short and long syntax. Mounts are unique by
  * container path, and ports by published port.
  */
-function identityOf(key: string, item: ComposeNode): string {
+function mergeKeyOf(key: string, item: ComposeNode): string {
   const text = textOf(item);
   const field = (name: string) => textOf(memberOf(item, name));
   if (key === "ports") {

@@ -2,7 +2,7 @@
 
 import type { z } from "zod";
 import { Policy } from "../../policy/index.ts";
-import { parseDocuments, placeText, type Remark, remarkLines } from "./compose-node.ts";
+import { type Diagnostic, formatDiagnostics, formatLocation, parseDocuments } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 
 /** Records the source location of a policy field, such as `policy db: ingress.0.from.1`. */
@@ -14,28 +14,28 @@ export interface PolicyFiles {
   readonly policies: Policy[];
   readonly errors: readonly string[];
   /** Maps a daemon message prefix to the `FILE:LINE` of the field that it refers to. */
-  readonly places: ReadonlyMap<string, string>;
+  readonly locations: ReadonlyMap<string, string>;
 }
 
 /** Parses files in which each YAML document is a policy or a list of policies. */
 export function readPolicyFiles(
   files: readonly { readonly name: string; readonly text: string }[],
 ): PolicyFiles {
-  const remarks: Remark[] = [];
-  const places = new Map<string, string>();
-  const remark = (one: Remark) => void remarks.push(one);
+  const diagnostics: Diagnostic[] = [];
+  const locations = new Map<string, string>();
+  const report = (one: Diagnostic) => void diagnostics.push(one);
   const policies = files.flatMap(({ name: file, text }) => {
-    const before = remarks.length;
-    const values = parseDocuments(text, file, undefined, remark).flatMap((root) =>
-      new ComposeValue(root, remark).items(),
+    const before = diagnostics.length;
+    const values = parseDocuments(text, file, undefined, report).flatMap((root) =>
+      new ComposeValue(root, report).items(),
     );
-    if (values.length === 0 && remarks.length === before)
-      remark({ file, line: 1, level: "error", text: "the file has no policy" });
+    if (values.length === 0 && diagnostics.length === before)
+      report({ file, line: 1, level: "error", text: "the file has no policy" });
     return values.flatMap(
-      (value) => policyOf(value, (part, { place }) => places.set(part, placeText(place))) ?? [],
+      (value) => policyOf(value, (part, { place }) => locations.set(part, formatLocation(place))) ?? [],
     );
   });
-  return { policies, errors: remarkLines(remarks, "error"), places };
+  return { policies, errors: formatDiagnostics(diagnostics, "error"), locations };
 }
 
 /** Parses one policy, reporting each error at its source line. `rename` transforms the result. */
@@ -58,8 +58,8 @@ export function policyOf(
   };
   const data = dataOf(value, []);
   // zod silently drops `__proto__` keys, and dropping a label would make a selector match too much.
-  for (const [path, part] of parts) if (path.endsWith("__proto__")) part.refuse("no key may have this name");
-  const result = Policy.safeParse(data, { error: wordsFor });
+  for (const [path, part] of parts) if (path.endsWith("__proto__")) part.reject("no key may have this name");
+  const result = Policy.safeParse(data, { error: messageFor });
   for (const issue of result.error?.issues ?? []) {
     const path = issue.path.map(String);
     const part = parts.get(path.join("."));
@@ -67,9 +67,9 @@ export function policyOf(
       for (const key of issue.keys)
         parts
           .get([...path, key].join("."))
-          ?.refuse("a policy has no such key here: remove it, unless it is misspelt");
-    else if (part !== undefined) part.refuse(issue.message);
-    else (parts.get(path.slice(0, -1).join(".")) ?? value).refuseLack(path.at(-1) ?? "");
+          ?.reject("a policy has no such key here: remove it, unless it is misspelt");
+    else if (part !== undefined) part.reject(issue.message);
+    else (parts.get(path.slice(0, -1).join(".")) ?? value).reportMissing(path.at(-1) ?? "");
   }
   const policy = result.data && rename(result.data);
   if (policy !== undefined) for (const [path, part] of parts) declare(`policy ${policy.name}: ${path}`, part);
@@ -82,7 +82,7 @@ const forms: Readonly<Record<string, string>> = {
   record: "have keys with values",
 };
 
-function wordsFor(issue: z.core.$ZodRawIssue): string | undefined {
+function messageFor(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.code !== "invalid_type") return undefined;
   const wanted = `it should ${forms[issue.expected] ?? "be a single value"}`;
   if (issue.input !== null) return wanted;
@@ -96,7 +96,7 @@ function wordsFor(issue: z.core.$ZodRawIssue): string | undefined {
 }
 
 /** Rewrites a policy to use stack-prefixed names. Names not declared in the file are left as is. */
-export function inStack(
+export function scopeToStack(
   policy: Policy,
   stack: string,
   services: readonly string[],

@@ -6,15 +6,15 @@ import { dirname, isAbsolute, join, resolve } from "node:path";
 import { text as readStream } from "node:stream/consumers";
 import { messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
-import { remotePathRemark } from "../contexts/daemon-path.ts";
+import { checkRemotePath } from "../contexts/daemon-path.ts";
 import { readUserFile } from "../options/user-file.ts";
 import {
   type ComposeNode,
   changeAt,
+  type Diagnostic,
   itemsOf,
   memberOf,
   parseCompose,
-  type Remark,
   textOf,
 } from "./compose-node.ts";
 import { parseDotenv } from "./dotenv.ts";
@@ -32,15 +32,15 @@ export interface ProjectOptions {
 
 type Environment = Pick<CliEnvironment, "cwd" | "env" | "stdin" | "isRemote">;
 
-interface Reading {
+interface LoadContext {
   readonly cwd: string;
   /** Whether the daemon is on a remote host, which can't see local paths. */
   readonly isRemote: boolean;
   readonly variables: Variables;
-  readonly remark: (remark: Remark) => void;
+  readonly remark: (remark: Diagnostic) => void;
 }
 
-const usualNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
+const defaultNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"] as const;
 
 /**
  * Merges the Compose files into one tree, making paths absolute, resolving `extends` and dropping services in
@@ -49,29 +49,29 @@ const usualNames = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docke
 export async function readProject(
   options: ProjectOptions,
   environment: Environment,
-  remark: Reading["remark"],
+  remark: LoadContext["remark"],
 ): Promise<{ readonly root: ComposeNode; readonly variables: Variables }> {
   const cwd = environment.cwd();
-  const [first = usualNames.find((name) => existsSync(join(cwd, name))) ?? usualNames[0], ...others] =
+  const [first = defaultNames.find((name) => existsSync(join(cwd, name))) ?? defaultNames[0], ...others] =
     options.composeFile ?? [];
-  const folder = dirname(resolve(cwd, first)); // base for all relative paths
+  const dir = dirname(resolve(cwd, first)); // base for all relative paths
   const variables = variablesOf(
     options.envFile?.map((file) => resolve(cwd, file)),
-    folder,
+    dir,
     environment.env,
   );
   let root: ComposeNode = { form: "nothing", place: { file: first, line: 1 } };
   for (const path of [first, ...others]) {
     const text =
       path === "-" ? await readStream(environment.stdin) : readUserFile(resolve(cwd, path)).toString();
-    const reading = { cwd, variables, remark, isRemote: environment.isRemote ?? false };
+    const context = { cwd, variables, remark, isRemote: environment.isRemote ?? false };
     const file = withAbsolutePaths(
       parseCompose(text, path === "-" ? "stdin" : path, variables, remark),
-      folder,
-      reading,
+      dir,
+      context,
     );
     const whole = changeAt(file, ["services", "*"], (service, name) =>
-      extended(service, name, file, folder, reading),
+      resolveExtends(service, name, file, dir, context),
     );
     // Resolving `extends` consumed the !reset tags, but they must also apply to earlier files.
     root = merge(root.form === "nothing" ? undefined : withoutReset(root, file), whole) ?? root;
@@ -95,23 +95,24 @@ function withValues(environment: ComposeNode, variables: Variables): ComposeNode
 }
 
 /** Shell variables take precedence over env files. */
-function variablesOf(files: readonly string[] | undefined, folder: string, shell: Variables): Variables {
-  const usual = join(folder, ".env");
+function variablesOf(files: readonly string[] | undefined, dir: string, shell: Variables): Variables {
+  const defaultFile = join(dir, ".env");
   let found: Variables = {};
   // `.env` may be a directory, such as a Python virtualenv.
-  for (const file of files ?? (statSync(usual, { throwIfNoEntry: false })?.isFile() ? [usual] : []))
+  for (const file of files ??
+    (statSync(defaultFile, { throwIfNoEntry: false })?.isFile() ? [defaultFile] : []))
     found = { ...found, ...parseDotenv(readUserFile(file).toString(), file, { ...found, ...shell }) };
   return { ...found, ...shell };
 }
 
-function withAbsolutePaths(file: ComposeNode, folder: string, { isRemote }: Reading): ComposeNode {
-  const absolute = (path: string) => path && resolve(folder, path.replace(/^~(?=\/|$)/, homedir));
+function withAbsolutePaths(file: ComposeNode, dir: string, { isRemote }: LoadContext): ComposeNode {
+  const absolute = (path: string) => path && resolve(dir, path.replace(/^~(?=\/|$)/, homedir));
   const path = (node: ComposeNode) => (node.form === "text" ? { ...node, text: absolute(node.text) } : node);
   /** Resolves a path that is read on the nodes, not by the CLI. `pattern` locates it in the value. */
   const nodePath = (node: ComposeNode, pattern: RegExp): ComposeNode => {
     const [source] = pattern.exec(textOf(node) ?? "") ?? [];
     if (node.form !== "text" || source === undefined) return node;
-    const remark = isRemote ? remotePathRemark(source, folder) : undefined;
+    const remark = isRemote ? checkRemotePath(source, dir) : undefined;
     const text = source.startsWith("/") ? node.text : node.text.replace(pattern, absolute);
     return { ...node, text, ...(remark && { remarks: [...(node.remarks ?? []), remark] }) };
   };
@@ -131,28 +132,28 @@ function withAbsolutePaths(file: ComposeNode, folder: string, { isRemote }: Read
   return changes.reduce((tree, [steps, change]) => changeAt(tree, steps.split(" "), change), file);
 }
 
-/** Resolves `extends` recursively (compose-spec, 05-services.md). `heirs` is used to detect cycles. */
-function extended(
+/** Resolves `extends` recursively (compose-spec, 05-services.md). `visited` is used to detect cycles. */
+function resolveExtends(
   service: ComposeNode,
   name: string,
   file: ComposeNode,
-  folder: string,
-  reading: Reading,
-  heirs: readonly string[] = [],
+  dir: string,
+  context: LoadContext,
+  visited: readonly string[] = [],
 ): ComposeNode {
   const parent = memberOf(service, "extends");
   if (parent === undefined) return service;
   const own = changeAt(service, ["extends"], () => undefined);
-  const refuse = (why: string) => {
-    reading.remark({ ...parent.place, level: "error", text: `services.${name}.extends: ${why}` });
+  const fail = (reason: string) => {
+    context.remark({ ...parent.place, level: "error", text: `services.${name}.extends: ${reason}` });
     return own;
   };
   const parentName = textOf(memberOf(parent, "service") ?? parent) ?? "";
   const path = textOf(memberOf(parent, "file"));
-  const parentPath = path === undefined ? undefined : resolve(folder, path);
-  const identity = `${parentPath ?? resolve(reading.cwd, file.place.file)} ${parentName}`;
-  if (heirs.includes(identity)) return refuse(`service ${parentName} extends itself`);
-  const parentFolder = parentPath === undefined ? folder : dirname(parentPath);
+  const parentPath = path === undefined ? undefined : resolve(dir, path);
+  const identity = `${parentPath ?? resolve(context.cwd, file.place.file)} ${parentName}`;
+  if (visited.includes(identity)) return fail(`service ${parentName} extends itself`);
+  const parentDir = parentPath === undefined ? dir : dirname(parentPath);
   let parentFile = file;
   try {
     if (parentPath !== undefined) {
@@ -161,18 +162,18 @@ function extended(
       const tree = parseCompose(
         readUserFile(parentPath).toString(),
         shown,
-        reading.variables,
-        reading.remark,
+        context.variables,
+        context.remark,
       );
-      parentFile = withAbsolutePaths(tree, parentFolder, reading);
+      parentFile = withAbsolutePaths(tree, parentDir, context);
     }
   } catch (error) {
-    return refuse(messageOf(error));
+    return fail(messageOf(error));
   }
   const base = memberOf(memberOf(parentFile, "services"), parentName);
   if (base === undefined)
-    return refuse(`${parentFile.place.file} has no service ${JSON.stringify(parentName)}`);
-  const inherited = extended(base, parentName, parentFile, parentFolder, reading, [...heirs, identity]);
+    return fail(`${parentFile.place.file} has no service ${JSON.stringify(parentName)}`);
+  const inherited = resolveExtends(base, parentName, parentFile, parentDir, context, [...visited, identity]);
   return merge(inherited, own, ["services", name]) ?? own;
 }
 
@@ -180,9 +181,9 @@ function extended(
 function withProfiles(root: ComposeNode, profiles: readonly string[]): ComposeNode {
   let active = changeAt(root, ["services", "*"], (service) => inProfiles(service, profiles));
   for (const kind of ["secrets", "configs"]) {
-    const [ofAll, ofActive] = [sourcesIn(root, kind), sourcesIn(active, kind)];
+    const [usedByAny, usedByActive] = [sourcesIn(root, kind), sourcesIn(active, kind)];
     active = changeAt(active, [kind, "*"], (node, name) =>
-      ofAll.has(name) && !ofActive.has(name) ? undefined : node,
+      usedByAny.has(name) && !usedByActive.has(name) ? undefined : node,
     );
   }
   return active;

@@ -34,10 +34,10 @@ export function deploymentOf(service: ComposeValue): Omit<ServiceSpecInput, "Nam
 
 /** Prefers a `deploy` key over its legacy equivalent. Unlike a plain `??`, both get marked as read. */
 export function firstOf(
-  newer: ComposeValue | undefined,
-  older: ComposeValue | undefined,
+  preferred: ComposeValue | undefined,
+  legacy: ComposeValue | undefined,
 ): ComposeValue | undefined {
-  return newer ?? older;
+  return preferred ?? legacy;
 }
 
 /** Turns `platform` into placement constraints. weft schedules on native nodes and never emulates. */
@@ -52,7 +52,7 @@ function platformOf(platform: ComposeValue | undefined): readonly string[] {
 /** A job is treated as a service whose tasks are not restarted after succeeding. */
 function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Restart"] {
   const policy = service.get("deploy")?.get("restart_policy");
-  const older = service.get("restart")?.parse((text) => {
+  const legacy = service.get("restart")?.parse((text) => {
     const [whole, word, attempts] =
       /^(no|false|always|unless-stopped|on-failure|)(?::(\d+))?$/.exec(text) ?? [];
     if (whole === undefined) throw new Error("it should be no, always, unless-stopped or on-failure[:N]");
@@ -61,7 +61,7 @@ function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Res
   });
   const restart =
     policy === undefined
-      ? older
+      ? legacy
       : {
           Condition: policy.get("condition")?.oneOf("any", "on-failure", "none"),
           Delay: policy.get("delay")?.seconds(),

@@ -2,18 +2,18 @@
 
 import { existsSync } from "node:fs";
 import type { ServiceSpecInput } from "../../api/index.ts";
-import { shellWords } from "../options/shell-words.ts";
+import { shellSplit } from "../options/shell-words.ts";
 import { readUserFile } from "../options/user-file.ts";
 import { splitAtEquals } from "../weft-command.ts";
 import type { ComposeValue } from "./compose-value.ts";
-import type { StackOrigin } from "./declarations.ts";
+import type { StackContext } from "./declarations.ts";
 import { parseDotenv } from "./dotenv.ts";
 import { type Variables, variableIn } from "./interpolate.ts";
 import { firstOf } from "./service-deploy.ts";
 import { devicesOf } from "./service-volumes.ts";
 
 /** Builds a task's process configuration, excluding arguments and mounts. */
-export function processOf(service: ComposeValue, origin: StackOrigin) {
+export function processOf(service: ComposeValue, origin: StackContext) {
   const limits = service.get("deploy")?.get("resources")?.get("limits");
   const privileged = service.get("privileged");
   const Privileged = privileged?.flag();
@@ -49,9 +49,9 @@ function securityOptionOf(option: ComposeValue): readonly string[] {
 }
 
 /** Reads `command` or `entrypoint`. A string is split with shell quoting but not run by a shell. */
-export function wordsOf(value: ComposeValue | undefined): string[] | undefined {
+export function argsOf(value: ComposeValue | undefined): string[] | undefined {
   if (value?.form !== "text") return value?.texts();
-  return shellWords(value.text()) ?? value.refuse("a quote has no end");
+  return shellSplit(value.text()) ?? value.reject("a quote has no end");
 }
 
 export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Health"] {
@@ -65,16 +65,16 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
     StartInterval: check.get("start_interval")?.seconds() || undefined,
   };
   const test = check.get("test");
-  const [form, ...words] = test?.form === "text" ? ["CMD-SHELL", test.text()] : (test?.texts() ?? []);
+  const [form, ...args] = test?.form === "text" ? ["CMD-SHELL", test.text()] : (test?.texts() ?? []);
   if (check.get("disable")?.flag() || form === "NONE") return { Args: [] };
   if (form === undefined) return times; // use the image's test
-  if (form === "CMD") return { Args: words, ...times };
-  if (form === "CMD-SHELL") return { Args: ["/bin/sh", "-c", ...words], ...times };
-  return check.refuse("its test should be a text, or a list that begins with CMD, CMD-SHELL or NONE");
+  if (form === "CMD") return { Args: args, ...times };
+  if (form === "CMD-SHELL") return { Args: ["/bin/sh", "-c", ...args], ...times };
+  return check.reject("its test should be a text, or a list that begins with CMD, CMD-SHELL or NONE");
 }
 
 /** Sorts the variables so that reordering them in the file doesn't trigger a rolling update. */
-function environmentOf(service: ComposeValue, { variables }: StackOrigin): string[] {
+function environmentOf(service: ComposeValue, { variables }: StackContext): string[] {
   const inFiles = (service.get("env_file")?.items() ?? []).flatMap((item) =>
     variablesInFile(item, variables),
   );
@@ -106,14 +106,14 @@ function variablesInFile(
     return pairs;
   };
   return (
-    (long === undefined ? item : (long.get("path") ?? long.refuse("it needs a path")))?.parse(read) ?? []
+    (long === undefined ? item : (long.get("path") ?? long.reject("it needs a path")))?.parse(read) ?? []
   );
 }
 
 function ulimitOf([Name, limit]: readonly [string, ComposeValue]) {
   const numberOf = (key: string) => {
     const value =
-      limit.form === "mapping" ? (limit.get(key) ?? limit.refuse("it needs soft and hard")) : limit;
+      limit.form === "mapping" ? (limit.get(key) ?? limit.reject("it needs soft and hard")) : limit;
     return value?.text() === "-1" ? Number.MAX_SAFE_INTEGER : (value?.count() ?? 0); // unlimited, as in --ulimit
   };
   return { Name, Soft: numberOf("soft"), Hard: numberOf("hard") };

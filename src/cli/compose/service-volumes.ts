@@ -1,44 +1,44 @@
 // Compose service keys for mounts, devices, secrets and configs.
 
 import type { ServiceSpecInput } from "../../api/index.ts";
-import { deviceOf, type Mount, mountOptionsOf, tmpfsMount } from "../options/mounts.ts";
+import { deviceOf, type MountInput, mountOptionsOf, tmpfsMount } from "../options/mounts.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 
 /** Reads a service's `volumes`, `tmpfs` and `shm_size` keys. */
-export function mountsOf(service: ComposeValue, declarations: Declarations): Mount[] {
-  const shared = service.get("shm_size")?.bytes();
+export function mountsOf(service: ComposeValue, declarations: Declarations): MountInput[] {
+  const shmSize = service.get("shm_size")?.bytes();
   const mounts = [
     ...(service.get("tmpfs")?.texts().map(tmpfsMount) ?? []),
-    ...(shared === undefined ? [] : [tmpfsMount(`/dev/shm:size=${shared},mode=1777`)]),
+    ...(shmSize === undefined ? [] : [tmpfsMount(`/dev/shm:size=${shmSize},mode=1777`)]),
     ...(service.get("volumes")?.items() ?? []).flatMap((item) => mountOf(item, declarations) ?? []),
   ];
-  const plain = (path = "") => path.replace(/(?<=.)\/+$/, ""); // a trailing slash must not trigger an update
-  const byTarget = new Map(mounts.map((mount) => [plain(mount.Target), mount])); // last one wins, as in Compose
+  const trimSlash = (path = "") => path.replace(/(?<=.)\/+$/, ""); // a trailing slash must not trigger an update
+  const byTarget = new Map(mounts.map((mount) => [trimSlash(mount.Target), mount])); // last one wins, as in Compose
   return Array.from(byTarget, ([Target, mount]) => ({
     ...mount,
-    ...(mount.Source && { Source: plain(mount.Source) }),
+    ...(mount.Source && { Source: trimSlash(mount.Source) }),
     Target,
   }));
 }
 
-function mountOf(item: ComposeValue, { volumes }: Declarations): Mount | undefined {
+function mountOf(item: ComposeValue, { volumes }: Declarations): MountInput | undefined {
   const mount = item.form === "mapping" ? longForm(item) : item.parse(shortForm);
   if (mount === undefined) return undefined;
   const { Type, Source = "", Target, ReadOnly } = mount;
-  if (!Target.startsWith("/")) return item.refuse("its target should be an absolute path");
-  if (Type === "bind" && Source === "") return item.refuse("a bind mount needs a source");
+  if (!Target.startsWith("/")) return item.reject("its target should be an absolute path");
+  if (Type === "bind" && Source === "") return item.reject("a bind mount needs a source");
   if (Type !== "volume") return mount;
-  if (Source === "") return ReadOnly ? item.refuse("a volume without a source cannot be read-only") : mount;
+  if (Source === "") return ReadOnly ? item.reject("a volume without a source cannot be read-only") : mount;
   const declared = volumes.get(Source);
-  if (declared === undefined) return item.refuse(`undefined volume ${Source}: add it to the file's volumes`);
-  declared.foreignDriver?.refuse(
+  if (declared === undefined) return item.reject(`undefined volume ${Source}: add it to the file's volumes`);
+  declared.unsupportedDriver?.reject(
     "weft has only the volume driver local: mount the storage on each node, or use driver_opts with type nfs",
   );
   return { ...mount, Source: declared.name, Volume: declared.settings };
 }
 
-function longForm(item: ComposeValue): Mount {
+function longForm(item: ComposeValue): MountInput {
   const Type = item.get("type")?.oneOf("volume", "bind", "tmpfs") ?? "volume";
   const [bind, volume, tmpfs] = [item.get("bind"), item.get("volume"), item.get("tmpfs")];
   item.get("consistency"); // only ever used by Docker for Mac
@@ -62,7 +62,7 @@ function longForm(item: ComposeValue): Mount {
   };
 }
 
-function shortForm(text: string): Mount {
+function shortForm(text: string): MountInput {
   const [whole, Source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]*))?$/.exec(text) ?? [];
   if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:OPTIONS]");
@@ -103,6 +103,6 @@ export function secretsOf(
       };
       const Name = declarations[key].get(source)?.name;
       if (Name !== undefined) return { Name, ...file };
-      return item.refuse(`undefined ${key.slice(0, -1)} ${source}: add it to the file's ${key}`) ?? [];
+      return item.reject(`undefined ${key.slice(0, -1)} ${source}: add it to the file's ${key}`) ?? [];
     });
 }

@@ -5,7 +5,7 @@ import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";
 import { deploymentOf } from "./service-deploy.ts";
-import { healthOf, processOf, wordsOf } from "./service-process.ts";
+import { argsOf, healthOf, processOf } from "./service-process.ts";
 import { mountsOf, secretsOf } from "./service-volumes.ts";
 
 type ContainerFields = NonNullable<ServiceSpecInput["Container"]>;
@@ -31,8 +31,8 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
       ...networks,
       Command: {
         ...rootOf(service),
-        Entrypoint: wordsOf(service.get("entrypoint")),
-        Args: wordsOf(service.get("command")),
+        Entrypoint: argsOf(service.get("entrypoint")),
+        Args: argsOf(service.get("command")),
         ...processOf(service, declarations),
         Mounts: mountsOf(service, declarations),
       },
@@ -43,11 +43,11 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
 /** Requires an image or an explicit rootfs, so nothing runs on a node's filesystem by accident. */
 function rootOf(service: ComposeValue) {
   const [image, rootfs] = [service.get("image"), service.get("x-weft-rootfs")];
-  if (image !== undefined) rootfs?.refuse("a service cannot have both an image and a rootfs");
+  if (image !== undefined) rootfs?.reject("a service cannot have both an image and a rootfs");
   else if (rootfs === undefined && service.get("build") !== undefined)
-    service.get("build")?.refuse("weft builds no images: build it, and name it with image");
+    service.get("build")?.reject("weft builds no images: build it, and name it with image");
   else if (rootfs === undefined)
-    service.refuse("it needs an image, or x-weft-rootfs: / to run a program of the nodes");
+    service.reject("it needs an image, or x-weft-rootfs: / to run a program of the nodes");
   const Image = image?.parse((name) => parseImageName(name) && name);
   return { Image, Rootfs: rootfs?.text() };
 }
@@ -98,15 +98,15 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
   if (mode !== undefined) {
     if (/^(service|container):/.test(mode.text()))
       return (
-        mode.refuse(
+        mode.reject(
           "tasks cannot share a network namespace, because each may be on another node: use a network",
         ) ?? {}
       );
-    given?.refuse("a service cannot have both networks and network_mode");
+    given?.reject("a service cannot have both networks and network_mode");
     return { NetworkMode: mode.oneOf(...networkModes) };
   }
   const endpoint = (key: string, place: ComposeValue, aliases: readonly string[] = []) => {
-    if (!networks.has(key)) place.refuse(`undefined network ${key}: add it to the file's networks`);
+    if (!networks.has(key)) place.reject(`undefined network ${key}: add it to the file's networks`);
     return { Network: networks.get(key)?.name ?? key, Aliases: [...new Set([...names, ...aliases])] };
   };
   const named =
@@ -133,7 +133,7 @@ function portsOf(port: ComposeValue): readonly ServicePort[] {
 
 function longPortOf(port: ComposeValue): readonly ServicePort[] {
   const Published = port.get("published")?.count() ?? 0;
-  const Target = (port.get("target") ?? port.refuse("a port needs a target"))?.count();
+  const Target = (port.get("target") ?? port.reject("a port needs a target"))?.count();
   const Protocol = port.get("protocol")?.oneOf("tcp", "udp", "sctp") ?? "tcp";
   const Mode = port.get("mode")?.oneOf("ingress", "host") ?? "ingress";
   const where = port.get("host_ip")?.parse(hostAddressOf);

@@ -4,7 +4,7 @@ const likeDocker = "Docker's stacks ignore it too";
 const onlyWindows = "only Docker on Windows has it";
 
 /** Keys that are accepted silently because they are informational or match the default behavior. */
-const needless = ["expose", "ports.name", "ports.app_protocol"];
+const noOpKeys = ["expose", "ports.name", "ports.app_protocol"];
 
 /** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
@@ -34,7 +34,7 @@ const ignored = new Map(
 );
 
 /** Suggested alternatives for unsupported keys. */
-const advice = new Map(
+const hints = new Map(
   Object.entries({
     include: "give each file to stack deploy with its own -c",
     runtime: "all tasks have the node's usual runtime",
@@ -52,11 +52,11 @@ const advice = new Map(
 export function reportUnsupported(unread: readonly ComposeValue[]): void {
   const keyOf = ({ path }: ComposeValue) => (path[0] === "services" ? path.slice(2).join(".") : "");
   const values = unread.filter(
-    (value) => !/^x-(?!weft-)/.test(value.path.at(-1) ?? "") && !needless.includes(keyOf(value)),
+    (value) => !/^x-(?!weft-)/.test(value.path.at(-1) ?? "") && !noOpKeys.includes(keyOf(value)),
   );
   for (const value of values.filter((one) => !ignored.has(keyOf(one))))
-    value.refuse(
-      `weft does not support this key: ${advice.get(value.path.at(-1) ?? "") ?? "remove it, unless it is misspelt"}`,
+    value.reject(
+      `weft does not support this key: ${hints.get(value.path.at(-1) ?? "") ?? "remove it, unless it is misspelt"}`,
     );
   for (const [key, reason] of ignored) {
     const [first, ...others] = values.filter((value) => keyOf(value) === key);

@@ -26,7 +26,7 @@ type Variables = Readonly<Record<string, string | undefined>>;
 export function readContexts(variables: Variables): ContextFile {
   const file = fileOf(variables);
   try {
-    return checked(JSON.parse(readFileSync(file, "utf8")));
+    return validate(JSON.parse(readFileSync(file, "utf8")));
   } catch (cause) {
     const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
     // After `su` or `sudo -u`, HOME may be another user's inaccessible directory, which is fine. An
@@ -52,7 +52,7 @@ function fileOf({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
 }
 
 /** Validates by hand, because loading zod would slow down CLI startup. */
-function checked(content: unknown): ContextFile {
+function validate(content: unknown): ContextFile {
   const { Current, Contexts } = Object(content);
   const isContext = (one: unknown) =>
     ["Name", "Host", "Description"].every((key) => typeof Object(one)[key] === "string");

@@ -5,17 +5,17 @@ import type { CliEnvironment } from "../context.ts";
 import { UsageError } from "../failures.ts";
 import { printable } from "../text/printable.ts";
 
-/** Flags a path for a remote daemon if it looks local. `folder` is the user's working directory. */
-export function remotePathRemark(
+/** Flags a path for a remote daemon if it looks local. `dir` is the user's working directory. */
+export function checkRemotePath(
   path: string,
-  folder: string,
+  dir: string,
 ): { readonly level: "error" | "warning"; readonly text: string } | undefined {
   if (!posix.isAbsolute(path)) {
     const text = `${path} is on this machine, but the daemon is on another host: name an absolute path of that host, or send the file as a config or in an image`;
     return { level: "error", text };
   }
   // A path under the working directory probably came from $PWD, but may exist on both machines, so only warn.
-  if (folder === "/" || !`${path}/`.startsWith(`${folder}/`)) return undefined;
+  if (dir === "/" || !`${path}/`.startsWith(`${dir}/`)) return undefined;
   return {
     level: "warning",
     text: `${path} means a path on the daemon's host: weft does not send your files`,
@@ -25,8 +25,8 @@ export function remotePathRemark(
 /** Resolves a path for an API request. Throws UsageError if it is relative and the daemon is remote. */
 export function daemonPath(path: string, { cwd, isRemote, stderr }: CliEnvironment): string {
   if (!isRemote) return resolve(cwd(), path);
-  const remark = remotePathRemark(path, cwd());
-  if (remark?.level === "error") throw new UsageError(remark.text);
-  if (remark !== undefined) stderr.write(`weft: warning: ${printable(remark.text)}\n`);
+  const diagnostic = checkRemotePath(path, cwd());
+  if (diagnostic?.level === "error") throw new UsageError(diagnostic.text);
+  if (diagnostic !== undefined) stderr.write(`weft: warning: ${printable(diagnostic.text)}\n`);
   return posix.resolve(path);
 }

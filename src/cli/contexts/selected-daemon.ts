@@ -1,5 +1,5 @@
 import type { ClientOptions } from "../../api/client/index.ts";
-import { defaultFolders, socketPath } from "../../core/index.ts";
+import { defaultDirs, socketPath } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
 import { parseSshAddress, type SshAddress, sshAddressText } from "../ssh/ssh-address.ts";
 import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
@@ -8,7 +8,7 @@ import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
 import { defaultContext, type NamedContext, readContexts } from "./context-file.ts";
 
 /** Default address of the local daemon. */
-export const localHost = `unix://${socketPath(defaultFolders.run)}`;
+export const localHost = `unix://${socketPath(defaultDirs.run)}`;
 
 /** Parses `--host` into a local socket path or an SSH address. Throws UsageError. */
 export function parseHost(host: string): string | SshAddress {
@@ -93,7 +93,7 @@ export class SelectedDaemon {
   }
 
   /** Rejects with SSH_FAILED when SSH exits, so idle commands notice a disconnect. Never resolves. */
-  async untilBroken(): Promise<never> {
+  async untilDisconnected(): Promise<never> {
     if (this.#ssh === undefined) return new Promise(() => {});
     throw connectionFailure(this.#ssh.address, await this.#ssh.ended);
   }

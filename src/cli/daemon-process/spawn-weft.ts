@@ -2,7 +2,7 @@ import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process"
 import { closeSync, writeSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
-import { signalStatus } from "../failures.ts";
+import { signalExitCode } from "../failures.ts";
 
 /** Spawns weft in the network namespace at `netns`, if given. Throws KernelError if it is missing. */
 export async function spawnWeft(
@@ -18,10 +18,10 @@ export async function spawnWeft(
 }
 
 /** Waits for a child process and returns its exit code, or 128 + n if killed by signal n. */
-export function endOf(child: ChildProcess): Promise<number> {
+export function waitForExit(child: ChildProcess): Promise<number> {
   return new Promise((resolve, reject) => {
     child.once("error", reject);
-    child.once("exit", (code, signal) => resolve(code ?? (signal === null ? 1 : signalStatus(signal))));
+    child.once("exit", (code, signal) => resolve(code ?? (signal === null ? 1 : signalExitCode(signal))));
   });
 }
 
@@ -36,7 +36,7 @@ const readyVariable = "WEFT_READY_FD";
 export interface SpawnedDaemon {
   readonly child: ChildProcess;
   /** Resolves with the exit code. */
-  readonly ended: Promise<number>;
+  readonly exited: Promise<number>;
   /** Resolves with undefined if the daemon exits without reporting. */
   readonly readiness: Promise<Readiness | undefined>;
 }
@@ -53,10 +53,10 @@ export async function spawnDaemon(
     stdio: [output === "inherit" ? "inherit" : "ignore", output, output, "pipe"],
     env: { ...process.env, [readyVariable]: "3" },
   });
-  const ended = endOf(child);
-  ended.catch(() => {}); // the caller may await `readiness` first
+  const exited = waitForExit(child);
+  exited.catch(() => {}); // the caller may await `readiness` first
   // Safe cast: fd 3 is configured as a pipe above.
-  return { child, ended, readiness: text(child.stdio[3] as Readable).then(parseReadiness) };
+  return { child, exited, readiness: text(child.stdio[3] as Readable).then(parseReadiness) };
 }
 
 /** Reports the daemon's readiness to the parent that started it with {@link spawnDaemon}. */

@@ -30,7 +30,7 @@ export async function attach(context: CliContext, name: string, options: AttachO
   const signals = new SignalForwarder();
   try {
     const containerConsole = await client.attachContainer(Id);
-    await followCommand(context, containerConsole, signals, {
+    await followContainer(context, containerConsole, signals, {
       input: options.input,
       detachKeys,
       start: false,
@@ -64,9 +64,9 @@ export async function runInForeground(
     await context.printWarnings(Warnings);
     try {
       const containerConsole = await client.attachContainer(Id);
-      await followCommand(context, containerConsole, signals, { input, detachKeys, start: true });
+      await followContainer(context, containerConsole, signals, { input, detachKeys, start: true });
     } catch (error) {
-      if (error instanceof ExitError && !signals.isCancelled) throw error;
+      if (error instanceof ExitError && !signals.isCanceled) throw error;
       // The container failed to start. Remove it, as --detach would.
       await client.removeContainer(Id, { force: true }).catch(async (removal: unknown) => {
         if (!isWeftError(removal, "CONTAINER_NOT_FOUND")) await context.printError(removal);
@@ -98,16 +98,16 @@ interface CommandOptions {
 }
 
 /** Runs `followProcess` on a container, via the conmon socket if local or a channel if remote. */
-async function followCommand(
+async function followContainer(
   context: CliContext,
   containerConsole: ContainerConsole,
   signals: SignalForwarder,
   { input, detachKeys, start }: CommandOptions,
 ): Promise<void> {
   const { Id, Tty, OpenStdin } = containerConsole;
-  const options = { input: input && OpenStdin, hasTerminal: Tty, detachKeys, isOwn: start };
+  const options = { input: input && OpenStdin, hasTerminal: Tty, detachKeys, ownsProcess: start };
   if (!context.isRemote)
-    return followProcess(context, await localCommand(context, containerConsole, start), signals, options);
+    return followProcess(context, await localConnector(context, containerConsole, start), signals, options);
   const channel = await context.client.containerStream(Id);
   try {
     await followProcess(context, (Size) => channel.attach({ Start: start, Size }), signals, options);
@@ -117,17 +117,17 @@ async function followCommand(
 }
 
 /** Returns a function that attaches directly to conmon, so the session survives a daemon restart. */
-async function localCommand(
+async function localConnector(
   context: CliContext,
   containerConsole: ContainerConsole,
   start: boolean,
 ): Promise<(size: TerminalSize) => AttachedProcess> {
   // Loaded lazily, because it pulls in a native library that other commands don't need.
-  const { CommandStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
+  const { ContainerStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
   const { Id, Tty, Socket, Control } = containerConsole;
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   return (size) => {
-    const streams = new CommandStreams(Socket);
+    const streams = new ContainerStreams(Socket);
     if (Tty) resize(size);
     const waiting = new AbortController();
     const waitingClient = new WeftClient({ ...context.clientOptions, signal: waiting.signal });
@@ -139,7 +139,7 @@ async function localCommand(
       exitStatus: () => exitStatus,
       resize,
       kill: (signal) => context.client.killContainer(Id, { signal }),
-      leave() {
+      detach() {
         waiting.abort(); // An open request would keep this process alive.
         streams.leave();
       },
@@ -148,7 +148,7 @@ async function localCommand(
 }
 
 /** Retry interval while the daemon is unreachable. */
-const daemonReturnCheckMs = 100;
+const daemonRetryMs = 100;
 
 /**
  * Waits for a container to exit, even across daemon restarts, and returns its exit code or null if unknown.
@@ -166,13 +166,13 @@ async function exitStatusOf(
       if (!isWeftError(error, "RESPONSE_LOST") && !(isWeftError(error, "DAEMON_UNREACHABLE") && !isFirst))
         throw error;
     }
-    const status = exitStatusIn(ExitFile);
+    const status = readExitFile(ExitFile);
     if (status !== undefined) return status;
-    await sleep(daemonReturnCheckMs);
+    await sleep(daemonRetryMs);
   }
 }
 
-function exitStatusIn(file: string): number | undefined {
+function readExitFile(file: string): number | undefined {
   try {
     return Number(readFileSync(file, "utf8"));
   } catch {

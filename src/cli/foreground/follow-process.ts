@@ -1,6 +1,6 @@
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { type CliContext, write } from "../context.ts";
-import { ExitError, signalStatus } from "../failures.ts";
+import { ExitError, signalExitCode } from "../failures.ts";
 import { InputForwarder } from "./input-forwarder.ts";
 import type { SignalForwarder } from "./signal-forwarder.ts";
 
@@ -11,9 +11,9 @@ export interface FollowOptions {
   /** The detach key sequence, parsed by detachSequence(). If omitted, detach keys are disabled. */
   readonly detachKeys?: Uint8Array;
   /** True if the CLI starts the process (run, exec), false if it only attaches. */
-  readonly isOwn: boolean;
+  readonly ownsProcess: boolean;
   /** Set if the process is terminated when the CLI disconnects. */
-  readonly endsOnLeave?: true;
+  readonly exitsOnDetach?: true;
 }
 
 /**
@@ -25,16 +25,16 @@ export async function followProcess(
   context: CliContext,
   connect: (size: TerminalSize) => AttachedProcess,
   signals: SignalForwarder,
-  { input, hasTerminal, detachKeys, isOwn, endsOnLeave }: FollowOptions,
+  { input, hasTerminal, detachKeys, ownsProcess, exitsOnDetach }: FollowOptions,
 ): Promise<void> {
   const { stdin, stdout, stderr, terminals } = context.environment;
   let isDetached = false;
   const onDetach = () => {
     isDetached = true;
-    void process.leave();
+    void process.detach();
   };
   signals.forwardTo((signal) => {
-    if (hasTerminal && !isOwn) return onDetach();
+    if (hasTerminal && !ownsProcess) return onDetach();
     Promise.resolve(process.kill(signal)).catch((error) => context.printError(error));
   });
   const process = connect(terminals().size);
@@ -45,7 +45,7 @@ export async function followProcess(
   if (hasTerminal) stdout.on("resize", resize);
   // main.ts exits on EPIPE, as in `weft run … | head -1`. Override that, because the process must be stopped
   // too.
-  if (isOwn) stdout.removeAllListeners("error").on("error", () => {});
+  if (ownsProcess) stdout.removeAllListeners("error").on("error", () => {});
   try {
     inputForwarder?.start();
     for await (const { stream, text } of process.output())
@@ -56,12 +56,12 @@ export async function followProcess(
     if (status !== 0) throw new ExitError(status);
   } catch (error) {
     if (isDetached) return;
-    if (!isOwn || !(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
-    if (endsOnLeave) throw new ExitError(signalStatus("SIGPIPE")); // many programs ignore the signal
+    if (!ownsProcess || !(error instanceof Error && "code" in error && error.code === "EPIPE")) throw error;
+    if (exitsOnDetach) throw new ExitError(signalExitCode("SIGPIPE")); // many programs ignore the signal
     await process.kill("SIGPIPE");
-    throw new ExitError((await process.exitStatus()) ?? signalStatus("SIGPIPE"));
+    throw new ExitError((await process.exitStatus()) ?? signalExitCode("SIGPIPE"));
   } finally {
-    void process.leave();
+    void process.detach();
     inputForwarder?.close();
     stdout.off("resize", resize);
   }

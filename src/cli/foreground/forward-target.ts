@@ -6,7 +6,7 @@ import type { CliContext } from "../context.ts";
 
 /** Node treats a burst of 1,000 HTTP/2 resets as an attack (CVE-2023-44487) and closes the session. */
 const resetsPerChannel = 500;
-const leastIdDigits = 4;
+const minIdDigits = 4;
 
 /** The target of `weft port-forward`. Connections share one channel, which is reopened on failure. */
 export class ForwardTarget {
@@ -47,7 +47,7 @@ export class ForwardTarget {
   }
 
   /** Counts a reset. At the limit, switches to a new channel and lets existing connections drain. */
-  noteReset(): void {
+  recordReset(): void {
     if (++this.#resets % resetsPerChannel !== 0) return;
     this.#channel?.then(
       (channel) => channel.end(),
@@ -62,7 +62,7 @@ export class ForwardTarget {
   }
 
   #current(): Promise<Channel> {
-    this.#channel ??= (this.#kind === undefined ? this.#openFirst() : this.#openAgain()).catch(
+    this.#channel ??= (this.#kind === undefined ? this.#openFirst() : this.#reopen()).catch(
       (error: unknown) => {
         this.#channel = undefined;
         throw error;
@@ -76,15 +76,15 @@ export class ForwardTarget {
     try {
       this.#kind = "task";
       return await this.#client.taskStream(this.#name);
-    } catch (ofTask) {
-      if (!isWeftError(ofTask) || !noSuchTask.includes(ofTask.code)) throw ofTask;
+    } catch (taskError) {
+      if (!isWeftError(taskError) || !noSuchTask.includes(taskError.code)) throw taskError;
       this.#kind = "container";
       return this.#openContainer().catch((cause: unknown) => {
-        if (!isWeftError(cause, "CONTAINER_NOT_FOUND") || ofTask.code === "NOT_IN_CLUSTER") throw cause;
+        if (!isWeftError(cause, "CONTAINER_NOT_FOUND") || taskError.code === "NOT_IN_CLUSTER") throw cause;
         const message =
-          ofTask.code === "SERVICE_NOT_FOUND"
+          taskError.code === "SERVICE_NOT_FOUND"
             ? `no such service, task or sandbox: ${this.#name}`
-            : `no such sandbox: ${this.#name}; if it is a service or a task, ${ofTask.message}`;
+            : `no such sandbox: ${this.#name}; if it is a service or a task, ${taskError.message}`;
         throw new WeftError("CONTAINER_NOT_FOUND", message, { cause });
       });
     }
@@ -94,14 +94,14 @@ export class ForwardTarget {
   async #openContainer(): Promise<Channel> {
     if (/^[0-9a-f]+$/.test(this.#name)) {
       const { Name } = await this.#client.container(this.#name);
-      if (Name !== this.#name && this.#name.length < leastIdDigits)
+      if (Name !== this.#name && this.#name.length < minIdDigits)
         throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${this.#name}`);
       this.#name = Name;
     }
     return this.#client.containerStream(this.#name);
   }
 
-  async #openAgain(): Promise<Channel> {
+  async #reopen(): Promise<Channel> {
     const open = this.#kind === "task" ? this.#client.taskStream : this.#client.containerStream;
     const channel = await open(this.#name);
     if (channel.peer !== this.#peer) await this.#context.print(`Forwarding to ${channel.peer} now\n`);

@@ -95,7 +95,7 @@ export class DetachFilter {
     const input: number[] = [];
     for (const byte of typed) {
       const held = [...this.#sequence.subarray(0, this.#matched), byte];
-      this.#matched = this.#longestMatch(held);
+      this.#matched = this.#maxMatch(held);
       input.push(...held.slice(0, held.length - this.#matched));
       if (this.#matched === this.#sequence.length) return { input: Uint8Array.from(input), isDetached: true };
     }
@@ -103,7 +103,7 @@ export class DetachFilter {
   }
 
   /** Returns the length of the longest suffix of `held` that is a prefix of the sequence. */
-  #longestMatch(held: readonly number[]): number {
+  #maxMatch(held: readonly number[]): number {
     for (let length = Math.min(held.length, this.#sequence.length); length > 0; length--) {
       const end = held.slice(held.length - length);
       if (end.every((byte, at) => byte === this.#sequence[at])) return length;

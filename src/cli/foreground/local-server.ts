@@ -26,7 +26,7 @@ export function addressOf(server: Server): AddressInfo {
 }
 
 /** Formats a server's bound address, such as `[::1]:8080`. */
-export function placeOf(server: Server): string {
+export function hostPortOf(server: Server): string {
   const { address, family, port } = addressOf(server);
   return family === "IPv6" ? `[${address}]:${port}` : `${address}:${port}`;
 }

@@ -1,4 +1,4 @@
-import { ExitError, signalStatus } from "../failures.ts";
+import { ExitError, signalExitCode } from "../failures.ts";
 
 const forwardedSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGUSR1", "SIGUSR2"] as const;
 
@@ -16,13 +16,13 @@ export class SignalForwarder {
   }
 
   /** Whether a signal arrived before forwarding began. */
-  get isCancelled(): boolean {
+  get isCanceled(): boolean {
     return this.#earlySignal !== undefined;
   }
 
   /** Starts forwarding signals to `target`. Throws ExitError if a signal has already arrived. */
   forwardTo(target: (signal: NodeJS.Signals) => void): void {
-    if (this.#earlySignal !== undefined) throw new ExitError(signalStatus(this.#earlySignal));
+    if (this.#earlySignal !== undefined) throw new ExitError(signalExitCode(this.#earlySignal));
     this.#target = target;
   }
 

@@ -4,16 +4,16 @@ import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { type SshAddress, sshAddressText, sshLine } from "../ssh/ssh-address.ts";
-import { inspectHost, type Membership } from "./inspect-host.ts";
+import { type HostMembership, inspectHost } from "./inspect-host.ts";
 import {
   findingText,
   type InstallOptions,
-  installPrograms,
+  installDependencies,
   installWeft,
   startDaemon,
   step,
 } from "./install-weft.ts";
-import { reachedAddress } from "./reached-address.ts";
+import { publicAddress } from "./reached-address.ts";
 import { RootShell } from "./root-shell.ts";
 
 /** Options for `weft node add`. */
@@ -35,18 +35,18 @@ export async function addNode(context: CliContext, address: SshAddress, options:
   try {
     await shell.login();
     const host = await step(context, shell, "inspecting", () => inspectHost(shell));
-    refuseOtherCluster(address, host.membership, nodes);
+    checkMembership(address, host.membership, nodes);
     const wireguard = nodes?.some(({ Wireguard }) => Wireguard !== undefined) ?? options.wireguard;
     await installWeft(context, shell, host, { ...options, wireguard });
-    if (host.hasApt) await installPrograms(context, shell, role !== "worker");
+    if (host.hasApt) await installDependencies(context, shell, role !== "worker");
     await step(context, shell, "starting the daemon", () => startDaemon(shell));
 
-    const connection = shell.becomeConnection();
+    const connection = shell.connectToDaemon();
     const daemon = new WeftClient({ name: sshAddressText(address), connect: () => connection.connect() });
     const { NodeId, NodeRole } = await daemon.info(); // the daemon may have been down during inspection
-    refuseOtherCluster(address, { NodeId, NodeRole }, nodes);
-    await warnOfFindings(context, daemon, address);
-    if (NodeId !== undefined) await warnOfUnusedOptions(context, address, options);
+    checkMembership(address, { NodeId, NodeRole }, nodes);
+    await printFindings(context, daemon, address);
+    if (NodeId !== undefined) await warnUnusedOptions(context, address, options);
     if (role === "first") {
       if (NodeId === undefined)
         await step(context, shell, "creating the cluster", () =>
@@ -87,9 +87,9 @@ async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonl
 }
 
 /** Throws if the host is in a cluster other than `nodes`. With --init, it may already be a manager. */
-function refuseOtherCluster(
+function checkMembership(
   address: SshAddress,
-  { NodeId, NodeRole }: Membership,
+  { NodeId, NodeRole }: HostMembership,
   nodes: readonly Node[] | undefined,
 ): void {
   const isOurs = nodes === undefined ? NodeRole === "manager" : nodes.some(({ Id }) => Id === NodeId);
@@ -102,25 +102,25 @@ function refuseOtherCluster(
   throw new WeftError("IN_CLUSTER", `${address.host} ${what}: to take it out, run \`${line}\` as root`);
 }
 
-function warnOfUnusedOptions(
+function warnUnusedOptions(
   context: CliContext,
   address: SshAddress,
   { advertiseAddr, wireguardPort }: AddOptions,
 ): Promise<void> {
-  const words = [
+  const args = [
     ...(advertiseAddr === undefined ? [] : ["--advertise-addr", advertiseAddr]),
     ...(wireguardPort === undefined ? [] : ["--wireguard-port", String(wireguardPort)]),
   ];
-  const line = sshLine(address, ["weft", "cluster", "join", ...words, "MANAGER"]);
+  const line = sshLine(address, ["weft", "cluster", "join", ...args, "MANAGER"]);
   return context.printWarnings(
-    words.length === 0
+    args.length === 0
       ? []
       : [`${address.host} is a node already, and keeps its addresses: to change them, run \`${line}\``],
   );
 }
 
 /** Prints doctor warnings, skipping cluster checks because membership is about to change. */
-async function warnOfFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
+async function printFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
   const findings = (await daemon.doctor()).filter(
     ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isClusterCheck(Code),
   );
@@ -135,7 +135,7 @@ async function createCluster(
 ): Promise<void> {
   // Without WireGuard, the address must be on a local interface, so let the daemon choose it.
   const AdvertiseAddr =
-    advertiseAddr ?? (wireguard ? await reachedAddress(address, context.environment) : undefined);
+    advertiseAddr ?? (wireguard ? await publicAddress(address, context.environment) : undefined);
   const { Warnings = [] } = await daemon.initCluster({
     AdvertiseAddr,
     Wireguard: wireguard || undefined,
@@ -163,12 +163,12 @@ async function join(
 ): Promise<string> {
   // Managers need a reachable address, since hosts join before WireGuard is up. Worker addresses are
   // auto-detected.
-  const isSought = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
+  const needsAddress = role === "manager" && (await context.client.cluster()).WireguardSubnet !== undefined;
   const AdvertiseAddr =
-    advertiseAddr ?? (isSought ? await reachedAddress(address, context.environment) : undefined);
-  const invitation = await context.client.joinToken({ role, ttl: 5 * 60 });
+    advertiseAddr ?? (needsAddress ? await publicAddress(address, context.environment) : undefined);
+  const joinToken = await context.client.joinToken({ role, ttl: 5 * 60 });
   const { NodeId, Warnings = [] } = await daemon.joinCluster({
-    ...invitation,
+    ...joinToken,
     AdvertiseAddr,
     WireguardPort: wireguardPort,
   });
@@ -186,6 +186,6 @@ async function readyNode(manager: WeftClient, id: string): Promise<Node> {
       ({ Status }) => Status === "ready",
       (error: unknown) => !isWeftError(error, "NO_QUORUM"), // the request below throws it again
     );
-  await waitUntil(systemClock, { withinMs: 30_000, everyMs: 250 }, isReady);
+  await waitUntil(systemClock, { timeoutMs: 30_000, intervalMs: 250 }, isReady);
   return manager.node(id);
 }

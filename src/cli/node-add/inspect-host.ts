@@ -1,7 +1,7 @@
 import { architectureOf, WeftError } from "../../core/index.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
 import type { RootShell } from "./root-shell.ts";
-import { programFile } from "./weft-package.ts";
+import { entryPoint } from "./weft-package.ts";
 
 /** Packages are staged on the destination filesystem, because /tmp may be small or mounted noexec. */
 export const stagingPrefix = "/usr/lib/weft-staging.";
@@ -14,7 +14,7 @@ export const takeInstallLock = `umask 077; exec 9> /run/weft-install.lock; umask
   flock --wait 600 9 || { echo "another installation has held /run/weft-install.lock for ten minutes"; exit 1; }`;
 
 /** Cluster membership as reported by `weft info`. */
-export interface Membership {
+export interface HostMembership {
   readonly NodeId?: string | undefined;
   readonly NodeRole?: string | undefined;
 }
@@ -30,7 +30,7 @@ export interface InspectedHost {
   /** Undefined unless weft is fully installed. */
   readonly version: string | undefined;
   /** Empty unless the daemon is running and in a cluster. */
-  readonly membership: Membership;
+  readonly membership: HostMembership;
 }
 
 const script = `
@@ -48,17 +48,17 @@ const script = `
 
 /** Inspects a host and removes stale staging files. Throws HOST_SETUP if unsuitable, or SSH_FAILED. */
 export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promise<InspectedHost> {
-  const refuse = (why: string) => new WeftError("HOST_SETUP", `${shell.host} ${why}`);
+  const setupError = (reason: string) => new WeftError("HOST_SETUP", `${shell.host} ${reason}`);
   // Same check as sd_booted(3).
   if ((await shell.run("look for systemd", "test ! -d /run/systemd/system || echo yes")) !== "yes")
-    throw refuse("does not run Linux with systemd: install weft by hand, and start it with `weft up`");
+    throw setupError("does not run Linux with systemd: install weft by hand, and start it with `weft up`");
   const output = await shell.run("inspect the system", script);
   const found = (key: string) => new RegExp(`^${key}=(.*)$`, "m").exec(output)?.[1] ?? "";
   const inInfo = (field: string) => new RegExp(`"${field}":"(\\w+)"`).exec(found("info"))?.[1];
-  if (!["", programFile].includes(found("program")))
-    throw refuse(`has a weft that no package has installed (${found("program")}): remove it first`);
+  if (!["", entryPoint].includes(found("program")))
+    throw setupError(`has a weft that no package has installed (${found("program")}): remove it first`);
   if (found("info") !== "" && found("unit") !== "active")
-    throw refuse(
+    throw setupError(
       "runs a daemon that systemd has not started: stop it with `weft down`; its containers go on",
     );
   const hasDeb = !["", "not-installed", "config-files"].includes(found("deb"));
@@ -68,12 +68,12 @@ export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promi
     freeBytes: Number(found("free")) * 1024,
     hasApt: found("apt") !== "",
     hasDeb,
-    version: isComplete ? versionIn(found("version")) : undefined,
+    version: isComplete ? parseVersion(found("version")) : undefined,
     membership: { NodeId: inInfo("NodeId"), NodeRole: inInfo("NodeRole") },
   };
 }
 
 /** Parses the output of `weft --version`. */
-export function versionIn(output: string): string | undefined {
+export function parseVersion(output: string): string | undefined {
   return /^weft version (\S+)$/m.exec(output)?.[1];
 }

@@ -1,12 +1,12 @@
 import type { Finding } from "../../api/index.ts";
 import { byteSizeText, WeftError, weftVersion } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
-import { shellWord } from "../options/shell-words.ts";
-import { lastWords } from "../ssh/ssh-failure.ts";
+import { shellQuote } from "../options/shell-words.ts";
+import { lastLines } from "../ssh/ssh-failure.ts";
 import { Progress } from "../text/progress.ts";
-import { type InspectedHost, stagingPrefix, takeInstallLock, versionIn } from "./inspect-host.ts";
+import { type InspectedHost, parseVersion, stagingPrefix, takeInstallLock } from "./inspect-host.ts";
 import type { RootShell } from "./root-shell.ts";
-import { isOlder, programFile, programFolder, type WeftPackage } from "./weft-package.ts";
+import { entryPoint, installDir, isOlder, type WeftPackage } from "./weft-package.ts";
 
 export interface InstallOptions {
   /** Undefined if --package wasn't given and the local installation can't be copied. */
@@ -20,7 +20,7 @@ export interface InstallOptions {
 }
 
 /** The subset of {@link RootShell} that the installer uses. */
-type Shell = Pick<RootShell, "host" | "run" | "temporaryFolder" | "upload">;
+type Shell = Pick<RootShell, "host" | "run" | "temporaryDir" | "upload">;
 
 /** Disk space needed for the unpacked package and its dependencies. */
 const installedBytes = 400_000_000;
@@ -53,22 +53,22 @@ export async function installWeft(
   host: InspectedHost,
   { source, reinstall, ignoreProblems, wireguard }: InstallOptions,
 ): Promise<void> {
-  const keeps = (offered: string | undefined) =>
+  const isUpToDate = (offered: string | undefined) =>
     !reinstall && host.version !== undefined && offered !== undefined && !isOlder(host.version, offered);
-  const sayKept = () =>
+  const reportSkipped = () =>
     new Progress(context.environment).show([], `${shell.host}: keeping its weft ${host.version}`);
-  if (keeps(source === undefined ? weftVersion : source.version)) return sayKept();
-  requireFit(shell.host, host, source);
+  if (isUpToDate(source === undefined ? weftVersion : source.version)) return reportSkipped();
+  requireCompatible(shell.host, host, source);
 
-  const staging = shellWord(await shell.temporaryFolder(`${stagingPrefix}XXXXXX`));
+  const staging = shellQuote(await shell.temporaryDir(`${stagingPrefix}XXXXXX`));
   const archive = `${staging}/weft.${source.format}`;
   await step(context, shell, `copying ${source.name}`, () => shell.upload(source.read(), archive));
   const staged = await step(context, shell, "checking the host with weft doctor", () =>
-    tryPackage(shell, source, archive, `${staging}/root`),
+    preflight(shell, source, archive, `${staging}/root`),
   );
-  if (keeps(staged.version)) await sayKept();
+  if (isUpToDate(staged.version)) await reportSkipped();
   else {
-    if (!ignoreProblems) refuseProblems(shell.host, staged.findings, wireguard);
+    if (!ignoreProblems) failOnProblems(shell.host, staged.findings, wireguard);
     const what = `installing weft ${staged.version}${host.version ? ` in place of ${host.version}` : ""}`;
     const script = source.format === "deb" ? installDeb(archive, staging) : installFiles(staging);
     await step(context, shell, what, () => shell.run("install weft", `${takeInstallLock}\n${script}`));
@@ -76,29 +76,35 @@ export async function installWeft(
   await shell.run("remove the package", `rm -rf ${staging}`);
 }
 
-function requireFit(name: string, host: InspectedHost, source: WeftPackage | undefined): asserts source {
-  const refuse = (why: string) => new WeftError("HOST_SETUP", why);
+function requireCompatible(
+  name: string,
+  host: InspectedHost,
+  source: WeftPackage | undefined,
+): asserts source {
+  const setupError = (reason: string) => new WeftError("HOST_SETUP", reason);
   const { architecture } = host;
   const wanted = host.hasApt
     ? `weft_VERSION_${architecture}.deb`
     : `weft-VERSION-linux-${architecture}.tar.xz`;
   const advice = `add --package ${wanted}`;
   if (source === undefined)
-    throw refuse(`this weft is not from a package, so it cannot copy itself to ${name}: ${advice}`);
+    throw setupError(`this weft is not from a package, so it cannot copy itself to ${name}: ${advice}`);
   if ((source.architecture ?? architecture) !== architecture)
-    throw refuse(`${source.name} is for ${source.architecture}, but ${name} is ${architecture}: ${advice}`);
-  if (source.format === "deb" && !host.hasApt) throw refuse(`${name} has no apt: ${advice}`);
+    throw setupError(
+      `${source.name} is for ${source.architecture}, but ${name} is ${architecture}: ${advice}`,
+    );
+  if (source.format === "deb" && !host.hasApt) throw setupError(`${name} has no apt: ${advice}`);
   if (source.format !== "deb" && host.hasDeb)
-    throw refuse(`${name} has weft's Debian package, which only another one can replace: ${advice}`);
+    throw setupError(`${name} has weft's Debian package, which only another one can replace: ${advice}`);
   const needed = source.bytes + installedBytes;
   if (host.freeBytes < needed)
-    throw refuse(
+    throw setupError(
       `the disk of ${name} is too full: /usr has ${byteSizeText(host.freeBytes)} free, and the installation needs ${byteSizeText(needed)}`,
     );
 }
 
 /** Unpacks a package into `root` and runs `weft doctor` from there. */
-async function tryPackage(
+async function preflight(
   shell: Shell,
   { format, name }: WeftPackage,
   archive: string,
@@ -110,20 +116,20 @@ async function tryPackage(
       : `tar --no-same-owner -xf ${archive} -C ${root}`;
   await shell.run(`unpack ${name}`, `mkdir ${root}; ${unpack}`);
   // If the package doesn't bundle Node, use the host's. A .deb would install it as a dependency anyway.
-  const weft = `"$node" -- ${root}${programFile}`;
+  const weft = `"$node" -- ${root}${entryPoint}`;
   const output = await shell.run(
     `run ${name}`,
-    `node=${root}${programFolder}/node/bin/node
+    `node=${root}${installDir}/node/bin/node
     if [ ! -e "$node" ]; then node=/usr/bin/node; fi
     ${format === "deb" ? `if [ ! -e "$node" ]; then ${aptInstall} nodejs; fi` : ""}
     ${weft} --version
     ${weft} --host ${root}/no-daemon doctor --format json || true`,
   );
   const { Finding } = await import("../api-checks.ts"); // lazy, to keep zod out of CLI startup
-  const version = versionIn(output);
+  const version = parseVersion(output);
   const [json] = /^\[\{.*/m.exec(output) ?? [];
   if (version === undefined || json === undefined)
-    throw new WeftError("HOST_SETUP", `cannot run weft doctor on ${shell.host}: ${lastWords(output, 3)}`);
+    throw new WeftError("HOST_SETUP", `cannot run weft doctor on ${shell.host}: ${lastLines(output, 3)}`);
   try {
     return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
   } catch (cause) {
@@ -132,7 +138,7 @@ async function tryPackage(
   }
 }
 
-function refuseProblems(name: string, findings: readonly Finding[], wireguard: boolean): void {
+function failOnProblems(name: string, findings: readonly Finding[], wireguard: boolean): void {
   const isNeeded = ({ Code, Subject }: Finding) =>
     wireguard && Code === "kernel-feature" && Subject === "WireGuard";
   const problems = findings
@@ -160,17 +166,21 @@ function installDeb(archive: string, staging: string): string {
  * Renames the application directory into place last, so a working `weft --version` means a complete install.
  */
 function installFiles(staging: string): string {
-  return `mv ${staging}/root${programFolder} ${staging}/new
+  return `mv ${staging}/root${installDir} ${staging}/new
     cp -RP --remove-destination ${staging}/root/usr/. /usr
-    if [ -e ${programFolder} ]; then mv ${programFolder} ${staging}/old; fi
-    mv ${staging}/new ${programFolder}
-    sync -f ${programFolder}
+    if [ -e ${installDir} ]; then mv ${installDir} ${staging}/old; fi
+    mv ${staging}/new ${installDir}
+    sync -f ${installDir}
     systemctl daemon-reload
     systemctl try-restart weft.service || true`; // startDaemon() reports failures
 }
 
 /** Installs the container tools, plus etcd on managers. Without apt, `weft doctor` lists them instead. */
-export async function installPrograms(context: CliContext, shell: Shell, isManager: boolean): Promise<void> {
+export async function installDependencies(
+  context: CliContext,
+  shell: Shell,
+  isManager: boolean,
+): Promise<void> {
   const search = `has() { command -v "$1" > /dev/null; }
     has runc || has crun || echo runc
     has conmon || echo conmon
@@ -181,7 +191,7 @@ export async function installPrograms(context: CliContext, shell: Shell, isManag
   if (missing.length === 0) return;
   // Debian's package starts its own etcd service, which weft doesn't use.
   const script = `${takeInstallLock}
-    ${aptInstall} --no-install-recommends ${missing.map(shellWord).join(" ")}
+    ${aptInstall} --no-install-recommends ${missing.map(shellQuote).join(" ")}
     ${missing.includes("etcd-server") ? "systemctl disable --now etcd.service" : ""}`;
   const names = missing.join(", ");
   await step(context, shell, `installing ${names}`, () => shell.run(`install ${names}`, script));

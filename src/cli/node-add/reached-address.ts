@@ -6,7 +6,7 @@ import type { SshEnvironment } from "../ssh/ssh-process.ts";
  * Returns the IP that SSH connects to, which a cloud VM behind NAT may not know itself. Prefers IPv4 for
  * wider reachability. Returns undefined if SSH goes through a proxy or a local port forward.
  */
-export async function reachedAddress(
+export async function publicAddress(
   address: SshAddress,
   { env }: Pick<SshEnvironment, "env">,
 ): Promise<string | undefined> {

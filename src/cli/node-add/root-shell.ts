@@ -1,8 +1,8 @@
 import { WeftError } from "../../core/index.ts";
-import { shellWord } from "../options/shell-words.ts";
+import { shellQuote } from "../options/shell-words.ts";
 import type { SshAddress } from "../ssh/ssh-address.ts";
 import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
-import { connectionFailure, lastWords } from "../ssh/ssh-failure.ts";
+import { connectionFailure, lastLines } from "../ssh/ssh-failure.ts";
 import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
 
 /** Printed by the remote shell when it is ready. Shells read ahead, so never send input before it. */
@@ -19,9 +19,9 @@ export class RootShell {
   /** Starts SSH. Call {@link login} next, and always call {@link close}. */
   constructor(address: SshAddress, environment: SshEnvironment) {
     // The login shell may be fish or csh, so pass the script to sh as one quoted argument.
-    const start = `sh -c ${shellWord(`${printPrompt}; exec sh`)}`;
+    const start = `sh -c ${shellQuote(`${printPrompt}; exec sh`)}`;
     const asRoot = `if [ $(id -u) = 0 ]; then exec ${start}; else exec sudo -n ${start}; fi`;
-    this.#ssh = new SshProcess(address, `sh -c ${shellWord(asRoot)}`, environment);
+    this.#ssh = new SshProcess(address, `sh -c ${shellQuote(asRoot)}`, environment);
   }
 
   /** The hostname, for messages. */
@@ -43,18 +43,18 @@ export class RootShell {
    */
   async run(what: string, script: string): Promise<string> {
     // Capture the output remotely, so that the script runs to completion even if the connection drops.
-    const answer = await this.#send(`output=$(exec </dev/null 2>&1; set -e\n${script}\n)
+    const response = await this.#send(`output=$(exec </dev/null 2>&1; set -e\n${script}\n)
       printf '%s weft-status %s' "$output" "$?"`); // exit code last, since only the tail of long output is kept
-    const [, output = "", status] = /^(.*) weft-status (\d+)\s*$/s.exec(answer) ?? [];
+    const [, output = "", status] = /^(.*) weft-status (\d+)\s*$/s.exec(response) ?? [];
     if (status === "0") return output;
     throw this.#failure(what, output);
   }
 
   /** Creates a root-only directory from a mktemp(1) `pattern`. It is removed when the shell exits. */
-  async temporaryFolder(pattern: string): Promise<string> {
-    const folder = await this.run("create a folder", `mktemp -d ${pattern}`);
-    await this.#send(`trap ${shellWord(`rm -rf ${shellWord(folder)}`)} EXIT`);
-    return folder;
+  async temporaryDir(pattern: string): Promise<string> {
+    const dir = await this.run("create a folder", `mktemp -d ${pattern}`);
+    await this.#send(`trap ${shellQuote(`rm -rf ${shellQuote(dir)}`)} EXIT`);
+    return dir;
   }
 
   /** Uploads `content` to a new remote file. Throws like {@link run}, or rethrows a read error. */
@@ -62,7 +62,7 @@ export class RootShell {
     for await (const part of partsOf(content)) {
       // The shell must exit on failure, or it would execute the remaining bytes as commands.
       this.#ssh.input.write(
-        `{ ${printPrompt}; head -c ${part.length} >> ${shellWord(path)} || exit; ${printPrompt}; }\n`,
+        `{ ${printPrompt}; head -c ${part.length} >> ${shellQuote(path)} || exit; ${printPrompt}; }\n`,
       );
       await this.#untilPrompt();
       this.#ssh.input.write(part);
@@ -71,7 +71,7 @@ export class RootShell {
   }
 
   /** Execs `weft __connect`, turning this SSH session into a connection to the remote daemon. */
-  becomeConnection(): SshConnection {
+  connectToDaemon(): SshConnection {
     this.#ssh.input.write(`exec ${connectCommand({ ...this.#ssh.address, usesSudo: false })}\n`);
     return new SshConnection(this.#ssh);
   }
@@ -99,7 +99,7 @@ export class RootShell {
   #failure(what: string, output: string): WeftError {
     const reason = output.includes("No space left on device")
       ? "its disk is full: free some space, and run the command again"
-      : lastWords(output, 3);
+      : lastLines(output, 3);
     return new WeftError("HOST_SETUP", `cannot ${what} on ${this.host}: ${reason}`);
   }
 }

@@ -4,8 +4,8 @@ import { hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/
 import { UsageError } from "../failures.ts";
 
 /** Install directory and entry point of the packages built by scripts/package.mjs. */
-export const programFolder = "/usr/lib/weft";
-export const programFile = `${programFolder}/dist/bundle/main.cjs`;
+export const installDir = "/usr/lib/weft";
+export const entryPoint = `${installDir}/dist/bundle/main.cjs`;
 
 /** A weft package to install on a remote host. */
 export interface WeftPackage {
@@ -50,10 +50,10 @@ const installedFiles = [
 ];
 
 /** Repackages the local installation. Undefined for npm installs, which omit Node and the systemd unit. */
-export function ownPackage(program: string): WeftPackage | undefined {
+export function localPackage(program: string): WeftPackage | undefined {
   const path = existsSync(program) ? realpathSync(program) : "";
-  if (!path.endsWith(programFile)) return undefined;
-  const root = `${path.slice(0, -programFile.length)}/`;
+  if (!path.endsWith(entryPoint)) return undefined;
+  const root = `${path.slice(0, -entryPoint.length)}/`;
   const files = installedFiles.map((file) => `./usr/${file}`).filter((file) => existsSync(root + file));
   return {
     name: "this machine's weft",
@@ -77,8 +77,8 @@ async function* archiveOf(root: string, files: readonly string[]): AsyncGenerato
 /** Whether version `a` precedes `b`. Prereleases sort before their release (https://semver.org). */
 export function isOlder(a: string, b: string): boolean {
   const compare = (x: string, y: string) => x.localeCompare(y, "en", { numeric: true });
-  const [releaseA = "", previewA] = a.split(/-(.*)/);
-  const [releaseB = "", previewB] = b.split(/-(.*)/);
+  const [releaseA = "", preA] = a.split(/-(.*)/);
+  const [releaseB = "", preB] = b.split(/-(.*)/);
   if (releaseA !== releaseB) return compare(releaseA, releaseB) < 0;
-  return previewA !== undefined && (previewB === undefined || compare(previewA, previewB) < 0);
+  return preA !== undefined && (preB === undefined || compare(preA, preB) < 0);
 }

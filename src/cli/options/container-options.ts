@@ -14,12 +14,12 @@ import {
   flag,
   givenFields,
   hidden,
+  keyValues,
   list,
   listOf,
   type OptionsFor,
   splitAtEquals,
   text,
-  words,
 } from "../weft-command.ts";
 import { deviceOf, longMount, tmpfsMount, volumeMount } from "./mounts.ts";
 import { firstNetworkOptions, networkFields, parseNetwork } from "./network-attachment.ts";
@@ -34,7 +34,7 @@ type LogConfig = NonNullable<ContainerCreateInput["LogConfig"]>;
 
 const generalOptions = {
   Name: text("--name <name>", "Name of the sandbox (default: a random name)"),
-  Labels: words("-l, --label <key=value>", "Add a label"),
+  Labels: keyValues("-l, --label <key=value>", "Add a label"),
 };
 
 export const networkOptions = {
@@ -211,25 +211,25 @@ export function commandFields(
 /** Parses `KEY=VALUE`. A bare `KEY` takes its value from the CLI's environment, if set. */
 function environmentVariables(
   value: string,
-  former: readonly string[] = [],
+  previous: readonly string[] = [],
   { env }: CliEnvironment,
 ): string[] {
-  if (value === "" || value.includes("=")) return [...former, value];
-  const own = env[value];
-  return own === undefined ? [...former] : [...former, `${value}=${own}`];
+  if (value === "" || value.includes("=")) return [...previous, value];
+  const inherited = env[value];
+  return inherited === undefined ? [...previous] : [...previous, `${value}=${inherited}`];
 }
 
 /** Reads a file with one variable per line. Skips empty lines and lines that begin with `#`. */
 function environmentFile(
   path: string,
-  former: readonly string[] = [],
+  previous: readonly string[] = [],
   environment: CliEnvironment,
 ): string[] {
   return readText("--env-file", path, environment)
     .split(/\r?\n/)
     .map((line) => line.trimStart())
     .filter((line) => line !== "" && !line.startsWith("#"))
-    .reduce((variables, line) => environmentVariables(line, variables, environment), [...former]);
+    .reduce((variables, line) => environmentVariables(line, variables, environment), [...previous]);
 }
 
 /** Parses `--security-opt`. Inlines a seccomp profile, because the daemon may not see the file. */
@@ -276,9 +276,9 @@ function restartPolicy(value: string): RestartPolicy {
   return { Name: name as RestartPolicy["Name"], MaximumRetryCount: times === undefined ? 0 : count(times) };
 }
 
-function logOption(value: string, former: LogConfig = {}): LogConfig {
+function logOption(value: string, previous: LogConfig = {}): LogConfig {
   const [key, size = ""] = splitAtEquals(value);
-  if (key === "max-size") return { ...former, MaxSize: byteSize(size) };
-  if (key === "max-file") return { ...former, MaxFile: count(size) };
+  if (key === "max-size") return { ...previous, MaxSize: byteSize(size) };
+  if (key === "max-file") return { ...previous, MaxFile: count(size) };
   throw new InvalidArgumentError("It should be max-size=SIZE or max-file=COUNT.");
 }

@@ -1,51 +1,51 @@
 import { resolve } from "node:path";
 import type { Command } from "commander";
-import { defaultFolders, type Folders, socketPath } from "../../core/index.ts";
+import { type Dirs, defaultDirs, socketPath } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 
-/** Parsed options from {@link addFolderOptions}. */
-export interface FolderOptions {
+/** Parsed options from {@link addDirOptions}. */
+export interface DirOptions {
   readonly root?: string;
   readonly run?: string;
 }
 
 /** Adds the options for the daemon's directories. */
-export function addFolderOptions(command: Command): Command {
+export function addDirOptions(command: Command): Command {
   return command
-    .option("--root <dir>", `Directory for persistent data (default: ${defaultFolders.root})`)
-    .option("--run <dir>", `Directory for the socket and the log (default: ${defaultFolders.run})`);
+    .option("--root <dir>", `Directory for persistent data (default: ${defaultDirs.root})`)
+    .option("--run <dir>", `Directory for the socket and the log (default: ${defaultDirs.run})`);
 }
 
 /** Returns the daemon's directories as absolute paths. */
-export function foldersOf(
-  { root = defaultFolders.root, run = defaultFolders.run }: FolderOptions,
+export function dirsOf(
+  { root = defaultDirs.root, run = defaultDirs.run }: DirOptions,
   { environment }: CliContext,
-): Folders {
+): Dirs {
   const cwd = environment.cwd();
   return { root: resolve(cwd, root), run: resolve(cwd, run) };
 }
 
 /** Returns the socket in the `--run` directory, or the selected daemon's socket by default. */
-export function socketOf({ run }: FolderOptions, { environment, socketPath: usual }: CliContext): string {
-  return run === undefined ? usual : socketPath(resolve(environment.cwd(), run));
+export function socketOf({ run }: DirOptions, { environment, socketPath: selected }: CliContext): string {
+  return run === undefined ? selected : socketPath(resolve(environment.cwd(), run));
 }
 
 /** Parsed options from {@link addDaemonOptions}. */
-export interface DaemonOptions extends FolderOptions {
+export interface DaemonOptions extends DirOptions {
   readonly netns?: string;
   readonly config?: string;
 }
 
 /** Adds the options shared by `weft up` and `weft daemon`. */
 export function addDaemonOptions(command: Command): Command {
-  return addFolderOptions(command)
+  return addDirOptions(command)
     .option("--netns <path>", "Network namespace to manage (default: the current one)")
     .option("--config <file>", "Configuration file in JSON");
 }
 
 /** Returns the arguments and network namespace for spawning `weft daemon`. */
 export function daemonArguments(options: DaemonOptions, context: CliContext) {
-  const { root, run } = foldersOf(options, context);
+  const { root, run } = dirsOf(options, context);
   const absolute = (path: string) => resolve(context.environment.cwd(), path);
   const config = options.config === undefined ? [] : ["--config", absolute(options.config)];
   return {

@@ -30,12 +30,12 @@ export const healthOptions = {
 
 /** Applies the --health-* options to an existing health check. Undefined if there is neither. */
 export function healthFields(
-  former: HealthCheck | undefined,
+  previous: HealthCheck | undefined,
   given: FieldsOf<typeof healthOptions>,
 ): HealthCheck | undefined {
   const fields = Object.entries(givenFields(healthOptions, given)).map(([key, value]) => [
     key.slice("Health".length),
     value,
   ]);
-  return fields.length === 0 ? former : { ...former, ...Object.fromEntries(fields) };
+  return fields.length === 0 ? previous : { ...previous, ...Object.fromEntries(fields) };
 }

@@ -7,13 +7,13 @@ import { csvFields, splitAtEquals } from "../weft-command.ts";
 
 type CommandFields = NonNullable<ContainerCreateInput["Command"]>;
 /** A mount in an API request, before defaults are applied. */
-export type Mount = NonNullable<CommandFields["Mounts"]>[number];
+export type MountInput = NonNullable<CommandFields["Mounts"]>[number];
 
 /**
  * Parses `-v [SOURCE:]TARGET[:OPTIONS]`. SOURCE is a host path if it starts with `/` or `.`, and a volume
  * name otherwise. Throws UsageError.
  */
-export function volumeMount(text: string, environment: CliEnvironment): Mount {
+export function volumeMount(text: string, environment: CliEnvironment): MountInput {
   const [whole, source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
   try {
@@ -43,19 +43,22 @@ const shortOptions = {
 const consistencies = ["cached", "delegated", "consistent"];
 
 /** Parses the OPTIONS part of `SOURCE:TARGET:OPTIONS`. Throws on an unknown option. */
-export function mountOptionsOf(type: "bind" | "volume", text: string): Pick<Mount, "ReadOnly" | "Options"> {
-  const words = text.split(",");
-  const Options = words.filter((word) => !["", "ro", "rw", ...consistencies].includes(word));
-  const unknown = Options.find((word) => !shortOptions[type].includes(word));
+export function mountOptionsOf(
+  type: "bind" | "volume",
+  text: string,
+): Pick<MountInput, "ReadOnly" | "Options"> {
+  const values = text.split(",");
+  const Options = values.filter((option) => !["", "ro", "rw", ...consistencies].includes(option));
+  const unknown = Options.find((option) => !shortOptions[type].includes(option));
   if (unknown !== undefined)
     throw new Error(
       `unknown option ${JSON.stringify(unknown)}; use ro, rw, ${shortOptions[type].join(", ")}`,
     );
-  return { ReadOnly: words.includes("ro"), ...(Options.length > 0 && { Options }) };
+  return { ReadOnly: values.includes("ro"), ...(Options.length > 0 && { Options }) };
 }
 
 /** Parses `--tmpfs TARGET[:OPTIONS]`. */
-export function tmpfsMount(text: string): Mount {
+export function tmpfsMount(text: string): MountInput {
   const [, Target = text, options] = /^([^:]*):(.*)$/s.exec(text) ?? [];
   return { Type: "tmpfs", Target, ...(options !== undefined && { Options: options.split(",") }) };
 }
@@ -89,41 +92,41 @@ const keyAliases: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Parses `--mount type=bind|volume|tmpfs,source=…,target=…[,readonly]`. Throws UsageError. */
-export function longMount(text: string, environment: CliEnvironment): Mount {
-  const invalid = (why: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${why}`);
+export function longMount(text: string, environment: CliEnvironment): MountInput {
+  const invalid = (reason: string) => new UsageError(`invalid mount ${JSON.stringify(text)}: ${reason}`);
   const fields = csvFields(text)
     .map(splitAtEquals)
     .map(([key, value = "true"]) => [keyAliases.get(key) ?? key, value] as const);
-  const words = new Map(fields);
-  const type = words.get("type") ?? "volume";
+  const values = new Map(fields);
+  const type = values.get("type") ?? "volume";
   const keys = mountKeys.get(type);
   if (keys === undefined) throw invalid(`unknown type ${JSON.stringify(type)}; use bind, volume or tmpfs`);
-  const unknown = [...words.keys()].find((key) => !["type", "target", ...keys].includes(key));
+  const unknown = [...values.keys()].find((key) => !["type", "target", ...keys].includes(key));
   if (unknown !== undefined) throw invalid(`a ${type} mount has no key ${JSON.stringify(unknown)}`);
-  const Target = words.get("target");
+  const Target = values.get("target");
   if (Target === undefined) throw invalid("the target is missing");
   if (type === "tmpfs") {
-    const options = [...words].filter(([key]) => key.startsWith("tmpfs-"));
+    const options = [...values].filter(([key]) => key.startsWith("tmpfs-"));
     return {
       Type: "tmpfs",
       Target,
       Options: options.map(([key, value]) => `${key.slice("tmpfs-".length)}=${value}`),
     };
   }
-  const isOn = (key: string) => ["true", "1"].includes(words.get(key) ?? "");
-  const [source, propagation] = [words.get("source"), words.get("bind-propagation")];
-  const place = { Target, ReadOnly: isOn("readonly") };
+  const isOn = (key: string) => ["true", "1"].includes(values.get(key) ?? "");
+  const [source, propagation] = [values.get("source"), values.get("bind-propagation")];
+  const common = { Target, ReadOnly: isOn("readonly") };
   if (type === "bind") {
     if (source === undefined) throw invalid("the source is missing");
     return {
       Type: "bind",
       Source: daemonPath(source, environment),
-      ...place,
+      ...common,
       ...(propagation && { Options: [propagation] }),
     };
   }
   if (source?.includes("/")) throw invalid("a volume's name has no slash; for a path, add type=bind");
-  if ((words.get("volume-driver") ?? "local") !== "local")
+  if ((values.get("volume-driver") ?? "local") !== "local")
     throw invalid("weft has only the volume driver local");
   const pairsOf = (wanted: string) =>
     Object.fromEntries(
@@ -132,11 +135,11 @@ export function longMount(text: string, environment: CliEnvironment): Mount {
         .map(([, pair]) => splitAtEquals(pair))
         .map(([key, value = ""]) => [key, value]),
     );
-  const hasSettings = words.has("volume-opt") || words.has("volume-label");
+  const hasSettings = values.has("volume-opt") || values.has("volume-label");
   return {
     Type: "volume",
     Source: source ?? "",
-    ...place,
+    ...common,
     ...(isOn("volume-nocopy") && { Options: ["nocopy"] }),
     ...(hasSettings && { Volume: { Options: pairsOf("volume-opt"), Labels: pairsOf("volume-label") } }),
   };

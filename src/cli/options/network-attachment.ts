@@ -7,13 +7,13 @@ import {
   type FieldsOf,
   hidden,
   integer,
+  keyValues,
   list,
   longName,
   type OptionsFor,
   type OptionTable,
   splitAtEquals,
   text,
-  words,
 } from "../weft-command.ts";
 
 /** Options for `weft network connect`. Also valid as keys in `--network name=NETWORK,KEY=VALUE`. */
@@ -29,7 +29,7 @@ export const endpointOptions = {
     help: "Priority as default gateway; the highest wins",
     parse: integer,
   },
-  DriverOpts: words("-o, --driver-opt <key=value>", "Set a driver option"),
+  DriverOpts: keyValues("-o, --driver-opt <key=value>", "Set a driver option"),
 } satisfies OptionsFor<Omit<EndpointConfig, "Network">>;
 
 /** `weft run` options that apply to the container's first network. */
@@ -94,9 +94,9 @@ export function networkFields(
     if (field === undefined) return { NetworkMode: mode };
     throw new UsageError(`conflicting options: --network ${mode} cannot be combined with ${optionOf(field)}`);
   }
-  const twice = Object.keys(first).find((field) => field in endpoint);
-  if (twice !== undefined)
-    throw new UsageError(`conflicting options: --network ${Network} already sets ${optionOf(twice)}`);
+  const conflict = Object.keys(first).find((field) => field in endpoint);
+  if (conflict !== undefined)
+    throw new UsageError(`conflicting options: --network ${Network} already sets ${optionOf(conflict)}`);
   if (networks.length === 0 && Object.keys(first).length === 0) return {};
   return { Networks: [{ Network, ...endpoint, ...first }, ...others] };
 }

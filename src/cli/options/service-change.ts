@@ -5,7 +5,7 @@ import { UsageError } from "../failures.ts";
 import { givenFields, splitAtEquals } from "../weft-command.ts";
 import { commandOptions } from "./container-options.ts";
 import { healthFields } from "./health-options.ts";
-import type { Mount } from "./mounts.ts";
+import type { MountInput } from "./mounts.ts";
 import { networkFields } from "./network-attachment.ts";
 import {
   containerOptions,
@@ -17,43 +17,43 @@ import {
 } from "./service-options.ts";
 
 /** The spec that CLI options are applied to. For a new service, it has only a name and a mode. */
-export type FormerSpec = Pick<ServiceSpec, "Name"> & Partial<ServiceSpec>;
+export type BaseSpec = Pick<ServiceSpec, "Name"> & Partial<ServiceSpec>;
 
 /** Applies CLI options to a service spec. Non-empty `args` replace the command. Throws UsageError. */
 export function changedSpec(
-  former: FormerSpec,
+  previous: BaseSpec,
   args: readonly string[],
   given: ServiceValues,
 ): ServiceSpecInput {
   return {
-    ...former,
+    ...previous,
     ...givenFields(serviceOptions, given),
-    Labels: mergedRecord("label", former.Labels, given.Labels, given.RemovedLabels),
+    Labels: mergedRecord("label", previous.Labels, given.Labels, given.RemovedLabels),
     Constraints: merged(
       "constraint",
-      former.Constraints,
+      previous.Constraints,
       given.Constraints,
       given.RemovedConstraints?.map(withoutSpaces),
       (text) => [withoutSpaces(text)],
     ),
     Ports: merged(
       "published port",
-      former.Ports,
+      previous.Ports,
       given.Ports,
-      given.RemovedPorts?.flatMap((text) => portsMeantBy(text, former.Ports ?? [])).map(portKey),
+      given.RemovedPorts?.flatMap((text) => matchingPorts(text, previous.Ports ?? [])).map(portKey),
       (port) => [portKey(port)],
     ),
-    Secrets: mergedSecrets("secret", former.Secrets, given.Secrets, given.RemovedSecrets),
-    Configs: mergedSecrets("config", former.Configs, given.Configs, given.RemovedConfigs),
+    Secrets: mergedSecrets("secret", previous.Secrets, given.Secrets, given.RemovedSecrets),
+    Configs: mergedSecrets("config", previous.Configs, given.Configs, given.RemovedConfigs),
     Reservations: {
-      Memory: given.ReservedMemory ?? former.Reservations?.Memory,
-      NanoCpus: given.ReservedCpus ?? former.Reservations?.NanoCpus,
+      Memory: given.ReservedMemory ?? previous.Reservations?.Memory,
+      NanoCpus: given.ReservedCpus ?? previous.Reservations?.NanoCpus,
     },
-    Container: { ...changedContainer(former, given), Command: changedCommand(former, args, given) },
-    Health: healthFields(former.Health, given),
-    Restart: { ...former.Restart, ...withoutPrefix("Restart", givenFields(restartOptions, given)) },
-    Update: { ...former.Update, ...withoutPrefix("Update", givenFields(updateOptions, given)) },
-    ForceUpdate: (former.ForceUpdate ?? 0) + (given.Force === true ? 1 : 0),
+    Container: { ...changedContainer(previous, given), Command: changedCommand(previous, args, given) },
+    Health: healthFields(previous.Health, given),
+    Restart: { ...previous.Restart, ...withoutPrefix("Restart", givenFields(restartOptions, given)) },
+    Update: { ...previous.Update, ...withoutPrefix("Update", givenFields(updateOptions, given)) },
+    ForceUpdate: (previous.ForceUpdate ?? 0) + (given.Force === true ? 1 : 0),
   };
 }
 
@@ -63,37 +63,37 @@ export function changedSpec(
  */
 function merged<Item>(
   what: string,
-  former: readonly Item[] = [],
+  previous: readonly Item[] = [],
   added: readonly Item[] = [],
   removed: readonly string[] = [],
   keysOf: (item: Item) => readonly [string, ...string[]] = (item) => [String(item)],
 ): Item[] {
-  const missing = removed.find((key) => !former.some((item) => keysOf(item).includes(key)));
+  const missing = removed.find((key) => !previous.some((item) => keysOf(item).includes(key)));
   if (missing !== undefined) throw new UsageError(`the service has no ${what} ${missing}`);
-  const gone = new Set([...removed, ...added.map((item) => keysOf(item)[0])]);
-  return [...former.filter((item) => !keysOf(item).some((key) => gone.has(key))), ...added];
+  const dropped = new Set([...removed, ...added.map((item) => keysOf(item)[0])]);
+  return [...previous.filter((item) => !keysOf(item).some((key) => dropped.has(key))), ...added];
 }
 
 function mergedRecord(
   what: string,
-  former: Readonly<Record<string, string>> = {},
+  previous: Readonly<Record<string, string>> = {},
   added: Readonly<Record<string, string>> = {},
   removed: readonly string[] = [],
 ): Record<string, string> {
   const keys = removed.map((text) => splitAtEquals(text)[0]);
   return Object.fromEntries(
-    merged(what, Object.entries(former), Object.entries(added), keys, ([key]) => [key]),
+    merged(what, Object.entries(previous), Object.entries(added), keys, ([key]) => [key]),
   );
 }
 
 /** An added secret replaces any with the same target, so re-adding one picks up its latest version. */
 function mergedSecrets(
   kind: "secret" | "config",
-  former: ServiceSpecInput["Secrets"],
+  previous: ServiceSpecInput["Secrets"],
   added: ServiceSpecInput["Secrets"],
   removed: readonly string[] | undefined,
 ) {
-  return merged(kind, former, added, removed, ({ Name, Target }) => [
+  return merged(kind, previous, added, removed, ({ Name, Target }) => [
     resolve(kind === "secret" ? "/run/secrets" : "/", Target || Name),
     Name,
   ]);
@@ -108,7 +108,7 @@ function portKey({ HostAddress, Published, Protocol }: ServicePort): string {
 }
 
 /** Resolves `--publish-rm`. A bare number matches the target port, as in Docker, or the published port. */
-function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly ServicePort[] {
+function matchingPorts(text: string, ports: readonly ServicePort[]): readonly ServicePort[] {
   return publishedPorts(text).flatMap(({ HostAddress, Published, Target, Protocol }) => {
     const candidates = ports.filter(
       (port) => port.Protocol === Protocol && [undefined, port.HostAddress].includes(HostAddress),
@@ -127,12 +127,12 @@ function portsMeantBy(text: string, ports: readonly ServicePort[]): readonly Ser
   });
 }
 
-function changedContainer(former: FormerSpec, given: ServiceValues) {
-  const { Container } = former;
+function changedContainer(previous: BaseSpec, given: ServiceValues) {
+  const { Container } = previous;
   return {
     ...Container,
     ...givenFields(containerOptions, given),
-    ...changedNetworks(former, given),
+    ...changedNetworks(previous, given),
     Labels: mergedRecord("container label", Container?.Labels, given.TaskLabels, given.RemovedTaskLabels),
     Sysctls: mergedRecord("sysctl", Container?.Sysctls, given.Sysctls, given.RemovedSysctls),
     Dns: merged("DNS server", Container?.Dns, given.Dns, given.RemovedDns),
@@ -145,32 +145,32 @@ function changedContainer(former: FormerSpec, given: ServiceValues) {
   };
 }
 
-function changedCommand({ Container }: FormerSpec, args: readonly string[], given: ServiceValues) {
+function changedCommand({ Container }: BaseSpec, args: readonly string[], given: ServiceValues) {
   if (args.length > 0 && given.Args !== undefined)
     throw new UsageError("conflicting options: give the new command by --args or after the service's name");
   if (given.Image !== undefined && given.Rootfs !== undefined)
     throw new UsageError("conflicting options: a service has either --image or --rootfs");
-  const former = Container?.Command;
+  const previous = Container?.Command;
   const { EnvFile = [], Env = [], CapAdd = [], CapDrop = [], ...fields } = givenFields(commandOptions, given);
   const named = [...CapAdd, ...CapDrop].map(capabilityKey);
   const unnamed = (names: readonly string[] = []) =>
     names.filter((one) => !named.includes(capabilityKey(one)));
   return {
-    ...former,
+    ...previous,
     ...fields,
     ...(given.Image !== undefined && { Image: given.Image, Rootfs: "" }),
     ...(given.Rootfs !== undefined && { Image: undefined }),
-    Mounts: merged<Mount>("mount", former?.Mounts, given.Mounts, given.RemovedMounts, ({ Target }) => [
+    Mounts: merged<MountInput>("mount", previous?.Mounts, given.Mounts, given.RemovedMounts, ({ Target }) => [
       Target,
     ]),
-    Args: args.length > 0 ? [...args] : (given.Args ?? former?.Args),
-    Env: merged("variable", former?.Env, [...EnvFile, ...Env], given.RemovedEnv, (text) => [
+    Args: args.length > 0 ? [...args] : (given.Args ?? previous?.Args),
+    Env: merged("variable", previous?.Env, [...EnvFile, ...Env], given.RemovedEnv, (text) => [
       splitAtEquals(text)[0],
       text,
     ]),
-    Ulimits: merged("ulimit", former?.Ulimits, given.Ulimits, given.RemovedUlimits, ({ Name }) => [Name]),
-    CapAdd: [...unnamed(former?.CapAdd), ...CapAdd],
-    CapDrop: [...unnamed(former?.CapDrop), ...CapDrop],
+    Ulimits: merged("ulimit", previous?.Ulimits, given.Ulimits, given.RemovedUlimits, ({ Name }) => [Name]),
+    CapAdd: [...unnamed(previous?.CapAdd), ...CapAdd],
+    CapDrop: [...unnamed(previous?.CapDrop), ...CapDrop],
   };
 }
 
@@ -178,9 +178,9 @@ function capabilityKey(name: string): string {
   return name.toUpperCase().replace(/^CAP_/, "");
 }
 
-function changedNetworks({ Container }: FormerSpec, given: ServiceValues) {
-  const former = Container?.NetworkMode ? [{ Network: Container.NetworkMode }] : Container?.Networks;
-  const networks = merged("network", former, given.Networks, given.RemovedNetworks, ({ Network }) => [
+function changedNetworks({ Container }: BaseSpec, given: ServiceValues) {
+  const previous = Container?.NetworkMode ? [{ Network: Container.NetworkMode }] : Container?.Networks;
+  const networks = merged("network", previous, given.Networks, given.RemovedNetworks, ({ Network }) => [
     Network,
   ]);
   const isBridge = JSON.stringify(networks) === JSON.stringify([{ Network: "bridge" }]);

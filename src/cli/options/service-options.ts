@@ -11,6 +11,7 @@ import {
   type FieldsOf,
   flag,
   hidden,
+  keyValues,
   list,
   listOf,
   type OptionsFor,
@@ -19,7 +20,6 @@ import {
   splitAtEquals,
   text,
   time,
-  words,
 } from "../weft-command.ts";
 import {
   commandOptions,
@@ -30,14 +30,14 @@ import {
 } from "./container-options.ts";
 import { healthOptions } from "./health-options.ts";
 import { parseNetwork } from "./network-attachment.ts";
-import { shellWords } from "./shell-words.ts";
+import { shellSplit } from "./shell-words.ts";
 
 // Tables that map `weft service create` and `weft service update` options to API request fields.
 
 /** Options that set top-level fields of the service spec. */
 export const serviceOptions = {
   Replicas: { flags: "--replicas <count>", help: "Number of tasks (default: 1)", parse: count },
-  Labels: words("-l, --label <key=value>", "Add a label"),
+  Labels: keyValues("-l, --label <key=value>", "Add a label"),
   Constraints: list("--constraint <condition>", "Use only some nodes, such as node.labels.zone==a"),
   MaxReplicasPerNode: {
     flags: "--replicas-max-per-node <count>",
@@ -53,13 +53,13 @@ export const serviceOptions = {
   Ports: {
     flags: "-p, --publish <port>",
     help: "Publish a port on every node: [[IP:]PUBLISHED:]TARGET[/udp]",
-    parse: (value: string, former: ServicePort[] = []) => [...former, ...publishedPorts(value)],
+    parse: (value: string, previous: ServicePort[] = []) => [...previous, ...publishedPorts(value)],
   },
   EndpointMode: choice("--endpoint-mode <mode>", "What the name leads to", ["vip", "dnsrr"]),
   FixedVIPs: {
     flags: "--vip <ip>",
     help: "Choose a virtual IP in one of the networks ('' for none)",
-    parse: (value: string, former: string[] = []) => (value === "" ? [] : [...former, value]),
+    parse: (value: string, previous: string[] = []) => (value === "" ? [] : [...previous, value]),
   },
   Failover: choice("--failover <mode>", "Replace the tasks of an unreachable host", ["auto", "manual"]),
   Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
@@ -79,7 +79,9 @@ const reservationOptions = {
   },
 };
 
-const taskLabelOptions = { TaskLabels: words("--container-label <key=value>", "Add a label to each task") };
+const taskLabelOptions = {
+  TaskLabels: keyValues("--container-label <key=value>", "Add a label to each task"),
+};
 
 const { StopSignal, LogConfig } = lifecycleOptions;
 /** Options that set fields of the task's container template. */
@@ -102,7 +104,7 @@ const { Memory, NanoCpus, PidsLimit } = commandOptions;
 const taskCommandOptions = {
   ...commandOptions,
   // As in Docker, a service's entrypoint is split into arguments, while `weft run` takes a single executable.
-  Entrypoint: { flags: "--entrypoint <args>", help: "Replace the image's entrypoint", parse: commandWords },
+  Entrypoint: { flags: "--entrypoint <args>", help: "Replace the image's entrypoint", parse: commandArgs },
   Memory: [Memory, renamed("--limit-memory", Memory)],
   NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
@@ -150,7 +152,7 @@ const additionOptions = {
 };
 
 /** Negated boolean flags for updates. `--init=false` is rewritten to `--no-init`. */
-const switchOffOptions = {
+const negatedOptions = {
   Init: hidden(flag("--no-init", "Run no init process")),
   Tty: hidden(flag("--no-tty", "Give the command no terminal")),
   OpenStdin: hidden(flag("--no-interactive", "Give the command no standard input")),
@@ -161,7 +163,7 @@ const switchOffOptions = {
 /** Other options specific to `weft service update`. */
 const changeOptions = {
   Image: text("--image <image>", "New image"),
-  Args: { flags: "--args <args>", help: "New command, with the quotes of a shell", parse: commandWords },
+  Args: { flags: "--args <args>", help: "New command, with the quotes of a shell", parse: commandArgs },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
 
@@ -229,7 +231,7 @@ export function addServiceOptions(command: Command, environment: CliEnvironment)
 /** Adds all options for `weft service update`. */
 export function addChangeOptions(command: Command, environment: CliEnvironment): Command {
   addServiceOptions(command, environment);
-  for (const options of [changeOptions, additionOptions, switchOffOptions])
+  for (const options of [changeOptions, additionOptions, negatedOptions])
     addFieldOptions(command, environment, "Options:", options);
   return addFieldOptions(command, environment, "Removals:", removalOptions);
 }
@@ -263,25 +265,25 @@ function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]
   };
 }
 
-function commandWords(value: string): string[] {
-  const parts = shellWords(value);
+function commandArgs(value: string): string[] {
+  const parts = shellSplit(value);
   if (parts === undefined) throw new InvalidArgumentError("A quote has no end.");
   return parts;
 }
 
 /** Defines an enum option. The help text shows the first choice as the default. */
-export function choice<const Word extends string>(
+export function choice<const Choice extends string>(
   flags: string,
   help: string,
-  options: readonly Word[],
-): FieldOption<Word> {
+  options: readonly Choice[],
+): FieldOption<Choice> {
   const listed = `${options.slice(0, -1).join(", ")} or ${options.at(-1)}`;
   return {
     flags,
     help: `${help}: ${listed} (default: ${options[0]})`,
     parse: (value) => {
-      const word = options.find((one) => one === value);
-      if (word !== undefined) return word;
+      const match = options.find((one) => one === value);
+      if (match !== undefined) return match;
       throw new InvalidArgumentError(`It should be ${listed}.`);
     },
   };

@@ -1,5 +1,5 @@
 /** Splits a string using shell quoting rules, without expansion. Undefined if a quote is unclosed. */
-export function shellWords(text: string): string[] | undefined {
+export function shellSplit(text: string): string[] | undefined {
   const word = /(?:[^\s'"\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+/gs;
   if (text.replace(word, "").trim() !== "") return undefined;
   const unquoted = (part: string) => {
@@ -10,6 +10,6 @@ export function shellWords(text: string): string[] | undefined {
 }
 
 /** Quotes an argument for a POSIX shell, if necessary. */
-export function shellWord(word: string): string {
+export function shellQuote(word: string): string {
   return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }

@@ -48,7 +48,7 @@ function connect(stream: ServerHttp2Stream, path: string): void {
     stream.pipe(socket).pipe(stream);
   });
   socket.on("error", (error) => {
-    if (!stream.headersSent) return refuse(stream, error, howToStart(path));
+    if (!stream.headersSent) return sendError(stream, error, howToStart(path));
     // The daemon closed while the client was still sending. Flush its response before closing.
     stream.end(() => stream.close());
   });
@@ -61,11 +61,11 @@ async function receiveFile(stream: ServerHttp2Stream, files: UnnamedFile[]): Pro
     await finished(stream.pipe(createWriteStream(file.path)));
     stream.respond({ ":status": 200, [pathHeader]: file.path }, { endStream: true });
   } catch (error) {
-    refuse(stream, error, "");
+    sendError(stream, error, "");
   }
 }
 
-function refuse(stream: ServerHttp2Stream, error: unknown, advice: string): void {
+function sendError(stream: ServerHttp2Stream, error: unknown, advice: string): void {
   if (stream.closed) return;
   const errno = error instanceof Error && "code" in error ? String(error.code) : "";
   stream.respond({ ":status": 502, [errnoHeader]: errno, [adviceHeader]: advice }, { endStream: true });

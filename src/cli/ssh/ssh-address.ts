@@ -1,5 +1,5 @@
 import { UsageError } from "../failures.ts";
-import { shellWord } from "../options/shell-words.ts";
+import { shellQuote } from "../options/shell-words.ts";
 
 /** The address of a remote daemon reached over SSH. */
 export interface SshAddress {
@@ -15,12 +15,12 @@ export interface SshAddress {
 }
 
 // SSH passes the user and host to a ProxyCommand shell, so allow only safe characters and no leading "-".
-const form =
+const addressPattern =
   /^ssh:\/\/(?:(?<user>\w[\w.@-]*)@)?(?:(?<name>\w[\w.-]*)|\[(?<ipv6>[\da-f:.]+)\])(?::(?<port>\d{1,5}))?(?<socket>\/[\w./-]*)?(?<sudo>\?sudo)?$/i;
 
 /** Parses `ssh://[USER@]HOST[:PORT][/SOCKET][?sudo]`. Throws UsageError. */
 export function parseSshAddress(text: string): SshAddress {
-  const { user, name, ipv6, port, socket, sudo } = form.exec(text)?.groups ?? {};
+  const { user, name, ipv6, port, socket, sudo } = addressPattern.exec(text)?.groups ?? {};
   const host = name ?? ipv6;
   const number = port === undefined ? undefined : Number(port);
   if (/^ssh:\/\/[^@/]*:[^@/]*@/.test(text))
@@ -54,8 +54,8 @@ export function portOptionOf({ port }: SshAddress): readonly string[] {
   return port === undefined ? [] : ["-p", String(port)];
 }
 
-/** Formats an ssh command that the user can paste to run `words` on the host. */
-export function sshLine(address: SshAddress, words: readonly string[] = []): string {
-  const remote = words.map(shellWord); // the remote shell parses them again
-  return ["ssh", ...portOptionOf(address), destinationOf(address), ...remote].map(shellWord).join(" ");
+/** Formats an ssh command that the user can paste to run `args` on the host. */
+export function sshLine(address: SshAddress, args: readonly string[] = []): string {
+  const remote = args.map(shellQuote); // the remote shell parses them again
+  return ["ssh", ...portOptionOf(address), destinationOf(address), ...remote].map(shellQuote).join(" ");
 }

@@ -7,7 +7,7 @@ export interface SshConfig {
   /** Whether ProxyJump or ProxyCommand is set. */
   readonly usesProxy: boolean;
   /** ControlMaster without ControlPersist: later sessions would share this connection and die with it. */
-  readonly sharesUntilEnd: boolean;
+  readonly isTransientMaster: boolean;
 }
 
 /** Reads the effective configuration with `ssh -G`, which doesn't connect. */
@@ -21,6 +21,6 @@ export function sshConfigOf(
   return {
     hostname: /^hostname (\S+)/m.exec(text)?.[1],
     usesProxy: /^proxy(jump|command) /m.test(text),
-    sharesUntilEnd: /^controlmaster (?!false)/m.test(text) && /^controlpersist no$/m.test(text),
+    isTransientMaster: /^controlmaster (?!false)/m.test(text) && /^controlpersist no$/m.test(text),
   };
 }

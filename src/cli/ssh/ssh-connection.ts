@@ -2,7 +2,7 @@ import { once } from "node:events";
 import type { ClientHttp2Session, ClientHttp2Stream, IncomingHttpHeaders } from "node:http2";
 import type { Duplex, Readable } from "node:stream";
 import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
-import { shellWord } from "../options/shell-words.ts";
+import { shellQuote } from "../options/shell-words.ts";
 import {
   adviceHeader,
   connectionOver,
@@ -21,7 +21,7 @@ import type { SshProcess } from "./ssh-process.ts";
 
 /** Returns the remote shell command that serves an {@link SshConnection}. */
 export function connectCommand({ socket, usesSudo }: SshAddress): string {
-  return `${usesSudo ? "sudo -n " : ""}weft __connect${socket === undefined ? "" : ` ${shellWord(socket)}`}`;
+  return `${usesSudo ? "sudo -n " : ""}weft __connect${socket === undefined ? "" : ` ${shellQuote(socket)}`}`;
 }
 
 /** Multiplexes connections to a remote daemon over a single SSH session. */
@@ -39,7 +39,7 @@ export class SshConnection {
   /** Connects to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE or DAEMON_FORBIDDEN. */
   async connect(): Promise<Duplex> {
     const stream = await this.#request(socketRoute);
-    const headers = await this.#answerTo(stream);
+    const headers = await this.#responseTo(stream);
     // Disable writev: Node 20 sends freed memory when one call mixes strings and buffers, as node:http does.
     if (headers[errnoHeader] === undefined) return Object.assign(stream, { _writev: null });
     stream.destroy();
@@ -56,7 +56,7 @@ export class SshConnection {
       const { [pathHeader]: path, [errnoHeader]: errno } = await new Promise<IncomingHttpHeaders>(
         (resolve, reject) => {
           content.on("error", reject).pipe(stream);
-          this.#answerTo(stream).then(resolve, reject);
+          this.#responseTo(stream).then(resolve, reject);
         },
       );
       if (typeof path === "string") return path;
@@ -79,12 +79,12 @@ export class SshConnection {
     return session.request({ ":method": "POST", ":path": route }).on("error", () => {});
   }
 
-  async #answerTo(stream: ClientHttp2Stream): Promise<IncomingHttpHeaders> {
+  async #responseTo(stream: ClientHttp2Stream): Promise<IncomingHttpHeaders> {
     try {
       const [headers] = await once(stream, "response");
       return headers;
     } catch (error) {
-      throw this.#failure ?? this.#garbled(error);
+      throw this.#failure ?? this.#protocolError(error);
     }
   }
 
@@ -98,7 +98,7 @@ export class SshConnection {
     });
     session.on("connect", () => session.setLocalWindowSize(sessionWindowBytes));
     session.on("error", (error) => {
-      this.#failure ??= this.#garbled(error);
+      this.#failure ??= this.#protocolError(error);
     });
     void ssh.ended.then((end) => {
       const { code, message } = connectionFailure(ssh.address, end);
@@ -108,7 +108,7 @@ export class SshConnection {
     return session;
   }
 
-  #garbled(cause: unknown): WeftError {
+  #protocolError(cause: unknown): WeftError {
     if (isWeftError(cause)) return cause;
     const message = `cannot read what ${this.#ssh.address.host} sends (${messageOf(cause)}): a program of its shell profile may print into the ssh connection`;
     return new WeftError("SSH_FAILED", message, { cause });

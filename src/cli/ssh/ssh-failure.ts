@@ -1,10 +1,10 @@
 import { WeftError } from "../../core/index.ts";
-import { shellWord } from "../options/shell-words.ts";
+import { shellQuote } from "../options/shell-words.ts";
 import { shorten } from "../text/printable.ts";
 import { destinationOf, type SshAddress, sshAddressText, sshLine } from "./ssh-address.ts";
 
 /** How the ssh process exited. */
-export interface SshEnd {
+export interface SshExit {
   /** 255 if ssh itself failed, else the remote exit code (ssh(1)). Undefined if killed by a signal. */
   readonly status: number | undefined;
   /** The tail of stderr, from both ssh and the remote command. */
@@ -12,53 +12,53 @@ export interface SshEnd {
 }
 
 /** Condenses the last lines of a process's output into one short line for an error message. */
-export function lastWords(output: string, lines = 1): string {
+export function lastLines(output: string, lines = 1): string {
   const all = output.split(/[\r\n]+/).filter((line) => line.trim() !== "");
   return shorten(all.slice(-lines).join("; "), 300 * lines).replace(/\.$/, "");
 }
 
 /** Builds the error for ssh exiting before the greeting. `output` is what it printed instead. */
-export function loginFailure(address: SshAddress, end: SshEnd, output: string): WeftError {
-  return new WeftError("SSH_FAILED", ownProblem(address, end) ?? remoteProblem(address, end, output));
+export function loginFailure(address: SshAddress, exit: SshExit, output: string): WeftError {
+  return new WeftError("SSH_FAILED", sshProblem(address, exit) ?? remoteProblem(address, exit, output));
 }
 
 /** Whether ssh failed because BatchMode suppressed a password, passphrase or host key prompt. */
-export function asksUser({ status, errors }: SshEnd): boolean {
+export function needsPrompt({ status, errors }: SshExit): boolean {
   const isRefused = /Permission denied \(|Host key verification failed/.test(errors);
   return status === 255 && isRefused && !errors.includes("HOST IDENTIFICATION HAS CHANGED");
 }
 
 /** Builds the error for an established SSH connection that dropped. */
-export function connectionFailure(address: SshAddress, { errors }: SshEnd): WeftError {
-  const reason = lastWords(errors);
+export function connectionFailure(address: SshAddress, { errors }: SshExit): WeftError {
+  const reason = lastLines(errors);
   return new WeftError(
     "SSH_FAILED",
     `the ssh connection to ${destinationOf(address)} broke${reason && ` (${reason})`}`,
   );
 }
 
-function ownProblem(address: SshAddress, { status, errors }: SshEnd): string | undefined {
+function sshProblem(address: SshAddress, { status, errors }: SshExit): string | undefined {
   const { host } = address;
   if (errors.startsWith("spawn ssh ENOENT"))
     return `weft needs the program ssh to reach ${host}: install OpenSSH's client`;
   if (status === undefined) return `the login at ${host} has been cancelled`;
   if (status !== 255) return undefined;
   if (errors.includes("HOST IDENTIFICATION HAS CHANGED")) {
-    const [, place = "your known_hosts"] = /^Offending .* in (\S+)/m.exec(errors) ?? [];
+    const [, location = "your known_hosts"] = /^Offending .* in (\S+)/m.exec(errors) ?? [];
     const [, name = host] = /^Host key for (\S+) has changed/m.exec(errors) ?? [];
-    return `the host key of ${host} differs from the one in ${place}, so another machine may pose as it: if the host was installed anew, remove the old key with \`ssh-keygen -R ${shellWord(name)}\``;
+    return `the host key of ${host} differs from the one in ${location}, so another machine may pose as it: if the host was installed anew, remove the old key with \`ssh-keygen -R ${shellQuote(name)}\``;
   }
   if (errors.includes("Host key verification failed"))
     return `ssh does not know the host key of ${host}: run \`${sshLine(address)}\` in a terminal, and compare the fingerprint`;
   if (/Permission denied \(|Too many authentication failures/.test(errors))
-    return `${host} refuses the login (${lastWords(errors)}): check the user and your key with \`${sshLine(address)}\``;
-  return `cannot reach ${host} by ssh: ${lastWords(errors).replace(/^ssh: /, "") || "the connection was closed"}`;
+    return `${host} refuses the login (${lastLines(errors)}): check the user and your key with \`${sshLine(address)}\``;
+  return `cannot reach ${host} by ssh: ${lastLines(errors).replace(/^ssh: /, "") || "the connection was closed"}`;
 }
 
-function remoteProblem(address: SshAddress, { status, errors }: SshEnd, output: string): string {
+function remoteProblem(address: SshAddress, { status, errors }: SshExit, output: string): string {
   const { host } = address;
   const plain = sshAddressText({ ...address, socket: undefined, usesSudo: false }).slice("ssh://".length);
-  const reason = lastWords(errors) || lastWords(output);
+  const reason = lastLines(errors) || lastLines(output);
   if (/\bweft\b.*not found|not found: weft|Unknown command.* weft/i.test(errors))
     return `${host} has no weft: install it with \`weft node add ${plain}\``;
   if (errors.includes("unknown command '__connect'"))

@@ -3,7 +3,7 @@ import type { Readable, Writable } from "node:stream";
 import { printable } from "../text/printable.ts";
 import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
 import { sshConfigOf } from "./ssh-config.ts";
-import { asksUser, loginFailure, type SshEnd } from "./ssh-failure.ts";
+import { loginFailure, needsPrompt, type SshExit } from "./ssh-failure.ts";
 
 /** The subset of the CLI environment needed to run ssh. */
 export interface SshEnvironment {
@@ -24,13 +24,13 @@ const sshOptions = [
 ].flatMap((option) => ["-o", option]);
 
 /** Maximum amount of stdout and stderr to retain, in characters. */
-const mostText = 256 * 1024;
+const maxOutputLength = 256 * 1024;
 /** After this long, assume that login is waiting for the user and start showing ssh's stderr. */
 const slowLoginMs = 1500;
 /** How long to drain stderr after ssh exits. A ProxyCommand may keep the pipe open. */
-const lastErrorsMs = 200;
+const stderrDrainMs = 200;
 
-const endingSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
+const exitSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
 /** Live instances (two during `weft node add`). Each adds one listener per termination signal. */
 const running = new Set<SshProcess>();
 
@@ -56,8 +56,8 @@ function attemptsFor(
   const inForeground = { isDetached: false, isBatch };
   if (process.platform === "win32") return [inForeground];
   if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch }];
-  const { usesProxy, sharesUntilEnd } = sshConfigOf(address, env);
-  const options = sharesUntilEnd ? ["-o", "ControlMaster=no"] : [];
+  const { usesProxy, isTransientMaster } = sshConfigOf(address, env);
+  const options = isTransientMaster ? ["-o", "ControlMaster=no"] : [];
   // A jump host's ssh doesn't inherit BatchMode. Without a terminal, it would send empty passwords and could
   // lock the user out.
   if (usesProxy) return [{ ...inForeground, options }];
@@ -74,7 +74,7 @@ export class SshProcess {
   readonly #environment: SshEnvironment;
   readonly #secondAttempt: Attempt | undefined;
   #child: ChildProcessWithoutNullStreams;
-  #ended: Promise<SshEnd>;
+  #ended: Promise<SshExit>;
   #errors = "";
   #isLoggedIn = false;
 
@@ -87,14 +87,14 @@ export class SshProcess {
     this.#secondAttempt = second;
     // Register before spawning so a signal can't orphan ssh. Prepend, since other listeners may remove
     // themselves.
-    for (const signal of endingSignals) process.prependListener(signal, this.#onSignal);
+    for (const signal of exitSignals) process.prependListener(signal, this.#onSignal);
     [this.#child, this.#ended] = this.#start(first);
     running.add(this);
     process.on("exit", this.close);
   }
 
   /** Resolves when ssh exits, and never rejects. Read after {@link login}, which may respawn ssh. */
-  get ended(): Promise<SshEnd> {
+  get ended(): Promise<SshExit> {
     return this.#ended;
   }
 
@@ -115,7 +115,7 @@ export class SshProcess {
     if (
       !read.isFound &&
       this.#secondAttempt !== undefined &&
-      asksUser(await this.ended) &&
+      needsPrompt(await this.ended) &&
       running.has(this)
     ) {
       [this.#child, this.#ended] = this.#start(this.#secondAttempt);
@@ -132,7 +132,7 @@ export class SshProcess {
     let read = Buffer.alloc(0);
     return new Promise((resolve) => {
       const onData = (chunk: Buffer) => {
-        read = Buffer.concat([read.subarray(-mostText), chunk]);
+        read = Buffer.concat([read.subarray(-maxOutputLength), chunk]);
         const at = read.indexOf(marker);
         if (at < 0) return;
         output.off("data", onData).pause();
@@ -148,7 +148,7 @@ export class SshProcess {
   readonly close = (): void => {
     running.delete(this);
     process.off("exit", this.close);
-    for (const signal of endingSignals) process.off(signal, this.#onSignal);
+    for (const signal of exitSignals) process.off(signal, this.#onSignal);
     this.#child.kill("SIGTERM");
     for (const pipe of [this.#child.stdin, this.#child.stdout, this.#child.stderr]) pipe.destroy();
   };
@@ -156,25 +156,25 @@ export class SshProcess {
   #start({
     isDetached,
     isBatch,
-    options: further = [],
-  }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshEnd>] {
+    options: extra = [],
+  }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshExit>] {
     const { spawn } = process.getBuiltinModule("node:child_process"); // lazy, to keep plugin startup fast
     const options = [
       ...sshOptions,
       ...(isBatch ? ["-o", "BatchMode=yes"] : []),
       ...portOptionOf(this.address),
     ];
-    const args = [...options, ...further, "--", destinationOf(this.address), this.#command];
+    const args = [...options, ...extra, "--", destinationOf(this.address), this.#command];
     const child = spawn("ssh", args, { env: this.#environment.env, detached: isDetached });
     this.#errors = "";
     child.stdin.on("error", () => {}); // `ended` has the reason
     child.stderr.setEncoding("utf8").on("data", (text: string) => {
-      this.#errors = (this.#errors + text).slice(-mostText);
+      this.#errors = (this.#errors + text).slice(-maxOutputLength);
     });
-    const ended = new Promise<SshEnd>((resolve) => {
+    const ended = new Promise<SshExit>((resolve) => {
       const end = (status: number | null) => resolve({ status: status ?? undefined, errors: this.#errors });
       child.on("error", ({ message }) => resolve({ status: 255, errors: message }));
-      child.on("exit", (status) => setTimeout(end, lastErrorsMs, status).unref());
+      child.on("exit", (status) => setTimeout(end, stderrDrainMs, status).unref());
       child.on("close", end);
     });
     return [child, ended];

@@ -2,7 +2,7 @@ import type { Finding } from "../../api/index.ts";
 import { printable } from "./printable.ts";
 
 /** An output line, colored by severity on a terminal. The text must make sense without the color. */
-export interface Line {
+export interface OutputLine {
   readonly text: string;
   readonly level?: Finding["Level"] | undefined;
 }
@@ -11,7 +11,7 @@ export interface Line {
 const colours: Partial<Record<Finding["Level"], number>> = { problem: 31, warning: 33, ok: 32 };
 
 /** Renders lines, escaping all control characters other than the added color codes. */
-export function linesText(lines: readonly Line[], hasColour: boolean): string {
+export function linesText(lines: readonly OutputLine[], hasColour: boolean): string {
   return lines
     .map(({ text, level }) => {
       const colour = hasColour && level !== undefined ? colours[level] : undefined;

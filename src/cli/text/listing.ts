@@ -26,7 +26,7 @@ export interface Listing<Item> {
   /** The default columns, in order, used when there is no `--format`. */
   readonly shown: readonly string[];
   /** Default columns that are hidden when all their cells are empty. */
-  readonly shownIfFilled?: readonly string[];
+  readonly hiddenIfEmpty?: readonly string[];
   /** Returns what `--quiet` prints. */
   readonly id?: (item: Item, context: CellContext) => string;
 }
@@ -77,12 +77,12 @@ export async function filteredByColumns<Item>(
   const { filterBy, identityKeys } = await import("../api-checks.ts"); // lazy, to keep zod out of CLI startup
   const keys = columns.map(({ name, value }) => {
     const key = name.toLowerCase();
-    const holds = (item: Item, wanted: string) => {
+    const matches = (item: Item, wanted: string) => {
       const cell = value(item, { whole: true, now: 0 });
       if (!Object.hasOwn(identityKeys, key)) return cell === wanted;
       return filterBy({ [key]: [wanted] }, identityKeys)({ id: cell, name: cell });
     };
-    return [key, holds] as const;
+    return [key, matches] as const;
   });
   return items.filter(filterBy(filter, Object.fromEntries(keys)));
 }
@@ -95,19 +95,19 @@ export function listingRenderer<Item>(
   listing: Listing<Item>,
   { format = "", quiet, trunc }: ListingOptions,
 ): ListingRenderer<Item> {
-  const { id, columns, shown, shownIfFilled = [] } = listing;
+  const { id, columns, shown, hiddenIfEmpty = [] } = listing;
   const whole = trunc === false;
   if (quiet === true && id !== undefined) {
     return (items, now) => items.map((item) => `${printable(id(item, { whole, now }))}\n`).join("");
   }
   if (format === "json") return (items) => `${JSON.stringify(items)}\n`;
   const [, tableWord, template = ""] = /^(table(?:\s+|$))?(.*)$/s.exec(format) ?? [];
-  if (template === "" && shownIfFilled.length > 0)
+  if (template === "" && hiddenIfEmpty.length > 0)
     return (items, now) => {
       const empty = columns.filter(({ value }) => items.every((item) => value(item, { whole, now }) === ""));
-      const isLeftOut = (name: string) =>
-        shownIfFilled.includes(name) && empty.some((one) => one.name === name);
-      return listingRenderer({ columns, shown: shown.filter((name) => !isLeftOut(name)) }, { trunc })(
+      const isHidden = (name: string) =>
+        hiddenIfEmpty.includes(name) && empty.some((one) => one.name === name);
+      return listingRenderer({ columns, shown: shown.filter((name) => !isHidden(name)) }, { trunc })(
         items,
         now,
       );
@@ -140,10 +140,10 @@ function checkFields(columns: readonly { readonly name: string }[], parts: reado
 }
 
 /** Minimum column width and column padding, matching Docker's tables. */
-const leastWidth = 10;
+const minWidth = 10;
 const gap = 3;
 /** Longer cells overflow their own row instead of widening the whole column. */
-const longestAligned = 300;
+const maxAlignedWidth = 300;
 
 /** Formats rows as an aligned table without trailing whitespace. */
 export function alignColumns(rows: readonly (readonly string[])[]): string {
@@ -151,7 +151,7 @@ export function alignColumns(rows: readonly (readonly string[])[]): string {
   for (const row of rows) {
     row.forEach((cell, column) => {
       const length = lengthOf(cell);
-      widths[column] = Math.max(widths[column] ?? leastWidth, length > longestAligned ? 0 : length + gap);
+      widths[column] = Math.max(widths[column] ?? minWidth, length > maxAlignedWidth ? 0 : length + gap);
     });
   }
   const lineOf = (row: readonly string[]) =>

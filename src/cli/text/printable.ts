@@ -23,7 +23,7 @@ export function shorten(text: string, length: number): string {
 /** Formats an object as a title followed by one line per field. */
 export function fieldLines(title: string, fields: object): string {
   const entries = Object.entries(fields).map(
-    ([name, value]) => [`${wordsOf(name)}:`, String(value)] as const,
+    ([name, value]) => [`${humanize(name)}:`, String(value)] as const,
   );
   const width = Math.max(0, ...entries.map(([name]) => name.length));
   const lines = entries.map(([name, value]) => ` ${name.padEnd(width)}  ${printable(value)}`.trimEnd());
@@ -31,7 +31,7 @@ export function fieldLines(title: string, fields: object): string {
 }
 
 /** Turns `MemoryBytes` into `Memory bytes`. */
-function wordsOf(field: string): string {
+function humanize(field: string): string {
   const words = field.replaceAll(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
   return words.charAt(0).toUpperCase() + words.slice(1);
 }

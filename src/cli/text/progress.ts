@@ -49,14 +49,14 @@ export class Progress {
    * How many rows fit on screen, since the cursor can't return to lines that have scrolled off. The top line
    * is kept free too, because erasing from there makes tmux copy the screen into its scrollback.
    */
-  get mostRows(): number {
+  get maxRows(): number {
     if (!this.#isTerminal) return Number.POSITIVE_INFINITY;
     return Math.max(0, (this.#environment.terminals().size.rows || 24) - 3);
   }
 
   #redraw(rows: readonly ProgressRow[], summary: string): string {
     const columns = this.#environment.terminals().size.columns || 80; // a new PTY reports size 0
-    const table = alignColumns(rows.slice(0, this.mostRows).map((row) => row.map((cell) => printable(cell))));
+    const table = alignColumns(rows.slice(0, this.maxRows).map((row) => row.map((cell) => printable(cell))));
     // Truncate lines, since wrapping would throw off the row count.
     const lines = `${table}${printable(summary)}`.split("\n").map((line) => shorten(line, columns - 1));
     if (lines.join("\n") === this.#drawn.join("\n")) return "";

@@ -1,7 +1,7 @@
 // `weft policy suggest` generates least-privilege policies from observed flows.
 
 import type { Flow, FlowEnd } from "../../api/index.ts";
-import { type Peer, peerText } from "../../policy/index.ts";
+import { type PolicyPeer, peerText } from "../../policy/index.ts";
 
 /** The network to generate policies for. */
 export interface SuggestedNetwork {
@@ -13,8 +13,8 @@ export interface SuggestedNetwork {
 type Rules = Map<string, Set<string>>;
 
 /** The rules collected for one service or container. */
-interface Owner {
-  readonly select: Peer;
+interface Workload {
+  readonly select: PolicyPeer;
   readonly ingress: Rules;
   readonly egress: Rules;
 }
@@ -24,18 +24,18 @@ export function suggestPolicies(
   network: SuggestedNetwork,
   flows: readonly Flow[],
 ): { readonly text: string; readonly warnings: readonly string[] } {
-  const owners = new Map<string, Owner>();
+  const workloads = new Map<string, Workload>();
   const warnings = new Set<string>();
   for (const { From, To, Protocol, Port, Verdict } of flows) {
     if (Verdict === "denied") {
       warnings.add("the policies do not allow what is denied now: weft flows --denied lists it");
       continue;
     }
-    for (const [direction, own, other] of [
+    for (const [direction, local, other] of [
       ["ingress", To, From],
       ["egress", From, To],
     ] as const) {
-      const peers = own.Network === network.name ? peersFor(network, direction, other) : [];
+      const peers = local.Network === network.name ? peersFor(network, direction, other) : [];
       if (peers.length === 0) continue;
       if (Port === undefined) {
         warnings.add(
@@ -43,34 +43,36 @@ export function suggestPolicies(
         );
         continue;
       }
-      const owner: Owner = owners.get(nameOf(own)) ?? {
-        select: selectorOf(own),
+      const workload: Workload = workloads.get(nameOf(local)) ?? {
+        select: selectorOf(local),
         ingress: new Map(),
         egress: new Map(),
       };
-      owners.set(nameOf(own), owner);
+      workloads.set(nameOf(local), workload);
       for (const peer of peers.map(peerText))
-        owner[direction].set(
+        workload[direction].set(
           peer,
-          new Set(owner[direction].get(peer)).add(Protocol === "tcp" ? String(Port) : `${Port}/${Protocol}`),
+          new Set(workload[direction].get(peer)).add(
+            Protocol === "tcp" ? String(Port) : `${Port}/${Protocol}`,
+          ),
         );
     }
   }
-  const head = (name: string, select: Peer) => [
+  const head = (name: string, select: PolicyPeer) => [
     `name: ${network.name}-${name}`,
     `network: ${network.name}`,
     `select: ${peerText(select)}`,
   ];
-  let closing = "closed";
-  while (owners.has(closing)) closing += "-all";
+  let denyAllName = "closed";
+  while (workloads.has(denyAllName)) denyAllName += "-all";
   const documents = [
     [
       "# Each container of the network is closed, as far as no other policy opens it.",
-      ...head(closing, {}),
+      ...head(denyAllName, {}),
       "ingress: []",
       "egress: []",
     ],
-    ...[...owners]
+    ...[...workloads]
       .sort(([a], [b]) => a.localeCompare(b))
       .map(([name, { select, ingress, egress }]) => [
         ...head(name, select),
@@ -85,7 +87,7 @@ function nameOf({ Service, Name }: FlowEnd): string {
   return Service ?? Name;
 }
 
-function selectorOf({ Service, Name }: FlowEnd): Peer {
+function selectorOf({ Service, Name }: FlowEnd): PolicyPeer {
   return Service === undefined ? { container: Name } : { service: Service };
 }
 
@@ -93,7 +95,7 @@ function peersFor(
   { name, subnets }: SuggestedNetwork,
   direction: "ingress" | "egress",
   other: FlowEnd,
-): readonly Peer[] {
+): readonly PolicyPeer[] {
   if (other.Network === name) return [selectorOf(other)];
   if (direction === "egress")
     return [

@@ -13,15 +13,15 @@ export function addFormatOption(command: Command, flags = "-f, --format <format>
 }
 
 /**
- * Builds a renderer for `--format`, which is `json` or a template. Falls back to `usual` if no format is
+ * Builds a renderer for `--format`, which is `json` or a template. Falls back to `fallback` if no format is
  * given. See {@link renderTemplate} for `show`. Throws UsageError for an invalid template.
  */
 export function objectRenderer<T>(
   format: string | undefined,
-  usual: (object: T) => string,
+  fallback: (object: T) => string,
   show?: (text: string) => string,
 ): (object: T) => string {
-  if (format === undefined || format === "") return usual;
+  if (format === undefined || format === "") return fallback;
   if (format === "json") return (object) => `${JSON.stringify(object)}\n`;
   const parts = parseTemplate(format);
   return (object) => `${renderTemplate(parts, object, show)}\n`;

@@ -8,9 +8,9 @@ const key = toEtcd("leader");
 /** TTL of the leader's etcd lease. */
 const leaseSeconds = 5;
 /** How long etcd may be unresponsive. Even with one more attempt, this is below the lease TTL. */
-const silenceMs = 3000;
+const quorumTimeoutMs = 3000;
 const attemptMs = 1000;
-const renewEveryMs = 500;
+const renewIntervalMs = 500;
 
 /**
  * Runs leader election until `jobs` stops, calling `onChange` after each attempt. The leader is the manager
@@ -39,15 +39,15 @@ export async function campaign(
     const { result } = await etcd.call("lease/keepalive", { ID: lease }, attemptMs);
     return result.TTL === undefined ? "follower" : "leader";
   };
-  await jobs.add("election").repeat({ pauseMs: renewEveryMs, longestPauseMs: renewEveryMs }, async () => {
-    const began = clock.monotonic();
+  await jobs.add("election").repeat({ delayMs: renewIntervalMs, maxDelayMs: renewIntervalMs }, async () => {
+    const startedAt = clock.monotonic();
     const leadership = await attempt().catch((error: unknown) => {
-      if (clock.monotonic() - confirmed <= silenceMs) return undefined; // etcd drops requests during a Raft election
+      if (clock.monotonic() - confirmed <= quorumTimeoutMs) return undefined; // etcd drops requests during a Raft election
       if (!jobs.signal.aborted) onChange("no quorum");
       throw error;
     });
     if (leadership === undefined || jobs.signal.aborted) return;
-    confirmed = began;
+    confirmed = startedAt;
     onChange(leadership);
   });
   if (lease !== undefined) await etcd.call("lease/revoke", { ID: lease }, attemptMs).catch(() => {}); // the lease expires anyway

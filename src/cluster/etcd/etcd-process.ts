@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { type Clock, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
 import { lockHolder } from "../../kernel/index.ts";
-import { findProgram } from "../../runtime/index.ts";
+import { findBinary } from "../../runtime/index.ts";
 import { EtcdClient } from "../../store/index.ts";
 import { etcdName, type NodeCredentials } from "../identity/index.ts";
 
@@ -26,11 +26,11 @@ const socketName = "client:0";
 /** Delay before restarting etcd. */
 const restartMs = 500;
 /** How long etcd must stay up for a start to count as successful. */
-const startedMs = 3000;
+const minUptimeMs = 3000;
 
 /** Whether etcd is installed. Clusters with multiple managers require it. */
 export function hasEtcd(): boolean {
-  return findProgram("etcd") !== undefined;
+  return findBinary("etcd") !== undefined;
 }
 
 /**
@@ -39,33 +39,33 @@ export function hasEtcd(): boolean {
  */
 export class EtcdProcess {
   readonly client: EtcdClient;
-  readonly #folder: string;
+  readonly #dir: string;
   readonly #clock: Clock;
   readonly #jobs: Jobs;
   #config: EtcdConfig | undefined;
   #supervision: { readonly stop: AbortController; readonly ended: Promise<void> } | undefined;
-  #lastWords = "";
+  #lastMessage = "";
 
-  constructor(folder: string, clock: Clock, jobs: Jobs) {
-    this.#folder = folder;
+  constructor(dir: string, clock: Clock, jobs: Jobs) {
+    this.#dir = dir;
     this.#jobs = jobs;
     this.#clock = clock;
-    this.client = new EtcdClient(join(folder, socketName));
+    this.client = new EtcdClient(join(dir, socketName));
   }
 
   /** etcd's last log message, or the reason it failed to start. */
-  get lastWords(): string {
-    return this.#lastWords;
+  get lastMessage(): string {
+    return this.#lastMessage;
   }
 
   /** Ensures etcd is running. It reloads its certificate per connection, but new CAs need a restart. */
   async run(config: EtcdConfig): Promise<void> {
-    const former = this.#config?.credentials;
+    const previous = this.#config?.credentials;
     const trusted = (ca = "") => ca.split("\n").sort().join(); // the order of the CAs does not matter
-    if (trusted(former?.ca) !== trusted(config.credentials.ca)) await this.stop();
+    if (trusted(previous?.ca) !== trusted(config.credentials.ca)) await this.stop();
     const { certificate, key, ca } = config.credentials;
-    if (this.#config === undefined || former?.certificate !== certificate) {
-      mkdirSync(this.#folder, { recursive: true, mode: 0o700 });
+    if (this.#config === undefined || previous?.certificate !== certificate) {
+      mkdirSync(this.#dir, { recursive: true, mode: 0o700 });
       this.#replaceFile("peer.pem", `${certificate}\n${key}`);
       this.#replaceFile("ca.pem", ca);
     }
@@ -81,7 +81,7 @@ export class EtcdProcess {
     this.#supervision = undefined;
     this.#config = undefined;
     this.client.close();
-    const database = join(this.#folder, "data/member/snap/db");
+    const database = join(this.#dir, "data/member/snap/db");
     const orphan = lockHolder(database);
     if (orphan !== undefined) process.kill(orphan, "SIGKILL");
     while (lockHolder(database) !== undefined) await this.#clock.sleep(10);
@@ -90,47 +90,48 @@ export class EtcdProcess {
   /** Stops etcd and deletes its data. */
   async erase(): Promise<void> {
     await this.stop();
-    rmSync(this.#folder, { recursive: true, force: true });
+    rmSync(this.#dir, { recursive: true, force: true });
   }
 
   #replaceFile(name: string, content: string): void {
-    const path = join(this.#folder, name);
+    const path = join(this.#dir, name);
     writeFileSync(`${path}.new`, content, { mode: 0o600 });
     renameSync(`${path}.new`, path);
   }
 
   #supervise(signal: AbortSignal): Promise<void> {
     const job = this.#jobs.group(signal, "cluster").add("etcd");
-    return job.repeat({ pauseMs: restartMs }, async () => {
+    return job.repeat({ delayMs: restartMs }, async () => {
       const ended = new AbortController();
-      this.#clock.sleep(startedMs, ended.signal).then(
+      this.#clock.sleep(minUptimeMs, ended.signal).then(
         () => job.succeed(),
         () => {}, // etcd exited first
       );
       try {
         if (this.#config !== undefined) await this.#runOnce(this.#config, signal);
       } catch (error) {
-        this.#lastWords = messageOf(error);
+        this.#lastMessage = messageOf(error);
       }
       ended.abort();
-      throw new WeftError("STORE", `etcd has ended: ${this.#lastWords}`);
+      throw new WeftError("STORE", `etcd has ended: ${this.#lastMessage}`);
     });
   }
 
   async #runOnce(config: EtcdConfig, signal: AbortSignal): Promise<void> {
-    const program = findProgram("etcd");
-    if (program === undefined) throw etcdMissing("this host");
-    rmSync(join(this.#folder, socketName), { force: true }); // a killed etcd leaves its socket
-    const child = spawn(program, {
-      cwd: this.#folder,
+    const binary = findBinary("etcd");
+    if (binary === undefined) throw etcdMissing("this host");
+    rmSync(join(this.#dir, socketName), { force: true }); // a killed etcd leaves its socket
+    const child = spawn(binary, {
+      cwd: this.#dir,
       env: settingsOf(config),
       stdio: ["ignore", "ignore", "pipe"],
     });
     createInterface(child.stderr).on("line", (line) => {
-      const words = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
+      const message = Array.from(line.matchAll(/"(?:msg|error)":"((?:[^"\\]|\\.)*)"/g), ([, text]) => text);
       // Skip etcd's startup warning about auth tokens. weft uses none, and users mistook it for the cause of
       // quorum loss.
-      if (words.length > 0 && !line.includes("simple token")) this.#lastWords = withAdvice(words.join(": "));
+      if (message.length > 0 && !line.includes("simple token"))
+        this.#lastMessage = explainEtcdError(message.join(": "));
     });
     const kill = () => child.kill("SIGKILL");
     signal.addEventListener("abort", kill);
@@ -139,8 +140,8 @@ export class EtcdProcess {
 }
 
 /** Explains Raft's error for a member that lost acknowledged entries and needs a full resync. */
-export function withAdvice(words: string): string {
-  if (!/tocommit\(\d+\) is out of range/.test(words)) return words;
+export function explainEtcdError(message: string): string {
+  if (!/tocommit\(\d+\) is out of range/.test(message)) return message;
   return "its data is older than the others know it, as after a snapshot: on another manager, run weft node demote for this node, and then weft node promote";
 }
 

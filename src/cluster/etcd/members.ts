@@ -17,7 +17,7 @@ export function peerUrl(address: string, managerPort: number): string {
  * Reconciles etcd membership with node roles. A new member stays a learner until it has caught up, so a
  * manager that never starts can't break quorum. Throws STORE if etcd rejects the next step.
  */
-export async function keepMembers(
+export async function reconcileMembers(
   store: Store,
   etcd: EtcdClient,
   leader: Id,
@@ -34,9 +34,9 @@ export async function keepMembers(
       );
   };
 
-  const own = nodes.find(({ id }) => id === leader);
-  if (own?.role !== "manager") return; // the next leader removes this host's member
-  if (etcdMemberOf(own) === undefined) return record(own, { state: "voter", member: header.member_id }); // this host bootstrapped the cluster
+  const local = nodes.find(({ id }) => id === leader);
+  if (local?.role !== "manager") return; // the next leader removes this host's member
+  if (etcdMemberOf(local) === undefined) return record(local, { state: "voter", member: header.member_id }); // this host bootstrapped the cluster
 
   // Remove members that have no manager node, including any that a crashed leader added but never recorded.
   const isMemberOf = (node: NodeRecord, id: string) => node.role === "manager" && etcdMemberOf(node) === id;
@@ -61,25 +61,25 @@ export async function keepMembers(
     const { member } = await etcd.call("cluster/member/add", { peerURLs: [urlOf(next)], isLearner: true });
     return record(next, { state: "learner", member: member.ID });
   }
-  if (next.membership?.state === "learner" && !next.membership.hasCopied) return;
+  if (next.membership?.state === "learner" && !next.membership.isCaughtUp) return;
   if (members.some(({ ID, isLearner }) => ID === learner && isLearner))
     await etcd.call("cluster/member/promote", { ID: learner });
   await record(next, { state: "voter", member: learner });
 }
 
 /** Maximum lag, in commits, for promoting a learner. etcd applies this many in well under a second. */
-const mostMissingCommits = 20;
+const maxLearnerLag = 20;
 
 /**
  * Marks a learner as caught up once its revision is close to the store's. etcd only checks that a learner has
  * received the log, so promoting it earlier would stall writes until it has applied the entries. Propagates
  * store errors.
  */
-export async function noteCopy(store: Store, id: Id, revision: number): Promise<void> {
-  if (store.revision - revision > mostMissingCommits) return;
+export async function markCaughtUp(store: Store, id: Id, revision: number): Promise<void> {
+  if (store.revision - revision > maxLearnerLag) return;
   await store.transact((transaction) => {
     const node = nodeOf(transaction, id);
-    if (node.membership?.state === "learner" && !node.membership.hasCopied)
-      nodeTable.put(transaction, id, { ...node, membership: { ...node.membership, hasCopied: true } });
+    if (node.membership?.state === "learner" && !node.membership.isCaughtUp)
+      nodeTable.put(transaction, id, { ...node, membership: { ...node.membership, isCaughtUp: true } });
   });
 }

@@ -109,12 +109,12 @@ export async function signRequest(
 /** Returns when to renew a certificate, in Unix ms: two-thirds of the way through its lifetime. */
 export function renewalTime(certificate: string): number {
   const { validFrom, validTo } = new X509Certificate(certificate);
-  const [signed, end] = [Date.parse(validFrom) + clockError, Date.parse(validTo)];
+  const [signed, end] = [Date.parse(validFrom) + clockSkew, Date.parse(validTo)];
   return signed + ((end - signed) * 2) / 3;
 }
 
 /** Fingerprints a certificate's public key: the first 128 bits of its SHA-256, in hex. */
-export function keyOf(certificate: string | X509Certificate): string {
+export function keyFingerprint(certificate: string | X509Certificate): string {
   const { publicKey } = typeof certificate === "string" ? new X509Certificate(certificate) : certificate;
   const key = publicKey.export({ type: "spki", format: "der" });
   return createHash("sha256").update(key).digest("hex").slice(0, 32);
@@ -145,15 +145,15 @@ function pemOf(key: webcrypto.CryptoKey): string {
 }
 
 /** Tolerated clock skew between nodes, in ms. Certificates are backdated by this much. */
-const clockError = hour;
+const clockSkew = hour;
 
 function validity(clock: Clock, lifetime: number) {
   const now = clock.now();
-  return { notBefore: new Date(now - clockError), notAfter: new Date(now + lifetime) };
+  return { notBefore: new Date(now - clockSkew), notAfter: new Date(now + lifetime) };
 }
 
 /** Matches a PEM-encoded CSR without headers (RFC 7468 §3, §7). */
-const requestInPem = /^-----BEGIN CERTIFICATE REQUEST-----([\w+/=\s]*)-----END CERTIFICATE REQUEST-----\s*$/;
+const csrPattern = /^-----BEGIN CERTIFICATE REQUEST-----([\w+/=\s]*)-----END CERTIFICATE REQUEST-----\s*$/;
 /** The ASN.1 SEQUENCE tag, which starts every DER-encoded CSR (X.690 §8.9). */
 const sequenceTag = 0x30;
 
@@ -162,15 +162,15 @@ const sequenceTag = 0x30;
  * 200-character input. The library also treats raw bytes as PEM unless they start with {@link sequenceTag}.
  */
 function derOf(request: string): Uint8Array<ArrayBuffer> {
-  const bytes = new Uint8Array(Buffer.from(requestInPem.exec(request)?.[1] ?? "", "base64"));
+  const bytes = new Uint8Array(Buffer.from(csrPattern.exec(request)?.[1] ?? "", "base64"));
   if (bytes[0] !== sequenceTag) throw new Error("no request in DER between the two lines of PEM");
   return bytes;
 }
 
 async function verifiedKey(request: string) {
   const { Pkcs10CertificateRequest } = await loadX509();
-  const invalid = (why: string, cause?: unknown) =>
-    new WeftError("INVALID_REQUEST", `the signing request ${why}`, { cause });
+  const invalid = (reason: string, cause?: unknown) =>
+    new WeftError("INVALID_REQUEST", `the signing request ${reason}`, { cause });
   try {
     const parsed = new Pkcs10CertificateRequest(derOf(request));
     if (!keyOfP256.test(Buffer.from(parsed.publicKey.rawData).toString("hex")))

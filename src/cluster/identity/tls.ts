@@ -10,7 +10,7 @@ import {
 } from "node:tls";
 import { connectTls, filteredTls } from "../../api/index.ts";
 import { type Clock, type Id, messageOf, shortId, systemClock, WeftError } from "../../core/index.ts";
-import { keyOf, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
+import { keyFingerprint, type NodeCredentials, type NodeIdentity, type Role } from "./certificates.ts";
 import { digestOf, parseJoinToken } from "./join-token.ts";
 
 const { minVersion } = filteredTls;
@@ -75,9 +75,9 @@ export function clientTls(
 }
 
 /** The authenticated node at the other end of a TLS connection. */
-export interface Peer {
+export interface TlsPeer {
   readonly id: Id;
-  /** Digest of the public key the node authenticated with; see {@link keyOf}. */
+  /** Digest of the public key the node authenticated with; see {@link keyFingerprint}. */
   readonly key: string;
 }
 
@@ -92,13 +92,14 @@ let lastCas: { readonly text: string; readonly keys: readonly KeyObject[] } = { 
  * A connection can outlive both the certificate and the CA, so call this for every request and stream
  * message.
  */
-export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): Peer {
+export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock): TlsPeer {
   const known = verified.get(socket);
   const found = known?.ca === ca ? known : verify(socket, ca);
   verified.set(socket, found);
-  if (clock.now() > found.end) throw refused("the node's certificate has expired: join the cluster again");
+  if (clock.now() > found.end)
+    throw certificateError("the node's certificate has expired: join the cluster again");
   if (clock.now() < found.start)
-    throw refused("the node's certificate is not valid yet: set the clocks of both machines");
+    throw certificateError("the node's certificate is not valid yet: set the clocks of both machines");
   return found.peer;
 }
 
@@ -108,9 +109,9 @@ function verify(socket: TLSSocket, ca: string) {
   if (lastCas.text !== ca)
     lastCas = { text: ca, keys: ca.split(/(?=-----BEGIN)/).map((one) => new X509Certificate(one).publicKey) };
   if (!lastCas.keys.some((key) => sent.verify(key)))
-    throw refused("the node's certificate is not of this cluster, or its CA was replaced");
+    throw certificateError("the node's certificate is not of this cluster, or its CA was replaced");
   // Verify the signature before reading any field: Node crashes on some malformed fields.
-  const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyOf(sent) };
+  const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyFingerprint(sent) };
   return { ca, peer, start: Date.parse(sent.validFrom), end: Date.parse(sent.validTo) };
 }
 
@@ -122,7 +123,7 @@ function notANode(): WeftError {
   );
 }
 
-function refused(message: string): WeftError {
+function certificateError(message: string): WeftError {
   return new WeftError("CERTIFICATE_REJECTED", message);
 }
 

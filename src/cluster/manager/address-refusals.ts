@@ -10,7 +10,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { StoreReader } from "../../store/index.ts";
-import type { AddressLack } from "../plugins/records.ts";
+import type { AddressShortage } from "../plugins/records.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
 /** Whether an endpoint may use the address: not a network, broadcast, gateway or reserved one. */
@@ -35,11 +35,7 @@ export function subnetWith({ name, subnets }: ClusterNetwork, address: IpAddress
 }
 
 /** Throws ADDRESS_OUT_OF_RANGE unless {@link isAssignable}. */
-export function refuseUnassignable(
-  { name }: ClusterNetwork,
-  subnet: ClusterSubnet,
-  address: IpAddress,
-): void {
+export function assertAssignable({ name }: ClusterNetwork, subnet: ClusterSubnet, address: IpAddress): void {
   if (!isAssignable(subnet, address))
     throw new WeftError(
       "ADDRESS_OUT_OF_RANGE",
@@ -59,7 +55,7 @@ export function inUse(
   nameOf?: NameOf,
 ): WeftError {
   const node = nodeTable.get(reader, holder);
-  const place = node === undefined ? `by ${described(holder, nameOf)}` : `on node ${node.hostname}`;
+  const place = node === undefined ? `by ${describeOwner(holder, nameOf)}` : `on node ${node.hostname}`;
   return new WeftError("ADDRESS_IN_USE", `address ${address} is in use ${place}: choose another address`, {
     details: { network: id },
   });
@@ -75,7 +71,7 @@ export function fixedForOther(
   if (owner !== id)
     return new WeftError(
       "ADDRESS_IN_USE",
-      `address ${address} is fixed for ${described(owner, nameOf)}: choose another address`,
+      `address ${address} is fixed for ${describeOwner(owner, nameOf)}: choose another address`,
     );
   return new WeftError(
     "ADDRESS_IN_USE",
@@ -84,7 +80,7 @@ export function fixedForOther(
   );
 }
 
-function described(holder: Id, nameOf: NameOf | undefined): string {
+function describeOwner(holder: Id, nameOf: NameOf | undefined): string {
   return nameOf?.(holder) ?? `${shortId(holder)} (see weft inspect ${shortId(holder)} on a manager)`;
 }
 
@@ -100,10 +96,15 @@ export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: numbe
  * Returns the error that tells withFreeAddresses() which addresses to obtain, either by recalling spares from
  * nodes or from the IPAM plugin.
  */
-export function lacking({ id, name, ipam }: ClusterNetwork, lack: Omit<AddressLack, "network">): WeftError {
+export function shortageError(
+  { id, name, ipam }: ClusterNetwork,
+  shortage: Omit<AddressShortage, "network">,
+): WeftError {
   const message =
-    lack.chosen.length > 0
-      ? `plugin ${ipam?.driver} has not given address ${lack.chosen.join(", ")} of network ${name}`
-      : `subnet ${lack.subnet} of network ${name} has no free address`;
-  return new WeftError("NO_AVAILABLE_ADDRESSES", message, { details: { network: id, ...(ipam && lack) } });
+    shortage.chosen.length > 0
+      ? `plugin ${ipam?.driver} has not given address ${shortage.chosen.join(", ")} of network ${name}`
+      : `subnet ${shortage.subnet} of network ${name} has no free address`;
+  return new WeftError("NO_AVAILABLE_ADDRESSES", message, {
+    details: { network: id, ...(ipam && shortage) },
+  });
 }

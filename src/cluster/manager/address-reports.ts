@@ -5,8 +5,8 @@ import { statusOf } from "./node-status.ts";
 import { networkTable, nodeTable } from "./records.ts";
 
 /** How long a manager waits for address reports after startup, and the polling interval. */
-const reportsWithinMs = 5000;
-const checkEveryMs = 50;
+const reportTimeoutMs = 5000;
+const pollIntervalMs = 50;
 
 /**
  * Tracks which nodes have reported their addresses since the manager started. A single manager cannot tell
@@ -17,7 +17,7 @@ export class AddressReports {
   readonly #clock: Clock;
   readonly #awaited = new Set<Id>();
   /** When to stop waiting, in monotonic ms. */
-  #end = 0;
+  #deadline = 0;
 
   constructor(store: Store, clock: Clock) {
     this.#store = store;
@@ -25,13 +25,13 @@ export class AddressReports {
   }
 
   /** Expects a report from every node except the local one, which shares the manager's store. */
-  expect(own: Id): void {
-    for (const { id } of nodeTable.list(this.#store)) if (id !== own) this.#awaited.add(id);
-    this.#end = this.#clock.monotonic() + reportsWithinMs;
+  expect(self: Id): void {
+    for (const { id } of nodeTable.list(this.#store)) if (id !== self) this.#awaited.add(id);
+    this.#deadline = this.#clock.monotonic() + reportTimeoutMs;
   }
 
   /** Notes that all of a node's addresses have been recorded. */
-  hear(node: Id): void {
+  markReported(node: Id): void {
     this.#awaited.delete(node);
   }
 
@@ -43,9 +43,9 @@ export class AddressReports {
   /** Resolves once it is safe to allocate addresses. Propagates store errors. */
   async untilComplete(): Promise<void> {
     if (!this.isWaiting) return;
-    const mayCome = (node: Id) => !["down", "away"].includes(statusOf(this.#store, node).state);
-    const times = { withinMs: this.#end - this.#clock.monotonic(), everyMs: checkEveryMs };
-    await waitUntil(this.#clock, times, () => ![...this.#awaited].some(mayCome));
+    const mayReport = (node: Id) => !["down", "away"].includes(statusOf(this.#store, node).state);
+    const times = { timeoutMs: this.#deadline - this.#clock.monotonic(), intervalMs: pollIntervalMs };
+    await waitUntil(this.#clock, times, () => ![...this.#awaited].some(mayReport));
     const missing = this.#awaited.size;
     this.#awaited.clear();
     if (missing > 0)

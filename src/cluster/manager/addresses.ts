@@ -15,13 +15,13 @@ import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
 import { leasedIn } from "../plugins/records.ts";
 import {
+  assertAssignable,
   fixedForOther,
   inUse,
   isAssignable,
-  lacking,
   type NameOf,
   overQuota,
-  refuseUnassignable,
+  shortageError,
 } from "./address-refusals.ts";
 import { type ClusterNetwork, type ClusterSubnet, nodeTable } from "./records.ts";
 
@@ -42,7 +42,7 @@ export interface AddressRequest {
   readonly nameOf?: NameOf;
   /** Excluded from dynamic allocation because this transaction will request them explicitly. */
   readonly avoided?: readonly IpAddress[];
-  /** Whether the node may use `owner`'s fixed addresses; see fixAddresses(). Default: false. */
+  /** Whether the node may use `owner`'s fixed addresses; see pinAddresses(). Default: false. */
   readonly mayUse?: (owner: Id) => boolean;
 }
 
@@ -72,7 +72,7 @@ export const subscriptionTable = new ClusterTable({
   name: "subscriptions",
   schema: IdText,
   audience: "one node",
-  endsWithNode: true,
+  deleteWithNode: true,
   topicOf: (network) => network,
 });
 /** The holder of each address, keyed by `NETWORK/ADDRESS`. Enforces address uniqueness. */
@@ -129,8 +129,8 @@ export function assignAddresses(
   const subnet = network.subnets.find((one) => one.subnet === prefix);
   if (subnet === undefined)
     throw new WeftError("INVALID_POOL", `network ${network.name} has no subnet ${prefix}`);
-  const former = assignedTo(transaction, network.id, node, prefix);
-  const own = former.addresses;
+  const previous = assignedTo(transaction, network.id, node, prefix);
+  const own = previous.addresses;
   const ownerOf = (address: IpAddress) => fixedTable.get(transaction, `${network.id}/${address}`);
   const holderOf = (address: IpAddress) => takenTable.get(transaction, `${network.id}/${address}`);
   /** Tries to claim an address. A fixed one is revoked from its last holder, which may be down. */
@@ -138,15 +138,15 @@ export function assignAddresses(
     const [owner, holder] = [ownerOf(address), holderOf(address)];
     if (owner === undefined || holder === node) return (holder ?? node) === node;
     if (!mayUse?.(owner)) return false;
-    if (holder !== undefined) takeAway(transaction, network.id, holder, prefix, address);
+    if (holder !== undefined) revokeAddress(transaction, network.id, holder, prefix, address);
     return true;
   };
   const leased = network.ipam && new Set(leasedIn(transaction, network.id));
   const isLeased = (address: IpAddress) => leased?.has(address) ?? true;
 
   // `held` includes addresses the node holds but does not know about; `assigned` excludes them.
-  const named = new Set(kept);
-  const held = new Set(revision >= former.revision ? own.filter((address) => named.has(address)) : own);
+  const reported = new Set(kept);
+  const held = new Set(revision >= previous.revision ? own.filter((address) => reported.has(address)) : own);
   const hold = (address: IpAddress) => {
     if (held.size < quota) held.add(address);
     return held.has(address);
@@ -157,14 +157,14 @@ export function assignAddresses(
     ),
   );
   for (const address of chosen) {
-    refuseUnassignable(network, subnet, address);
+    assertAssignable(network, subnet, address);
     const owner = ownerOf(address);
     if (owner !== undefined && !mayUse?.(owner)) throw fixedForOther(network, address, owner, nameOf);
     if (!claim(address)) throw inUse(transaction, network, address, holderOf(address) ?? node, nameOf);
     if (!hold(address)) throw overQuota(network, prefix, held.size);
     assigned.add(address);
   }
-  refuseUnleased(
+  assertLeased(
     transaction,
     network,
     prefix,
@@ -180,33 +180,34 @@ export function assignAddresses(
   if (count > 0 && assigned.size === needed)
     throw more <= 0
       ? overQuota(network, prefix, held.size)
-      : lacking(network, { subnet: prefix, chosen: [], count: more });
+      : shortageError(network, { subnet: prefix, chosen: [], count: more });
 
   for (const address of held) assigned.add(address);
   const addresses = [...assigned];
-  if (revision === former.revision && deepEqual(addresses, kept) && deepEqual(addresses, own)) return former;
-  return putAssigned(transaction, prefix, former, addresses);
+  if (revision === previous.revision && deepEqual(addresses, kept) && deepEqual(addresses, own))
+    return previous;
+  return putAssigned(transaction, prefix, previous, addresses);
 }
 
 /** Whether an address is assigned or fixed. */
-export function isNeeded(reader: StoreReader, network: Id, address: IpAddress): boolean {
+export function isAllocated(reader: StoreReader, network: Id, address: IpAddress): boolean {
   return takenTable.has(reader, `${network}/${address}`) || fixedTable.has(reader, `${network}/${address}`);
 }
 
 /** Revokes one address from its holder. */
-export function takeAway(
+export function revokeAddress(
   transaction: Transaction,
   network: Id,
   holder: Id,
   subnet: Prefix,
   address: IpAddress,
 ): void {
-  const former = assignedTo(transaction, network, holder, subnet);
+  const previous = assignedTo(transaction, network, holder, subnet);
   putAssigned(
     transaction,
     subnet,
-    former,
-    former.addresses.filter((one) => one !== address),
+    previous,
+    previous.addresses.filter((one) => one !== address),
   );
 }
 
@@ -217,7 +218,7 @@ function free(transaction: Transaction, network: Id, address: IpAddress): void {
 }
 
 /** Throws unless the network's IPAM plugin, if any, has leased all of `addresses`. */
-export function refuseUnleased(
+export function assertLeased(
   reader: StoreReader,
   network: ClusterNetwork,
   subnet: Prefix,
@@ -226,18 +227,18 @@ export function refuseUnleased(
   if (network.ipam === undefined || addresses.length === 0) return;
   const leased = new Set(leasedIn(reader, network.id));
   const chosen = addresses.filter((address) => !leased.has(address));
-  if (chosen.length > 0) throw lacking(network, { subnet, chosen, count: 0 });
+  if (chosen.length > 0) throw shortageError(network, { subnet, chosen, count: 0 });
 }
 
 /** Replaces a holder's addresses in a subnet, and returns the new record. */
 function putAssigned(
   transaction: Transaction,
   subnet: Prefix,
-  former: AssignedAddresses,
+  previous: AssignedAddresses,
   addresses: readonly IpAddress[],
 ): AssignedAddresses {
-  const { network, holder, revision } = former;
-  const [before, after] = [new Set(former.addresses), new Set(addresses)];
+  const { network, holder, revision } = previous;
+  const [before, after] = [new Set(previous.addresses), new Set(addresses)];
   for (const address of before) if (!after.has(address)) free(transaction, network, address);
   for (const address of after)
     if (!before.has(address)) takenTable.put(transaction, `${network}/${address}`, holder);
@@ -255,7 +256,7 @@ export function holdersOf(reader: StoreReader, network: Id): ReadonlyMap<Id, num
 }
 
 /** Records whether a node exposes a network. `assigned` is its current assignment in `subnet`. */
-export function noteExposure(
+export function recordExposure(
   transaction: Transaction,
   subnet: Prefix,
   assigned: AssignedAddresses,
@@ -309,8 +310,8 @@ export function skipAhead(transaction: Transaction, { id, subnets }: ClusterNetw
     const { family, first, last } = rangeOf(range);
     const size = last - first + 1n;
     const key = `${id}/${subnet}`;
-    const former = lastTable.get(transaction, key);
-    const offset = former === undefined ? 0n : addressToBigInt(former) - first;
+    const previous = lastTable.get(transaction, key);
+    const offset = previous === undefined ? 0n : addressToBigInt(previous) - first;
     lastTable.put(transaction, key, addressFromBigInt(family, first + ((offset + (size * 3n) / 8n) % size)));
   }
 }
@@ -333,7 +334,7 @@ function chooseFree(
   assigned: ReadonlySet<IpAddress>,
 ): IpAddress[] {
   const isFree = (address: IpAddress) =>
-    !assigned.has(address) && !isNeeded(transaction, network, address) && isAssignable(subnet, address);
+    !assigned.has(address) && !isAllocated(transaction, network, address) && isAssignable(subnet, address);
   if (ipam !== undefined)
     return count > 0
       ? leasedIn(transaction, network)
@@ -343,8 +344,8 @@ function chooseFree(
   const { family, first, last } = rangeOf(subnet.range);
   const size = last - first + 1n;
   const key = `${network}/${subnet.subnet}`;
-  const former = lastTable.get(transaction, key);
-  const start = former === undefined ? 0n : addressToBigInt(former) + 1n - first;
+  const previous = lastTable.get(transaction, key);
+  const start = previous === undefined ? 0n : addressToBigInt(previous) + 1n - first;
   const chosen: IpAddress[] = [];
   for (let step = 0n; step < size && chosen.length < count; step++) {
     const address = addressFromBigInt(family, first + ((start + step) % size));

@@ -1,10 +1,16 @@
 import { type Clock, type Id, newId, type Random, WeftError } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
-import type { ManagerParts } from "../feature.ts";
-import { caLifetime, keyOf, type NodeIdentity, type Role, signRequest } from "../identity/certificates.ts";
+import type { ManagerDeps } from "../feature.ts";
+import {
+  caLifetime,
+  keyFingerprint,
+  type NodeIdentity,
+  type Role,
+  signRequest,
+} from "../identity/certificates.ts";
 import { createSingleUseToken, parseJoinToken, roleOfToken } from "../identity/join-token.ts";
-import type { Peer } from "../identity/tls.ts";
-import type { Joined, JoinRequest, Renewed } from "../protocol.ts";
+import type { TlsPeer } from "../identity/tls.ts";
+import type { JoinRequest, JoinResponse, RenewResponse } from "../protocol.ts";
 import { type ClusterRecord, clusterIn, clusterTable, fabricIn, settingsKey } from "./cluster-records.ts";
 import { contestKey, isRival, isUsedElsewhere, recordKey, recordUse } from "./node-keys.ts";
 import { addNode, nodeOf } from "./nodes.ts";
@@ -18,7 +24,7 @@ export class Authority {
   readonly #clock: Clock;
   readonly #random: Random;
 
-  constructor({ store, clock, random }: ManagerParts) {
+  constructor({ store, clock, random }: ManagerDeps) {
     this.#store = store;
     this.#clock = clock;
     this.#random = random;
@@ -70,7 +76,7 @@ export class Authority {
    * Adds a node to the cluster. `source` is the request's source address. Propagates errors from
    * {@link roleOfToken}, signRequest() and addNode().
    */
-  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<Joined> {
+  async join(token: string, { SigningRequest, Node }: JoinRequest, source = ""): Promise<JoinResponse> {
     const identity = { id: newId(this.#random), role: this.roleOfToken(token) };
     const { Certificate, certified } = await this.#certify(identity, SigningRequest, source);
     await this.#store.transact((transaction) => {
@@ -89,10 +95,10 @@ export class Authority {
    * KEY_ROTATION_IN_PROGRESS, or any error from recordKey().
    */
   async renew(
-    { id, key }: Pick<Peer, "id"> & Partial<Peer>,
+    { id, key }: Pick<TlsPeer, "id"> & Partial<TlsPeer>,
     signingRequest: string,
     source = "",
-  ): Promise<Renewed> {
+  ): Promise<RenewResponse> {
     const { role } = await this.#store.transact((transaction) => nodeOf(transaction, id));
     const { Certificate, certified } = await this.#certify({ id, role }, signingRequest, source);
     await this.#store.transact((transaction) => {
@@ -102,7 +108,7 @@ export class Authority {
           "a manager signs its own certificate: it has to reach a majority of the managers first",
         );
       // Don't record the old CA: another manager may have just served the same request with the new one.
-      if (certified.issuer !== keyOf(clusterIn(transaction).cas.keys[0].certificate))
+      if (certified.issuer !== keyFingerprint(clusterIn(transaction).cas.keys[0].certificate))
         throw new WeftError(
           "KEY_ROTATION_IN_PROGRESS",
           "the CA has just been replaced: the node has to ask again",
@@ -116,7 +122,7 @@ export class Authority {
    * Records that a node's key was used from `source`. Writes only if something changed; see `isUsedElsewhere`
    * and `isRival`.
    */
-  async noteKey(peer: Peer, source: string): Promise<void> {
+  async recordKeyUse(peer: TlsPeer, source: string): Promise<void> {
     if (isUsedElsewhere(this.#store, peer, source))
       await this.#store.transact((transaction) => recordUse(transaction, peer, source));
     if (isRival(this.#store, peer, source, this.#clock.now()))
@@ -136,8 +142,8 @@ export class Authority {
     return {
       Certificate,
       certified: {
-        key: keyOf(Certificate),
-        issuer: keyOf(cas.keys[0].certificate),
+        key: keyFingerprint(Certificate),
+        issuer: keyFingerprint(cas.keys[0].certificate),
         source,
         signed,
         expires: signed + certificateExpiry,
@@ -149,7 +155,7 @@ export class Authority {
    * Issues a certificate for a manager's etcd member. It lasts as long as a CA, because renewal requires a
    * working etcd and managers hold the CA key anyway. Throws NOT_A_MANAGER, INVALID_REQUEST or NODE_REMOVED.
    */
-  async certifyEtcd(id: Id, signingRequest: string): Promise<Renewed> {
+  async certifyEtcd(id: Id, signingRequest: string): Promise<RenewResponse> {
     const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
     if (role !== "manager")
       throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);

@@ -1,24 +1,24 @@
 import { gunzipSync, gzipSync } from "node:zlib";
 import { z } from "zod";
-import { mostBackupBytes } from "../../api/index.ts";
+import { maxBackupBytes } from "../../api/index.ts";
 import { type Clock, type Id, inSlices, type Random, WeftError } from "../../core/index.ts";
 import {
+  batchesOf,
   MemoryStore,
-  piecesOf,
   type Store,
   type StoreEntry,
   type StoreReader,
   type Transaction,
-  writeInPieces,
+  writeBatched,
 } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../wireguard/relays.ts";
 import { skipAhead } from "./addresses.ts";
 import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
-import { restarted } from "./keyring.ts";
+import { resetKeyring } from "./keyring.ts";
 import type { Manager } from "./manager.ts";
 import { openKeys } from "./node-keys.ts";
-import { notHeardYet, silenceTable, statusOf, statusTables } from "./node-status.ts";
+import { awaitingReconnect, livenessTable, statusOf, statusTables } from "./node-status.ts";
 import { nodeOf, removeNode } from "./nodes.ts";
 import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "./records.ts";
 import { singleUseTokenTable } from "./single-use-tokens.ts";
@@ -27,23 +27,23 @@ import { singleUseTokenTable } from "./single-use-tokens.ts";
  * A backup is in JSON Lines format: this header, followed by chunks of entries. Each line is a separate gzip
  * member (RFC 1952 §2.2).
  */
-const Head = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
-const Piece = z.array(z.object({ key: z.string(), value: z.unknown() }));
+const Header = z.object({ format: z.literal("weft cluster 3"), entries: z.int() });
+const Chunk = z.array(z.object({ key: z.string(), value: z.unknown() }));
 /** Maximum uncompressed size of a backup. */
-const mostBytes = 2 ** 30;
+const maxBytes = 2 ** 30;
 
 /**
  * Snapshots all cluster records, including secrets, as compressed chunks, without blocking writes. Throws
  * INVALID_REQUEST if the backup would be too large to restore, or STORE if a record fails its table's
  * validation.
  */
-export async function backupOf(
+export async function createBackup(
   records: StoreReader,
   tables: readonly AnyTable[],
-  most = { plain: mostBytes, packed: mostBackupBytes },
+  limits = { plain: maxBytes, packed: maxBackupBytes },
 ): Promise<readonly Uint8Array[]> {
   const entries = [...records.range("")];
-  const left = { ...most };
+  const left = { ...limits };
   const line = (value: unknown) => {
     const plain = Buffer.from(`${JSON.stringify(value)}\n`);
     const packed = gzipSync(plain);
@@ -55,18 +55,18 @@ export async function backupOf(
       "the cluster's records are too large for a backup: remove the large secrets and configs that you do not need",
     );
   };
-  const lines = [line({ format: Head.shape.format.value, entries: entries.length })];
-  for await (const piece of piecesOf(entries)) {
-    checkRecords(piece, tables);
-    lines.push(line(piece));
+  const lines = [line({ format: Header.shape.format.value, entries: entries.length })];
+  for await (const chunk of batchesOf(entries)) {
+    checkRecords(chunk, tables);
+    lines.push(line(chunk));
   }
   return lines;
 }
 
 function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[]): void {
   for (const { key, value } of entries) {
-    const table = tables.find(({ folder }) => key.startsWith(folder));
-    table?.read(key.slice(table.folder.length), value);
+    const table = tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
+    table?.read(key.slice(table.keyPrefix.length), value);
   }
 }
 
@@ -74,13 +74,13 @@ function checkRecords(entries: readonly StoreEntry[], tables: readonly AnyTable[
 export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]): Promise<Store> {
   try {
     const store = new MemoryStore();
-    const [head, ...pieces] = linesIn(gunzipSync(file, { maxOutputLength: mostBytes }));
-    let missing = Head.parse(JSON.parse(String(head))).entries;
-    for await (const [line] of inSlices(pieces, 1)) {
-      const piece = Piece.parse(JSON.parse(String(line)));
-      checkRecords(piece, tables);
-      await writeInPieces(store, piece);
-      missing -= piece.length;
+    const [head, ...chunks] = linesIn(gunzipSync(file, { maxOutputLength: maxBytes }));
+    let missing = Header.parse(JSON.parse(String(head))).entries;
+    for await (const [line] of inSlices(chunks, 1)) {
+      const chunk = Chunk.parse(JSON.parse(String(line)));
+      checkRecords(chunk, tables);
+      await writeBatched(store, chunk);
+      missing -= chunk.length;
     }
     if (missing !== 0) throw new Error("it is cut short");
     if (![clusterTable, fabricTable].every((table) => table.has(store, settingsKey)))
@@ -138,7 +138,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
       const status = statusOf(transaction, node.id);
       for (const table of statusTables) table.deleteAll(transaction, node.id);
       if (node.id !== manager)
-        silenceTable.put(transaction, node.id, status.state === "down" ? status : notHeardYet);
+        livenessTable.put(transaction, node.id, status.state === "down" ? status : awaitingReconnect);
     }
     removedManagerTable.delete(transaction, manager);
     singleUseTokenTable.deleteAll(transaction); // they may have been used since the backup
@@ -151,7 +151,7 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
     const fabric = fabricIn(transaction);
     fabricTable.put(transaction, settingsKey, {
       ...fabric,
-      keyring: restarted(newSecret(random), now),
+      keyring: resetKeyring(newSecret(random), now),
       restored: now,
     });
   });
@@ -159,15 +159,19 @@ export function takeOver(store: Store, manager: Id, clock: Clock, random: Random
 
 /** A demoted manager stays a relay if some nodes might have no other path to the new manager. */
 function makeSoleManager(transaction: Transaction, manager: Id): void {
-  const former = topologyIn(transaction);
+  const previous = topologyIn(transaction);
   const withNewRole = ({ membership: _, ...node }: NodeRecord): NodeRecord =>
     node.id === manager
       ? { ...node, role: "manager", membership: { state: "sole" } }
       : { ...node, role: "worker" };
-  const restored = { ...former, nodes: former.nodes.map(withNewRole), answers: (id: Id) => id === manager }; // other nodes' liveness is unknown
+  const restored = {
+    ...previous,
+    nodes: previous.nodes.map(withNewRole),
+    isAlive: (id: Id) => id === manager,
+  }; // other nodes' liveness is unknown
   const put = (node: NodeRecord) =>
     nodeTable.put(transaction, node.id, withRelayBlock(node, nodeTable.list(transaction)));
-  for (const node of former.nodes.filter(({ id }) => id !== manager)) {
+  for (const node of previous.nodes.filter(({ id }) => id !== manager)) {
     const isNeeded = whyRelayIsNeeded(node, restored) !== undefined;
     put({ ...withNewRole(node), ...(isNeeded && { isRelay: true }) });
   }

@@ -27,7 +27,7 @@ export function usedBy({
  * of them, the worst offenders are ignored. If such a worker was honest, `weft doctor` reports the overlap.
  * Throws POOLS_EXHAUSTED.
  */
-export function besideNodes<T>(
+export function avoidNodePrefixes<T>(
   nodes: readonly NodeRecord[],
   pools: readonly AddressPool[],
   allocate: (used: UsedPrefixes) => T,
@@ -38,13 +38,13 @@ export function besideNodes<T>(
     .map((node) => ({ node, blocked: blockedShare([node], pools) }))
     .sort((a, b) => b.blocked - a.blocked)
     .map(({ node }) => node);
-  for (let passed = 0; ; passed = passed * 2 || 1) {
-    const believed = [...managers, ...workers.slice(passed)];
+  for (let skipped = 0; ; skipped = skipped * 2 || 1) {
+    const trusted = [...managers, ...workers.slice(skipped)];
     try {
-      return allocate(usedByAll(believed));
+      return allocate(usedByAll(trusted));
     } catch (cause) {
       if (!isWeftError(cause, "POOLS_EXHAUSTED")) throw cause;
-      if (blockedShare(workers.slice(passed), pools) <= 0.5) throw exhausted(believed, pools, cause);
+      if (blockedShare(workers.slice(skipped), pools) <= 0.5) throw exhausted(trusted, pools, cause);
     }
   }
 }

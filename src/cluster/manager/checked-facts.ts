@@ -10,8 +10,8 @@ import {
   unprintable,
   WeftError,
 } from "../../core/index.ts";
-import { mostWireguardNodes, nodeBlock, probePort, tunnelAddress, tunnelPorts } from "../../drivers/index.ts";
-import type { NodeFacts } from "../protocol.ts";
+import { maxWireguardNodes, nodeBlock, probePort, tunnelAddress, tunnelPorts } from "../../drivers/index.ts";
+import type { NodeInfo } from "../protocol.ts";
 import type { FabricRecord } from "./cluster-records.ts";
 import type { NodeRecord } from "./records.ts";
 
@@ -27,29 +27,29 @@ const unreachable = [
 ].map(parsePrefix);
 
 /** The cluster state that node info is validated against. */
-export interface FactsContext {
+export interface NodeInfoContext {
   /** The node's number and its currently recorded WireGuard settings. */
   readonly node: Pick<NodeRecord, "number" | "wireguard">;
   readonly others: readonly NodeRecord[];
   readonly fabric: Pick<FabricRecord, "wireguardSubnet" | "dataPort" | "gossipPort"> | undefined;
 }
 
-type Place = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
+type NodeAddresses = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
 
 /** Validates node info and converts it to record fields. Throws INVALID_REQUEST or CLUSTER_FULL. */
-export function checkedFacts(
-  facts: NodeFacts,
-  context: FactsContext,
-): Place & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
-  const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = facts;
+export function validateNodeInfo(
+  info: NodeInfo,
+  context: NodeInfoContext,
+): NodeAddresses & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
+  const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = info;
   const { fabric, others } = context;
-  if (unprintable.test(Version)) throw invalidFacts("its version has unprintable characters");
-  if (fabric?.wireguardSubnet !== undefined) refuseSharedPorts(facts.Wireguard?.Port, fabric);
+  if (unprintable.test(Version)) throw invalidNodeInfo("its version has unprintable characters");
+  if (fabric?.wireguardSubnet !== undefined) checkPortConflicts(info.Wireguard?.Port, fabric);
   return {
     version: Version,
     ...(fabric?.wireguardSubnet === undefined
-      ? plainPlace(facts, others)
-      : wireguardPlace(facts, fabric.wireguardSubnet, context)),
+      ? plainAddresses(info, others)
+      : wireguardAddresses(info, fabric.wireguardSubnet, context)),
     subnets: Subnets.map(parsePrefix),
     ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
     mtu: Mtu,
@@ -59,7 +59,7 @@ export function checkedFacts(
 }
 
 /** Returns the error for node info that is incompatible with the cluster. */
-export function invalidFacts(why: string): WeftError {
+export function invalidNodeInfo(why: string): WeftError {
   return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
 }
 
@@ -80,17 +80,17 @@ export function parseWireguardSubnet(text: string): Prefix {
 }
 
 /** Throws INVALID_REQUEST if the WireGuard or probe port conflicts with another cluster port. */
-function refuseSharedPorts(
+function checkPortConflicts(
   wireguardPort: number | undefined,
   { dataPort, gossipPort }: Pick<FabricRecord, "dataPort" | "gossipPort">,
 ): void {
-  const ofCluster = [gossipPort, ...Object.values(tunnelPorts(dataPort))];
-  if (ofCluster.includes(probePort))
-    throw invalidFacts(
+  const clusterPorts = [gossipPort, ...Object.values(tunnelPorts(dataPort))];
+  if (clusterPorts.includes(probePort))
+    throw invalidNodeInfo(
       `the probes of WireGuard need the UDP port ${probePort}: choose another --gossip-port or --data-path-port`,
     );
-  if ([probePort, ...ofCluster].some((port) => port === wireguardPort))
-    throw invalidFacts(
+  if ([probePort, ...clusterPorts].some((port) => port === wireguardPort))
+    throw invalidNodeInfo(
       `weft needs the UDP port ${wireguardPort} for itself: choose another --wireguard-port`,
     );
 }
@@ -98,48 +98,53 @@ function refuseSharedPorts(
 function routable(text: string): IpAddress {
   const address = parseAddress(text);
   if (isRoutable(address)) return address;
-  throw invalidFacts(`other nodes cannot reach its address ${address}: choose another one`);
+  throw invalidNodeInfo(`other nodes cannot reach its address ${address}: choose another one`);
 }
 
-function plainPlace({ Address, DataAddress }: NodeFacts, [other]: readonly NodeRecord[]): Place {
-  const place = { address: routable(Address), vtep: routable(DataAddress) };
+function plainAddresses({ Address, DataAddress }: NodeInfo, [other]: readonly NodeRecord[]): NodeAddresses {
+  const addresses = { address: routable(Address), vtep: routable(DataAddress) };
   // All remotes of a VXLAN link must share an address family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add).
   // The same goes for gossip peers.
   for (const kind of ["address", "vtep"] as const)
-    if (other !== undefined && familyOf(place[kind]) !== familyOf(other[kind]))
-      throw invalidFacts(
-        `its address ${place[kind]} should be an IPv${familyOf(other[kind])} address, as those of the other nodes are`,
+    if (other !== undefined && familyOf(addresses[kind]) !== familyOf(other[kind]))
+      throw invalidNodeInfo(
+        `its address ${addresses[kind]} should be an IPv${familyOf(other[kind])} address, as those of the other nodes are`,
       );
-  return place;
+  return addresses;
 }
 
-function wireguardPlace(
-  { Address, Wireguard, Subnets, Used }: NodeFacts,
+function wireguardAddresses(
+  { Address, Wireguard, Subnets, Used }: NodeInfo,
   subnet: Prefix,
-  { node, others }: FactsContext,
-): Place {
+  { node, others }: NodeInfoContext,
+): NodeAddresses {
   if (Wireguard === undefined)
-    throw invalidFacts("the cluster uses WireGuard, and its join tokens end with -wg: copy the whole token");
-  if (node.number > mostWireguardNodes)
+    throw invalidNodeInfo(
+      "the cluster uses WireGuard, and its join tokens end with -wg: copy the whole token",
+    );
+  if (node.number > maxWireguardNodes)
     throw new WeftError(
       "CLUSTER_FULL",
-      `the cluster has ${mostWireguardNodes} nodes, which is the limit with WireGuard`,
+      `the cluster has ${maxWireguardNodes} nodes, which is the limit with WireGuard`,
     );
   const { Key: key, Port: port, Addresses } = Wireguard;
   // WireGuard identifies peers by key, so claiming another node's key would disconnect that node.
   if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
-    throw invalidFacts("its key of WireGuard is not its own: run weft cluster leave --force, and join again");
+    throw invalidNodeInfo(
+      "its key of WireGuard is not its own: run weft cluster leave --force, and join again",
+    );
   // Overlap only matters on join: once its WireGuard link exists, the node reports this subnet too.
   const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
   const used = [...[...Subnets, ...(Used?.taken ?? [])].map(parsePrefix), ...parts];
-  const hidden = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));
-  if (hidden)
-    throw invalidFacts(
-      `its subnet ${hidden} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,
+  const overlap = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));
+  if (overlap)
+    throw invalidNodeInfo(
+      `its subnet ${overlap} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,
     );
   const [address, addresses] = [routable(Address), Addresses.map(routable)];
   const inner = [address, ...addresses].find((one) => contains(subnet, one));
-  if (inner !== undefined) throw invalidFacts(`its address ${inner} is inside WireGuard: choose one outside`);
+  if (inner !== undefined)
+    throw invalidNodeInfo(`its address ${inner} is inside WireGuard: choose one outside`);
   const own = tunnelAddress(subnet, nodeBlock, node.number);
   return { address: own, vtep: own, wireguard: { key, port, address, addresses } };
 }

@@ -6,39 +6,39 @@ import { z } from "zod";
 import { type Id, WeftError } from "../../core/index.ts";
 import { recordOf, type StoreReader, type Transaction } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
-import type { Peer } from "../identity/index.ts";
+import type { TlsPeer } from "../identity/index.ts";
 import { loopback, sourceOfKey } from "./node-keys.ts";
-import { goodbyeTable } from "./node-status.ts";
+import { shutdownNoticeTable } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 
 /** A running daemon that uses a node's identity. */
-const Speaker = recordOf({
+const DaemonInstance = recordOf({
   /** Regenerated on every daemon start. Empty if the daemon sent none. */
   id: z.string(),
   /** The source address of the daemon's requests. */
   source: z.string(),
 });
-export type Speaker = z.infer<typeof Speaker>;
+export type DaemonInstance = z.infer<typeof DaemonInstance>;
 
 /** `replaced` is the ID of the previous daemon instance, and `copy` the ID of a detected clone. */
-const SpeakerRecord = recordOf({
-  ...Speaker.unwrap().shape,
+const InstanceRecord = recordOf({
+  ...DaemonInstance.unwrap().shape,
   replaced: z.string().optional(),
   copy: z.string().optional(),
 });
 
 /** The daemon instance that sent each node's last heartbeat. */
-export const speakerTable = new ClusterTable({
+export const instanceTable = new ClusterTable({
   name: "speakers",
-  schema: SpeakerRecord,
+  schema: InstanceRecord,
   audience: "managers",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 /** Whether the daemon's ID or source address differs from the recorded one. */
-export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): boolean {
-  const known = speakerTable.get(reader, node);
-  return speaker.id !== "" && (speaker.id !== known?.id || speaker.source !== known.source);
+export function isNewInstance(reader: StoreReader, node: Id, instance: DaemonInstance): boolean {
+  const known = instanceTable.get(reader, node);
+  return instance.id !== "" && (instance.id !== known?.id || instance.source !== known.source);
 }
 
 /**
@@ -47,22 +47,22 @@ export function isNewSpeaker(reader: StoreReader, node: Id, speaker: Speaker): b
  * kernel retransmits data queued during a partition. The previous daemon therefore gets DAEMON_REPLACED until
  * it replies with `stillRuns`. Also throws NODE_REMOVED.
  */
-export function recordSpeaker(
+export function recordInstance(
   transaction: Transaction,
   node: Id,
-  speaker: Speaker,
+  instance: DaemonInstance,
   stillRuns: boolean,
 ): void {
-  const known = speakerTable.get(transaction, node);
-  if (speaker.id === known?.replaced && !stillRuns)
+  const known = instanceTable.get(transaction, node);
+  if (instance.id === known?.replaced && !stillRuns)
     throw new WeftError("DAEMON_REPLACED", "a newer daemon speaks for this node");
   const history =
-    speaker.id === known?.id
+    instance.id === known?.id
       ? known
-      : speaker.id === known?.replaced
+      : instance.id === known?.replaced
         ? { copy: known.id }
         : { replaced: known?.id };
-  speakerTable.put(transaction, nodeOf(transaction, node).id, { ...history, ...speaker });
+  instanceTable.put(transaction, nodeOf(transaction, node).id, { ...history, ...instance });
 }
 
 /**
@@ -70,17 +70,17 @@ export function recordSpeaker(
  * Only call this for a node with recent heartbeats. The address the key was issued to is always allowed,
  * because a clone may have taken over while the original host was off.
  */
-export function refuseClone(reader: StoreReader, peer: Peer, { id, source }: Speaker): void {
-  const known = speakerTable.get(reader, peer.id);
-  if (id === "" || known === undefined || known.id === id || goodbyeTable.has(reader, peer.id)) return;
+export function rejectClone(reader: StoreReader, peer: TlsPeer, { id, source }: DaemonInstance): void {
+  const known = instanceTable.get(reader, peer.id);
+  if (id === "" || known === undefined || known.id === id || shutdownNoticeTable.has(reader, peer.id)) return;
   const { hostname, address } = nodeOf(reader, peer.id);
   const original = loopback.includes(known.source) ? address : known.source;
   const isElsewhere = ![original, sourceOfKey(reader, peer), ...loopback].includes(source);
-  if (isElsewhere || id === known.copy) throw cloned(hostname, original);
+  if (isElsewhere || id === known.copy) throw clonedError(hostname, original);
 }
 
 /** Returns the error for a clone of the node running at `address`. */
-export function cloned(hostname: string, address: string): WeftError {
+export function clonedError(hostname: string, address: string): WeftError {
   return new WeftError(
     "NODE_CLONED",
     `this host is a copy of node ${hostname}, which runs at ${address}: to make it a new node, run weft cluster leave --force here, and join again`,

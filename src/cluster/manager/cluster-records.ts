@@ -57,7 +57,7 @@ export const leaderTable = new ClusterTable({
   name: "leader",
   schema: recordOf({ node: IdText }),
   audience: "managers",
-  isFleeting: true,
+  isEphemeral: true,
 });
 
 /** Returns the manager that most recently announced itself as leader. */

@@ -3,9 +3,9 @@ import type { Clock } from "../../core/index.ts";
 import { Quota } from "./quota.ts";
 
 /** The most connections of a pool on which no node was admitted yet. A joining node needs two, for some ms each. */
-const mostWaiting = 256;
+const maxWaiting = 256;
 /** The most connections of a node. It has one for the records, one for heartbeats, and one for each request that runs. */
-const mostOfNode = 64;
+const maxOfNode = 64;
 /** How long the list of the nodes' addresses counts, in ms. */
 const addressesMs = 1000;
 
@@ -50,7 +50,7 @@ export class ConnectionLimits {
     if (!isFromNode && !(stranger.take(address) && allStrangers.take(""))) return false;
     const pool = isFromNode ? this.#waiting.fromNodes : this.#waiting.fromStrangers;
     pool.add(address, socket);
-    if (pool.size > mostWaiting) pool.closeOldest(pool.largest());
+    if (pool.size > maxWaiting) pool.closeOldest(pool.largest());
     return true;
   }
 
@@ -60,7 +60,7 @@ export class ConnectionLimits {
     if (!Object.values(this.#waiting).some((pool) => pool.delete(address, socket.remotePort))) return; // it was admitted before
     this.#note({ address, holder });
     // A thief at another address has another holder, so it cannot close the node's own connections. More keys give no more room.
-    if (this.#ofNodes.add(holder, socket) > mostOfNode) this.#ofNodes.closeOldest(holder);
+    if (this.#ofNodes.add(holder, socket) > maxOfNode) this.#ofNodes.closeOldest(holder);
   }
 
   #holdersAt(address: string): readonly string[] {

@@ -11,8 +11,10 @@ export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
   reference: string,
 ): Node {
   const byId = nodes.filter(({ id }) => reference !== "" && id.startsWith(reference));
-  const isPrinted = byId.some(({ id }) => reference.startsWith(shortId(id)));
-  const found = isPrinted ? byId : nodes.filter((node) => byId.includes(node) || node.hostname === reference);
+  const hasShortId = byId.some(({ id }) => reference.startsWith(shortId(id)));
+  const found = hasShortId
+    ? byId
+    : nodes.filter((node) => byId.includes(node) || node.hostname === reference);
   const [node] = found;
   if (node === undefined) throw new WeftError("NODE_NOT_FOUND", `node ${reference} not found`);
   if (found.length === 1) return node;

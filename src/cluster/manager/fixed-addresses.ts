@@ -1,7 +1,7 @@
 import type { Id, IpAddress } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
-import { fixedForOther, inUse, type NameOf, refuseUnassignable, subnetWith } from "./address-refusals.ts";
-import { fixedTable, refuseUnleased, takenTable } from "./addresses.ts";
+import { assertAssignable, fixedForOther, inUse, type NameOf, subnetWith } from "./address-refusals.ts";
+import { assertLeased, fixedTable, takenTable } from "./addresses.ts";
 import type { ClusterNetwork } from "./records.ts";
 
 /**
@@ -9,7 +9,7 @@ import type { ClusterNetwork } from "./records.ts";
  * address must be free or have been released by a previous owner. Throws ADDRESS_OUT_OF_RANGE or
  * ADDRESS_IN_USE; see withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
  */
-export function fixAddresses(
+export function pinAddresses(
   transaction: Transaction,
   network: ClusterNetwork,
   owner: Id,
@@ -18,20 +18,21 @@ export function fixAddresses(
 ): void {
   for (const address of addresses) {
     const key = `${network.id}/${address}`;
-    const [former, holder] = [fixedTable.get(transaction, key), takenTable.get(transaction, key)];
-    if (former === owner) continue;
-    if (former !== undefined && former !== network.id) throw fixedForOther(network, address, former, nameOf);
+    const [previous, holder] = [fixedTable.get(transaction, key), takenTable.get(transaction, key)];
+    if (previous === owner) continue;
+    if (previous !== undefined && previous !== network.id)
+      throw fixedForOther(network, address, previous, nameOf);
     const subnet = subnetWith(network, address);
-    refuseUnassignable(network, subnet, address);
-    if (former === undefined && holder !== undefined)
+    assertAssignable(network, subnet, address);
+    if (previous === undefined && holder !== undefined)
       throw inUse(transaction, network, address, holder, nameOf);
-    refuseUnleased(transaction, network, subnet.subnet, [address]);
+    assertLeased(transaction, network, subnet.subnet, [address]);
     fixedTable.put(transaction, key, owner);
   }
 }
 
 /** Releases `owner`'s fixed addresses in a network, except those in `kept`. */
-export function unfixAddresses(
+export function unpinAddresses(
   transaction: Transaction,
   network: Id,
   owner: Id,

@@ -8,18 +8,18 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import type { ClusterFeature, ManagerParts } from "../feature.ts";
+import type { ClusterFeature, ManagerDeps } from "../feature.ts";
 import { orderAddresses } from "../plugins/orders.ts";
-import { AddressLack } from "../plugins/records.ts";
-import { type Addresses, type AddressesRequest, mostAddresses } from "../protocol.ts";
-import { assignAddresses, assignedTo, holdersOf, noteExposure, subscribe } from "./addresses.ts";
+import { AddressShortage } from "../plugins/records.ts";
+import { type AddressesRequest, type AddressesResponse, maxAddresses } from "../protocol.ts";
+import { assignAddresses, assignedTo, holdersOf, recordExposure, subscribe } from "./addresses.ts";
 import { statusOf } from "./node-status.ts";
 import { nodeOf } from "./nodes.ts";
 import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
 import { recallAddresses } from "./remove-network.ts";
 
 /** A node's request for addresses. */
-export interface AddressOrder {
+export interface AllocationRequest {
   readonly node: Id;
   readonly network: string;
   readonly request: AddressesRequest;
@@ -32,23 +32,26 @@ export interface AddressOrder {
    * Serializes the node's attempts. It wraps a single attempt, because a node waiting for a recall must still
    * be able to release its own addresses.
    */
-  readonly inTurn: (attempt: () => Promise<Addresses>) => Promise<Addresses>;
+  readonly serialize: (attempt: () => Promise<AddressesResponse>) => Promise<AddressesResponse>;
 }
 
 /** Retry count and interval while waiting for nodes to release recalled addresses. */
 const recallAttempts = 5;
 const recallIntervalMs = 200;
 /** Maximum IPAM plugin requests per transaction. One transaction can need many addresses. */
-const mostOrders = 256;
+const maxOrders = 256;
 /** Minimum address quota for a worker, even if that exceeds half the subnet. */
-const smallShare = 16;
+const minQuota = 16;
 
 /** Allocates a node's addresses; see assignAddresses(). Also throws NETWORK_NOT_FOUND or NODE_REMOVED. */
-export async function giveAddresses(manager: ManagerParts, order: AddressOrder): Promise<Addresses> {
+export async function allocateAddresses(
+  manager: ManagerDeps,
+  order: AllocationRequest,
+): Promise<AddressesResponse> {
   const { store } = manager;
-  const { request, inTurn } = order;
+  const { request, serialize } = order;
   const attempt = (asked: AddressesRequest) =>
-    inTurn(() => store.transact((transaction) => give(transaction, { ...order, request: asked })));
+    serialize(() => store.transact((transaction) => allocate(transaction, { ...order, request: asked })));
   const mayRecall = () => request.Recall && order.mayRecall();
   if (request.Count > 0 || request.Chosen.length > 0) {
     // The node cannot send its address report while this request is blocked, so treat the request as its
@@ -56,12 +59,12 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
     if (manager.addressReports.isWaiting) await attempt({ ...request, Count: 0, Chosen: [] });
     return withFreeAddresses(manager, () => attempt(request), { node: order.node, mayRecall });
   }
-  const answer = await attempt(request);
+  const response = await attempt(request);
   // A conflicting address may just be another node's spare, which a recall would free.
-  const given = new Set(answer.Addresses);
+  const given = new Set(response.Addresses);
   if (request.Kept.some((address) => !given.has(address)) && mayRecall())
     await store.transact((transaction) => recallAddresses(transaction, order.network));
-  return answer;
+  return response;
 }
 
 /**
@@ -70,9 +73,9 @@ export async function giveAddresses(manager: ManagerParts, order: AddressOrder):
  * plugin errors.
  */
 export async function withFreeAddresses<T>(
-  manager: ManagerParts,
+  manager: ManagerDeps,
   attempt: () => Promise<T>,
-  { node, mayRecall = () => true }: Partial<Pick<AddressOrder, "node" | "mayRecall">> = {},
+  { node, mayRecall = () => true }: Partial<Pick<AllocationRequest, "node" | "mayRecall">> = {},
 ): Promise<T> {
   const { store, clock, addressReports } = manager;
   await addressReports.untilComplete();
@@ -85,12 +88,11 @@ export async function withFreeAddresses<T>(
       if (!isFull && !isWeftError(error, "ADDRESS_IN_USE")) throw error;
       const network = networkTable.get(store, String(error.details.network));
       if (network === undefined) throw error; // the failed transaction was creating the network
-      const refusal =
-        isFull && orders++ < mostOrders ? await askPlugin(manager, node, network, error) : error;
-      if (refusal === undefined) continue;
+      const failure = isFull && orders++ < maxOrders ? await askPlugin(manager, node, network, error) : error;
+      if (failure === undefined) continue;
       const failed = attempts.get(network.id) ?? 0;
-      const triesAgain = failed === 0 ? mayRecall() : failed < recallAttempts;
-      if (!triesAgain) throw isFull ? withHolders(store, network, refusal) : refusal;
+      const shouldRetry = failed === 0 ? mayRecall() : failed < recallAttempts;
+      if (!shouldRetry) throw isFull ? withHolders(store, network, failure) : failure;
       if (failed === 0) await store.transact((transaction) => recallAddresses(transaction, network.id));
       attempts.set(network.id, failed + 1);
     }
@@ -100,52 +102,52 @@ export async function withFreeAddresses<T>(
 
 /** Asks the IPAM plugin for the missing addresses. Returns undefined on success, or the error. */
 async function askPlugin(
-  manager: ManagerParts,
+  manager: ManagerDeps,
   node: Id | undefined,
   { ipam }: ClusterNetwork,
   error: WeftError,
 ): Promise<WeftError | undefined> {
   if (ipam === undefined) return error;
-  const lack = AddressLack.parse(error.details);
+  const shortage = AddressShortage.parse(error.details);
   try {
-    await manager.pluginOrders.run(`${node} ${ipam.driver}`, () =>
-      orderAddresses(manager, ipam.driver, lack),
+    await manager.pluginLocks.run(`${node} ${ipam.driver}`, () =>
+      orderAddresses(manager, ipam.driver, shortage),
     );
     return undefined;
   } catch (cause) {
     // The plugin protocol has no error code for an exhausted pool. Recalling spares cannot help if a specific
     // address was requested.
-    if (!isWeftError(cause, "INVALID_DRIVER_RESPONSE") || lack.chosen.length > 0) throw cause;
+    if (!isWeftError(cause, "INVALID_DRIVER_RESPONSE") || shortage.chosen.length > 0) throw cause;
     return new WeftError(
       error.code,
-      `plugin ${ipam.driver} gives no further address of ${lack.subnet}: ${cause.message}`,
+      `plugin ${ipam.driver} gives no further address of ${shortage.subnet}: ${cause.message}`,
       { cause },
     );
   }
 }
 
-function give(
+function allocate(
   transaction: Transaction,
-  { node, network: id, request, features, beforeCommit }: AddressOrder,
-): Addresses {
-  const asker = nodeOf(transaction, node);
+  { node, network: id, request, features, beforeCommit }: AllocationRequest,
+): AddressesResponse {
+  const caller = nodeOf(transaction, node);
   const network = networkIn(transaction, id);
   const subnet = parsePrefix(request.Subnet);
-  const former = new Set(assignedTo(transaction, network.id, node, subnet).addresses);
+  const previous = new Set(assignedTo(transaction, network.id, node, subnet).addresses);
   const assigned = assignAddresses(transaction, network, node, {
     subnet,
     kept: request.Kept.map(parseAddress),
     chosen: request.Chosen.map(parseAddress),
     count: request.Count,
     revision: request.Revision,
-    quota: quotaOf(transaction, features, asker, network, subnet),
+    quota: quotaOf(transaction, features, caller, network, subnet),
     mayUse: (owner) => features.some((feature) => feature.mayUseFixed?.(transaction, node, owner)),
   });
-  noteExposure(transaction, subnet, assigned, request.Exposed);
+  recordExposure(transaction, subnet, assigned, request.Exposed);
   const { addresses, revision } = assigned;
   if (addresses.length > 0) subscribe(transaction, node, network.id);
-  const staying = addresses.filter((address) => former.has(address)).length;
-  beforeCommit(former.size + addresses.length - 2 * staying);
+  const unchanged = addresses.filter((address) => previous.has(address)).length;
+  beforeCommit(previous.size + addresses.length - 2 * unchanged);
   return { Addresses: [...addresses], Revision: revision };
 }
 
@@ -157,14 +159,14 @@ function quotaOf(
   network: ClusterNetwork,
   prefix: Prefix,
 ): number {
-  if (role === "manager") return mostAddresses;
+  if (role === "manager") return maxAddresses;
   const { first, last } = rangeOf(network.subnets.find(({ subnet }) => subnet === prefix)?.range ?? prefix);
-  const share = Math.max(smallShare, Number((last - first + 1n) / 2n));
+  const share = Math.max(minQuota, Number((last - first + 1n) / 2n));
   const needed = features.reduce(
     (sum, feature) => sum + (feature.addressesNeeded?.(reader, id, network) ?? 0),
     0,
   );
-  return Math.min(mostAddresses, share + needed);
+  return Math.min(maxAddresses, share + needed);
 }
 
 /** Extends an error with the node holding the most addresses and any that cannot release spares. */
@@ -175,13 +177,13 @@ function withHolders(reader: StoreReader, { id }: ClusterNetwork, cause: WeftErr
     .toSorted((a, b) => (counts.get(b.id) ?? 0) - (counts.get(a.id) ?? 0));
   const count = largest && counts.get(largest.id);
   if (count === undefined) return cause;
-  const silent = nodeTable
+  const notReady = nodeTable
     .list(reader)
     .filter((node) => counts.has(node.id) && statusOf(reader, node.id).state !== "ready")
     .map(
       ({ hostname }) =>
         `; node ${hostname} is not ready and keeps its spare addresses: start it, or remove it`,
     );
-  const holders = `node ${largest?.hostname} has the most, ${count}${silent.join("")}`;
+  const holders = `node ${largest?.hostname} has the most, ${count}${notReady.join("")}`;
   return new WeftError(cause.code, `${cause.message}: ${holders}`, { cause });
 }

@@ -27,7 +27,7 @@ export function newKeyring<Key>(key: Key, now: number): Keyring<Key> {
 }
 
 /** Returns a single-key keyring with a revision the cluster has never used. */
-export function restarted<Key>(key: Key, now: number): Keyring<Key> {
+export function resetKeyring<Key>(key: Key, now: number): Keyring<Key> {
   return { ...newKeyring(key, now), revision: Math.floor(now) * steps };
 }
 

@@ -11,10 +11,16 @@ import {
 import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
-import type { ClusterFeature, ManagerParts } from "../feature.ts";
+import type { ClusterFeature, ManagerDeps } from "../feature.ts";
 import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
 import { untilAllocated } from "../plugins/orders.ts";
-import type { Addresses, AddressesRequest, Goodbye, Heartbeat, NodeFacts } from "../protocol.ts";
+import type {
+  AddressesRequest,
+  AddressesResponse,
+  Heartbeat,
+  NodeInfo,
+  ShutdownNotice,
+} from "../protocol.ts";
 import { DialBacks } from "../questions/dial-backs.ts";
 import type { Inbox } from "../questions/inbox.ts";
 import { AddressReports } from "./address-reports.ts";
@@ -30,24 +36,24 @@ import {
   newSecret,
   settingsKey,
 } from "./cluster-records.ts";
-import { type AddressOrder, giveAddresses } from "./give-addresses.ts";
+import { type AllocationRequest, allocateAddresses } from "./give-addresses.ts";
 import { newKeyring } from "./keyring.ts";
 import { checkLatestKey } from "./node-keys.ts";
 import {
+  changesStatus,
   defaultTimes,
-  goodbyeTable,
-  isNews,
   type LivenessTimes,
   type NodeStatus,
   recordHeartbeat,
+  shutdownNoticeTable,
   statusOf,
 } from "./node-status.ts";
-import { NodeWatch } from "./node-watch.ts";
-import { type NodeChange, nodeOf, removeNode, updateFacts, updateNode } from "./nodes.ts";
+import { LivenessMonitor } from "./node-watch.ts";
+import { type NodeChange, nodeOf, removeNode, updateNode, updateNodeInfo } from "./nodes.ts";
 import { RecordStreams } from "./record-stream.ts";
 import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
 import { releaseRetired, removeNetwork } from "./remove-network.ts";
-import { believedHeartbeat, certificatesOf, newTokens, Rotation } from "./rotation.ts";
+import { certificatesOf, newTokens, Rotation, sanitizeHeartbeat } from "./rotation.ts";
 import { addNetwork, type ClusterNetworkRequest } from "./subnets.ts";
 import { tablesWith } from "./tables.ts";
 
@@ -76,17 +82,17 @@ export type ClusterInfo = Pick<ClusterRecord, "id" | "created"> &
  * A cluster manager. Maintains node and network records and allocates addresses to nodes. All durable state
  * is in the store, so a manager can safely crash at any time.
  */
-export class Manager implements ManagerParts {
+export class Manager implements ManagerDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: Random;
   readonly features: readonly ClusterFeature[];
   readonly tables: readonly AnyTable[];
   readonly authority: Authority;
-  readonly watch: NodeWatch;
+  readonly liveness: LivenessMonitor;
   readonly rotation: Rotation;
   readonly addressReports: AddressReports;
-  readonly pluginOrders = new KeyedLock();
+  readonly pluginLocks = new KeyedLock();
   readonly streams: RecordStreams;
   /**
    * The source address of each node's last request. It can differ from the advertised address behind NAT or
@@ -104,7 +110,7 @@ export class Manager implements ManagerParts {
     this.features = features;
     this.tables = tablesWith(features);
     this.authority = new Authority(this);
-    this.watch = new NodeWatch(store, clock);
+    this.liveness = new LivenessMonitor(store, clock);
     this.rotation = new Rotation(store, clock, random);
     this.addressReports = new AddressReports(store, clock);
     this.streams = new RecordStreams(store, this.tables, clock);
@@ -178,37 +184,37 @@ export class Manager implements ManagerParts {
   }
 
   /**
-   * Records updated node info, such as a new address; see `updateFacts` for `source` and errors. `key` is the
-   * key the node authenticated with. A superseded key gets CERTIFICATE_REPLACED, so a stolen one cannot
+   * Records updated node info, such as a new address; see `updateNodeInfo` for `source` and errors. `key` is
+   * the key the node authenticated with. A superseded key gets CERTIFICATE_REPLACED, so a stolen one cannot
    * overwrite the record.
    */
-  updateFacts(id: Id, facts: NodeFacts, source = "", key?: string): Promise<void> {
+  updateNodeInfo(id: Id, info: NodeInfo, source = "", key?: string): Promise<void> {
     return this.store.transact((transaction) => {
       if (key !== undefined) checkLatestKey(transaction, id, key);
-      updateFacts(transaction, id, facts, source);
+      updateNodeInfo(transaction, id, info, source);
     });
   }
 
   /** Records a heartbeat. `key` is the key the node authenticated with. Throws NODE_REMOVED. */
   async heartbeat(id: Id, heartbeat: Heartbeat, key?: string): Promise<void> {
     if (
-      !isNews(this.store, id, believedHeartbeat(this.store, id, heartbeat, key)) &&
+      !changesStatus(this.store, id, sanitizeHeartbeat(this.store, id, heartbeat, key)) &&
       !heartbeat.Released.some((network) => holdsAddresses(this.store, network, id))
     )
       return;
     await this.store.transact((transaction) => {
       nodeOf(transaction, id);
-      recordHeartbeat(transaction, id, believedHeartbeat(transaction, id, heartbeat, key));
+      recordHeartbeat(transaction, id, sanitizeHeartbeat(transaction, id, heartbeat, key));
       releaseRetired(transaction, id, heartbeat.Released);
     });
-    await this.rotation.turnCa(); // rotation may be waiting only for this node
+    await this.rotation.advanceCa(); // rotation may be waiting only for this node
   }
 
   /** Records that a node's daemon is shutting down gracefully. Throws NODE_REMOVED. */
-  goodbye(id: Id, goodbye: Goodbye): Promise<void> {
+  shutdownNotice(id: Id, shutdownNotice: ShutdownNotice): Promise<void> {
     return this.store.transact((transaction) => {
       nodeOf(transaction, id);
-      goodbyeTable.put(transaction, id, goodbye);
+      shutdownNoticeTable.put(transaction, id, shutdownNotice);
     });
   }
 
@@ -260,7 +266,7 @@ export class Manager implements ManagerParts {
     );
   }
 
-  /** Allocates addresses in a network to a node; see {@link giveAddresses}. */
+  /** Allocates addresses in a network to a node; see {@link allocateAddresses}. */
   assignAddresses(
     node: Id,
     network: string,
@@ -268,17 +274,17 @@ export class Manager implements ManagerParts {
     {
       mayRecall = () => true,
       beforeCommit = () => {},
-      inTurn = (attempt) => attempt(),
-    }: Partial<AddressOrder> = {},
-  ): Promise<Addresses> {
-    return giveAddresses(this, {
+      serialize = (attempt) => attempt(),
+    }: Partial<AllocationRequest> = {},
+  ): Promise<AddressesResponse> {
+    return allocateAddresses(this, {
       node,
       network,
       request,
       features: this.features,
       mayRecall,
       beforeCommit,
-      inTurn,
+      serialize,
     });
   }
 }

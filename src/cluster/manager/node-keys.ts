@@ -6,7 +6,7 @@ import { type Id, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { arrayOf, recordOf } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
-import type { Peer } from "../identity/index.ts";
+import type { TlsPeer } from "../identity/index.ts";
 import { advertisedAddressOf, type NodeRecord, nodeTable } from "./records.ts";
 
 /** A public key for which a node has got a certificate. */
@@ -32,9 +32,9 @@ const anyKey = "*";
 /** How long a key counts after the next one was certified, in ms. The node's requests that are under way still have it. */
 const overlapMs = 10_000;
 /** The most valid certificates of a node. The managers must remember all their keys, to give the node back its identity. */
-const mostKeys = 100;
+const maxKeys = 100;
 /** The most addresses at which a node has got them. */
-const mostHomes = 4;
+const maxHomes = 4;
 /** A manager reaches its own server at these addresses. */
 export const loopback = ["127.0.0.1", "::1"];
 
@@ -43,7 +43,7 @@ export const nodeKeysTable = new ClusterTable({
   name: "node-keys",
   schema: arrayOf(CertifiedKey),
   audience: "managers",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 function keysOf(reader: StoreReader, node: Id): readonly CertifiedKey[] {
@@ -76,7 +76,7 @@ export function openKeys(transaction: Transaction, node: NodeRecord): void {
 }
 
 /** Returns the address at which a node got its key. Undefined if the key is not recorded. */
-export function sourceOfKey(reader: StoreReader, { id, key }: Peer): string | undefined {
+export function sourceOfKey(reader: StoreReader, { id, key }: TlsPeer): string | undefined {
   return findKey(keysOf(reader, id), key)?.source;
 }
 
@@ -116,7 +116,7 @@ export function twoAddressesOf(reader: StoreReader, node: Id): TwoAddresses | un
 }
 
 /** Whether a node's latest key comes from another address than its own, and the records do not say so yet. */
-export function isUsedElsewhere(reader: StoreReader, { id, key }: Peer, source: string): boolean {
+export function isUsedElsewhere(reader: StoreReader, { id, key }: TlsPeer, source: string): boolean {
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
   if (latest === undefined || latest !== findKey(keys, key) || latest.alsoAt !== undefined) return false;
@@ -125,7 +125,7 @@ export function isUsedElsewhere(reader: StoreReader, { id, key }: Peer, source: 
 }
 
 /** Records the address if {@link isUsedElsewhere} is true. */
-export function recordUse(transaction: Transaction, peer: Peer, source: string): void {
+export function recordUse(transaction: Transaction, peer: TlsPeer, source: string): void {
   if (isUsedElsewhere(transaction, peer, source)) changeLatest(transaction, peer.id, { alsoAt: source });
 }
 
@@ -171,24 +171,24 @@ export function issuerOfKey(reader: StoreReader, node: Id, key: string): string 
 }
 
 /** Throws CERTIFICATE_REPLACED unless the peer has its node's latest key. After a restore, any key counts until the next renewal. */
-export function checkKey(reader: StoreReader, { id, key }: Peer, now: number): void {
+export function checkKey(reader: StoreReader, { id, key }: TlsPeer, now: number): void {
   const keys = keysOf(reader, id);
   if (keys.at(-1)?.isContested) throw contested();
   if (!counts(keys, key, now)) throw replaced();
 }
 
 function counts(keys: readonly CertifiedKey[], key: string, now: number): boolean {
-  const [latest, former] = keys.toReversed();
+  const [latest, previous] = keys.toReversed();
   const record = findKey(keys, key);
   if (latest === undefined || record === latest) return true;
-  return record !== undefined && record === former && Math.abs(now - latest.signed) < overlapMs;
+  return record !== undefined && record === previous && Math.abs(now - latest.signed) < overlapMs;
 }
 
 /**
  * Whether a machine at `source` has a replaced key of a worker, and may be the worker as well as the holder of the latest key. The
  * address at which the stolen key was certified usually tells the node from the thief, but not if the node has moved since.
  */
-export function isRival(reader: StoreReader, { id, key }: Peer, source: string, now: number): boolean {
+export function isRival(reader: StoreReader, { id, key }: TlsPeer, source: string, now: number): boolean {
   const keys = keysOf(reader, id);
   const latest = keys.at(-1);
   if (latest === undefined || latest.isContested || counts(keys, key, now)) return false;
@@ -200,7 +200,7 @@ export function isRival(reader: StoreReader, { id, key }: Peer, source: string, 
 }
 
 /** Ends all keys of a worker if {@link isRival} is true. A wrong guess would give the node's secrets to the thief for good. */
-export function contestKey(transaction: Transaction, peer: Peer, source: string, now: number): void {
+export function contestKey(transaction: Transaction, peer: TlsPeer, source: string, now: number): void {
   if (isRival(transaction, peer, source, now)) changeLatest(transaction, peer.id, { isContested: true });
 }
 
@@ -228,12 +228,12 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   const earlier = record === undefined ? [] : keys.slice(0, keys.indexOf(record) + 1);
   const alsoAt = [latest?.source, latest?.alsoAt].find((one) => one && one !== next.source);
   const kept = stillValid([...earlier, { ...next, alsoAt }], next.signed);
-  if (proved !== undefined && (kept.length > mostKeys || sourcesOf(kept).length > mostHomes))
+  if (proved !== undefined && (kept.length > maxKeys || sourcesOf(kept).length > maxHomes))
     throw new WeftError(
       "QUOTA_EXCEEDED",
-      `a node can have ${mostKeys} valid certificates from ${mostHomes} addresses, and this one has them: remove the node, and let it join again`,
+      `a node can have ${maxKeys} valid certificates from ${maxHomes} addresses, and this one has them: remove the node, and let it join again`,
     );
-  nodeKeysTable.put(transaction, node, kept.slice(-mostKeys));
+  nodeKeysTable.put(transaction, node, kept.slice(-maxKeys));
 }
 
 /** Leaves out the keys whose certificates have expired, or whose CA is gone. A cluster trusts two CAs at most. */

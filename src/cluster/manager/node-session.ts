@@ -1,30 +1,30 @@
-import type { RequestHead, Upgrade } from "../../api/index.ts";
+import type { RequestHead, UpgradeHandler } from "../../api/index.ts";
 import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
-import { noteCopy } from "../etcd/members.ts";
+import { markCaughtUp } from "../etcd/members.ts";
 import type { NodeRequest } from "../feature.ts";
-import type { Peer } from "../identity/index.ts";
+import type { TlsPeer } from "../identity/index.ts";
 import type {
-  Addresses,
   AddressesRequest,
-  Goodbye,
-  HeardNodes,
+  AddressesResponse,
   Heartbeat,
-  Joined,
   JoinRequest,
+  JoinResponse,
+  LastSeenNodes,
   ManagerStatus,
-  NodeFacts,
+  NodeInfo,
   RecordChanges,
-  Renewed,
+  RenewResponse,
+  ShutdownNotice,
 } from "../protocol.ts";
 import type { AnswerBatch, AnswerReceipt } from "../questions/question.ts";
-import { isNewSpeaker, recordSpeaker, refuseClone, type Speaker } from "./clones.ts";
+import { type DaemonInstance, isNewInstance, recordInstance, rejectClone } from "./clones.ts";
 import { fabricIn } from "./cluster-records.ts";
 import type { Manager } from "./manager.ts";
 import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
 import { nodeOf } from "./nodes.ts";
 import { Quota } from "./quota.ts";
 import { nodeTable } from "./records.ts";
-import { RefusalLog, type WarningLog } from "./refusal-log.ts";
+import { RejectionLog, type WarningLog } from "./refusal-log.ts";
 import { Turns } from "./turns.ts";
 
 /** The connection a request arrived on. */
@@ -32,16 +32,16 @@ export interface NodeConnection {
   /** The client's address. */
   readonly source: string;
   /** Authenticates the node by its client certificate; see peerOf(). */
-  readonly peer: (ca: string) => Peer;
+  readonly peer: (ca: string) => TlsPeer;
   /** Called once a node's request is admitted. `holder` identifies the quota to charge. */
   readonly onAdmitted?: (holder: string) => void;
 }
 
 /** State shared by all sessions of a manager's server. */
-export interface SessionParts {
+export interface SessionDeps {
   readonly manager: Manager;
   readonly clock: Clock;
-  readonly refusals: RefusalLog;
+  readonly rejections: RejectionLog;
   /** Returns a signal that aborts when the manager loses quorum. */
   readonly quorum: () => AbortSignal;
   readonly quotas: Readonly<Record<"work" | "heartbeats" | "broadcasts", Quota>>;
@@ -50,12 +50,12 @@ export interface SessionParts {
   readonly streams: Map<string, Set<AbortController>>;
 }
 
-export function sessionParts(
+export function createSessionDeps(
   manager: Manager,
   clock: Clock,
   log: WarningLog,
   quorum: () => AbortSignal,
-): SessionParts {
+): SessionDeps {
   const quotas = {
     /** One token represents about 1 ms of manager time. */
     work: new Quota(clock, { perSecond: 200, burst: 2000 }),
@@ -71,7 +71,7 @@ export function sessionParts(
     quotas,
     turns: new Turns(),
     streams: new Map(),
-    refusals: new RefusalLog(log, clock),
+    rejections: new RejectionLog(log, clock),
   };
 }
 
@@ -84,7 +84,7 @@ const changesPerToken = 4;
 /** Every node validates a shutdown notice, so each block of this size costs an extra broadcast. */
 const bytesPerBroadcast = 32_768;
 /** Record streams per node. A node needs only one, but earlier ones may be half-open. */
-const mostStreams = 3;
+const maxStreams = 3;
 /** How long a request may wait for rate limit tokens. */
 const waitForTokensMs = 5000;
 
@@ -93,19 +93,19 @@ const waitForTokensMs = 5000;
  * is read; otherwise the operations throw INTERNAL.
  */
 export class NodeSession {
-  readonly #parts: SessionParts;
+  readonly #deps: SessionDeps;
   readonly #connection: NodeConnection;
   #admitted: { readonly anyKey: boolean } | undefined;
   /** A join token or a daemon instance ID. */
   #token = "";
 
-  constructor(parts: SessionParts, connection: NodeConnection) {
-    this.#parts = parts;
+  constructor(deps: SessionDeps, connection: NodeConnection) {
+    this.#deps = deps;
     this.#connection = connection;
   }
 
   get manager(): Manager {
-    return this.#parts.manager;
+    return this.#deps.manager;
   }
 
   /** Admits a joining host. Throws INVALID_JOIN_TOKEN, JOIN_TOKEN_REJECTED or QUOTA_EXCEEDED. */
@@ -113,7 +113,7 @@ export class NodeSession {
     return this.#logged(async () => {
       this.manager.authority.roleOfToken(token);
       const tokens = heavyTokens + bodyBytes / bytesPerToken;
-      const { work, broadcasts } = this.#parts.quotas;
+      const { work, broadcasts } = this.#deps.quotas;
       // Each join and later leave creates work on every node, and a new node gets fresh quotas.
       if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
         throw new WeftError("QUOTA_EXCEEDED", "this machine tries to join too often: it has to wait");
@@ -128,14 +128,14 @@ export class NodeSession {
   admitNode({ token, bodyBytes }: RequestHead, { tokens = 1, anyKey = false } = {}): Promise<void> {
     this.#token = token;
     return this.#logged(async () => {
-      const { quotas, clock } = this.#parts;
-      const peer = await this.#provedPeer();
+      const { quotas, clock } = this.#deps;
+      const peer = await this.#authenticate();
       const waitMs = quotas.work.reserve(
         this.#holder(peer),
         tokens + bodyBytes / bytesPerToken,
         waitForTokensMs,
       );
-      if (waitMs === undefined) throw tooOften(peer.id, "asks");
+      if (waitMs === undefined) throw rateLimited(peer.id, "asks");
       if (waitMs > 0) await clock.sleep(waitMs);
       await this.#identify(anyKey);
     });
@@ -145,9 +145,9 @@ export class NodeSession {
   admitHeartbeat({ token }: RequestHead): Promise<void> {
     this.#token = token;
     return this.#logged(async () => {
-      const peer = await this.#provedPeer();
-      if (!this.#parts.quotas.heartbeats.take(this.#holder(peer)))
-        throw tooOften(peer.id, "sends heartbeats");
+      const peer = await this.#authenticate();
+      if (!this.#deps.quotas.heartbeats.take(this.#holder(peer)))
+        throw rateLimited(peer.id, "sends heartbeats");
       await this.#identify(false);
     });
   }
@@ -159,7 +159,7 @@ export class NodeSession {
   async admitManager(head: RequestHead): Promise<void> {
     await this.admitNode(head);
     await this.#logged(async () => {
-      const { manager } = this.#parts;
+      const { manager } = this.#deps;
       if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have just been promoted
       const { role, hostname } = nodeOf(manager.store, this.#node);
       if (role !== "manager")
@@ -167,17 +167,17 @@ export class NodeSession {
     });
   }
 
-  join(request: JoinRequest): Promise<Joined> {
-    const { manager, turns } = this.#parts;
+  join(request: JoinRequest): Promise<JoinResponse> {
+    const { manager, turns } = this.#deps;
     const { source } = this.#connection;
     return this.#logged(() =>
       turns.run(this.#joiner, () => manager.authority.join(this.#token, request, source)),
     );
   }
 
-  renew(signingRequest: string): Promise<Renewed> {
+  renew(signingRequest: string): Promise<RenewResponse> {
     return this.#logged(() =>
-      this.#inTurn(() => {
+      this.#serialize(() => {
         const peer = this.#peer;
         return this.manager.authority.renew(peer, signingRequest, this.#sourceOf(peer));
       }),
@@ -188,68 +188,68 @@ export class NodeSession {
    * Throws CERTIFICATE_REJECTED if the caller's certificate is from the outgoing CA, so that it cannot be
    * traded for one from the new CA.
    */
-  async certifyEtcd(signingRequest: string): Promise<Renewed> {
-    const { manager } = this.#parts;
+  async certifyEtcd(signingRequest: string): Promise<RenewResponse> {
+    const { manager } = this.#deps;
     const certified = await manager.authority.certifyEtcd(this.#node, signingRequest);
     this.#connection.peer(fabricIn(manager.store).cas.keys[0]);
     return certified;
   }
 
   copyProgress(revision: number): Promise<void> {
-    return this.#inTurn(() => noteCopy(this.manager.store, this.#node, revision));
+    return this.#serialize(() => markCaughtUp(this.manager.store, this.#node, revision));
   }
 
   status(): ManagerStatus {
-    const { manager, quorum } = this.#parts;
+    const { manager, quorum } = this.#deps;
     return { HasQuorum: !quorum().aborted, Restored: manager.info().restored ?? 0 };
   }
 
   /** Throws NO_QUORUM if this manager's records may be stale, so that the node fails over. */
   async heartbeat(heartbeat: Heartbeat): Promise<void> {
-    const { manager, quorum } = this.#parts;
+    const { manager, quorum } = this.#deps;
     const peer = this.#peer;
     const { id, key } = peer;
-    manager.watch.hear(id);
+    manager.liveness.markSeen(id);
     if (quorum().aborted) throw new WeftError("NO_QUORUM", "the manager has no quorum");
-    const speaker = this.#speaker(peer);
-    if (isNewSpeaker(manager.store, id, speaker))
+    const instance = this.#instance(peer);
+    if (isNewInstance(manager.store, id, instance))
       await manager.store.transact((transaction) =>
-        recordSpeaker(transaction, id, speaker, heartbeat.StillRuns === true),
+        recordInstance(transaction, id, instance, heartbeat.StillRuns === true),
       );
     await manager.heartbeat(id, heartbeat, key);
   }
 
-  heard(): HeardNodes {
-    return this.manager.watch.heard();
+  lastSeen(): LastSeenNodes {
+    return this.manager.liveness.lastSeen();
   }
 
-  async goodbye(goodbye: Goodbye): Promise<void> {
-    const bytes = JSON.stringify(goodbye.Endpoints).length;
+  async shutdownNotice(shutdownNotice: ShutdownNotice): Promise<void> {
+    const bytes = JSON.stringify(shutdownNotice.Endpoints).length;
     this.#limitBroadcasts("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
-    this.manager.watch.hear(this.#node);
-    await this.#inTurn(() => this.manager.goodbye(this.#node, goodbye));
+    this.manager.liveness.markSeen(this.#node);
+    await this.#serialize(() => this.manager.shutdownNotice(this.#node, shutdownNotice));
   }
 
-  async update(facts: NodeFacts): Promise<void> {
+  async update(info: NodeInfo): Promise<void> {
     this.#limitBroadcasts("changes its addresses or its MTU");
-    await this.#inTurn(() => {
+    await this.#serialize(() => {
       const { id, key } = this.#peer;
-      return this.manager.updateFacts(id, facts, this.#connection.source, key);
+      return this.manager.updateNodeInfo(id, info, this.#connection.source, key);
     });
   }
 
-  answer(batch: AnswerBatch): Promise<AnswerReceipt> {
+  respond(batch: AnswerBatch): Promise<AnswerReceipt> {
     const inbox = this.manager.inboxes.get(batch.Question);
-    return this.#inTurn(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // the caller has gone
+    return this.#serialize(async () => inbox?.take(this.#node, batch) ?? { Taken: true }); // the caller has gone
   }
 
   /** Throws UNEXPECTED_CONNECTION unless this manager expects a dial-back from this node with this ticket. */
-  dialBack(ticket: string): Upgrade {
+  dialBack(ticket: string): UpgradeHandler {
     return { peer: "", take: this.manager.dialBacks.redeem(this.#node, ticket) };
   }
 
   leave(force: boolean): Promise<void> {
-    return this.#inTurn(() => this.manager.removeNode(this.#node, { force }));
+    return this.#serialize(() => this.manager.removeNode(this.#node, { force }));
   }
 
   /**
@@ -257,38 +257,39 @@ export class NodeSession {
    * to other nodes). The first two are charged up front because requests can run concurrently. Also throws
    * QUOTA_EXCEEDED.
    */
-  async assignAddresses(network: string, request: AddressesRequest): Promise<Addresses> {
-    const { manager, quotas } = this.#parts;
+  async assignAddresses(network: string, request: AddressesRequest): Promise<AddressesResponse> {
+    const { manager, quotas } = this.#deps;
     const peer = this.#peer;
     const holder = this.#holder(peer);
-    const pay = (tokens: number) => {
-      if (quotas.work.reserve(holder, tokens, waitForTokensMs) === undefined) throw tooOften(peer.id, "asks");
+    const charge = (tokens: number) => {
+      if (quotas.work.reserve(holder, tokens, waitForTokensMs) === undefined)
+        throw rateLimited(peer.id, "asks");
     };
-    pay(request.Kept.length / addressesPerToken);
-    const answer = await manager.assignAddresses(peer.id, network, request, {
+    charge(request.Kept.length / addressesPerToken);
+    const response = await manager.assignAddresses(peer.id, network, request, {
       mayRecall: () => quotas.broadcasts.take(`${peer.id} recalls`),
-      beforeCommit: (changed) => pay(changed / changesPerToken),
-      inTurn: (attempt) => this.#inTurn(attempt),
+      beforeCommit: (changed) => charge(changed / changesPerToken),
+      serialize: (attempt) => this.#serialize(attempt),
     });
     quotas.work.charge(
       holder,
-      Math.max(0, answer.Addresses.length - request.Kept.length) / addressesPerToken,
+      Math.max(0, response.Addresses.length - request.Kept.length) / addressesPerToken,
     );
-    return answer;
+    return response;
   }
 
   subscribe(network: string): Promise<void> {
-    return this.#inTurn(() => this.manager.subscribe(this.#node, network));
+    return this.#serialize(() => this.manager.subscribe(this.#node, network));
   }
 
-  addressesTold(): void {
-    this.manager.addressReports.hear(this.#node);
+  addressesReported(): void {
+    this.manager.addressReports.markReported(this.#node);
   }
 
   /** Runs a feature's handler, serialized with the node's other requests. */
   forFeature<T>(run: (request: NodeRequest) => Promise<T> | T): Promise<T> {
     const limitBroadcasts = (what: string) => this.#limitBroadcasts(what);
-    return this.#inTurn(async () => run({ manager: this.manager, node: this.#node, limitBroadcasts }));
+    return this.#serialize(async () => run({ manager: this.manager, node: this.#node, limitBroadcasts }));
   }
 
   /**
@@ -297,44 +298,44 @@ export class NodeSession {
    * See RecordsRequest for `known`.
    */
   async *records(signal: AbortSignal, known = ""): AsyncIterable<RecordChanges> {
-    const { manager, quorum, streams } = this.#parts;
-    await this.#inTurn(() => manager.catchUp()); // the node may have newer records from another manager
+    const { manager, quorum, streams } = this.#deps;
+    await this.#serialize(() => manager.catchUp()); // the node may have newer records from another manager
     const holder = this.#holder(this.#peer);
-    const own = new AbortController();
+    const controller = new AbortController();
     const open = streams.get(holder) ?? new Set<AbortController>();
-    streams.set(holder, open.add(own));
-    for (const oldest of [...open].slice(0, -mostStreams)) oldest.abort();
+    streams.set(holder, open.add(controller));
+    for (const oldest of [...open].slice(0, -maxStreams)) oldest.abort();
     try {
       for await (const changes of manager.streams.open(
         this.#node,
         known,
-        AbortSignal.any([signal, quorum(), own.signal]),
+        AbortSignal.any([signal, quorum(), controller.signal]),
       )) {
-        if (this.#refusal(false) !== undefined) return;
+        if (this.#authError(false) !== undefined) return;
         yield changes;
       }
     } finally {
-      open.delete(own);
+      open.delete(controller);
       if (open.size === 0) streams.delete(holder);
     }
   }
 
   /** Serializes a node's requests that write, sign or read all records. Heartbeats are exempt. */
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    return this.#parts.turns.run(this.#holder(this.#peer), work);
+  #serialize<T>(work: () => Promise<T>): Promise<T> {
+    return this.#deps.turns.run(this.#holder(this.#peer), work);
   }
 
   /** Revalidates the certificate, since the request body may have taken a long time to arrive. */
-  get #peer(): Peer {
+  get #peer(): TlsPeer {
     if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
-    const refusal = this.#refusal(this.#admitted.anyKey);
-    if (refusal !== undefined) throw refusal;
+    const rejection = this.#authError(this.#admitted.anyKey);
+    if (rejection !== undefined) throw rejection;
     return this.#connection.peer(this.manager.authority.ca);
   }
 
   /** Returns the quota to charge. A stolen key used elsewhere must not drain the node's quota. */
-  #holder(peer: Peer): string {
-    const { manager } = this.#parts;
+  #holder(peer: TlsPeer): string {
+    const { manager } = this.#deps;
     const source = this.#sourceOf(peer);
     const homes = sourceOfKey(manager.store, peer) === source ? homesOf(manager.store, peer.id) : [];
     return holderAt(peer.id, source, homes);
@@ -345,7 +346,7 @@ export class NodeSession {
     return `joiner at ${this.#connection.source}`;
   }
 
-  #speaker(peer: Peer): Speaker {
+  #instance(peer: TlsPeer): DaemonInstance {
     return { id: isId(this.#token) ? this.#token : "", source: this.#sourceOf(peer) };
   }
 
@@ -353,7 +354,7 @@ export class NodeSession {
    * Returns the request's effective source address. WireGuard authenticates the host that joined, so its
    * tunnel address counts as the address the key was issued to.
    */
-  #sourceOf(peer: Peer): string {
+  #sourceOf(peer: TlsPeer): string {
     const { store } = this.manager;
     const { source } = this.#connection;
     const node = nodeTable.get(store, peer.id);
@@ -365,17 +366,17 @@ export class NodeSession {
   }
 
   /** Runs before rate limiting, so an attacker with a stolen key cannot hide the real node. */
-  async #provedPeer(): Promise<Peer> {
-    const { manager } = this.#parts;
+  async #authenticate(): Promise<TlsPeer> {
+    const { manager } = this.#deps;
     const peer = this.#connection.peer(manager.authority.ca);
-    await manager.authority.noteKey(peer, this.#sourceOf(peer));
+    await manager.authority.recordKeyUse(peer, this.#sourceOf(peer));
     return peer;
   }
 
   async #identify(anyKey: boolean): Promise<void> {
-    const { manager } = this.#parts;
+    const { manager } = this.#deps;
     // The node may have just joined or renewed its certificate through another manager.
-    if (this.#refusal(anyKey) !== undefined) await manager.catchUp();
+    if (this.#authError(anyKey) !== undefined) await manager.catchUp();
     this.#admitted = { anyKey };
     const peer = this.#peer;
     if (!anyKey) manager.sources.set(peer.id, this.#connection.source);
@@ -383,13 +384,13 @@ export class NodeSession {
   }
 
   /** Returns the reason the client certificate is currently rejected, if any. */
-  #refusal(anyKey: boolean): WeftError | undefined {
-    const { manager, clock } = this.#parts;
+  #authError(anyKey: boolean): WeftError | undefined {
+    const { manager, clock } = this.#deps;
     try {
       const peer = this.#connection.peer(manager.authority.ca);
       nodeOf(manager.store, peer.id);
       if (!anyKey) checkKey(manager.store, peer, clock.now());
-      if (manager.watch.hears(peer.id)) refuseClone(manager.store, peer, this.#speaker(peer));
+      if (manager.liveness.isAlive(peer.id)) rejectClone(manager.store, peer, this.#instance(peer));
       return undefined;
     } catch (error) {
       if (isWeftError(error)) return error;
@@ -398,20 +399,20 @@ export class NodeSession {
   }
 
   #limitBroadcasts(what: string, tokens = 1): void {
-    if (this.#parts.quotas.broadcasts.reserve(`${this.#holder(this.#peer)} ${what}`, tokens, 0) === undefined)
-      throw tooOften(this.#node, what);
+    if (this.#deps.quotas.broadcasts.reserve(`${this.#holder(this.#peer)} ${what}`, tokens, 0) === undefined)
+      throw rateLimited(this.#node, what);
   }
 
   async #logged<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work();
     } catch (error) {
-      this.#parts.refusals.add(this.#connection.source, error);
+      this.#deps.rejections.add(this.#connection.source, error);
       throw error;
     }
   }
 }
 
-function tooOften(node: Id, what: string): WeftError {
+function rateLimited(node: Id, what: string): WeftError {
   return new WeftError("QUOTA_EXCEEDED", `node ${shortId(node)} ${what} too often: it has to wait`);
 }

@@ -4,7 +4,7 @@ import { deepEqual, type Id } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { recordOf } from "../../store/index.ts";
 import { type AnyTable, ClusterTable } from "../cluster-table.ts";
-import { Goodbye, Heartbeat } from "../protocol.ts";
+import { Heartbeat, ShutdownNotice } from "../protocol.ts";
 
 /** Node status, derived from heartbeats and shutdown notices rather than from gossip. */
 const NodeStatus = recordOf({
@@ -39,7 +39,7 @@ export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus 
 }
 
 /** After a restore, a node gets no tasks or addresses until it finds the new manager. */
-export const notHeardYet: NodeStatus = nodeStatus("awaiting-reconnect");
+export const awaitingReconnect: NodeStatus = nodeStatus("awaiting-reconnect");
 
 /** Timeouts after which an unresponsive node loses its tasks, in ms. */
 export const LivenessTimes = recordOf({
@@ -59,7 +59,7 @@ export const heartbeatsPerTimeout = 6;
 const ReportedRecord = Heartbeat.pick({
   KeysRevision: true,
   CasRevision: true,
-  Hindrance: true,
+  NotReadyReason: true,
   Warning: true,
 });
 type ReportedRecord = z.infer<typeof ReportedRecord>;
@@ -69,63 +69,63 @@ const reportedTable = new ClusterTable({
   name: "reported",
   schema: ReportedRecord,
   audience: "managers",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 /** Shutdown notices from daemons that stopped gracefully, kept until they restart. */
-export const goodbyeTable = new ClusterTable({
+export const shutdownNoticeTable = new ClusterTable({
   name: "goodbyes",
-  schema: Goodbye,
+  schema: ShutdownNotice,
   audience: "all nodes",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 /** The status the leader has assigned to nodes that stopped sending heartbeats. */
-export const silenceTable = new ClusterTable({
+export const livenessTable = new ClusterTable({
   name: "silent",
   schema: NodeStatus,
   audience: "managers",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 /** The tables {@link statusOf} reads, all keyed by node ID. */
-export const statusTables: readonly AnyTable[] = [reportedTable, goodbyeTable, silenceTable];
+export const statusTables: readonly AnyTable[] = [reportedTable, shutdownNoticeTable, livenessTable];
 
 /** Returns the state reported in a node's last heartbeat. */
 export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
-  return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, Hindrance: "" };
+  return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, NotReadyReason: "" };
 }
 
 /** Derives a node's status from its liveness record, shutdown notice and last heartbeat. */
 export function statusOf(reader: StoreReader, node: Id): NodeStatus {
-  const silence = silenceTable.get(reader, node);
-  const goodbye = goodbyeTable.get(reader, node);
-  if (goodbye?.Reason === "shutdown") return nodeStatus("shutdown");
-  if (silence?.state === "down") return silence;
-  if (goodbye !== undefined) return nodeStatus("daemon-stopped");
-  if (silence !== undefined) return silence;
-  const { Hindrance, Warning = "" } = reportedBy(reader, node);
-  return Hindrance === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", Hindrance);
+  const liveness = livenessTable.get(reader, node);
+  const shutdownNotice = shutdownNoticeTable.get(reader, node);
+  if (shutdownNotice?.Reason === "shutdown") return nodeStatus("shutdown");
+  if (liveness?.state === "down") return liveness;
+  if (shutdownNotice !== undefined) return nodeStatus("daemon-stopped");
+  if (liveness !== undefined) return liveness;
+  const { NotReadyReason, Warning = "" } = reportedBy(reader, node);
+  return NotReadyReason === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", NotReadyReason);
 }
 
 /** Whether a node with this status is sending heartbeats. */
-export function answers({ state }: NodeStatus): boolean {
+export function isResponsive({ state }: NodeStatus): boolean {
   return state === "ready" || state === "unready";
 }
 
 /** Whether a heartbeat changes stored state. Most don't, and so need no transaction. */
-export function isNews(reader: StoreReader, node: Id, heartbeat: Heartbeat): boolean {
-  return endsGoodbye(reader, node, heartbeat) || !deepEqual(reportOf(heartbeat), reportedBy(reader, node));
+export function changesStatus(reader: StoreReader, node: Id, heartbeat: Heartbeat): boolean {
+  return hasRestarted(reader, node, heartbeat) || !deepEqual(reportOf(heartbeat), reportedBy(reader, node));
 }
 
 /** Stores a heartbeat and clears any shutdown notice from an earlier daemon run. */
 export function recordHeartbeat(transaction: Transaction, node: Id, heartbeat: Heartbeat): void {
-  if (endsGoodbye(transaction, node, heartbeat)) goodbyeTable.delete(transaction, node);
+  if (hasRestarted(transaction, node, heartbeat)) shutdownNoticeTable.delete(transaction, node);
   reportedTable.put(transaction, node, reportOf(heartbeat));
 }
 
-function endsGoodbye(reader: StoreReader, node: Id, { Run }: Heartbeat): boolean {
-  return (goodbyeTable.get(reader, node)?.Run ?? Run) !== Run;
+function hasRestarted(reader: StoreReader, node: Id, { Run }: Heartbeat): boolean {
+  return (shutdownNoticeTable.get(reader, node)?.Run ?? Run) !== Run;
 }
 
-function reportOf({ KeysRevision, CasRevision, Hindrance, Warning }: Heartbeat): ReportedRecord {
-  return { KeysRevision, CasRevision, Hindrance, ...(Warning && { Warning }) };
+function reportOf({ KeysRevision, CasRevision, NotReadyReason, Warning }: Heartbeat): ReportedRecord {
+  return { KeysRevision, CasRevision, NotReadyReason, ...(Warning && { Warning }) };
 }

@@ -1,60 +1,60 @@
 import { type Clock, deepEqual, type Id } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
-import type { HostProbes, HostSigns } from "../host-probes.ts";
-import type { HeardNodes } from "../protocol.ts";
+import type { HostProbes, ProbeHistory } from "../host-probes.ts";
+import type { LastSeenNodes } from "../protocol.ts";
 import { fabricIn } from "./cluster-records.ts";
 import {
-  goodbyeTable,
   type LivenessTimes,
+  livenessTable,
   type NodeStatus,
   nodeStatus,
-  silenceTable,
+  shutdownNoticeTable,
   statusOf,
 } from "./node-status.ts";
 import { type NodeRecord, nodeTable } from "./records.ts";
 
 /** Inputs to one liveness check, other than the store. */
-export interface WatchFacts {
+export interface LivenessInput {
   /** The local node's ID. */
-  readonly own: Id;
+  readonly self: Id;
   readonly hasQuorum: boolean;
   /** Only the leader stores results. Followers also check, so failover doesn't reset the timers. */
-  readonly leads: boolean;
+  readonly isLeader: boolean;
   readonly probes: HostProbes;
 }
 
 /** A node with no recent heartbeat. Times are in monotonic ms. */
-interface SilentNode extends HostSigns, Pick<NodeRecord, "id" | "address"> {
-  readonly heard: number;
+interface SilentNode extends ProbeHistory, Pick<NodeRecord, "id" | "address"> {
+  readonly lastSeen: number;
   /** Whether the daemon sent a shutdown notice. */
-  readonly isAway: boolean;
+  readonly isStopped: boolean;
   /** Whether the node has yet to reconnect after a cluster restore. */
-  readonly isUnheard: boolean;
+  readonly awaitsReconnect: boolean;
 }
 
 /** Interval between liveness checks. */
-export const watchEveryMs = 500;
+export const livenessIntervalMs = 500;
 /** A longer gap between checks means that this manager itself stalled. */
 const stalledMs = 2500;
 /** Probes per check (about 50 ms). Sending thousands would starve heartbeat processing. */
-const probesPerLook = 100;
+const probesPerCheck = 100;
 
 /** Tracks node heartbeats and marks nodes as disconnected or down. */
-export class NodeWatch {
+export class LivenessMonitor {
   readonly #store: Store;
   readonly #clock: Pick<Clock, "monotonic">;
   /** Each node's last contact with any manager. All times are in monotonic ms. */
-  readonly #heard = new Map<Id, number>();
+  readonly #seenAt = new Map<Id, number>();
   /** When each node was last away or down. */
-  readonly #excused = new Map<Id, number>();
+  readonly #lastOffline = new Map<Id, number>();
   readonly #firstSeen = new Map<Id, number>();
   /** The last time that missed heartbeats could have been this manager's own fault. */
-  #deaf = Number.NEGATIVE_INFINITY;
+  #lastOutage = Number.NEGATIVE_INFINITY;
   /** The heartbeat timeout as of the last check, in ms. */
   #timeout = 0;
-  #lastLook = Number.NEGATIVE_INFINITY;
+  #lastCheck = Number.NEGATIVE_INFINITY;
   /** When this manager last had contact with any other node. */
-  #lastHearing = Number.NEGATIVE_INFINITY;
+  #lastContact = Number.NEGATIVE_INFINITY;
 
   constructor(store: Store, clock: Pick<Clock, "monotonic">) {
     this.#store = store;
@@ -62,45 +62,46 @@ export class NodeWatch {
   }
 
   /** Records that a node just contacted this manager. */
-  hear(node: Id): void {
-    this.#heard.set(node, this.#clock.monotonic());
+  markSeen(node: Id): void {
+    this.#seenAt.set(node, this.#clock.monotonic());
   }
 
   /** Whether the node has contacted any manager within the heartbeat timeout. */
-  hears(node: Id): boolean {
-    return this.#clock.monotonic() - this.#lastHeard(node) < this.#timeout;
+  isAlive(node: Id): boolean {
+    return this.#clock.monotonic() - this.#lastSeenAt(node) < this.#timeout;
   }
 
   /**
    * Returns when each node was last seen. Includes contact with other managers, because two managers may only
    * be connected through this one.
    */
-  heard(): HeardNodes {
+  lastSeen(): LastSeenNodes {
     const now = this.#clock.monotonic();
-    return Array.from(this.#heard, ([Node, time]) => ({ Node, Ago: now - time }));
+    return Array.from(this.#seenAt, ([Node, time]) => ({ Node, Ago: now - time }));
   }
 
   /**
-   * Merges another manager's {@link heard} response. `asked` is when the request was sent, in monotonic ms.
-   * Measuring from the response would make a heartbeat look newer each time it is relayed.
+   * Merges another manager's {@link lastSeen} response. `requestedAt` is when the request was sent, in
+   * monotonic ms. Measuring from the response would make a heartbeat look newer each time it is relayed.
    */
-  hearOf(nodes: HeardNodes, asked = this.#clock.monotonic()): void {
-    for (const { Node, Ago } of nodes) this.#heard.set(Node, Math.max(asked - Ago, this.#lastHeard(Node)));
+  mergeLastSeen(nodes: LastSeenNodes, requestedAt = this.#clock.monotonic()): void {
+    for (const { Node, Ago } of nodes)
+      this.#seenAt.set(Node, Math.max(requestedAt - Ago, this.#lastSeenAt(Node)));
   }
 
-  /** Checks all nodes and stores changes. Call every {@link watchEveryMs}. Throws store errors. */
-  async look(facts: WatchFacts): Promise<void> {
-    const changes = [...this.#judgeAll(facts)].filter(
-      ([id, status]) => !deepEqual(status, silenceTable.get(this.#store, id)),
+  /** Checks all nodes and stores changes. Call every {@link livenessIntervalMs}. Throws store errors. */
+  async check(input: LivenessInput): Promise<void> {
+    const changes = [...this.#evaluateAll(input)].filter(
+      ([id, status]) => !deepEqual(status, livenessTable.get(this.#store, id)),
     );
-    if (!facts.leads || changes.length === 0) return;
+    if (!input.isLeader || changes.length === 0) return;
     await this.#store.transact((transaction) => {
       for (const [id, status] of changes) {
-        if (status === undefined || !nodeTable.has(transaction, id)) silenceTable.delete(transaction, id);
-        else silenceTable.put(transaction, id, status);
+        if (status === undefined || !nodeTable.has(transaction, id)) livenessTable.delete(transaction, id);
+        else livenessTable.put(transaction, id, status);
         // Drop the shutdown notice so that nodes don't learn a dead host's container names from it.
-        if (status?.state === "down" && goodbyeTable.get(transaction, id)?.Reason === "restart")
-          goodbyeTable.delete(transaction, id);
+        if (status?.state === "down" && shutdownNoticeTable.get(transaction, id)?.Reason === "restart")
+          shutdownNoticeTable.delete(transaction, id);
       }
     });
   }
@@ -109,51 +110,52 @@ export class NodeWatch {
    * Returns each silent node's status, and undefined for live ones. A down node stays down until it is seen
    * again.
    */
-  #judgeAll({ own, hasQuorum, probes }: WatchFacts): ReadonlyMap<Id, NodeStatus | undefined> {
+  #evaluateAll({ self, hasQuorum, probes }: LivenessInput): ReadonlyMap<Id, NodeStatus | undefined> {
     const now = this.#clock.monotonic();
     const { times } = fabricIn(this.#store);
-    const nodes = nodeTable.list(this.#store).filter(({ id }) => id !== own);
-    const verdicts = new Map<Id, NodeStatus | undefined>([[own, undefined]]);
+    const nodes = nodeTable.list(this.#store).filter(({ id }) => id !== self);
+    const verdicts = new Map<Id, NodeStatus | undefined>([[self, undefined]]);
     const silent: SilentNode[] = [];
-    let hearsOthers = false;
+    let hasContact = false;
     for (const { id, address } of nodes) {
       const { state, code } = statusOf(this.#store, id);
       if (!this.#firstSeen.has(id)) this.#firstSeen.set(id, now);
-      if (now - this.#lastHeard(id) < times.heartbeatTimeout / 2) {
+      if (now - this.#lastSeenAt(id) < times.heartbeatTimeout / 2) {
         verdicts.set(id, undefined);
-        probes.forgetRefusals(id);
-        hearsOthers = true;
+        probes.clearRefused(id);
+        hasContact = true;
       } else if (state !== "down") {
-        const heard = Math.max(this.#lastHeard(id), this.#firstSeen.get(id) ?? now);
-        const signs = probes.signsOf(id);
+        const lastSeen = Math.max(this.#lastSeenAt(id), this.#firstSeen.get(id) ?? now);
+        const signs = probes.historyOf(id);
         silent.push({
           ...signs,
           id,
           address,
-          heard,
-          isAway: state === "away",
-          isUnheard: code === "awaiting-reconnect",
+          lastSeen,
+          isStopped: state === "away",
+          awaitsReconnect: code === "awaiting-reconnect",
         });
-        hearsOthers ||= now - signs.answered < times.heartbeatTimeout / 2;
+        hasContact ||= now - signs.answered < times.heartbeatTimeout / 2;
       }
-      if (state === "away" || state === "down") this.#excused.set(id, now); // its first heartbeat may go to another manager
+      if (state === "away" || state === "down") this.#lastOffline.set(id, now); // its first heartbeat may go to another manager
     }
 
-    const hasStalled = now - this.#lastLook > stalledMs;
-    this.#probe(silent, probes, hasStalled ? watchEveryMs : now - this.#lastLook);
-    this.#lastLook = now;
-    if (hearsOthers || hasStalled) this.#lastHearing = now;
+    const hasStalled = now - this.#lastCheck > stalledMs;
+    this.#probe(silent, probes, hasStalled ? livenessIntervalMs : now - this.#lastCheck);
+    this.#lastCheck = now;
+    if (hasContact || hasStalled) this.#lastContact = now;
     // If several nodes go silent together and none is left, this manager is more likely partitioned than they
     // are dead. Nodes not seen since a restore don't count: losing them is probably why the user restored.
-    const fallenSilent = silent.filter(({ isUnheard }) => !isUnheard);
-    const doubtsItself =
-      !hearsOthers && fallenSilent.length > 1 && now - this.#lastHearing < times.restartGrace;
+    const newlySilent = silent.filter(({ awaitsReconnect }) => !awaitsReconnect);
+    const mayBeIsolated =
+      !hasContact && newlySilent.length > 1 && now - this.#lastContact < times.restartGrace;
     // If the timeout was shortened, give nodes time to pick up the new value.
-    if (doubtsItself || hasStalled || !hasQuorum || times.heartbeatTimeout < this.#timeout) this.#deaf = now;
+    if (mayBeIsolated || hasStalled || !hasQuorum || times.heartbeatTimeout < this.#timeout)
+      this.#lastOutage = now;
     this.#timeout = times.heartbeatTimeout;
     for (const node of silent) {
-      const status = this.#judge(node, times, now, doubtsItself);
-      if (status !== undefined) verdicts.set(node.id, hearsOthers ? status : { ...status, isDoubtful: true });
+      const status = this.#evaluate(node, times, now, mayBeIsolated);
+      if (status !== undefined) verdicts.set(node.id, hasContact ? status : { ...status, isDoubtful: true });
     }
     return verdicts;
   }
@@ -162,39 +164,42 @@ export class NodeWatch {
    * Probes the hosts of silent nodes, least recently probed first. A delayed check probes more hosts, so that
    * each is probed about four times per heartbeat timeout.
    */
-  #probe(silent: readonly SilentNode[], probes: HostProbes, sinceLastLookMs: number): void {
+  #probe(silent: readonly SilentNode[], probes: HostProbes, elapsedMs: number): void {
     const { times, gossipPort: port } = fabricIn(this.#store);
-    const share = sinceLastLookMs / (times.heartbeatTimeout / 4);
-    const count = Math.max(probesPerLook, Math.ceil(share * silent.length));
+    const share = elapsedMs / (times.heartbeatTimeout / 4);
+    const count = Math.max(probesPerCheck, Math.ceil(share * silent.length));
     for (const { id, address } of silent.toSorted((a, b) => a.sent - b.sent).slice(0, count))
       probes.probe(id, { address, port });
   }
 
   /** Returns a silent node's new status, or undefined if it is unchanged. */
-  #judge(
+  #evaluate(
     node: SilentNode,
     { heartbeatTimeout, restartGrace }: LivenessTimes,
     now: number,
-    doubtsItself: boolean,
+    mayBeIsolated: boolean,
   ): NodeStatus | undefined {
-    const { id, heard, isAway, isUnheard, sent, answered, accepted, refusedSince } = node;
-    const isOverdue = (...signs: readonly number[]) => now - Math.max(heard, ...signs) > heartbeatTimeout;
+    const { id, lastSeen, isStopped, awaitsReconnect, sent, answered, accepted, refusedSince } = node;
+    const isOverdue = (...signs: readonly number[]) => now - Math.max(lastSeen, ...signs) > heartbeatTimeout;
     if (!isOverdue()) return undefined;
-    if (doubtsItself) return nodeStatus("manager-isolated");
-    const excused = isAway ? this.#deaf : Math.max(this.#deaf, this.#excused.get(id) ?? this.#deaf);
-    if (!isOverdue(excused)) return undefined;
-    const hasMissedProbe = sent > Math.max(heard, answered);
+    if (mayBeIsolated) return nodeStatus("manager-isolated");
+    const graceStart = isStopped
+      ? this.#lastOutage
+      : Math.max(this.#lastOutage, this.#lastOffline.get(id) ?? this.#lastOutage);
+    if (!isOverdue(graceStart)) return undefined;
+    const hasMissedProbe = sent > Math.max(lastSeen, answered);
     if (isOverdue(answered)) return hasMissedProbe ? nodeStatus("host-unreachable") : undefined;
     // The daemon crashed and was not restarted, so its tasks are unsupervised. Skip this if we could have
     // missed its shutdown notice. Measure from the first refused connection, since the daemon may have been
     // running behind a partition until then.
-    if (!isAway && isOverdue(refusedSince) && heard > this.#deaf) return nodeStatus("daemon-crashed");
-    if (now - heard > restartGrace) return nodeStatus("grace-expired");
-    if (isAway || isUnheard) return undefined;
+    if (!isStopped && isOverdue(refusedSince) && lastSeen > this.#lastOutage)
+      return nodeStatus("daemon-crashed");
+    if (now - lastSeen > restartGrace) return nodeStatus("grace-expired");
+    if (isStopped || awaitsReconnect) return undefined;
     return nodeStatus(isOverdue(accepted) ? "daemon-exited" : "no-heartbeat");
   }
 
-  #lastHeard(node: Id): number {
-    return this.#heard.get(node) ?? Number.NEGATIVE_INFINITY;
+  #lastSeenAt(node: Id): number {
+    return this.#seenAt.get(node) ?? Number.NEGATIVE_INFINITY;
   }
 }

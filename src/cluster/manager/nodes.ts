@@ -12,10 +12,10 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { etcdMissing } from "../etcd/etcd-process.ts";
 import type { NodeIdentity, Role } from "../identity/index.ts";
-import type { NodeFacts } from "../protocol.ts";
+import type { NodeInfo } from "../protocol.ts";
 import { mayRelay, topologyIn, whyRelayIsNeeded, withRelayBlock } from "../wireguard/relays.ts";
 import { freeAll } from "./addresses.ts";
-import { checkedFacts, invalidFacts } from "./checked-facts.ts";
+import { invalidNodeInfo, validateNodeInfo } from "./checked-facts.ts";
 import { fabricTable, settingsKey } from "./cluster-records.ts";
 import { confirmAddress, homesOf } from "./node-keys.ts";
 import { statusOf } from "./node-status.ts";
@@ -50,21 +50,21 @@ export interface NodeChange {
 
 const maxNodes = 65_535;
 /** Node limit per source address, since each node gets its own quotas and adds load on the rest. */
-const mostAtOneAddress = 16;
+const maxNodesPerAddress = 16;
 
-/** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateFacts}. */
+/** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateNodeInfo}. */
 export function addNode(
   transaction: Transaction,
   { id, role }: NodeIdentity,
-  facts: NodeFacts,
+  info: NodeInfo,
   source: string,
   clock: Clock,
 ): void {
   const others = nodeTable.list(transaction);
-  if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= mostAtOneAddress)
+  if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= maxNodesPerAddress)
     throw new WeftError(
       "CLUSTER_FULL",
-      `${mostAtOneAddress} nodes have joined from ${source}, which is the limit: remove those that are gone by weft node rm`,
+      `${maxNodesPerAddress} nodes have joined from ${source}, which is the limit: remove those that are gone by weft node rm`,
     );
   const numbers = new Set(others.map((node) => node.number));
   let number = 1;
@@ -75,15 +75,19 @@ export function addNode(
   const node: NodeRecord = {
     id,
     number,
-    ...named(facts.Hostname, others),
+    ...nameFields(info.Hostname, others),
     role: isFirstManager ? "manager" : "worker",
     ...(isFirstManager && { membership: { state: "sole" } }),
     availability: "active",
     labels: {},
     joined: clock.now(),
-    ...checkedFacts(facts, { node: { number }, others, fabric: fabricTable.get(transaction, settingsKey) }),
+    ...validateNodeInfo(info, {
+      node: { number },
+      others,
+      fabric: fabricTable.get(transaction, settingsKey),
+    }),
   };
-  refuseTaken(
+  assertUnused(
     [node.address, node.vtep],
     others,
     (other) => other.address === source || statusOf(transaction, other.id).state === "down",
@@ -98,18 +102,18 @@ export function addNode(
  * (`source`). Throws NODE_REMOVED, INVALID_ADDRESS, INVALID_PREFIX, or INVALID_REQUEST for an unroutable or
  * conflicting address.
  */
-export function updateFacts(transaction: Transaction, id: Id, facts: NodeFacts, source: string): void {
+export function updateNodeInfo(transaction: Transaction, id: Id, info: NodeInfo, source: string): void {
   const node = nodeOf(transaction, id);
   const others = nodeTable.list(transaction).filter((other) => other.id !== id);
   const fabric = fabricTable.get(transaction, settingsKey);
-  const changed = { ...node, ...checkedFacts(facts, { node, others, fabric }) };
+  const changed = { ...node, ...validateNodeInfo(info, { node, others, fabric }) };
   const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
-  refuseTaken(added, others, (other) => other.address === source);
+  assertUnused(added, others, (other) => other.address === source);
   if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
 }
 
 /** Throws INVALID_REQUEST if another node has one of `addresses`, unless that node `isGone`. */
-function refuseTaken(
+function assertUnused(
   addresses: readonly IpAddress[],
   others: readonly NodeRecord[],
   isGone: (other: NodeRecord) => boolean,
@@ -117,7 +121,7 @@ function refuseTaken(
   for (const address of addresses) {
     const holder = others.find((other) => [other.address, other.vtep].includes(address) && !isGone(other));
     if (holder !== undefined)
-      throw invalidFacts(
+      throw invalidNodeInfo(
         `node ${holder.hostname} has its address ${address}: choose another address, or remove that node`,
       );
   }
@@ -127,9 +131,12 @@ function refuseTaken(
  * Validates a hostname and flags a name collision. The flag persists after the other node is removed, because
  * this one may be an impostor.
  */
-function named(hostname: string, others: readonly NodeRecord[]): Pick<NodeRecord, "hostname" | "isNamesake"> {
-  const isNamesake = others.some((other) => other.hostname === hostname) || undefined;
-  return { hostname: checkedName(hostname), isNamesake };
+function nameFields(
+  hostname: string,
+  others: readonly NodeRecord[],
+): Pick<NodeRecord, "hostname" | "hasNameCollision"> {
+  const hasNameCollision = others.some((other) => other.hostname === hostname) || undefined;
+  return { hostname: validateHostname(hostname), hasNameCollision };
 }
 
 /**
@@ -146,11 +153,11 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // matches Docker
   if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
   const changed = {
-    ...withRelayMark(withRole(transaction, node, change.role), change.isRelay),
+    ...withRelayFlag(withRole(transaction, node, change.role), change.isRelay),
     ...(change.hostname !== undefined &&
-      named(
+      nameFields(
         change.hostname,
-        nodeTable.list(transaction).filter((other) => other.id !== id && !other.isNamesake), // a rename resolves the collision
+        nodeTable.list(transaction).filter((other) => other.id !== id && !other.hasNameCollision), // a rename resolves the collision
       )),
     availability,
     labels: Object.fromEntries(labels),
@@ -161,18 +168,18 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
       "INVALID_REQUEST",
       "invalid label weft.weight: it should be a whole number from 1 to 100",
     );
-  if (mayRelay(changed) && !mayRelay(node)) refuseFurtherRelay(transaction);
-  if (!mayRelay(changed) && !change.force) refuseEndOfRelay(transaction, node);
+  if (mayRelay(changed) && !mayRelay(node)) checkRelayLimit(transaction);
+  if (!mayRelay(changed) && !change.force) checkRelayRemoval(transaction, node);
   nodeTable.put(transaction, id, withRelayBlock(changed, nodeTable.list(transaction)));
 }
 
-function withRelayMark(node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
+function withRelayFlag(node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
   if (isRelay === undefined) return node;
-  const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
+  const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   if (node.wireguard === undefined)
-    throw refusal("only a cluster that was created with --wireguard has relays");
+    throw invalid("only a cluster that was created with --wireguard has relays");
   if (!isRelay && node.role === "manager")
-    throw refusal(
+    throw invalid(
       `node ${node.hostname} is a manager, and so a relay: run weft node demote ${node.hostname} first`,
     );
   const { isRelay: _, ...unmarked } = node;
@@ -190,14 +197,14 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
       );
     removedManagerTable.put(transaction, node.id, true);
   } else {
-    const lacking = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
-    if (lacking !== undefined) throw etcdMissing(`node ${lacking.hostname}`);
+    const withoutEtcd = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
+    if (withoutEtcd !== undefined) throw etcdMissing(`node ${withoutEtcd.hostname}`);
     removedManagerTable.delete(transaction, node.id);
   }
   return { ...node, role };
 }
 
-function refuseFurtherRelay(reader: StoreReader): void {
+function checkRelayLimit(reader: StoreReader): void {
   if (nodeTable.list(reader).filter(mayRelay).length < relayBlocks.length) return;
   throw new WeftError(
     "INVALID_REQUEST",
@@ -205,7 +212,7 @@ function refuseFurtherRelay(reader: StoreReader): void {
   );
 }
 
-function refuseEndOfRelay(reader: StoreReader, node: NodeRecord): void {
+function checkRelayRemoval(reader: StoreReader, node: NodeRecord): void {
   if (!mayRelay(node)) return;
   const reason = whyRelayIsNeeded(node, topologyIn(reader));
   if (reason === undefined) return;
@@ -239,8 +246,8 @@ export function removeNode(
       "NODE_IN_USE",
       `node ${hostname} is a manager: run weft node demote ${hostname} first`,
     );
-  if (!force) refuseEndOfRelay(transaction, node); // even if down: its kernel may still relay
-  for (const table of tables) if (table.endsWithNode) table.deleteAll(transaction, id);
+  if (!force) checkRelayRemoval(transaction, node); // even if down: its kernel may still relay
+  for (const table of tables) if (table.deleteWithNode) table.deleteAll(transaction, id);
   releaseRetired(
     transaction,
     id,
@@ -264,7 +271,7 @@ export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
 /** The kernel's hostname limit in bytes: __NEW_UTS_LEN in include/uapi/linux/utsname.h. */
 const maxHostname = 64;
 
-function checkedName(name: string): string {
+function validateHostname(name: string): string {
   if (name !== "" && Buffer.byteLength(name) <= maxHostname && !unprintable.test(name)) return name;
   throw new WeftError(
     "INVALID_REQUEST",

@@ -30,12 +30,15 @@ export class Quota {
     this.reserve(holder, tokens, Number.POSITIVE_INFINITY);
   }
 
-  /** Takes tokens, and returns how long the holder has to wait for them, in ms. Takes none and returns undefined if that is more than `longestWaitMs`. */
-  reserve(holder: string, tokens: number, longestWaitMs: number): number | undefined {
+  /**
+   * Takes tokens, and returns how long the holder has to wait for them, in ms. Takes none and returns
+   * undefined if that is more than `maxWaitMs`.
+   */
+  reserve(holder: string, tokens: number, maxWaitMs: number): number | undefined {
     const now = this.#clock.monotonic();
     const full = Math.max(now, this.#full.get(holder) ?? now) + tokens * this.#msPerToken;
     const waitMs = Math.max(0, full - now - this.#burstMs);
-    if (waitMs > longestWaitMs) return undefined;
+    if (waitMs > maxWaitMs) return undefined;
     if (this.#full.size >= sweepAt && !this.#full.has(holder))
       for (const [other, time] of this.#full) if (time <= now) this.#full.delete(other);
     this.#full.set(holder, full);

@@ -3,12 +3,12 @@ import type { Store, StoreKey } from "../../store/index.ts";
 import type { AnyTable } from "../cluster-table.ts";
 import { firstMessage } from "../known-records.ts";
 import type { RecordChanges } from "../protocol.ts";
-import { type Address, addressOf, NodeView } from "./node-view.ts";
+import { NodeView, type RecordScope, scopeOf } from "./node-view.ts";
 import { Quota } from "./quota.ts";
-import { TurnBudget } from "./turn-budget.ts";
+import { TickBudget } from "./turn-budget.ts";
 
 /** Records sent per event-loop iteration (about 20 ms), and per-message overhead in records. */
-const recordsPerTurn = 4000;
+const recordsPerTick = 4000;
 const recordsPerMessage = 40;
 
 /**
@@ -28,7 +28,7 @@ interface Stream {
   /** Called on the first changed key and on the first node-specific one. */
   wake: () => void;
   /** The reserved but unused send slot for shared changes, in monotonic ms. */
-  sharedTurn?: number | undefined;
+  sharedSlot?: number | undefined;
 }
 
 /**
@@ -40,8 +40,8 @@ export class RecordStreams {
   readonly #tables: readonly AnyTable[];
   readonly #clock: Clock;
   readonly #messages: Quota;
-  readonly #budget = new TurnBudget(recordsPerTurn);
-  readonly #listeners = new Map<Address, Set<Stream>>();
+  readonly #budget = new TickBudget(recordsPerTick);
+  readonly #listeners = new Map<RecordScope, Set<Stream>>();
   /** Undefined while no stream is open. */
   #unwatch: Unsubscribe | undefined;
 
@@ -60,8 +60,8 @@ export class RecordStreams {
   /** Yields the records missing from `known` (see RecordsRequest), then changes until aborted. */
   async *open(node: Id, known: string, signal: AbortSignal): AsyncIterable<RecordChanges> {
     const stream: Stream = { changed: new Set(), hasOwn: false, wake: () => {} };
-    const view = new NodeView(this.#store, this.#tables, node, (address, gets) =>
-      this.#listen(stream, address, gets),
+    const view = new NodeView(this.#store, this.#tables, node, (scope, active) =>
+      this.#listen(stream, scope, active),
     );
     signal.addEventListener("abort", () => stream.wake(), { once: true });
     try {
@@ -71,7 +71,7 @@ export class RecordStreams {
         return firstMessage(all, known);
       });
       while (!signal.aborted) {
-        await this.#untilTurn(stream, signal);
+        await this.#waitForSlot(stream, signal);
         if (signal.aborted) return;
         yield await this.#budget.run((spend) => {
           const changes = view.readChanges(stream.changed);
@@ -87,7 +87,7 @@ export class RecordStreams {
   }
 
   /** Resolves when the stream has changes and the rate limit allows sending, or on abort. */
-  async #untilTurn(stream: Stream, signal: AbortSignal): Promise<void> {
+  async #waitForSlot(stream: Stream, signal: AbortSignal): Promise<void> {
     if (stream.changed.size === 0)
       await new Promise<void>((resolve) => {
         stream.wake = resolve;
@@ -95,9 +95,9 @@ export class RecordStreams {
     const reserve = (kind: "shared" | "own") =>
       this.#clock.monotonic() + (this.#messages.reserve(kind, 1, Number.POSITIVE_INFINITY) ?? 0);
     if (!signal.aborted && !stream.hasOwn) {
-      stream.sharedTurn ??= reserve("shared");
-      await this.#sleepUntil(stream.sharedTurn, stream);
-      if (!stream.hasOwn) stream.sharedTurn = undefined;
+      stream.sharedSlot ??= reserve("shared");
+      await this.#sleepUntil(stream.sharedSlot, stream);
+      if (!stream.hasOwn) stream.sharedSlot = undefined;
     }
     if (!signal.aborted && stream.hasOwn) await this.#sleepUntil(reserve("own"), stream);
   }
@@ -111,10 +111,10 @@ export class RecordStreams {
     await this.#clock.sleep(waitMs, woken.signal).catch(() => {}); // woken by a node-specific record or abort
   }
 
-  #listen(stream: Stream, address: Address, listens: boolean): void {
-    const streams = this.#listeners.get(address) ?? new Set<Stream>();
-    if (listens) this.#listeners.set(address, streams.add(stream));
-    else if (streams.delete(stream) && streams.size === 0) this.#listeners.delete(address);
+  #listen(stream: Stream, scope: RecordScope, listens: boolean): void {
+    const streams = this.#listeners.get(scope) ?? new Set<Stream>();
+    if (listens) this.#listeners.set(scope, streams.add(stream));
+    else if (streams.delete(stream) && streams.size === 0) this.#listeners.delete(scope);
     if (this.#listeners.size > 0) this.#unwatch ??= this.#watch();
     else {
       this.#unwatch?.();
@@ -125,9 +125,9 @@ export class RecordStreams {
   #watch(): Unsubscribe {
     return this.#store.watch("", ({ writes }) => {
       for (const { key } of writes) {
-        const address = addressOf(this.#tables, key);
-        const isOwn = address.startsWith("one node");
-        for (const stream of this.#listeners.get(address) ?? []) {
+        const scope = scopeOf(this.#tables, key);
+        const isOwn = scope.startsWith("one node");
+        for (const stream of this.#listeners.get(scope) ?? []) {
           if (stream.changed.size === 0 || (isOwn && !stream.hasOwn)) stream.wake();
           stream.changed.add(key);
           stream.hasOwn ||= isOwn;

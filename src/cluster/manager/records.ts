@@ -31,8 +31,8 @@ export type Availability = z.infer<typeof Availability>;
 const Membership = z.discriminatedUnion("state", [
   /** A single manager runs without etcd. Records migrate to etcd when a second manager is added. */
   recordOf({ state: z.literal("sole") }),
-  /** A non-voting etcd member. `hasCopied` is set once it has nearly caught up. */
-  recordOf({ state: z.literal("learner"), member: z.string(), hasCopied: z.literal(true).optional() }),
+  /** A non-voting etcd member. `isCaughtUp` is set once it has nearly caught up. */
+  recordOf({ state: z.literal("learner"), member: z.string(), isCaughtUp: z.literal(true).optional() }),
   recordOf({ state: z.literal("voter"), member: z.string() }),
 ]);
 
@@ -55,7 +55,7 @@ export const NodeRecord = recordOf({
   /** The hostname at join time. Only users can change it, as constraints and commands rely on it. */
   hostname: z.string(),
   /** Set if the hostname was already taken. `node.hostname==NAME` then doesn't match this node. */
-  isNamesake: z.literal(true).optional(),
+  hasNameCollision: z.literal(true).optional(),
   /** Whether etcd is available on the node, as required for a multi-manager cluster. */
   hasEtcd: z.boolean().optional(),
   /** Self-reported resources available to tasks. `memory` is in bytes. */
@@ -94,7 +94,7 @@ export const nodeTable = new ClusterTable({
   name: "nodes",
   schema: NodeRecord,
   audience: "all nodes",
-  endsWithNode: true,
+  deleteWithNode: true,
 });
 
 /**
@@ -134,7 +134,7 @@ export function weightOf({ labels }: Pick<NodeRecord, "labels">): number {
 }
 
 /** Returns the cluster-wide MTU: the smallest reported by any node. */
-export function mtuBetween(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
+export function clusterMtu(nodes: readonly Pick<NodeRecord, "mtu">[]): number {
   return Math.min(65_535, ...nodes.flatMap(({ mtu }) => mtu ?? []));
 }
 
@@ -176,7 +176,7 @@ export const ClusterNetwork = recordOf({
 export type ClusterNetwork = z.infer<typeof ClusterNetwork>;
 
 /** Built-in cluster network drivers. Any other is a plugin or module and may be slow to respond. */
-export const ownDrivers: readonly string[] = ["overlay", "macvlan", "ipvlan"];
+export const builtinDrivers: readonly string[] = ["overlay", "macvlan", "ipvlan"];
 
 /** Cluster networks, keyed by ID. */
 export const networkTable = new ClusterTable({
@@ -222,6 +222,6 @@ export function poolsOf({ subnets }: Pick<ClusterNetwork, "subnets">) {
 }
 
 /** Returns the hostname, suffixed with the node ID if it collides with another node's. */
-export function uniqueNameOf({ id, hostname, isNamesake }: NodeRecord): string {
-  return isNamesake ? `${hostname}.${shortId(id)}` : hostname;
+export function uniqueNameOf({ id, hostname, hasNameCollision }: NodeRecord): string {
+  return hasNameCollision ? `${hostname}.${shortId(id)}` : hostname;
 }

@@ -1,11 +1,11 @@
 import { type Clock, isWeftError } from "../../core/index.ts";
 
 /** Minimum interval between log lines. */
-const pauseMs = 1000;
+const intervalMs = 1000;
 /** Number of rejections remembered for deduplication. */
-const mostKnown = 1000;
+const maxKnown = 1000;
 
-/** The part of a pino logger that {@link RefusalLog} uses. */
+/** The part of a pino logger that {@link RejectionLog} uses. */
 export interface WarningLog {
   warn(fields: Readonly<Record<string, unknown>>, message: string): void;
 }
@@ -14,7 +14,7 @@ export interface WarningLog {
  * Logs rejected clients. Entries are deduplicated because a removed node retries forever, and limited to one
  * per second so that an attacker with many addresses cannot fill the disk.
  */
-export class RefusalLog {
+export class RejectionLog {
   readonly #log: WarningLog;
   readonly #clock: Clock;
   readonly #known = new Set<string>();
@@ -28,12 +28,12 @@ export class RefusalLog {
   /** Logs an error returned to a client. Unexpected errors are logged elsewhere and ignored here. */
   add(address: string | undefined, error: unknown): void {
     if (!isWeftError(error)) return;
-    const refusal = `${address} ${error.code}`;
+    const key = `${address} ${error.code}`;
     const now = this.#clock.monotonic();
-    if (this.#known.has(refusal) || now < this.#nextLine) return;
+    if (this.#known.has(key) || now < this.#nextLine) return;
     this.#log.warn({ address, code: error.code }, `a machine was refused: ${error.message}`);
-    this.#nextLine = now + pauseMs;
-    if (this.#known.size >= mostKnown) this.#known.clear();
-    this.#known.add(refusal);
+    this.#nextLine = now + intervalMs;
+    if (this.#known.size >= maxKnown) this.#known.clear();
+    this.#known.add(key);
   }
 }

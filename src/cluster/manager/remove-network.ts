@@ -1,14 +1,14 @@
 import { type Id, WeftError, waitUntil } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import type { ClusterFeature, ManagerParts } from "../feature.ts";
+import type { ClusterFeature, ManagerDeps } from "../feature.ts";
 import { freeAll, holdersOf, onlyExposes } from "./addresses.ts";
-import { answers, statusOf } from "./node-status.ts";
+import { isResponsive, statusOf } from "./node-status.ts";
 import { type NodeRecord, networkIn, networkTable, nodeTable, retiredTable } from "./records.ts";
 
 /** How long nodes have to release their addresses, and the recall and polling intervals. */
-const returnOfAddressesMs = 3000;
-const recallEveryMs = 500;
-const checkAddressesEveryMs = 20;
+const releaseTimeoutMs = 3000;
+const recallIntervalMs = 500;
+const pollIntervalMs = 20;
 
 /**
  * Removes a network. A container cannot start without an address from the manager, and a node releases all of
@@ -18,37 +18,32 @@ const checkAddressesEveryMs = 20;
  * Throws NETWORK_NOT_FOUND or NETWORK_HAS_ENDPOINTS.
  */
 export async function removeNetwork(
-  { store, clock }: ManagerParts,
+  { store, clock }: ManagerDeps,
   features: readonly ClusterFeature[],
   id: Id,
   force: boolean,
 ): Promise<void> {
   const start = clock.monotonic();
-  const answering = (reader: StoreReader) =>
-    usersOf(reader, id).filter((node) => answers(statusOf(reader, node.id)));
-  const obstacles = (reader: StoreReader) =>
-    (force ? answering(reader) : usersOf(reader, id)).filter((node) => !onlyExposes(reader, id, node.id));
+  const responsive = (reader: StoreReader) =>
+    usersOf(reader, id).filter((node) => isResponsive(statusOf(reader, node.id)));
+  const blockers = (reader: StoreReader) =>
+    (force ? responsive(reader) : usersOf(reader, id)).filter((node) => !onlyExposes(reader, id, node.id));
   for (;;) {
     const isRemoved = await store.transact((transaction) => {
       const network = networkIn(transaction, id);
-      for (const feature of features) feature.refuseNetworkRemoval?.(transaction, network);
-      if (obstacles(transaction).length === 0) return remove(transaction, id);
-      if (clock.monotonic() - start >= returnOfAddressesMs)
-        throw inUse(transaction, id, obstacles(transaction));
+      for (const feature of features) feature.checkNetworkRemoval?.(transaction, network);
+      if (blockers(transaction).length === 0) return remove(transaction, id);
+      if (clock.monotonic() - start >= releaseTimeoutMs) throw inUse(transaction, id, blockers(transaction));
       recallAddresses(transaction, id);
       return false;
     });
     if (isRemoved) break;
-    for (
-      let waited = 0;
-      waited < recallEveryMs && obstacles(store).length > 0;
-      waited += checkAddressesEveryMs
-    )
-      await clock.sleep(checkAddressesEveryMs);
+    for (let waited = 0; waited < recallIntervalMs && blockers(store).length > 0; waited += pollIntervalMs)
+      await clock.sleep(pollIntervalMs);
   }
   // Wait for the subnets to be freed, in case the user recreates the network right away.
-  const pace = { withinMs: returnOfAddressesMs, everyMs: checkAddressesEveryMs };
-  await waitUntil(clock, pace, () => answering(store).length === 0);
+  const timing = { timeoutMs: releaseTimeoutMs, intervalMs: pollIntervalMs };
+  await waitUntil(clock, timing, () => responsive(store).length === 0);
 }
 
 /** Asks all nodes to release their spare addresses in a network. Throws NETWORK_NOT_FOUND. */

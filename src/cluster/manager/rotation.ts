@@ -1,6 +1,6 @@
 import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
 import type { Store, StoreReader } from "../../store/index.ts";
-import { type CertificateAuthority, createCa, createJoinToken, keyOf } from "../identity/index.ts";
+import { type CertificateAuthority, createCa, createJoinToken, keyFingerprint } from "../identity/index.ts";
 import type { Heartbeat } from "../protocol.ts";
 import {
   type ClusterRecord,
@@ -20,11 +20,11 @@ import { type NodeRecord, nodeTable } from "./records.ts";
 /** Interval between automatic key rotations, in ms. */
 const keyLifetime = 12 * 3_600_000;
 /** Minimum delay between rotation steps, in ms, so that in-flight packets are still accepted. */
-const keyPause = 3000;
+const minStepDelay = 3000;
 /** How long to wait for a live node to apply a rotation step, in ms. */
-const keyPatience = 3_600_000;
+const keyTimeout = 3_600_000;
 /** The shorter wait used when the keys may be known outside the cluster, in ms. */
-const urgentKeyPatience = 20_000;
+const urgentKeyTimeout = 20_000;
 
 /** A node blocking CA rotation. If `addresses` is unset, it has yet to apply the last step. */
 export interface AwaitedNode {
@@ -57,24 +57,24 @@ export class Rotation {
 
   /**
    * Advances key rotation once all live nodes have applied the previous step. Starts a rotation if the keys
-   * are old, a removed node knows them, or `isAsked` is set. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set while a
-   * rotation is in progress.
+   * are old, a removed node knows them, or `isManual` is set. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
+   * is set while a rotation is in progress.
    */
-  async turnKeys(isAlive: (node: Id) => boolean, isAsked = false): Promise<void> {
+  async advanceKeys(isAlive: (node: Id) => boolean, isManual = false): Promise<void> {
     const { keyring, lagging } = this.keys();
     const now = this.#clock.now();
     const age = Math.abs(now - keyring.changed); // the clock may have been set back
     const settled = isSettled(keyring);
-    if (isAsked && !settled)
+    if (isManual && !settled)
       throw new WeftError(
         "KEY_ROTATION_IN_PROGRESS",
         "the keys are being replaced now: see weft cluster keys ls",
       );
     const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
-    const patience = areKeysKnown || replacesKnownKeys ? urgentKeyPatience : keyPatience;
+    const timeout = areKeysKnown || replacesKnownKeys ? urgentKeyTimeout : keyTimeout;
     const isDue = settled
-      ? isAsked || areKeysKnown || age >= keyLifetime
-      : age >= (lagging.some(({ id }) => isAlive(id)) ? patience : keyPause);
+      ? isManual || areKeysKnown || age >= keyLifetime
+      : age >= (lagging.some(({ id }) => isAlive(id)) ? timeout : minStepDelay);
     if (!isDue) return;
     await this.#store.transact((transaction) => {
       const fabric = fabricIn(transaction);
@@ -97,7 +97,7 @@ export class Rotation {
   nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
     const { cas } = clusterIn(reader);
     if (isSettled(cas)) return [];
-    const issuer = keyOf(cas.keys[0].certificate);
+    const issuer = keyFingerprint(cas.keys[0].certificate);
     // Heartbeats can be forged with a stolen key, so also check the recorded certificate issuer.
     return nodeTable
       .list(reader)
@@ -129,14 +129,14 @@ export class Rotation {
   }
 
   /**
-   * Advances CA rotation once all nodes have applied the previous step, or starts one if `isAsked`. Join
-   * tokens rotate with the CA, and the cluster keys afterward. Throws KEY_ROTATION_IN_PROGRESS if `isAsked` is set while
-   * a rotation is in progress.
+   * Advances CA rotation once all nodes have applied the previous step, or starts one if `isManual`. Join
+   * tokens rotate with the CA, and the cluster keys afterward. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
+   * is set while a rotation is in progress.
    */
-  async turnCa(isAsked = false): Promise<void> {
+  async advanceCa(isManual = false): Promise<void> {
     const { id, cas } = clusterIn(this.#store);
     const settled = isSettled(cas);
-    if (isAsked && !settled) {
+    if (isManual && !settled) {
       const names = this.awaitedNodes()
         ?.map(({ node }) => node.hostname)
         .join(", ");
@@ -145,7 +145,7 @@ export class Rotation {
         `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
       );
     }
-    if (settled ? !isAsked : this.awaitedNodes()?.length) return;
+    if (settled ? !isManual : this.awaitedNodes()?.length) return;
     const added = settled ? await createCa(id, this.#clock) : cas.keys[0];
     await this.#store.transact((transaction) => {
       const cluster = clusterIn(transaction);
@@ -170,7 +170,7 @@ export class Rotation {
  * dropping the old one. Nodes resend their addresses before approving, so nothing written with a stolen key
  * outlives the old CA.
  */
-export function believedHeartbeat(
+export function sanitizeHeartbeat(
   reader: StoreReader,
   node: Id,
   heartbeat: Heartbeat,
@@ -178,7 +178,7 @@ export function believedHeartbeat(
 ): Heartbeat {
   const { cas } = clusterIn(reader);
   if (key === undefined || !dropsNext(cas)) return heartbeat;
-  if (issuerOfKey(reader, node, key) === keyOf(cas.keys[0].certificate)) return heartbeat;
+  if (issuerOfKey(reader, node, key) === keyFingerprint(cas.keys[0].certificate)) return heartbeat;
   return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
 }
 

@@ -1,24 +1,24 @@
 import type { ManagerRoute } from "../manager-route.ts";
 import {
-  Addresses,
   AddressesRequest,
+  AddressesResponse,
   CopyProgress,
-  Goodbye,
-  goodbyeBytes,
-  HeardNodes,
   Heartbeat,
-  Joined,
   JoinRequest,
+  JoinResponse,
+  LastSeenNodes,
   LeaveRequest,
   ManagerStatus,
-  NodeFacts,
-  Renewed,
+  NodeInfo,
   RenewRequest,
+  RenewResponse,
+  ShutdownNotice,
+  shutdownNoticeBytes,
 } from "../protocol.ts";
 import { AnswerBatch, AnswerReceipt, batchLimits } from "../questions/question.ts";
 import { heavyTokens, type NodeSession } from "./node-session.ts";
 
-function route<Body = undefined, Answer = void>(definition: ManagerRoute<NodeSession, Body, Answer>) {
+function route<Body = undefined, Result = void>(definition: ManagerRoute<NodeSession, Body, Result>) {
   return definition;
 }
 
@@ -34,27 +34,27 @@ export const managerRoutes = {
   join: route({
     method: "POST",
     path: "/v1/join",
-    admit: (session, head) => session.admitJoiner(head),
+    authorize: (session, head) => session.admitJoiner(head),
     body: JoinRequest,
-    answer: Joined,
+    response: JoinResponse,
     run: (session, request) => session.join(request),
   }),
   /** Returns a new certificate for the node. */
   renew: route({
     method: "POST",
     path: "/v1/certificate",
-    admit: (session, head) => session.admitNode(head, { tokens: heavyTokens, anyKey: true }),
+    authorize: (session, head) => session.admitNode(head, { tokens: heavyTokens, anyKey: true }),
     body: RenewRequest,
-    answer: Renewed,
+    response: RenewResponse,
     run: (session, { SigningRequest }) => session.renew(SigningRequest),
   }),
   /** Issues a certificate for a manager's etcd member. */
   certifyEtcd: route({
     method: "POST",
     path: "/v1/etcd/certificate",
-    admit: (session, head) => session.admitManager(head),
+    authorize: (session, head) => session.admitManager(head),
     body: RenewRequest,
-    answer: Renewed,
+    response: RenewResponse,
     run: (session, { SigningRequest }) => session.certifyEtcd(SigningRequest),
   }),
   /** Records a new manager's etcd replication progress. */
@@ -62,7 +62,7 @@ export const managerRoutes = {
     method: "POST",
     path: "/v1/etcd/progress",
     isFrequent: true,
-    admit: (session, head) => session.admitManager(head),
+    authorize: (session, head) => session.admitManager(head),
     body: CopyProgress,
     run: (session, { Revision }) => session.copyProgress(Revision),
   }),
@@ -70,52 +70,52 @@ export const managerRoutes = {
   status: route({
     method: "GET",
     path: "/v1/status",
-    answer: ManagerStatus,
+    response: ManagerStatus,
     run: (session) => session.status(),
   }),
   /** Updates the caller's node info. */
   update: route({
     method: "POST",
     path: "/v1/node",
-    body: NodeFacts,
-    run: (session, facts) => session.update(facts),
+    body: NodeInfo,
+    run: (session, info) => session.update(info),
   }),
   /** Records a heartbeat, including the node's applied revisions and not-ready reason. */
   heartbeat: route({
     method: "POST",
     path: "/v1/heartbeat",
     isFrequent: true,
-    admit: (session, head) => session.admitHeartbeat(head),
+    authorize: (session, head) => session.admitHeartbeat(head),
     body: Heartbeat,
     bodyBytes: 8192,
     run: (session, heartbeat) => session.heartbeat(heartbeat),
   }),
   /** Records a graceful daemon shutdown. Reuses the open heartbeat connection. */
-  goodbye: route({
+  shutdownNotice: route({
     method: "POST",
     path: "/v1/goodbye",
     isFrequent: true,
-    body: Goodbye,
-    bodyBytes: 2 * goodbyeBytes,
-    run: (session, goodbye) => session.goodbye(goodbye),
+    body: ShutdownNotice,
+    bodyBytes: 2 * shutdownNoticeBytes,
+    run: (session, shutdownNotice) => session.shutdownNotice(shutdownNotice),
   }),
   /** Tells another manager when each node was last seen. */
-  heard: route({
+  lastSeen: route({
     method: "GET",
     path: "/v1/heard",
     isFrequent: true,
-    admit: (session, head) => session.admitManager(head),
-    answer: HeardNodes,
-    run: (session) => session.heard(),
+    authorize: (session, head) => session.admitManager(head),
+    response: LastSeenNodes,
+    run: (session) => session.lastSeen(),
   }),
   /** Receives one batch of a node's response to an RPC from this manager. */
-  answer: route({
+  respond: route({
     method: "POST",
     path: "/v1/answers",
     body: AnswerBatch,
     bodyBytes: batchLimits.bytes,
-    answer: AnswerReceipt,
-    run: (session, batch) => session.answer(batch),
+    response: AnswerReceipt,
+    run: (session, batch) => session.respond(batch),
   }),
   /** Removes the node from the cluster. */
   leave: route({
@@ -128,18 +128,22 @@ export const managerRoutes = {
   assignAddresses: route({
     method: "POST",
     path: "/v1/networks/{reference}/addresses",
-    admit: (session, head) => session.admitNode(head, { tokens: 2 }),
+    authorize: (session, head) => session.admitNode(head, { tokens: 2 }),
     body: AddressesRequest,
-    answer: Addresses,
+    response: AddressesResponse,
     run: (session, request, network) => session.assignAddresses(network, request),
   }),
   /** Subscribes the node to a network in which it holds no address. */
   subscribe: route({
     method: "POST",
     path: "/v1/networks/{reference}/subscription",
-    admit: (session, head) => session.admitNode(head, { tokens: 2 }),
+    authorize: (session, head) => session.admitNode(head, { tokens: 2 }),
     run: (session, _, network) => session.subscribe(network),
   }),
   /** Signals that the node has finished reporting its addresses to this manager. */
-  addressesTold: route({ method: "POST", path: "/v1/addresses", run: (session) => session.addressesTold() }),
+  addressesReported: route({
+    method: "POST",
+    path: "/v1/addresses",
+    run: (session) => session.addressesReported(),
+  }),
 };

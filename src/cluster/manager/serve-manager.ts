@@ -6,8 +6,8 @@ import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../ide
 import type { ManagerRoute } from "../manager-route.ts";
 import {
   digestLength,
-  mostKnown,
-  silenceMs as protocolSilenceMs,
+  maxKnown,
+  idleTimeoutMs as protocolSilenceMs,
   RecordChanges,
   RecordsRequest,
 } from "../protocol.ts";
@@ -15,13 +15,13 @@ import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
 import { holderAt, homesOf } from "./node-keys.ts";
-import { heavyTokens, NodeSession, sessionParts } from "./node-session.ts";
+import { createSessionDeps, heavyTokens, NodeSession } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 
 /** Returns the manager's built-in routes plus those added by features. */
 export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyRoute<NodeSession>[] {
-  const ofFeatures = features
+  const featureRoutes = features
     .flatMap(({ routes = [] }) => routes)
     .map(
       (route): ManagerRoute<NodeSession> => ({
@@ -30,8 +30,8 @@ export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyR
           session.forFeature((request) => route.run(request, body, reference)),
       }),
     );
-  const own: readonly ManagerRoute<NodeSession>[] = Object.values(managerRoutes);
-  return [...[...own, ...ofFeatures].map(httpRoute), recordsRoute, dialBackRoute];
+  const builtin: readonly ManagerRoute<NodeSession>[] = Object.values(managerRoutes);
+  return [...[...builtin, ...featureRoutes].map(httpRoute), recordsRoute, dialBackRoute];
 }
 
 function httpRoute({
@@ -39,8 +39,8 @@ function httpRoute({
   path,
   body,
   bodyBytes,
-  answer,
-  admit,
+  response,
+  authorize,
   run,
 }: ManagerRoute<NodeSession>): AnyRoute<NodeSession> {
   return {
@@ -49,8 +49,8 @@ function httpRoute({
     operation: `${method} ${path}`,
     summary: "",
     ...compact({ body, bodyBytes }),
-    answer: answer === undefined ? { kind: "nothing" } : { kind: "json", status: 200, schema: answer },
-    admit: admit ?? ((session, head) => session.admitNode(head)),
+    response: response === undefined ? { kind: "nothing" } : { kind: "json", status: 200, schema: response },
+    admit: authorize ?? ((session, head) => session.admitNode(head)),
     run: (session, input) => run(session, input.body, input.reference),
   };
 }
@@ -59,11 +59,11 @@ const recordsRoute: AnyRoute<NodeSession> = {
   method: "POST",
   path: recordsPath,
   body: RecordsRequest,
-  bodyBytes: mostKnown * digestLength + 100,
+  bodyBytes: maxKnown * digestLength + 100,
   operation: `POST ${recordsPath}`,
   summary: "Returns the records that the node needs, and then each change.",
   admit: (session, head) => session.admitNode(head, { tokens: heavyTokens }),
-  answer: { kind: "lines", item: RecordChanges },
+  response: { kind: "lines", item: RecordChanges },
   run: (session, { signal, body }) => session.records(signal, RecordsRequest.parse(body).Known),
 };
 
@@ -73,7 +73,7 @@ const dialBackRoute: AnyRoute<NodeSession> = {
   operation: `POST ${dialBackPath}`,
   summary: "Takes the connection that this manager has asked the node for.",
   admit: (session, head) => session.admitNode(head),
-  answer: { kind: "upgrade" },
+  response: { kind: "upgrade" },
   run: (session, { reference }) => session.dialBack(reference),
 };
 
@@ -115,7 +115,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
     quorum = () => new AbortController().signal,
   } = options;
   const silenceMs = options.silenceMs ?? protocolSilenceMs;
-  const parts = sessionParts(manager, clock, log, quorum);
+  const deps = createSessionDeps(manager, clock, log, quorum);
   const connections = new ConnectionLimits(clock, () =>
     manager.nodes().flatMap(({ id, address, vtep }) => {
       const homes = homesOf(manager.store, id);
@@ -126,7 +126,7 @@ export function serveManager(options: ManagerServerOptions): Promise<TlsServer> 
   return serveTls({
     application: new Application(serverRoutes(manager.features)),
     sessionOf: (connection) =>
-      new NodeSession(parts, {
+      new NodeSession(deps, {
         source: sourceOf(connection),
         peer: (ca) => peerOf(connection as TLSSocket, ca, clock), // always TLS here
         onAdmitted: (holder) => connections.admit(connection, holder),

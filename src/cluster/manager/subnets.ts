@@ -18,7 +18,7 @@ import {
   checkOverlayOptions,
   mtuProblem,
   overlayOption,
-  refuseMultipleSubnets,
+  rejectMultipleSubnets,
   vniOf,
 } from "../../drivers/index.ts";
 import { addressPrefix } from "../../facts/index.ts";
@@ -27,7 +27,7 @@ import {
   BuiltinAllocator,
   globalAddressSpace,
   globalIpv4Pools,
-  isAnyOfSize,
+  isSizeOnly,
   type PoolConfig,
   parseAddressPools,
   parseNetworkConfig,
@@ -35,15 +35,15 @@ import {
   uniqueLocalPool,
 } from "../../ipam/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import type { ManagerParts } from "../feature.ts";
+import type { ManagerDeps } from "../feature.ts";
 import { putDraft } from "../plugins/orders.ts";
 import { draftTable } from "../plugins/records.ts";
-import { besideNodes } from "./beside-nodes.ts";
+import { avoidNodePrefixes } from "./beside-nodes.ts";
 import { clusterIn } from "./cluster-records.ts";
 import {
   type ClusterNetwork,
   type ClusterSubnet,
-  mtuBetween,
+  clusterMtu,
   type NodeRecord,
   networkTable,
   nodeTable,
@@ -85,7 +85,7 @@ const startVnis = { first: 0x80_0000, count: 0x70_0000 } as const;
 /** Creates a network from the cluster's address pools; see {@link createNetwork}. */
 export function addNetwork(
   transaction: Transaction,
-  { clock, random }: Pick<ManagerParts, "clock" | "random">,
+  { clock, random }: Pick<ManagerDeps, "clock" | "random">,
   request: ClusterNetworkRequest,
 ): ClusterNetwork {
   const { id: cluster, pools } = clusterIn(transaction);
@@ -116,15 +116,15 @@ export function createNetwork(
     enableIpv6: request.ipv6,
     subnets: request.subnets,
   });
-  refuseRetired(configs, retired);
+  assertNotRetired(configs, retired);
   const vni = driver === "overlay" ? chooseVni(id, request, others, nodes) : undefined;
-  refuseMultipleSubnets(driver, { pools: configs });
+  rejectMultipleSubnets(driver, { pools: configs });
   if (driver === "overlay")
     for (const config of configs) {
-      refuseGateway(config);
-      refuseSubnetOfNode(config, nodes);
+      assertNoGateway(config);
+      checkNodeOverlap(config, nodes);
     }
-  if (ipam !== undefined || driver !== "overlay") refuseUsedSubnets(transaction, { driver, ipam }, configs);
+  if (ipam !== undefined || driver !== "overlay") assertSubnetsFree(transaction, { driver, ipam }, configs);
   const subnets = ipam === undefined ? chooseSubnets(request, configs, others, nodes, source) : [];
   const network = {
     id,
@@ -155,21 +155,21 @@ function networksAndDrafts(reader: StoreReader): readonly ClusterNetwork[] {
 }
 
 /** Throws POOL_OVERLAP if a subnet is in use in the cluster, which an IPAM plugin cannot know. */
-export function refuseUsedSubnets(
+export function assertSubnetsFree(
   reader: StoreReader,
   { driver, ipam }: Pick<ClusterNetwork, "driver" | "ipam">,
   subnets: readonly Pick<PoolConfig, "family" | "subnet">[],
 ): void {
   const others = [...networksAndDrafts(reader), ...retiredTable.list(reader)];
   for (const { family, subnet } of subnets) {
-    if (subnet === undefined || isAnyOfSize(subnet)) continue;
+    if (subnet === undefined || isSizeOnly(subnet)) continue;
     const other = others.find((one) => one.subnets.some((own) => overlaps(own.subnet, subnet)));
     if (other !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
         `subnet ${subnet}${ipam ? ` of plugin ${ipam.driver}` : ""} overlaps network ${other.name}: choose another one with --subnet`,
       );
-    if (driver === "overlay") refuseSubnetOfNode({ family, subnet }, nodeTable.list(reader));
+    if (driver === "overlay") checkNodeOverlap({ family, subnet }, nodeTable.list(reader));
   }
 }
 
@@ -183,7 +183,7 @@ export function mtuProblemIn(
 ): string | undefined {
   if ((network.driver ?? "overlay") !== "overlay") return undefined;
   const nodes = nodeTable.list(reader);
-  return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: mtuBetween(nodes) });
+  return nodes[0] && mtuProblem(network, { vtep: nodes[0].vtep, mtu: clusterMtu(nodes) });
 }
 
 /** Returns the user's VNI or a free one. Validates options the same way as the overlay driver. */
@@ -231,7 +231,7 @@ function chooseSubnets(
       options: {},
       ...(subnet && { pool: subnet }),
     };
-    const { pool } = besideNodes(nodes, poolsOf[family], ({ taken, routed }) =>
+    const { pool } = avoidNodePrefixes(nodes, poolsOf[family], ({ taken, routed }) =>
       allocator.requestPool({
         ...request,
         exclude: [...taken, ...machines.map(addressPrefix)],
@@ -254,7 +254,7 @@ function firstAddress(subnet: Prefix, range: Prefix, reserved: readonly IpAddres
   return addressFromBigInt(family, value);
 }
 
-function refuseGateway({ gateway }: PoolConfig): void {
+function assertNoGateway({ gateway }: PoolConfig): void {
   if (gateway !== undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
@@ -262,15 +262,15 @@ function refuseGateway({ gateway }: PoolConfig): void {
     );
 }
 
-function refuseSubnetOfNode(
+function checkNodeOverlap(
   { subnet, family }: Pick<PoolConfig, "subnet" | "family">,
   nodes: readonly NodeRecord[],
 ): void {
-  if (subnet === undefined || isAnyOfSize(subnet)) return;
-  const believed = nodes.filter(
-    (node) => node.role === "manager" || claimOf(node, family) <= largestClaim[family],
+  if (subnet === undefined || isSizeOnly(subnet)) return;
+  const trusted = nodes.filter(
+    (node) => node.role === "manager" || claimOf(node, family) <= maxClaim[family],
   );
-  for (const { hostname, subnets } of believed) {
+  for (const { hostname, subnets } of trusted) {
     const own = subnets.find((one) => overlaps(one, subnet));
     if (own !== undefined)
       throw new WeftError(
@@ -288,16 +288,16 @@ function claimOf({ subnets }: NodeRecord, family: Family): number {
 }
 
 /** Workers that claim more than a /11 or /44 are ignored when checking user-specified subnets. */
-const largestClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
+const maxClaim = { 4: 2 ** 21, 6: 2 ** 84 } as const;
 
-function refuseRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {
+function assertNotRetired(configs: readonly PoolConfig[], retired: readonly ClusterNetwork[]): void {
   const chosen = configs.flatMap(({ subnet }) => subnet ?? []);
-  const former = retired.find((one) =>
+  const previous = retired.find((one) =>
     one.subnets.some(({ subnet }) => chosen.some((wanted) => overlaps(wanted, subnet))),
   );
-  if (former !== undefined)
+  if (previous !== undefined)
     throw new WeftError(
       "POOL_OVERLAP",
-      `a lost node may still use the subnet of the removed network ${former.name}: choose another subnet, start that node, or remove it with weft node rm`,
+      `a lost node may still use the subnet of the removed network ${previous.name}: choose another subnet, start that node, or remove it with weft node rm`,
     );
 }

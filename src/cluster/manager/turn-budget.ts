@@ -2,14 +2,14 @@
  * Spreads work across event-loop iterations. One change can wake thousands of streams, which must not delay
  * heartbeats. The budget counts work units rather than time to keep runs deterministic.
  */
-export class TurnBudget {
-  readonly #perTurn: number;
+export class TickBudget {
+  readonly #perTick: number;
   readonly #waiting: (() => void)[] = [];
   #spent = 0;
-  #isNextTurnPlanned = false;
+  #isResetScheduled = false;
 
-  constructor(perTurn: number) {
-    this.#perTurn = perTurn;
+  constructor(perTick: number) {
+    this.#perTick = perTick;
   }
 
   /** Runs `work` now if budget remains, or queues it (FIFO). `work` reports its cost via `spend`. */
@@ -27,15 +27,15 @@ export class TurnBudget {
   }
 
   #runWaiting(): void {
-    while (this.#spent < this.#perTurn && this.#waiting.length > 0) this.#waiting.shift()?.();
+    while (this.#spent < this.#perTick && this.#waiting.length > 0) this.#waiting.shift()?.();
   }
 
   #spend(amount: number): void {
     this.#spent += amount;
-    if (this.#isNextTurnPlanned) return;
-    this.#isNextTurnPlanned = true;
+    if (this.#isResetScheduled) return;
+    this.#isResetScheduled = true;
     setImmediate(() => {
-      this.#isNextTurnPlanned = false;
+      this.#isResetScheduled = false;
       this.#spent = 0;
       this.#runWaiting();
     });

@@ -1,7 +1,7 @@
 import { KeyedLock, WeftError } from "../../core/index.ts";
 
 /** The most requests of a holder that wait or run. A node has as many connections, so only one that hangs up early has more. */
-const mostRequests = 64;
+const maxRequests = 64;
 
 /**
  * Lets a manager work on one request of each holder of a quota at a time. So a node has one place in the store's queue and one
@@ -13,8 +13,8 @@ export class Turns {
 
   /** Runs `work` when the holder's earlier requests have ended. Throws QUOTA_EXCEEDED if too many of them wait. */
   async run<T>(holder: string, work: () => Promise<T>): Promise<T> {
-    if (this.#countOf(holder) >= mostRequests)
-      throw new WeftError("QUOTA_EXCEEDED", `${mostRequests} requests of this node are open: it has to wait`);
+    if (this.#countOf(holder) >= maxRequests)
+      throw new WeftError("QUOTA_EXCEEDED", `${maxRequests} requests of this node are open: it has to wait`);
     this.#counts.set(holder, this.#countOf(holder) + 1);
     try {
       return await this.#lock.run(holder, work);

@@ -11,11 +11,11 @@ export class AddressHolders {
   readonly #holders = new Map<string, Id>();
 
   /** Applies a change to an `assignedTable` record. An undefined entry deletes it. */
-  take(key: string, entry: AssignedAddresses | undefined): void {
-    const former = this.#entries.get(key);
-    for (const address of former?.addresses ?? [])
-      if (former !== undefined && this.holderOf(former.network, address) === former.holder)
-        this.#holders.delete(`${former.network} ${address}`);
+  apply(key: string, entry: AssignedAddresses | undefined): void {
+    const previous = this.#entries.get(key);
+    for (const address of previous?.addresses ?? [])
+      if (previous !== undefined && this.holderOf(previous.network, address) === previous.holder)
+        this.#holders.delete(`${previous.network} ${address}`);
     this.#entries.delete(key);
     if (entry === undefined || entry.addresses.length === 0) return;
     this.#entries.set(key, entry);

@@ -5,7 +5,7 @@ import type { ManagerCaller } from "../manager-route.ts";
 import { type NodeIpam, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 
-export interface AddressKeeperInit {
+export interface AddressControllerInit {
   readonly records: NodeRecords;
   readonly managers: ManagerCaller;
   readonly ipam: NodeIpam;
@@ -14,29 +14,29 @@ export interface AddressKeeperInit {
   /** Whether the node's records are in sync with a manager. */
   readonly isFollowing: () => boolean;
   /** Sends node info, including the subnets this host uses, to the managers. */
-  readonly tellFacts: () => Promise<void>;
+  readonly sendNodeInfo: () => Promise<void>;
 }
 
 /** How often a node compares its addresses with the managers' records. */
-const compareEveryMs = 5000;
+const compareIntervalMs = 5000;
 /** How long after startup new endpoints wait for the first comparison, and the poll interval. */
-const firstComparisonWithinMs = 2000;
-const checkEveryMs = 20;
+const startupTimeoutMs = 2000;
+const pollIntervalMs = 20;
 
 /**
  * Reconciles this node's addresses with the managers' records. They can diverge when either side's store is
  * restored from a backup or snapshot.
  */
-export class AddressKeeper {
-  readonly #init: AddressKeeperInit;
+export class AddressController {
+  readonly #init: AddressControllerInit;
   /** Fails with ADDRESS_IN_USE while one of this node's addresses is also used elsewhere. */
   readonly job: Job;
-  #owesReport = false;
+  #isReportDue = false;
   #hasCompared = false;
   /** Start time, in monotonic ms. */
   readonly #started: number;
 
-  constructor(init: AddressKeeperInit) {
+  constructor(init: AddressControllerInit) {
     this.#init = init;
     this.job = init.jobs.add("addresses");
     this.#started = init.clock.monotonic();
@@ -48,32 +48,35 @@ export class AddressKeeper {
    */
   async untilCompared(): Promise<void> {
     const { clock } = this.#init;
-    const withinMs = this.#started + firstComparisonWithinMs - clock.monotonic();
-    if (withinMs > 0) await waitUntil(clock, { withinMs, everyMs: checkEveryMs }, () => this.#hasCompared);
+    const timeoutMs = this.#started + startupTimeoutMs - clock.monotonic();
+    if (timeoutMs > 0)
+      await waitUntil(clock, { timeoutMs, intervalMs: pollIntervalMs }, () => this.#hasCompared);
   }
 
   /** Starts the periodic address comparison. */
   run(): void {
-    void this.job.repeat({ pauseMs: compareEveryMs, longestPauseMs: compareEveryMs }, () => this.#keep());
+    void this.job.repeat({ delayMs: compareIntervalMs, maxDelayMs: compareIntervalMs }, () =>
+      this.#reconcile(),
+    );
   }
 
   /** Schedules an address report on each new record stream, as the manager may be waiting for it. */
   onRecords({ isComplete }: { readonly isComplete: boolean }): void {
-    this.#owesReport ||= isComplete;
+    this.#isReportDue ||= isComplete;
     if (isComplete) this.job.wake();
   }
 
-  async #keep(): Promise<void> {
-    const { records, managers, isFollowing, tellFacts } = this.#init;
+  async #reconcile(): Promise<void> {
+    const { records, managers, isFollowing, sendNodeInfo } = this.#init;
     if (!isFollowing()) return;
-    const owesReport = this.#owesReport;
+    const isReportDue = this.#isReportDue;
     const duplicates: string[] = [];
     for (const network of records.networks) duplicates.push(...(await this.#claim(network)));
     this.#hasCompared = true;
-    if (owesReport) {
-      this.#owesReport = false;
-      await tellFacts().catch(() => {}); // the node info job retries and reports failures
-      await managers.call(managerRoutes.addressesTold).catch(() => {}); // the manager stops waiting soon anyway
+    if (isReportDue) {
+      this.#isReportDue = false;
+      await sendNodeInfo().catch(() => {}); // the node info job retries and reports failures
+      await managers.call(managerRoutes.addressesReported).catch(() => {}); // the manager stops waiting soon anyway
     }
     if (duplicates.length > 0)
       throw new WeftError(
@@ -90,7 +93,7 @@ export class AddressKeeper {
       const holderOf = records.addresses.holderOf.bind(records.addresses, id);
       if (ipam.addressesIn(pool).every((address) => holderOf(address) === records.member?.node)) continue;
       for (const address of await ipam.claim(pool)) {
-        const other = this.#placeOf(holderOf(address));
+        const other = this.#describe(holderOf(address));
         duplicates.push(
           `address ${address} of network ${name} is in use on node ${records.own?.hostname} and ${other}`,
         );
@@ -100,7 +103,7 @@ export class AddressKeeper {
   }
 
   /** Describes a holder. Other than nodes, holders are shown by ID; only managers know the name. */
-  #placeOf(holder: Id | undefined): string {
+  #describe(holder: Id | undefined): string {
     if (holder === undefined) return "elsewhere";
     const hostname = this.#init.records.node(holder)?.hostname;
     const id = shortId(holder);

@@ -1,45 +1,45 @@
 import { type Id, isWeftError, messageOf, WeftError } from "../../core/index.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import type { NodeFacts } from "../protocol.ts";
+import type { NodeInfo } from "../protocol.ts";
 import { mayRelay, whyRelayIsNeeded } from "../wireguard/relays.ts";
 import { seenTable } from "../wireguard/seen-table.ts";
-import { isManagerAway } from "./managers.ts";
-import type { QuorumParts } from "./quorum.ts";
+import { isManagerUnavailable } from "./managers.ts";
+import type { QuorumDeps } from "./quorum.ts";
 
 /** Time allowed for a record to propagate from a manager to all nodes. */
-const newsWithinMs = 2000;
+const propagationMs = 2000;
 
 /**
  * Announces a new WireGuard port while the old one still works, because a peer's NAT drops packets from ports
  * it has not sent to. Throws NODE_IN_USE if moving a relay could permanently disconnect other nodes, or any
  * error the manager returns.
  */
-export async function announcePort(parts: QuorumParts, facts: NodeFacts): Promise<void> {
-  const { session, records, clock } = parts;
+export async function announcePort(deps: QuorumDeps, info: NodeInfo): Promise<void> {
+  const { session, records, clock } = deps;
   const { own } = records;
-  if (own === undefined || own.wireguard?.port === facts.Wireguard?.Port) return;
+  if (own === undefined || own.wireguard?.port === info.Wireguard?.Port) return;
   const isRelaying = mayRelay(own) && !isWeftError(session.startFailure, "PORT_IN_USE");
-  if (isRelaying) refuseSilentNodes(parts);
+  if (isRelaying) checkOfflineNodes(deps);
   try {
-    await session.managers.call(managerRoutes.update, { ...facts, Mtu: own.mtu ?? facts.Mtu });
+    await session.managers.call(managerRoutes.update, { ...info, Mtu: own.mtu ?? info.Mtu });
   } catch (error) {
-    if (!isManagerAway(error)) throw error;
-    if (isRelaying) throw refusal(`the managers cannot tell them now: ${messageOf(error)}`);
+    if (!isManagerUnavailable(error)) throw error;
+    if (isRelaying) throw relayInUse(`the managers cannot tell them now: ${messageOf(error)}`);
   }
-  await clock.sleep(newsWithinMs);
+  await clock.sleep(propagationMs);
 }
 
 /** An offline node can later ask a manager for its new port outside the tunnel, but not a worker. */
-function refuseSilentNodes({ session, records }: QuorumParts): void {
+function checkOfflineNodes({ session, records }: QuorumDeps): void {
   const { own, nodes } = records;
-  const answers = (node: Id) => session.gossip?.isAlive(node) === true;
-  const silent = nodes.find(({ id }) => !answers(id));
+  const isAlive = (node: Id) => session.gossip?.isAlive(node) === true;
+  const silent = nodes.find(({ id }) => !isAlive(id));
   if (own?.role !== "worker" || silent === undefined) return;
-  if (whyRelayIsNeeded(own, { nodes, answers, seenAt: (id) => records.get(seenTable, id) }) !== undefined)
-    throw refusal(`${silent.hostname} does not answer: start or remove that node first`);
+  if (whyRelayIsNeeded(own, { nodes, isAlive, seenAt: (id) => records.get(seenTable, id) }) !== undefined)
+    throw relayInUse(`${silent.hostname} does not answer: start or remove that node first`);
 }
 
-function refusal(why: string): WeftError {
+function relayInUse(why: string): WeftError {
   return new WeftError(
     "NODE_IN_USE",
     `this node is a relay, so all nodes have to hear of its new port, but ${why}`,

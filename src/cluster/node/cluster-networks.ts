@@ -16,7 +16,7 @@ export interface AbsentNetwork {
   readonly network: ClusterNetwork;
   readonly reason: string;
   /** Whether only the config network, parent or plugin is missing, which not every node needs. */
-  readonly isUnequipped: boolean;
+  readonly needsSetup: boolean;
 }
 
 export interface ClusterNetworksInit {
@@ -60,14 +60,15 @@ export class ClusterNetworks {
       controller ? await completeRequest(controller, request) : request,
     );
     const { id, name } = network;
-    await records.takeNetwork(id, network);
+    await records.applyNetwork(id, network);
     await session.update();
     await session.networks.settled(id);
-    const [problem, lack] = [session.networks.failureOf(id), session.networks.lackOf(id)];
+    const [problem, missing] = [session.networks.failureOf(id), session.networks.setupErrorOf(id)];
     if (problem === undefined) return { id, warning: mtuProblemIn(manager.store, request) };
-    if (lack !== undefined) return { id, warning: `network ${name} is not on this node: ${lack.message}` };
+    if (missing !== undefined)
+      return { id, warning: `network ${name} is not on this node: ${missing.message}` };
     await manager.removeNetwork(id);
-    await records.takeNetwork(id, undefined);
+    await records.applyNetwork(id, undefined);
     throw problem;
   }
 
@@ -75,7 +76,7 @@ export class ClusterNetworks {
   async remove(id: Id, { force = false } = {}): Promise<void> {
     const session = this.#joined;
     await this.#init.node.manager.removeNetwork(id, { force });
-    await this.#init.node.records.takeNetwork(id, undefined);
+    await this.#init.node.records.applyNetwork(id, undefined);
     await session.networks.settled(id);
     await session.update();
   }
@@ -87,12 +88,16 @@ export class ClusterNetworks {
 
   /** Returns the cluster's networks that could not be created on this host. */
   absent(): readonly AbsentNetwork[] {
-    const keeper = this.#init.session()?.networks;
+    const controller = this.#init.session()?.networks;
     return this.#init.node.records.networks.flatMap((network) => {
-      const failure = keeper?.failureOf(network.id);
+      const failure = controller?.failureOf(network.id);
       return failure === undefined
         ? []
-        : { network, reason: messageOf(failure), isUnequipped: failure === keeper?.lackOf(network.id) };
+        : {
+            network,
+            reason: messageOf(failure),
+            needsSetup: failure === controller?.setupErrorOf(network.id),
+          };
     });
   }
 
@@ -113,8 +118,8 @@ export class ClusterNetworks {
   /** Lists a network's endpoints on all reachable nodes. Throws MANAGER_UNREACHABLE. */
   async endpoints(network: Id): Promise<readonly NodeEndpoint[]> {
     const { node, session } = this.#init;
-    const all = await node.overlay.whileHearing(network, () => session()?.remotes.all(network) ?? []);
-    if (!node.records.follows(network) && !node.isFollowing)
+    const all = await node.overlay.withSubscription(network, () => session()?.remotes.all(network) ?? []);
+    if (!node.records.isSubscribed(network) && !node.isFollowing)
       throw new WeftError(
         "MANAGER_UNREACHABLE",
         "only a manager can tell this node who is on the network, and none answers: ask on a node with a container there",

@@ -12,7 +12,7 @@ import {
 } from "../../core/index.ts";
 import { hostParts } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { deleteInPieces, FolderStore, type Store, writeInPieces } from "../../store/index.ts";
+import { DirStore, deleteBatched, type Store, writeBatched } from "../../store/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
 import type { Role } from "../identity/index.ts";
@@ -20,36 +20,29 @@ import { type ClusterOptions, Manager } from "../manager/manager.ts";
 import { votersAmong } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import { tablesWith } from "../manager/tables.ts";
-import type { Goodbye } from "../protocol.ts";
+import type { ShutdownNotice } from "../protocol.ts";
 import { Questions } from "../questions/questions.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import { ClusterNetworks } from "./cluster-networks.ts";
 import { DroppedEntries } from "./dropped-entries.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
-import { firstManager, type HostAddresses, restoredManager } from "./first-manager.ts";
-import { deleteClusterNetworks, refuseToLeave, tellPluginsOfEnd } from "./leaving.ts";
+import { firstManager, type HostAddresses, prepareRestore } from "./first-manager.ts";
+import { assertCanLeave, deleteClusterNetworks, notifyPlugins } from "./leaving.ts";
 import { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
-import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
 import type { NodeLog } from "./node-log.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import { NodeOverlay } from "./node-overlay.ts";
 import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
-import { eraseOwnStores, ownStores } from "./own-stores.ts";
+import { eraseLocalStores, localStores } from "./own-stores.ts";
 import type { NodePath } from "./paths.ts";
 import { prepareHost } from "./prepare-host.ts";
-import {
-  changeRole,
-  type Quorum,
-  type QuorumParts,
-  quorumOf,
-  untilRoleTaken,
-  whyNoManager,
-} from "./quorum.ts";
+import { changeRole, noManagerError, type Quorum, type QuorumDeps, quorumOf, waitForRole } from "./quorum.ts";
 import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
-import { refuseSharedPort } from "./tunnel-ports.ts";
+import { checkGossipPort } from "./tunnel-ports.ts";
 
 export interface ClusterNodeInit {
   /** The controller's store. */
@@ -92,7 +85,7 @@ export class ClusterNode {
   constructor(init: ClusterNodeInit) {
     const { store, log, clock, random, jobs, features } = init;
     this.#init = init;
-    this.#records = new NodeRecords(new FolderStore(store, "node/"), tablesWith(features));
+    this.#records = new NodeRecords(new DirStore(store, "node/"), tablesWith(features));
     this.#dropped = new DroppedEntries({ records: this.#records, log, clock });
     this.#etcd = this.#network.etcd(join(init.root, "etcd"), clock, jobs);
     this.questions = new Questions({
@@ -144,7 +137,7 @@ export class ClusterNode {
       // An interrupted restore may have left behind records that contain secrets.
       this.#erased = this.#init.jobs
         .add("records of no cluster")
-        .attempt(() => eraseOwnStores(this.#init.store));
+        .attempt(() => eraseLocalStores(this.#init.store));
       return;
     }
     this.#session = new Session({
@@ -155,7 +148,7 @@ export class ClusterNode {
       records: this.#records,
       dropped: this.#dropped,
       controller,
-      ownStores: ownStores(this.#init.store, this.member),
+      localStores: localStores(this.#init.store, this.member),
       etcd: this.#etcd,
     });
     this.#session.run();
@@ -167,22 +160,22 @@ export class ClusterNode {
    */
   async create(options: InitOptions): Promise<MemberRecord> {
     if (this.member !== undefined) throw inCluster();
-    refuseSharedPort(options.dataPort, options.gossipPort);
+    checkGossipPort(options.dataPort, options.gossipPort);
     const { clock, random, features } = this.#init;
-    const manager = new Manager(ownStores(this.#init.store, undefined).used, clock, random, features);
-    await this.#forgetCluster(); // a crash may have left partial state
+    const manager = new Manager(localStores(this.#init.store, undefined).used, clock, random, features);
+    await this.#eraseState(); // a crash may have left partial state
     try {
       await manager.create(options);
-      return await this.#become(await firstManager(this.#host, manager, options, "manager"));
+      return await this.#activate(await firstManager(this.#host, manager, options, "manager"));
     } catch (error) {
-      await this.#forgetCluster();
+      await this.#eraseState();
       throw error;
     }
   }
 
   /**
    * Restores a cluster from a backup with this host as the only manager. Containers keep running. Throws
-   * CLUSTER_IN_USE if a multi-manager cluster still has quorum, or any error from {@link restoredManager}; in
+   * CLUSTER_IN_USE if a multi-manager cluster still has quorum, or any error from {@link prepareRestore}; in
    * both cases nothing is changed.
    */
   async restore(backup: Uint8Array, addresses: HostAddresses): Promise<MemberRecord> {
@@ -194,16 +187,16 @@ export class ClusterNode {
           "the cluster's managers have a quorum, and a restore would split the cluster: stop or demote the other managers first",
         );
     }
-    const { member, entries, copies } = await restoredManager(this.#init, backup, this.#records, addresses);
+    const { member, entries, copies } = await prepareRestore(this.#init, backup, this.#records, addresses);
     const isNew = this.member === undefined;
     await this.#session?.close();
     await this.#erased;
     try {
-      const { spare } = ownStores(this.#init.store, this.member);
-      await deleteInPieces(spare);
-      await writeInPieces(spare, entries);
+      const { spare } = localStores(this.#init.store, this.member);
+      await deleteBatched(spare);
+      await writeBatched(spare, entries);
       await this.#records.replace(member, copies); // the commit point of the restore
-      if (isNew) return await this.#become(member);
+      if (isNew) return await this.#activate(member);
     } finally {
       if ((!isNew || this.member === undefined) && this.#controller !== undefined)
         this.start(this.#controller); // erases the spare store
@@ -218,7 +211,7 @@ export class ClusterNode {
    * {@link prepareHost} or joinCluster().
    */
   async join(options: JoinOptions): Promise<MemberRecord> {
-    if (this.#session !== undefined) return rejoin(this.#init, this.#quorumParts, options);
+    if (this.#session !== undefined) return rejoin(this.#init, this.#quorumDeps, options);
     const { token, manager, advertise, dataPath } = options;
     if (token === undefined)
       throw new WeftError(
@@ -226,15 +219,15 @@ export class ClusterNode {
         "--token is missing: on a manager, `weft cluster join-token worker` prints it",
       );
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
-    const facts = await nodeFacts(this.#host, { advertise, dataPath, manager, wireguard });
-    const admission = await this.#network.join(manager, token, facts);
-    return this.#become({
+    const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard });
+    const admission = await this.#network.join(manager, token, info);
+    return this.#activate({
       ...admission,
       manager,
       advertise,
       dataPath,
       wireguard,
-      chosen: withChoice([], facts),
+      chosen: withChoice([], info),
     });
   }
 
@@ -245,19 +238,19 @@ export class ClusterNode {
    */
   async leave({ force }: { readonly force: boolean }): Promise<void> {
     const session = this.#joined;
-    if (!force) refuseToLeave(this.#controller, this.#isLastManager, this.#records);
-    if (isWeftError(session.removal, "NODE_CLONED")) return this.#end(session); // the original stays in the cluster
+    if (!force) assertCanLeave(this.#controller, this.#isLastManager, this.#records);
+    if (isWeftError(session.removal, "NODE_CLONED")) return this.#teardown(session); // the original stays in the cluster
     try {
-      if (this.isOneOfManagers) await this.setRole(this.#records.joined.node, "worker", { force });
+      if (this.isQuorumMember) await this.setRole(this.#records.joined.node, "worker", { force });
       await session.managers.call(managerRoutes.leave, { Force: force });
     } catch (error) {
       if (!force && !isWeftError(error, "NODE_REMOVED")) throw error;
     }
-    await this.#end(session);
+    await this.#teardown(session);
   }
 
   /** On uninstall, erases local etcd data and force-leaves the cluster. Throws manager errors. */
-  async leaveForGood(): Promise<void> {
+  async decommission(): Promise<void> {
     await this.#etcd.erase();
     if (this.member === undefined || this.#isLastManager) return;
     const managers = new Managers({
@@ -284,13 +277,13 @@ export class ClusterNode {
     const { role, removal } = this.#joined;
     if (role.manager !== undefined) return role.manager;
     if (isWeftError(removal, "NODE_CLONED")) throw removal;
-    throw whyNoManager(this.#records, this.#etcd.lastWords);
+    throw noManagerError(this.#records, this.#etcd.lastMessage);
   }
 
   /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
   async health(): Promise<NodeHealth | undefined> {
     if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // other findings would mask the root cause
-    return this.#session && healthOf(this.#quorumParts, this);
+    return this.#session && healthOf(this.#quorumDeps, this);
   }
 
   /** Reprobes the paths to live nodes and returns the paths to all nodes. Throws NOT_IN_CLUSTER. */
@@ -328,18 +321,18 @@ export class ClusterNode {
   }
 
   /** Whether this host is a voter in a multi-manager cluster. */
-  get isOneOfManagers(): boolean {
+  get isQuorumMember(): boolean {
     return this.#records.own?.membership?.state === "voter" && this.#hasOtherManagers;
   }
 
   /** Polls the managers to check quorum. Throws NOT_IN_CLUSTER. */
   quorum(): Promise<Quorum> {
-    return quorumOf(this.#quorumParts);
+    return quorumOf(this.#quorumDeps);
   }
 
   /** Promotes or demotes a node; see {@link changeRole}. */
   setRole(node: Id, role: Role, { force = false } = {}): Promise<void> {
-    return changeRole(this.#quorumParts, this.manager, node, role, force);
+    return changeRole(this.#quorumDeps, this.manager, node, role, force);
   }
 
   /** The client for manager RPCs. Throws NOT_IN_CLUSTER. */
@@ -355,15 +348,15 @@ export class ClusterNode {
   }
 
   /** Stops the node but leaves containers running. With `reason`, sends a shutdown notice first. */
-  async close(reason?: Goodbye["Reason"]): Promise<void> {
+  async close(reason?: ShutdownNotice["Reason"]): Promise<void> {
     const session = this.#session;
     this.questions.close();
-    if (reason !== undefined) await session?.sayGoodbye(reason);
+    if (reason !== undefined) await session?.announceShutdown(reason);
     this.#session = undefined;
     await session?.close();
   }
 
-  get #host(): FactSources {
+  get #host(): NodeInfoSources {
     return { ...this.#init, ...compact({ controller: this.#controller }) };
   }
 
@@ -376,7 +369,7 @@ export class ClusterNode {
     return this.#session;
   }
 
-  get #quorumParts(): QuorumParts {
+  get #quorumDeps(): QuorumDeps {
     return { ...this.#init, session: this.#joined, records: this.#records };
   }
 
@@ -388,14 +381,14 @@ export class ClusterNode {
     return this.member?.management !== undefined && !this.#hasOtherManagers;
   }
 
-  async #become(member: MemberRecord): Promise<MemberRecord> {
+  async #activate(member: MemberRecord): Promise<MemberRecord> {
     await this.#records.putMember(member);
     if (this.#controller !== undefined) this.start(this.#controller);
     const session = this.#joined;
     await within(this.#init.clock, readyTimeoutMs, session.ready);
     let problem = session.startFailure;
     if (member.management === undefined && this.#records.own?.role === "manager")
-      problem ??= await untilRoleTaken(this.#quorumParts, member.node, "manager").catch(
+      problem ??= await waitForRole(this.#quorumDeps, member.node, "manager").catch(
         (error: unknown) => error,
       );
     if (problem === undefined) return member;
@@ -405,24 +398,24 @@ export class ClusterNode {
   }
 
   /** Removes all cluster state from this host. If it fails, {@link leave} can be retried. */
-  async #end(session: Session): Promise<void> {
+  async #teardown(session: Session): Promise<void> {
     await session.close({ leaves: true });
     for (const feature of this.#init.features)
       if (this.#controller !== undefined) await feature.leave?.(this.#controller);
     await deleteClusterNetworks(this.#controller);
-    tellPluginsOfEnd(this.#controller, this.#records, this.#isLastManager, this.#init.log);
-    this.overlay.peers.end();
-    await this.#forgetCluster();
+    notifyPlugins(this.#controller, this.#records, this.#isLastManager, this.#init.log);
+    this.overlay.peers.clear();
+    await this.#eraseState();
     for (const part of hostParts) await this.#controller?.planHost(part);
     await this.#controller?.idle(); // a new cluster needs the ports
     this.#session = undefined;
   }
 
   /** Erases the persisted cluster state. */
-  async #forgetCluster(): Promise<void> {
+  async #eraseState(): Promise<void> {
     await this.#erased;
     await this.#records.erase();
-    await eraseOwnStores(this.#init.store);
+    await eraseLocalStores(this.#init.store);
     await this.#etcd.erase();
   }
 }

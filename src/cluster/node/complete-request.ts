@@ -1,6 +1,6 @@
 import type { Controller } from "../../cnm/index.ts";
 import { type Family, WeftError } from "../../core/index.ts";
-import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
+import { isSizeOnly, parseNetworkConfig } from "../../ipam/index.ts";
 import type { ClusterNetworkRequest } from "../manager/subnets.ts";
 
 /**
@@ -19,9 +19,9 @@ export async function completeRequest(
       `a ${driver.name} network stays on its host: for the whole cluster, use the driver overlay, macvlan or ipvlan`,
     );
   const request = withConfig(controller, given);
-  if (driver.underlay !== undefined && request.ipam === undefined) refuseAnySubnet(request);
+  if (driver.underlay !== undefined && request.ipam === undefined) requireSubnets(request);
   const { skipGateway } = await driver.checkNetwork({ ...request, ipv4: true });
-  const scope = (await driver.askScope?.()) ?? driver.capabilities.scope;
+  const scope = (await driver.queryScope?.()) ?? driver.capabilities.scope;
   const families: readonly Family[] = [4, 6];
   return {
     ...request,
@@ -52,12 +52,12 @@ function withConfig(controller: Controller, request: ClusterNetworkRequest): Clu
 }
 
 /** Requires explicit subnets: hosts on a physical network wouldn't know an auto-allocated one. */
-function refuseAnySubnet({ driver, ipv6, subnets }: ClusterNetworkRequest): void {
+function requireSubnets({ driver, ipv6, subnets }: ClusterNetworkRequest): void {
   const configs = parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets });
-  const open = configs.find(({ subnet }) => subnet === undefined || isAnyOfSize(subnet));
-  if (open !== undefined)
+  const unspecified = configs.find(({ subnet }) => subnet === undefined || isSizeOnly(subnet));
+  if (unspecified !== undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
-      `a ${driver} network of the whole cluster needs the IPv${open.family} subnet of the physical network: name it with --subnet, and the containers' part with --ip-range`,
+      `a ${driver} network of the whole cluster needs the IPv${unspecified.family} subnet of the physical network: name it with --subnet, and the containers' part with --ip-range`,
     );
 }

@@ -3,7 +3,7 @@ import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 /** How long gossip and manager records may legitimately disagree due to propagation delay. */
-const lateMs = 4000;
+const graceMs = 4000;
 
 /** Counts rejected gossip entries and logs each reason once per node. */
 export class DroppedEntries {
@@ -27,9 +27,9 @@ export class DroppedEntries {
   }
 
   /** Counts an entry that conflicts with the records, once, if it outlasts the grace period. */
-  addContradicted(node: Id, why: string, entry: object): void {
+  addConflict(node: Id, why: string, entry: object): void {
     const now = this.#clock.monotonic();
-    const due = this.#due.get(entry) ?? now + lateMs;
+    const due = this.#due.get(entry) ?? now + graceMs;
     this.#due.set(entry, now < due ? due : Number.POSITIVE_INFINITY);
     if (now >= due) this.add(node, why);
   }

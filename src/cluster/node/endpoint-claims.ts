@@ -9,10 +9,10 @@ import {
   nodeMac,
 } from "../../core/index.ts";
 import type { ClusterNetwork, NodeRecord } from "../manager/records.ts";
-import { mostEndpoints } from "../protocol.ts";
+import { maxEndpoints } from "../protocol.ts";
 
 /** Maximum endpoint names per node and network. Each name uses memory on every other node. */
-const mostNames = 16_384;
+const maxNames = 16_384;
 
 /** The authoritative records that a node's endpoints on a network are validated against. */
 export interface Claimant {
@@ -22,19 +22,19 @@ export interface Claimant {
   readonly holderOf: (address: IpAddress) => Id | undefined;
 }
 
-/** Returns a node's valid endpoints and calls `refuse` for invalid ones. Features check further. */
-export function believed(
+/** Returns a node's valid endpoints and calls `reject` for invalid ones. Features check further. */
+export function validEndpoints(
   endpoints: readonly RemoteRecord[],
   claimant: Claimant,
-  refuse: (endpoint: RemoteRecord, why: string) => void,
+  reject: (endpoint: RemoteRecord, why: string) => void,
 ): readonly RemoteRecord[] {
   const kept: RemoteRecord[] = [];
   const used = new Set<string>();
   let names = 0;
   for (const endpoint of endpoints) {
     const keys = [...endpoint.addresses, endpoint.macAddress ?? endpoint.id];
-    const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? falseClaim(endpoint, claimant);
-    if (why !== undefined) refuse(endpoint, why);
+    const why = overLimit(kept.length + 1, names + endpoint.names.length) ?? checkClaim(endpoint, claimant);
+    if (why !== undefined) reject(endpoint, why);
     // Skip duplicates silently: a new endpoint's update can arrive before the old one's deletion.
     if (why !== undefined || keys.some((key) => used.has(key))) continue;
     for (const key of keys) used.add(key);
@@ -46,15 +46,15 @@ export function believed(
 }
 
 function overLimit(endpoints: number, names: number): string | undefined {
-  if (endpoints > mostEndpoints) return `its node has more than ${mostEndpoints} endpoints`;
-  return names > mostNames ? `its node has more than ${mostNames} names` : undefined;
+  if (endpoints > maxEndpoints) return `its node has more than ${maxEndpoints} endpoints`;
+  return names > maxNames ? `its node has more than ${maxNames} names` : undefined;
 }
 
-function falseClaim(
+function checkClaim(
   { vtep, addresses, macAddress, entry, names, backend, labels }: RemoteRecord,
   { node, network, holderOf }: Claimant,
 ): string | undefined {
-  const isOthers = (address: IpAddress) => (holderOf(address) ?? node.id) !== node.id;
+  const isForeign = (address: IpAddress) => (holderOf(address) ?? node.id) !== node.id;
   if (vtep !== node.vtep) return "its tunnel address is not that of its node";
   if (network.driver === "overlay" && macAddress === undefined) return "it has no MAC address";
   if (entry !== undefined) {
@@ -65,12 +65,12 @@ function falseClaim(
     return "it has no address, or two of one family";
   if (!addresses.every((address) => network.subnets.some(({ subnet }) => contains(subnet, address))))
     return "its address is outside the network";
-  if (addresses.some(isOthers)) return "the managers have given its address to another";
+  if (addresses.some(isForeign)) return "the managers have given its address to another";
   if (macAddress === undefined) return undefined;
   // MACs are derived from a node number or an IPv4 address; see nodeMac() and macFromIpv4().
   const isBridge = isNodeMac(macAddress);
   const origin = ipv4FromMac(macAddress);
-  if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isOthers(origin)))
+  if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isForeign(origin)))
     return "another node has its MAC address";
   return undefined;
 }

@@ -8,20 +8,20 @@ import {
   type IpAddress,
   isId,
   parseAddress,
-  parseForeignJson,
   parseMac,
+  parseUntrustedJson,
   unprintable,
   WeftError,
 } from "../../core/index.ts";
 import { type Announcement, TableEntry } from "../../drivers/index.ts";
 import { LabelDigests } from "../../policy/index.ts";
-import { listOf, longestEntry } from "../protocol.ts";
+import { listOf, maxEntryBytes } from "../protocol.ts";
 
 /** Maximum names per endpoint, and maximum name length (RFC 1035 §2.3.4). */
-const mostNames = 256;
-const longestName = 255;
+const maxNames = 256;
+const maxNameLength = 255;
 /** Maximum number of values a driver can publish for an endpoint. */
-const mostAnnounced = 16;
+const maxAnnounced = 16;
 
 /** Builds a schema that validates and converts a string with `parse`. */
 function parsed<T>(parse: (text: string) => T) {
@@ -43,9 +43,9 @@ const Entry = z.object({
     z
       .string()
       .min(1)
-      .max(longestName)
+      .max(maxNameLength)
       .refine((name) => !unprintable.test(name)),
-    mostNames,
+    maxNames,
   ),
   /** A cluster network has at most one subnet per address family. */
   addresses: listOf(parsed(parseAddress), 2),
@@ -56,8 +56,8 @@ const Entry = z.object({
   epoch: z.string().regex(/^[0-9a-f]{28}$/),
   // Check the key count first, because z.record() creates an issue for every invalid key.
   announced: z
-    .custom((members) => typeof members === "object" && Object.keys(members ?? {}).length <= mostAnnounced)
-    .pipe(z.record(z.string().max(longestName), z.string().max(2048)))
+    .custom((members) => typeof members === "object" && Object.keys(members ?? {}).length <= maxAnnounced)
+    .pipe(z.record(z.string().max(maxNameLength), z.string().max(2048)))
     .optional(),
   backend: Backend.optional(),
   labels: LabelDigests.optional(),
@@ -80,9 +80,9 @@ export function writeEntry(
 /** Parses an entry, or returns why it is invalid. The reason is safe to log: it quotes no input. */
 export function readEntry(network: Id, node: Id, key: string, value: string): RemoteRecord | string {
   if (!isId(key)) return "its key is no id";
-  if (Buffer.byteLength(value) > longestEntry) return `it has more than ${longestEntry} bytes`;
+  if (Buffer.byteLength(value) > maxEntryBytes) return `it has more than ${maxEntryBytes} bytes`;
   try {
-    const { data, error } = Entry.safeParse(parseForeignJson(value));
+    const { data, error } = Entry.safeParse(parseUntrustedJson(value));
     if (data !== undefined) return { ...data, id: key, network, node };
     const [field] = error.issues[0]?.path ?? [];
     return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;
@@ -92,7 +92,7 @@ export function readEntry(network: Id, node: Id, key: string, value: string): Re
   }
 }
 
-const longestAuthor = {
+const worstCaseAuthor = {
   vtep: parseAddress("fdff:ffff:ffff:ffff:ffff:ffff:ffff:ffff"),
   epoch: "0".repeat(28),
 };
@@ -100,7 +100,7 @@ const longestAuthor = {
 /** Throws INVALID_OPTION if other nodes would reject the gossip entry for a local endpoint. */
 export function checkAnnouncement(announcement: Announcement): void {
   const { id, network } = announcement;
-  const read = readEntry(network, id, id, writeEntry(announcement, longestAuthor));
+  const read = readEntry(network, id, id, writeEntry(announcement, worstCaseAuthor));
   if (typeof read === "string")
     throw new WeftError(
       "INVALID_OPTION",

@@ -1,8 +1,8 @@
 import type { RemoteRecord } from "../../cnm/index.ts";
-import { type Id, type IpAddress, leastMtu, type Unsubscribe } from "../../core/index.ts";
+import { type Id, type IpAddress, minMtu, type Unsubscribe } from "../../core/index.ts";
 import type { Announcement } from "../../drivers/index.ts";
 import {
-  type Environment,
+  type GossipEnv,
   Keyring,
   lanProfile,
   Membership,
@@ -12,9 +12,9 @@ import {
   type Transport,
 } from "../../gossip/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
-import { longestEntry } from "../protocol.ts";
+import { maxEntryBytes } from "../protocol.ts";
 import { readEntry, writeEntry } from "./endpoint-entry.ts";
-import { gossipShares } from "./gossip-shares.ts";
+import { gossipQuotas } from "./gossip-shares.ts";
 
 export interface EndpointGossipInit {
   readonly node: Id;
@@ -23,22 +23,22 @@ export interface EndpointGossipInit {
   /** Returns this host's current IPsec epoch; see EncryptingHost. */
   readonly epoch: () => string;
   readonly transport: Transport;
-  readonly environment: Environment;
+  readonly environment: GossipEnv;
   /** Gossip encryption keys, primary first. */
   readonly keys: readonly Uint8Array[];
   /** Whether a gossip member name belongs to a registered node. */
   readonly isNode: (name: string) => boolean;
   /** Returns the ID of the node registered at an address. */
   readonly nodeAt: (address: IpAddress) => string | undefined;
-  /** Called when a node's entries change or are hidden or shown. `ended` is a deleted entry's key. */
-  readonly onChange: (network: Id, node: Id, ended?: string) => void;
+  /** Called when a node's entries change or are hidden or shown. `deleted` is a deleted entry's key. */
+  readonly onChange: (network: Id, node: Id, deleted?: string) => void;
   /** Called once per malformed entry. */
   readonly onInvalid: (node: Id, why: string) => void;
 }
 
 const table = "endpoints";
 /** The largest UDP payload that fits any path: the minimum MTU less IPv6 and UDP headers. */
-const packetBudget = leastMtu.ipv6 - 40 - 8;
+const packetBudget = minMtu.ipv6 - 40 - 8;
 /** Maximum overhead the membership layer adds to a database message. */
 const envelopeBytes = 50;
 /** Settings for the gossip membership protocol. */
@@ -49,7 +49,7 @@ export const databaseOptions = {
   packetBytes: packetBudget - envelopeBytes,
   maxNameLength: 64,
   maxKeyLength: 64,
-  maxValueBytes: longestEntry,
+  maxValueBytes: maxEntryBytes,
   maxTombstones: 8192,
   maxForeignNetworks: 512,
   maxParts: 8192, // a sync chunk has fewer than 2000
@@ -58,7 +58,7 @@ export const databaseOptions = {
   acceptsTable: (name: string) => name === table,
 };
 /** Maximum entries per node and network, excluding tombstones. */
-const mostOfNode = 2048;
+const maxEntriesPerNode = 2048;
 
 /** Publishes local endpoints to the other nodes on a network and receives theirs. */
 export class EndpointGossip {
@@ -67,9 +67,9 @@ export class EndpointGossip {
   readonly #database: NetworkDb;
   readonly #membership: Membership;
   /** Caches parsed entries by value, because every reconcile pass reads all of them. */
-  readonly #known = new WeakMap<Uint8Array, RemoteRecord | string>();
+  readonly #parsed = new WeakMap<Uint8Array, RemoteRecord | string>();
   /** When a packet last arrived from each address, in monotonic ms. */
-  readonly #heard = new Map<IpAddress, number>();
+  readonly #lastPacket = new Map<IpAddress, number>();
   #unwatch: Unsubscribe = () => {};
 
   constructor(init: EndpointGossipInit) {
@@ -78,7 +78,7 @@ export class EndpointGossip {
     this.#keyring = new Keyring(keys);
     this.#database = new NetworkDb(environment, {
       ...databaseOptions,
-      hasRoomFor: (_node, owned) => owned < mostOfNode,
+      hasRoomFor: (_node, owned) => owned < maxEntriesPerNode,
       // Parse on receipt so that the cost is charged to the sender. Otherwise a node could store thousands of
       // entries while marked failed and have them all parsed in one go when it recovers.
       onStore: (entry) => this.#read(entry),
@@ -86,14 +86,14 @@ export class EndpointGossip {
     this.#membership = new Membership({
       name,
       transport: toGossipPort(transport, (address) => {
-        if (this.#heard.has(address)) this.#heard.set(address, environment.timers.monotonic());
+        if (this.#lastPacket.has(address)) this.#lastPacket.set(address, environment.timers.monotonic());
       }),
       environment,
       keyring: this.#keyring,
       delegate: this.#database,
       profile: membershipProfile,
       hooks: {
-        ...gossipShares(environment.timers, init.nodeAt),
+        ...gossipQuotas(environment.timers, init.nodeAt),
         refuseAlive: (member) => {
           // Any node can invent members. A genuine new node is contacted once its record arrives.
           if (!init.isNode(member.name)) return "no record has this node";
@@ -109,7 +109,7 @@ export class EndpointGossip {
   start(): void {
     this.#membership.start();
     this.#database.start(this.#membership);
-    this.#unwatch = this.#database.watch({ table }, (change) => this.#hear(change));
+    this.#unwatch = this.#database.watch({ table }, (change) => this.#handleChange(change));
   }
 
   /** Joins the gossip pool through `others`. Throws GOSSIP_UNREACHABLE if none responds. */
@@ -132,8 +132,8 @@ export class EndpointGossip {
     for (const key of keys) this.#keyring.install(key);
     const [first] = keys;
     if (first !== undefined) this.#keyring.use(first);
-    for (const former of this.#keyring.keys)
-      if (!keys.some((key) => Buffer.compare(key, former) === 0)) this.#keyring.remove(former);
+    for (const previous of this.#keyring.keys)
+      if (!keys.some((key) => Buffer.compare(key, previous) === 0)) this.#keyring.remove(previous);
   }
 
   isAlive(node: Id): boolean {
@@ -146,13 +146,13 @@ export class EndpointGossip {
 
   /** Sends one direct UDP ping and resolves with whether the node replied. */
   ping({ id, address }: Pick<NodeRecord, "id" | "address">): Promise<boolean> {
-    if (!this.#heard.has(address)) this.#heard.set(address, Number.NEGATIVE_INFINITY);
+    if (!this.#lastPacket.has(address)) this.#lastPacket.set(address, Number.NEGATIVE_INFINITY);
     return this.#membership.ping({ ...this.#membership.socketAddress, address }, id);
   }
 
   /** Returns when a previously pinged address last sent a packet, in monotonic ms. */
   lastPacketFrom(address: IpAddress): number | undefined {
-    return this.#heard.get(address);
+    return this.#lastPacket.get(address);
   }
 
   /** Whether gossip has marked a known node as failed, which hides its entries. */
@@ -167,14 +167,14 @@ export class EndpointGossip {
 
   /** Unsubscribes from a network that has no local endpoints left. */
   leaveNetwork(network: Id): void {
-    if (this.isOn(network)) this.#database.leaveNetwork(network);
+    if (this.hasJoined(network)) this.#database.leaveNetwork(network);
   }
 
   /**
    * Publishes an endpoint and subscribes to its network. Writes only if the entry differs, so it can be
    * called repeatedly to repair an entry that another node has overwritten.
    */
-  tell(endpoint: Announcement): void {
+  publish(endpoint: Announcement): void {
     const { id, network } = endpoint;
     const { node, vtep, epoch } = this.#init;
     void this.joinNetwork(network); // idempotent; never rejects
@@ -187,18 +187,18 @@ export class EndpointGossip {
 
   /** Withdraws a published endpoint. */
   retract({ id, network }: Pick<Announcement, "id" | "network">): void {
-    if (this.isOn(network) && this.#database.get(network, table, id) !== undefined)
+    if (this.hasJoined(network) && this.#database.get(network, table, id) !== undefined)
       this.#database.delete(network, table, id);
   }
 
   /** Whether this node is subscribed to the network. */
-  isOn(network: Id): boolean {
+  hasJoined(network: Id): boolean {
     return this.#database.networks().includes(network);
   }
 
-  /** Returns a network's well-formed entries from live nodes. Check them with `believed`. */
+  /** Returns a network's well-formed entries from live nodes. Check them with `validEndpoints`. */
   endpoints(network: Id): readonly RemoteRecord[] {
-    if (!this.isOn(network)) return [];
+    if (!this.hasJoined(network)) return [];
     return this.#database
       .list(network, table)
       .map((entry) => this.#read({ ...entry, network }))
@@ -225,10 +225,10 @@ export class EndpointGossip {
     await this.close();
   }
 
-  #hear({ change, network, key, owner }: TableChange): void {
-    const [at, node] = [network as Id, owner as Id]; // the listener validates both IDs
-    const hasEnded = change === "deleted" && !this.hasFailed(node);
-    this.#init.onChange(at, node, hasEnded ? key : undefined);
+  #handleChange({ change, network, key, owner }: TableChange): void {
+    const [networkId, node] = [network as Id, owner as Id]; // the listener validates both IDs
+    const isDeleted = change === "deleted" && !this.hasFailed(node);
+    this.#init.onChange(networkId, node, isDeleted ? key : undefined);
   }
 
   /** Parses an entry, or returns why it is invalid. Each entry is parsed and reported only once. */
@@ -238,11 +238,11 @@ export class EndpointGossip {
     owner,
     value,
   }: Pick<TableChange, "network" | "key" | "owner" | "value">): RemoteRecord | string {
-    const [at, node] = [network as Id, owner as Id]; // callers validate both IDs
-    const known = this.#known.get(value);
+    const [networkId, node] = [network as Id, owner as Id]; // callers validate both IDs
+    const known = this.#parsed.get(value);
     if (typeof known === "string" || known?.node === node) return known;
-    const read = readEntry(at, node, key, Buffer.from(value).toString());
-    this.#known.set(value, read);
+    const read = readEntry(networkId, node, key, Buffer.from(value).toString());
+    this.#parsed.set(value, read);
     if (typeof read === "string") this.#init.onInvalid(node, read);
     return read;
   }

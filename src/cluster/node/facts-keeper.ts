@@ -1,17 +1,17 @@
 import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
-import { cloned } from "../manager/clones.ts";
+import { clonedError } from "../manager/clones.ts";
 import { dropsNext } from "../manager/keyring.ts";
 import { hostAddressOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import type { NodeFacts } from "../protocol.ts";
+import type { NodeInfo } from "../protocol.ts";
 import type { Managers } from "./managers.ts";
 import type { MemberRecord } from "./member-record.ts";
 import type { NodeCertificate } from "./node-certificate.ts";
-import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { Paths } from "./paths.ts";
 
-export interface FactsKeeperInit extends FactSources {
+export interface NodeInfoControllerInit extends NodeInfoSources {
   readonly records: NodeRecords;
   readonly managers: Managers;
   readonly paths: Pick<Paths, "mtu">;
@@ -22,16 +22,16 @@ export interface FactsKeeperInit extends FactSources {
 }
 
 /** How long collected node info is cached, since many records can change in one second. */
-const factsLifetimeMs = 1000;
+const cacheTtlMs = 1000;
 
 /** Keeps this node's info up to date on the managers. */
-export class FactsKeeper {
-  readonly #init: FactsKeeperInit;
+export class NodeInfoController {
+  readonly #init: NodeInfoControllerInit;
   /** The latest CA revision for which this node has a certificate and has confirmed its info. */
   casRevision = 0;
-  #found: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeFacts } | undefined;
+  #cached: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeInfo } | undefined;
 
-  constructor(init: FactsKeeperInit) {
+  constructor(init: NodeInfoControllerInit) {
     this.#init = init;
   }
 
@@ -39,28 +39,29 @@ export class FactsKeeper {
    * Sends node info to the managers when it changes. Also resends it before the old CA is dropped, in case
    * the record was just altered with a stolen key. Propagates manager errors.
    */
-  async keep(): Promise<void> {
+  async reconcile(): Promise<void> {
     const { records, managers, paths, certificate } = this.#init;
     const { own, fabric } = records;
     if (own === undefined || fabric === undefined) return;
     const { casRevision } = certificate;
-    const hasToRestate = casRevision !== this.casRevision && dropsNext(fabric.cas);
+    const mustResend = casRevision !== this.casRevision && dropsNext(fabric.cas);
     if (await this.#isClonedManager(own))
-      return this.#init.onCloned(cloned(own.hostname, hostAddressOf(own)));
-    const found = await this.#find();
-    const now = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
-    if (hasToRestate || !deepEqual(now, recordedFacts(own))) await managers.call(managerRoutes.update, now);
+      return this.#init.onCloned(clonedError(own.hostname, hostAddressOf(own)));
+    const found = await this.#collect();
+    const current = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
+    if (mustResend || !deepEqual(current, recordedInfo(own)))
+      await managers.call(managerRoutes.update, current);
     this.casRevision = casRevision;
     // Responses can no longer reach the old address.
-    if (now.Address !== hostAddressOf(own)) managers.reconnect();
-    const chosen = withChoice(records.joined.chosen ?? [], now);
+    if (current.Address !== hostAddressOf(own)) managers.reconnect();
+    const chosen = withChoice(records.joined.chosen ?? [], current);
     if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
   }
 
-  /** Like {@link keep}, but bypasses the node info cache. */
-  keepNow(): Promise<void> {
-    this.#found = undefined;
-    return this.keep();
+  /** Like {@link reconcile}, but bypasses the node info cache. */
+  reconcileNow(): Promise<void> {
+    this.#cached = undefined;
+    return this.reconcile();
   }
 
   /**
@@ -71,17 +72,16 @@ export class FactsKeeper {
     const { facts, managers } = this.#init;
     if (own.membership?.state !== "sole") return false;
     const address = hostAddressOf(own);
-    return !facts.hostAddresses().some((one) => one.address === address) && managers.answersAt(address);
+    return !facts.hostAddresses().some((one) => one.address === address) && managers.respondsAt(address);
   }
 
-  async #find(): Promise<NodeFacts> {
+  async #collect(): Promise<NodeInfo> {
     const time = this.#init.clock.monotonic();
     const member = this.#init.records.joined;
-    if (this.#found?.member === member && time - this.#found.time <= factsLifetimeMs)
-      return this.#found.facts;
+    if (this.#cached?.member === member && time - this.#cached.time <= cacheTtlMs) return this.#cached.facts;
     try {
-      this.#found = { time, member, facts: await nodeFacts(this.#init, member) };
-      return this.#found.facts;
+      this.#cached = { time, member, facts: await collectNodeInfo(this.#init, member) };
+      return this.#cached.facts;
     } catch (cause) {
       if (!isWeftError(cause, "INVALID_OPTION")) throw cause;
       const advice =
@@ -91,7 +91,7 @@ export class FactsKeeper {
   }
 }
 
-function recordedFacts(record: NodeRecord) {
+function recordedInfo(record: NodeRecord) {
   const { hostname, version, address, vtep, wireguard, subnets, used, mtu, hasEtcd, machine } = record;
   return {
     Hostname: hostname,

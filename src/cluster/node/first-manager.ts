@@ -8,9 +8,9 @@ import { tablesWith } from "../manager/tables.ts";
 import type { RecordChanges } from "../protocol.ts";
 import { localAddressFor } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
 import type { NodeRecords } from "./node-records.ts";
-import { usesSecondFolder } from "./own-stores.ts";
+import { usesSecondDir } from "./own-stores.ts";
 import { prepareHost } from "./prepare-host.ts";
 
 /** The default manager TCP port, the same as Docker Swarm's. */
@@ -30,14 +30,14 @@ export interface HostAddresses {
  * {@link prepareHost} and Manager.authority.join().
  */
 export async function firstManager(
-  host: FactSources,
+  host: NodeInfoSources,
   manager: Manager,
   addresses: HostAddresses,
   role: Role,
 ): Promise<MemberRecord> {
   const { listen, advertise, dataPath } = addresses;
   const wireguard = prepareHost(host.facts, manager.random, manager.authority.joinToken(role), addresses);
-  const Node = await nodeFacts(host, { advertise, dataPath, wireguard });
+  const Node = await collectNodeInfo(host, { advertise, dataPath, wireguard });
   const { key, request } = await createSigningRequest();
   const joined = await manager.authority.join(manager.authority.joinToken(role), {
     SigningRequest: request,
@@ -56,7 +56,7 @@ export async function firstManager(
 }
 
 /** The state a host must persist to become the only manager of a restored cluster. */
-export interface Restoration {
+export interface RestorePlan {
   readonly member: MemberRecord;
   /** The manager's records, and the node's replica of them. */
   readonly entries: readonly StoreEntry[];
@@ -67,33 +67,33 @@ export interface Restoration {
  * Prepares a restore in memory. This host must either be a node in the backup or not be in a cluster. Throws
  * INVALID_REQUEST or any error from {@link firstManager}.
  */
-export async function restoredManager(
-  { clock, random, features, ...host }: FactSources & Pick<Manager, "clock" | "random" | "features">,
+export async function prepareRestore(
+  { clock, random, features, ...host }: NodeInfoSources & Pick<Manager, "clock" | "random" | "features">,
   backup: Uint8Array,
   records: NodeRecords,
   addresses: HostAddresses,
-): Promise<Restoration> {
-  const { member: former, own } = records;
+): Promise<RestorePlan> {
+  const { member: previous, own: local } = records;
   const store = await readBackup(backup, tablesWith(features));
   const manager = new Manager(store, clock, random, features);
   const { ca } = manager.authority;
-  if (former === undefined) {
+  if (previous === undefined) {
     const wireguard = prepareHost(host.facts, random, manager.authority.joinToken("worker"), addresses);
-    const { Address, DataAddress, Wireguard } = await nodeFacts(host, { ...addresses, wireguard });
+    const { Address, DataAddress, Wireguard } = await collectNodeInfo(host, { ...addresses, wireguard });
     await removeNodesAt(manager, Wireguard?.Addresses ?? [Address, DataAddress]);
   } else checkRestore(manager, records, addresses);
 
-  const node = former ?? (await firstManager(host, manager, addresses, "worker"));
+  const node = previous ?? (await firstManager(host, manager, addresses, "worker"));
   await takeOver(store, node.node, clock, random);
   const { key, request } = await createSigningRequest();
   const { Certificate: certificate } = await manager.authority.renew({ id: node.node }, request);
   const listen =
-    node.management?.listen ?? anyAddress(own ? advertisedAddressOf(own) : "0.0.0.0", node.manager.port);
+    node.management?.listen ?? anyAddress(local ? advertisedAddressOf(local) : "0.0.0.0", node.manager.port);
   return {
     member: {
       ...node,
       ...servedAt(listen),
-      management: { store: "own", listen, isInSecondFolder: !usesSecondFolder(former) },
+      management: { store: "own", listen, isInSecondDir: !usesSecondDir(previous) },
       credentials: { certificate, key, ca },
       renewal: undefined,
     },
@@ -105,22 +105,22 @@ export async function restoredManager(
 /** Throws INVALID_REQUEST if this existing node cannot become the restored cluster's manager. */
 function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddresses): void {
   const { joined, fabric } = records;
-  const refuse = (why: string) => new WeftError("INVALID_REQUEST", why);
+  const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   if (!nodeTable.has(backup.store, joined.node))
-    throw refuse(
+    throw invalid(
       "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
     );
   if (records.isRemoved(joined.node))
-    throw refuse("this host was demoted, so no node would trust it as a manager: restore on another node");
+    throw invalid("this host was demoted, so no node would trust it as a manager: restore on another node");
   if (fabric !== undefined && !backup.authority.ca.includes(fabric.cas.keys[0]))
-    throw refuse("the backup is older than the cluster's CA, so no node would trust it: use a newer backup");
+    throw invalid("the backup is older than the cluster's CA, so no node would trust it: use a newer backup");
   if (Object.values(addresses).some((one) => one !== undefined))
-    throw refuse("this host keeps its addresses in the cluster: leave the options out");
+    throw invalid("this host keeps its addresses in the cluster: leave the options out");
 }
 
-/** Returns the default listen address: the wildcard for the family of `own`. */
-export function anyAddress(own: string, port: number): ManagerAddress {
-  return { host: isIpv4(parseAddress(own)) ? "0.0.0.0" : "::", port };
+/** Returns the default listen address: the wildcard for the family of `local`. */
+export function anyAddress(local: string, port: number): ManagerAddress {
+  return { host: isIpv4(parseAddress(local)) ? "0.0.0.0" : "::", port };
 }
 
 function servedAt(listen: ManagerAddress): Pick<MemberRecord, "management" | "manager"> {

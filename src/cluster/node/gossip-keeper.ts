@@ -6,9 +6,9 @@ import type { NodeLog } from "./node-log.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { RemoteEndpoints, RemoteEndpointsInit } from "./remote-endpoints.ts";
 
-export interface GossipKeeperInit
+export interface GossipControllerInit
   extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay" | "dropped" | "clock"> {
-  readonly remotes: Pick<RemoteEndpoints, "hear" | "keepPeers">;
+  readonly remotes: Pick<RemoteEndpoints, "handleChange" | "syncPeers">;
   readonly network: NodeNetwork;
   readonly random: Random;
   readonly log: NodeLog;
@@ -20,8 +20,8 @@ const maxContacts = 3;
 const firstContactMs = 1500;
 
 /** Maintains this node's gossip membership and applies the cluster keys to gossip and IPsec. */
-export class GossipKeeper {
-  readonly #init: GossipKeeperInit;
+export class GossipController {
+  readonly #init: GossipControllerInit;
   /** Undefined until the first records have arrived. */
   gossip: EndpointGossip | undefined;
   /** The last cluster keyring revision this node has applied. */
@@ -31,12 +31,12 @@ export class GossipKeeper {
   /** Round-robin cursor over the unreachable nodes. */
   #contacts = 0;
 
-  constructor(init: GossipKeeperInit) {
+  constructor(init: GossipControllerInit) {
     this.#init = init;
   }
 
   /** Reconciles gossip and IPsec with the records. Throws PORT_IN_USE or kernel errors. */
-  async keep(): Promise<void> {
+  async reconcile(): Promise<void> {
     const { own, fabric } = this.#init.records;
     if (fabric === undefined || own === undefined) return;
     const keys = fabric.keyring.keys.map(gossipKeyOf);
@@ -44,7 +44,7 @@ export class GossipKeeper {
     const isNew = this.gossip === undefined;
     this.gossip?.useKeys(keys);
     const gossip = this.gossip ?? (await this.#open(own, fabric.gossipPort, keys));
-    await this.#keepEncryption(gossip, fabric.keyring.revision, own.vtep);
+    await this.#syncEncryption(gossip, fabric.keyring.revision, own.vtep);
     const contacted = this.#contactSilent(gossip, fabric.gossipPort);
     if (isNew) await within(this.#init.clock, firstContactMs, contacted);
   }
@@ -66,11 +66,11 @@ export class GossipKeeper {
       keys,
       isNode: (name) => isId(name) && records.node(name) !== undefined,
       nodeAt: (source) => records.nodes.find(({ address }) => address === source)?.id,
-      onChange: (...change) => remotes.hear(...change),
+      onChange: (...change) => remotes.handleChange(...change),
       onInvalid: (node, why) => dropped.add(node, why),
     });
     gossip.start();
-    for (const one of overlay.told.values()) gossip.tell(one);
+    for (const one of overlay.published.values()) gossip.publish(one);
     this.gossip = gossip;
     return gossip;
   }
@@ -81,15 +81,15 @@ export class GossipKeeper {
     if (silent.length === 0) return;
     this.#contacts += maxContacts;
     const first = this.#contacts % silent.length;
-    const asked = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
-    await gossip.join(asked.map(({ address }) => ({ address, port }))).catch(() => {}); // offline nodes don't respond
+    const targets = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
+    await gossip.join(targets.map(({ address }) => ({ address, port }))).catch(() => {}); // offline nodes don't respond
   }
 
   /** Updates IPsec to use the current cluster keys and host epochs. */
-  async #keepEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
+  async #syncEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
     const { controller, overlay, remotes } = this.#init;
-    remotes.keepPeers();
-    for (const one of overlay.told.values()) gossip.tell(one); // republish after an epoch change or an overwrite
+    remotes.syncPeers();
+    for (const one of overlay.published.values()) gossip.publish(one); // republish after an epoch change or an overwrite
     const encryption = { peers: overlay.peers.revision, keyring, vtep };
     if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
     this.#encryption = encryption;

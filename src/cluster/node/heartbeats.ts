@@ -12,7 +12,13 @@ import {
 import { defaultTimes, heartbeatsPerTimeout } from "../manager/node-status.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller } from "../manager-route.ts";
-import { type EntryText, type Goodbye, goodbyeBytes, type Heartbeat, mostEndpoints } from "../protocol.ts";
+import {
+  type EntryText,
+  type Heartbeat,
+  maxEndpoints,
+  type ShutdownNotice,
+  shutdownNoticeBytes,
+} from "../protocol.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 export interface HeartbeatsInit {
@@ -24,11 +30,11 @@ export interface HeartbeatsInit {
   readonly clock: Clock;
   readonly random: Random;
   /** Returns the current heartbeat payload. */
-  readonly words: () => Omit<Heartbeat, "Run">;
+  readonly payload: () => Omit<Heartbeat, "Run">;
 }
 
 /** How long a stopping daemon waits for a manager to acknowledge its shutdown notice. */
-const goodbyeMs = 2500;
+const noticeTimeoutMs = 2500;
 /** Maximum delay before retrying a failed heartbeat. */
 const retryMs = 1000;
 
@@ -39,7 +45,7 @@ export class Heartbeats {
   readonly #run: Id;
   #sent: Omit<Heartbeat, "Run"> | undefined;
   /** The interval used to schedule the next heartbeat, in ms. */
-  #pausedFor = 0;
+  #scheduledMs = 0;
 
   constructor(init: HeartbeatsInit) {
     this.#init = init;
@@ -49,27 +55,30 @@ export class Heartbeats {
 
   /** Starts sending heartbeats. There is no backoff, because a late node would lose its tasks. */
   run(): void {
-    void this.job.repeat({ pauseMs: Number.POSITIVE_INFINITY }, () => this.#beat());
+    void this.job.repeat({ delayMs: Number.POSITIVE_INFINITY }, () => this.#beat());
   }
 
   /** Sends a heartbeat immediately if the payload or the heartbeat timeout has changed. */
-  hurry(): void {
-    if (this.#pausedFor !== this.#everyMs || !deepEqual(this.#sent, this.#init.words())) this.job.wake();
+  sendIfChanged(): void {
+    if (this.#scheduledMs !== this.#intervalMs || !deepEqual(this.#sent, this.#init.payload()))
+      this.job.wake();
   }
 
   /** Sends a shutdown notice. Returns false if not acknowledged in time. Throws manager errors. */
-  async goodbye(Reason: Goodbye["Reason"], entries: readonly EntryText[]): Promise<boolean> {
+  async shutdownNotice(Reason: ShutdownNotice["Reason"], entries: readonly EntryText[]): Promise<boolean> {
     const { managers, clock } = this.#init;
     let bytes = 0;
-    const Endpoints = entries.slice(0, mostEndpoints).filter((entry) => {
+    const Endpoints = entries.slice(0, maxEndpoints).filter((entry) => {
       bytes += Buffer.byteLength(JSON.stringify(entry));
-      return bytes <= goodbyeBytes;
+      return bytes <= shutdownNoticeBytes;
     });
-    const said = managers.call(managerRoutes.goodbye, { Run: this.#run, Reason, Endpoints }).then(() => true);
-    return (await within(clock, goodbyeMs, said)) ?? false;
+    const acked = managers
+      .call(managerRoutes.shutdownNotice, { Run: this.#run, Reason, Endpoints })
+      .then(() => true);
+    return (await within(clock, noticeTimeoutMs, acked)) ?? false;
   }
 
-  get #everyMs(): number {
+  get #intervalMs(): number {
     return (this.#init.records.fabric?.times ?? defaultTimes).heartbeatTimeout / heartbeatsPerTimeout;
   }
 
@@ -85,18 +94,18 @@ export class Heartbeats {
 
   async #beat(): Promise<void> {
     const { clock, stream } = this.#init;
-    const began = clock.monotonic();
-    let isHeard = false;
+    const started = clock.monotonic();
+    let isAcked = false;
     try {
-      this.#sent = this.#init.words();
+      this.#sent = this.#init.payload();
       await this.#send({ Run: this.#run, ...this.#sent });
-      isHeard = true;
+      isAcked = true;
       // A manager is reachable again, so cut the record stream's backoff short.
       if (this.job.failure !== undefined && stream.failure !== undefined) stream.wake();
     } finally {
-      this.#pausedFor = this.#everyMs;
-      const pauseMs = isHeard ? this.#pausedFor : Math.min(this.#pausedFor, retryMs);
-      this.job.runAgainIn(began + pauseMs - clock.monotonic());
+      this.#scheduledMs = this.#intervalMs;
+      const pauseMs = isAcked ? this.#scheduledMs : Math.min(this.#scheduledMs, retryMs);
+      this.job.runAgainIn(started + pauseMs - clock.monotonic());
     }
   }
 }

@@ -15,7 +15,7 @@ type PeersRecord = z.infer<typeof PeersRecord>;
 const key = "peers";
 const timeDigits = 12;
 /** Minimum interval between peer-triggered epoch changes. Each drops some packets to all peers. */
-const goingBackMs = 60_000;
+const rollbackIntervalMs = 60_000;
 
 /**
  * Tracks IPsec peers and the epochs their keys are derived from; see EncryptingHost. A peer is kept while
@@ -31,7 +31,7 @@ export class IpsecPeers {
   #record: PeersRecord;
   #storedEpoch: string;
   /** When a peer last triggered an epoch change, in Unix ms. */
-  #wentBack = Number.NEGATIVE_INFINITY;
+  #lastRollback = Number.NEGATIVE_INFINITY;
   /** Incremented on every change. */
   revision = 0;
 
@@ -60,19 +60,20 @@ export class IpsecPeers {
    * its entries one by one, so its latest epoch wins. An epoch that no longer appears in any entry is
    * dropped, since it may have been forged.
    */
-  meet(hosts: readonly EncryptingHost[]): void {
-    const { epoch: own, peers } = this.#record;
+  update(hosts: readonly EncryptingHost[]): void {
+    const { epoch: local, peers } = this.#record;
     const latest = new Map<string, string>();
     for (const { vtep, epoch } of hosts) if (epoch > (latest.get(vtep) ?? "")) latest.set(vtep, epoch);
     // Reverting to a peer's older epoch would recreate deleted IPsec states, so defer it until the local
     // epoch can change too.
-    const goingBack = [...latest].filter(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
-    const renews = goingBack.length > 0 && Math.abs(this.#clock.now() - this.#wentBack) >= goingBackMs;
-    if (renews) this.#wentBack = this.#clock.now();
-    else for (const [vtep] of goingBack) latest.delete(vtep);
+    const rollbacks = [...latest].filter(([vtep, epoch]) => epoch < (peers[vtep] ?? ""));
+    const renews =
+      rollbacks.length > 0 && Math.abs(this.#clock.now() - this.#lastRollback) >= rollbackIntervalMs;
+    if (renews) this.#lastRollback = this.#clock.now();
+    else for (const [vtep] of rollbacks) latest.delete(vtep);
     if ([...latest].every(([vtep, epoch]) => peers[vtep] === epoch)) return;
     this.#put({
-      epoch: renews ? this.#fresh(own).epoch : own,
+      epoch: renews ? this.#fresh(local).epoch : local,
       peers: { ...peers, ...Object.fromEntries(latest) },
     });
   }
@@ -85,7 +86,7 @@ export class IpsecPeers {
   }
 
   /** Drops all peers. Called when this host leaves its last encrypted network. */
-  end(): void {
+  clear(): void {
     if (Object.keys(this.#record.peers).length > 0) this.#put(this.#fresh(this.epoch));
   }
 
@@ -95,8 +96,8 @@ export class IpsecPeers {
   }
 
   /** Creates an epoch that sorts after all earlier ones: a timestamp plus a random suffix. */
-  #fresh(former = ""): PeersRecord {
-    const time = Math.max(this.#clock.now(), Number.parseInt(`0${former.slice(0, timeDigits)}`, 16) + 1);
+  #fresh(previous = ""): PeersRecord {
+    const time = Math.max(this.#clock.now(), Number.parseInt(`0${previous.slice(0, timeDigits)}`, 16) + 1);
     const epoch =
       time.toString(16).padStart(timeDigits, "0") + Buffer.from(this.#random.bytes(8)).toString("hex");
     return { epoch, peers: {} };

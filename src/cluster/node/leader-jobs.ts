@@ -1,7 +1,7 @@
 import type { Controller } from "../../cnm/index.ts";
 import type { Id, Jobs } from "../../core/index.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
-import { keepMembers } from "../etcd/members.ts";
+import { reconcileMembers } from "../etcd/members.ts";
 import type { LeaderJob } from "../feature.ts";
 import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
@@ -14,7 +14,7 @@ import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 /** Dependencies of the built-in leader jobs. */
-export interface LeaderParts {
+export interface LeaderDeps {
   readonly records: NodeRecords;
   readonly controller: Pick<Controller, "drivers">;
   readonly log: NodeLog;
@@ -25,20 +25,20 @@ export interface LeaderParts {
 }
 
 /** How often the leader checks key and CA rotation, and etcd membership. */
-const checkKeysEveryMs = 1000;
-const checkMembersEveryMs = 500;
+const keysIntervalMs = 1000;
+const membersIntervalMs = 500;
 /** How long key rotation waits for a node that is down. */
 const waitForDownNodeMs = 45_000;
 
 /** Runs the built-in and feature leader jobs until `jobs` is stopped. */
-export function lead(manager: Manager, parts: LeaderParts, jobs: Jobs): void {
+export function runLeaderJobs(manager: Manager, deps: LeaderDeps, jobs: Jobs): void {
   // A feature's unreadable record must not block daemon startup or the other jobs.
   for (const feature of manager.features)
     void jobs
       .add("the leader's jobs")
-      .retry({ pauseMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
-  const plugins = pluginJob({ manager, drivers: parts.controller.drivers, log: parts.log }, jobs);
-  run(manager, [...ownJobs(manager, parts), plugins, ...endpointJobs(manager, parts.wireguard)], jobs);
+      .retry({ delayMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
+  const plugins = pluginJob({ manager, drivers: deps.controller.drivers, log: deps.log }, jobs);
+  run(manager, [...builtinJobs(manager, deps), plugins, ...endpointJobs(manager, deps.wireguard)], jobs);
 }
 
 function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): void {
@@ -53,19 +53,19 @@ function run(manager: Manager, leaderJobs: readonly LeaderJob[], jobs: Jobs): vo
   }
 }
 
-function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): readonly LeaderJob[] {
+function builtinJobs(manager: Manager, { records, etcd, isAlive }: LeaderDeps): readonly LeaderJob[] {
   // Wait for briefly unreachable nodes, or rotation would drop their containers' packets.
-  const heard = new Map<Id, number>();
-  const turnKeys = () => {
+  const lastSeen = new Map<Id, number>();
+  const advanceKeys = () => {
     const now = manager.clock.monotonic();
     for (const { id } of records.nodes)
-      if (isAlive(id) || !heard.has(id) || manager.statusOf(id).state !== "down") heard.set(id, now);
-    return manager.rotation.turnKeys((node) => now - (heard.get(node) ?? now) < waitForDownNodeMs);
+      if (isAlive(id) || !lastSeen.has(id) || manager.statusOf(id).state !== "down") lastSeen.set(id, now);
+    return manager.rotation.advanceKeys((node) => now - (lastSeen.get(node) ?? now) < waitForDownNodeMs);
   };
-  const followRoles = async () => {
+  const syncMembers = async () => {
     const member = records.joined;
     if (etcdOf(member) !== undefined)
-      await keepMembers(manager.store, etcd.client, member.node, member.manager.port);
+      await reconcileMembers(manager.store, etcd.client, member.node, member.manager.port);
   };
   const announce = async () => {
     const { node } = records.joined;
@@ -73,11 +73,11 @@ function ownJobs(manager: Manager, { records, etcd, isAlive }: LeaderParts): rea
       await manager.store.transact((transaction) => leaderTable.put(transaction, settingsKey, { node }));
   };
   return [
-    { name: "record of the leader", pauseMs: checkKeysEveryMs, run: announce },
-    { name: "keys", pauseMs: checkKeysEveryMs, run: turnKeys },
-    { name: "CA", pauseMs: checkKeysEveryMs, run: () => manager.rotation.turnCa() },
-    { name: "tokens", pauseMs: 60_000, run: () => removeExpiredTokens(manager.store, manager.clock.now()) },
+    { name: "record of the leader", delayMs: keysIntervalMs, run: announce },
+    { name: "keys", delayMs: keysIntervalMs, run: advanceKeys },
+    { name: "CA", delayMs: keysIntervalMs, run: () => manager.rotation.advanceCa() },
+    { name: "tokens", delayMs: 60_000, run: () => removeExpiredTokens(manager.store, manager.clock.now()) },
     // etcd rejects membership changes for a few seconds after each one. Retry fast: a user is waiting.
-    { name: "members of etcd", pauseMs: checkMembersEveryMs, longestPauseMs: 1000, run: followRoles },
+    { name: "members of etcd", delayMs: membersIntervalMs, maxDelayMs: 1000, run: syncMembers },
   ];
 }

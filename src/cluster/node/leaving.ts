@@ -1,38 +1,38 @@
 import type { Controller, Network } from "../../cnm/index.ts";
 import { WeftError } from "../../core/index.ts";
-import { ownDrivers } from "../manager/records.ts";
+import { builtinDrivers } from "../manager/records.ts";
 import type { NodeLog } from "./node-log.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 /** Throws CLUSTER_IN_USE if local containers use cluster networks or this is the last manager. */
-export function refuseToLeave(
+export function assertCanLeave(
   controller: Controller | undefined,
   isLastManager: boolean,
   records: NodeRecords,
 ): void {
-  const refusal = (reason: string) =>
+  const inUse = (reason: string) =>
     new WeftError("CLUSTER_IN_USE", `cannot leave the cluster: ${reason}: use --force to leave it anyway`);
   const used = clusterNetworksOf(controller)
     .filter(({ joined }) => joined)
     .map(({ name }) => name);
-  if (used.length > 0) throw refusal(`sandboxes on this host use its networks: ${used.join(", ")}`);
+  if (used.length > 0) throw inUse(`sandboxes on this host use its networks: ${used.join(", ")}`);
   if (!isLastManager) return;
-  const held = networksOfPlugins(records);
+  const held = pluginNetworks(records);
   const advice =
     held.length === 0
       ? ""
       : `; remove the networks ${held.join(", ")} first, or their plugins keep what they have given`;
-  throw refusal(`this is its last manager, and the cluster ends with it${advice}`);
+  throw inUse(`this is its last manager, and the cluster ends with it${advice}`);
 }
 
 /** Notifies plugins in the background that the other hosts are gone. Logs leaked allocations. */
-export function tellPluginsOfEnd(
+export function notifyPlugins(
   controller: Controller | undefined,
   records: NodeRecords,
   isLastManager: boolean,
   log: NodeLog,
 ): void {
-  const networks = networksOfPlugins(records);
+  const networks = pluginNetworks(records);
   if (isLastManager && networks.length > 0)
     log.warn({ networks }, "the cluster has ended, and plugins keep what they have given to its networks");
   controller?.drivers
@@ -42,9 +42,9 @@ export function tellPluginsOfEnd(
     );
 }
 
-function networksOfPlugins({ networks }: NodeRecords): readonly string[] {
+function pluginNetworks({ networks }: NodeRecords): readonly string[] {
   return networks
-    .filter(({ driver, ipam }) => ipam !== undefined || !ownDrivers.includes(driver))
+    .filter(({ driver, ipam }) => ipam !== undefined || !builtinDrivers.includes(driver))
     .map(({ name }) => name);
 }
 

@@ -1,19 +1,19 @@
 import type { Duplex } from "node:stream";
 import type { z } from "zod";
-import { type ApiRequest, Connection, linesOf } from "../../api/index.ts";
+import { ApiConnection, type ApiRequest, linesOf } from "../../api/index.ts";
 import {
   type Clock,
   compact,
   type Id,
   isWeftError,
-  parseForeignJson,
+  parseUntrustedJson,
   systemClock,
   WeftError,
 } from "../../core/index.ts";
 import { clientTls, createSigningRequest, fetchCa, type NodeCredentials } from "../identity/index.ts";
 import { dialBackPath, managerRoutes, recordsPath } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
-import { Joined, type NodeFacts, RecordChanges, silenceMs } from "../protocol.ts";
+import { idleTimeoutMs, JoinResponse, type NodeInfo, RecordChanges } from "../protocol.ts";
 import type { Admission, ManagerAddress } from "./member-record.ts";
 
 /** Timeout for fetching the CA certificate and for each RPC. */
@@ -32,7 +32,7 @@ export interface ClientSettings {
  * than waiting for a TCP retransmit. But mass reconnects would further slow a busy manager, so this scales
  * with the heartbeat timeout, which is longer in large clusters.
  */
-function patienceFor(heartbeatTimeout: number): number {
+function timeoutFor(heartbeatTimeout: number): number {
   return Math.min(Math.max(3000, (heartbeatTimeout * 3) / 8), 30_000);
 }
 
@@ -44,25 +44,25 @@ function patienceFor(heartbeatTimeout: number): number {
 export async function joinCluster(
   { host, port }: ManagerAddress,
   token: string,
-  facts: NodeFacts,
+  facts: NodeInfo,
 ): Promise<Admission> {
   const ca = await fetchCa(token, host, port, AbortSignal.timeout(timeoutMs));
   const { key, request } = await createSigningRequest();
   const isRemoved = () => false; // this node knows no other nodes yet
-  const connection = new Connection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
+  const connection = new ApiConnection({ host, port, tls: clientTls({ ca }, isRemoved) }, false);
   const joining = { ...requestOf(managerRoutes.join, { SigningRequest: request, Node: facts }), token };
-  const { Cluster, Node, Certificate } = await answerOf(connection, joining, Joined);
+  const { Cluster, Node, Certificate } = await roundTrip(connection, joining, JoinResponse);
   return { cluster: Cluster, node: Node, credentials: { certificate: Certificate, key, ca } };
 }
 
-/** RPC client for one manager. Methods propagate manager and `Connection.send()` errors. */
+/** RPC client for one manager. Methods propagate manager and `ApiConnection.send()` errors. */
 export class ManagerClient implements ManagerCaller {
-  readonly #connection: Connection;
+  readonly #connection: ApiConnection;
   /** Keep-alive connection for frequent RPCs, to spare the manager a TLS handshake on each. */
-  readonly #kept: Connection;
+  readonly #keepAlive: ApiConnection;
   readonly #clock: Clock;
   readonly #daemon: string;
-  readonly #patienceMs: number;
+  readonly #timeoutMs: number;
 
   /** `isRemoved` identifies managers that were removed from the cluster. */
   constructor(
@@ -73,31 +73,31 @@ export class ManagerClient implements ManagerCaller {
     { daemon, heartbeatTimeout }: ClientSettings = { daemon: "", heartbeatTimeout: 0 },
   ) {
     const server = { host, port, tls: clientTls(credentials, isRemoved) };
-    this.#connection = new Connection(server, false);
-    this.#kept = new Connection(server, true);
+    this.#connection = new ApiConnection(server, false);
+    this.#keepAlive = new ApiConnection(server, true);
     this.#clock = clock;
     this.#daemon = daemon;
-    this.#patienceMs = patienceFor(heartbeatTimeout);
+    this.#timeoutMs = timeoutFor(heartbeatTimeout);
   }
 
-  call<Body, Answer>(route: ManagerRoute<never, Body, Answer>, body?: Body, reference = ""): Promise<Answer> {
+  call<Body, Result>(route: ManagerRoute<never, Body, Result>, body?: Body, reference = ""): Promise<Result> {
     const request = { ...requestOf(route, body, reference), token: this.#daemon };
-    if (!route.isFrequent) return answerOf(this.#connection, request, route.answer);
-    return answerOf(this.#kept, { ...request, isIdempotent: true }, route.answer, this.#patienceMs);
+    if (!route.isFrequent) return roundTrip(this.#connection, request, route.response);
+    return roundTrip(this.#keepAlive, { ...request, isIdempotent: true }, route.response, this.#timeoutMs);
   }
 
   /**
    * Yields the records missing from `Known` (see RecordsRequest), then each change. Ends if the node is
    * removed or its certificate expires; the next call throws the reason. Throws MANAGER_UNREACHABLE after
-   * {@link silenceMs} without data.
+   * {@link idleTimeoutMs} without data.
    */
   async *records(signal: AbortSignal, Known = ""): AsyncIterable<RecordChanges> {
     const end = new AbortController();
     const either = AbortSignal.any([signal, end.signal]);
     try {
       const request = { Method: "POST", Path: recordsPath, Body: { Known }, token: this.#daemon } as const;
-      const answer = await this.#inTime(this.#connection.send(request, either));
-      const chunks = this.#heard(this.#connection.chunks(answer, either));
+      const response = await this.#withTimeout(this.#connection.send(request, either));
+      const chunks = this.#withIdleTimeout(this.#connection.chunks(response, either));
       for await (const line of linesOf(chunks)) yield read(line, RecordChanges);
     } finally {
       end.abort();
@@ -111,21 +111,21 @@ export class ManagerClient implements ManagerCaller {
   }
 
   /** Applies an idle timeout to a response. Empty keep-alive lines reset it too. */
-  async *#heard(chunks: AsyncGenerator<Buffer>): AsyncGenerator<Buffer> {
+  async *#withIdleTimeout(chunks: AsyncGenerator<Buffer>): AsyncGenerator<Buffer> {
     for (;;) {
-      const next = await this.#inTime(chunks.next());
+      const next = await this.#withTimeout(chunks.next());
       if (next.done === true) return;
       yield next.value;
     }
   }
 
-  async #inTime<T>(sign: Promise<T>): Promise<T> {
+  async #withTimeout<T>(pending: Promise<T>): Promise<T> {
     const settled = new AbortController();
-    const silence = this.#clock.sleep(silenceMs, settled.signal).then(() => {
-      throw new WeftError("MANAGER_UNREACHABLE", `the manager was silent for ${silenceMs / 1000} s`);
+    const silence = this.#clock.sleep(idleTimeoutMs, settled.signal).then(() => {
+      throw new WeftError("MANAGER_UNREACHABLE", `the manager was silent for ${idleTimeoutMs / 1000} s`);
     });
     try {
-      return await Promise.race([sign, silence]);
+      return await Promise.race([pending, silence]);
     } finally {
       settled.abort();
     }
@@ -137,22 +137,22 @@ function requestOf({ method, path }: ManagerRoute<never>, Body: unknown, referen
 }
 
 /**
- * Sends a request and parses the response. Throws MANAGER_UNREACHABLE after `answerWithinMs`, or any error
- * from `Connection.send()` or {@link read}.
+ * Sends a request and parses the response. Throws MANAGER_UNREACHABLE after `rpcTimeoutMs`, or any error from
+ * `ApiConnection.send()` or {@link read}.
  */
-async function answerOf<T>(
-  connection: Connection,
+async function roundTrip<T>(
+  connection: ApiConnection,
   request: ApiRequest,
   schema: z.ZodType<T> | undefined,
-  answerWithinMs = timeoutMs,
+  rpcTimeoutMs = timeoutMs,
 ): Promise<T> {
-  const signal = AbortSignal.timeout(answerWithinMs);
+  const signal = AbortSignal.timeout(rpcTimeoutMs);
   try {
     const text = await connection.text(await connection.send(request, signal), signal);
     return schema === undefined ? (undefined as T) : read(text, schema); // routes without a schema return void
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
-    const message = `the manager did not answer within ${answerWithinMs / 1000} s: the request may have been carried out or not`;
+    const message = `the manager did not answer within ${rpcTimeoutMs / 1000} s: the request may have been carried out or not`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
   }
 }
@@ -160,7 +160,7 @@ async function answerOf<T>(
 /** Throws INVALID_RESPONSE with no cause attached, as that could quote secrets from the response. */
 function read<T>(text: string, schema: z.ZodType<T>): T {
   try {
-    return schema.parse(parseForeignJson(text));
+    return schema.parse(parseUntrustedJson(text));
   } catch {
     throw new WeftError(
       "INVALID_RESPONSE",

@@ -1,7 +1,7 @@
 import { isIP } from "node:net";
 import { newId, parseAddress } from "../../core/index.ts";
 import type { EtcdPeers } from "../../drivers/index.ts";
-import { deleteInPieces } from "../../store/index.ts";
+import { deleteBatched } from "../../store/index.ts";
 import type { Leadership } from "../etcd/election.ts";
 import type { EtcdConfig } from "../etcd/etcd-process.ts";
 import { etcdPort, peerUrl } from "../etcd/members.ts";
@@ -9,7 +9,7 @@ import { createSigningRequest, isSignedBy } from "../identity/certificates.ts";
 import type { Manager } from "../manager/manager.ts";
 import { advertisedAddressOf, etcdMemberOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import type { Goodbye } from "../protocol.ts";
+import type { ShutdownNotice } from "../protocol.ts";
 import { anyAddress } from "./first-manager.ts";
 import { ManagerTerm, type ManagerTermInit } from "./manager-term.ts";
 import { type EtcdRecord, etcdOf, type ManagerAddress } from "./member-record.ts";
@@ -17,12 +17,12 @@ import { notInCluster } from "./node-records.ts";
 import { nextStep } from "./role-state.ts";
 
 /** How long a stopping leader lingers so that nodes receive its final updates. */
-const lastRecordsMs = 200;
+const lingerMs = 200;
 /**
  * After this long without quorum, etcd's port opens to all hosts, because another manager may have moved to
  * an address that could not be recorded.
  */
-const etcdOpensMs = 30_000;
+const etcdFailOpenMs = 30_000;
 
 /**
  * Runs a manager on this host while its node record calls for one. role-state.ts picks each step and this
@@ -50,12 +50,12 @@ export class ManagerRole {
   }
 
   /** Opens the manager store if this host has one. Idempotent. */
-  begin(): void {
+  start(): void {
     if (this.#init.records.joined.management !== undefined) this.#term ??= new ManagerTerm(this.#init);
   }
 
   /** Moves this host toward its desired role. Throws if a step fails. */
-  async keep(): Promise<void> {
+  async reconcile(): Promise<void> {
     const { own, nodes, joined } = this.#init.records;
     const hasOtherManagers =
       own !== undefined && nodes.some(({ id, role }) => role === "manager" && id !== own.id);
@@ -65,18 +65,18 @@ export class ManagerRole {
         return;
       case "join etcd":
         await this.#joinEtcd();
-        return this.keep();
+        return this.reconcile();
       case "serve":
         return this.#serve();
       case "found etcd":
         await this.#serve();
-        return this.#foundEtcd();
+        return this.#bootstrapEtcd();
       case "only vote":
         await this.#runEtcd();
         return this.#endTerm();
       case "erase records":
         await this.#eraseRecords();
-        return this.keep();
+        return this.reconcile();
     }
   }
 
@@ -109,7 +109,7 @@ export class ManagerRole {
     const now = clock.monotonic();
     this.#noQuorumSince =
       hasEtcd && this.leadership === "no quorum" ? (this.#noQuorumSince ?? now) : undefined;
-    if (!hasEtcd || now - (this.#noQuorumSince ?? now) >= etcdOpensMs) return undefined;
+    if (!hasEtcd || now - (this.#noQuorumSince ?? now) >= etcdFailOpenMs) return undefined;
     const managers = others.flatMap(({ id, address }) => [address, this.manager?.sources.get(id) ?? address]);
     const usable = managers.filter((one) => isIP(one) !== 0 && !one.includes("%")); // socket addresses can be empty or have a zone
     return { port: etcdPort(member.manager.port), managers: usable.map(parseAddress) };
@@ -119,12 +119,12 @@ export class ManagerRole {
    * Has a stopping leader process its own shutdown notice, since it may be the only manager. Propagates store
    * errors.
    */
-  async handOver(reason: Goodbye["Reason"]): Promise<void> {
+  async handOver(reason: ShutdownNotice["Reason"]): Promise<void> {
     const { records, clock, features } = this.#init;
     const { manager } = this;
     if (manager === undefined || this.leadership !== "leader" || records.nodes.length === 1) return;
     for (const feature of features) await feature.handOver?.(manager, reason);
-    await clock.sleep(lastRecordsMs);
+    await clock.sleep(lingerMs);
   }
 
   /** Stops the manager and its etcd. */
@@ -135,15 +135,15 @@ export class ManagerRole {
 
   /** Erases records left over from a restore or an interrupted etcd migration. They hold secrets. */
   async #eraseLeftovers(): Promise<void> {
-    const { records, etcd, ownStores } = this.#init;
-    await deleteInPieces(ownStores.spare);
+    const { records, etcd, localStores } = this.#init;
+    await deleteBatched(localStores.spare);
     if (records.joined.management?.store === "own") await etcd.erase();
     this.#hasErasedLeftovers = true;
   }
 
   async #serve(): Promise<void> {
     await this.#runEtcd();
-    this.begin();
+    this.start();
     await this.#term?.serve();
   }
 
@@ -169,7 +169,7 @@ export class ManagerRole {
   /**
    * Bootstraps a single-member etcd cluster and migrates the records to it. putMember() is the commit point.
    */
-  async #foundEtcd(): Promise<void> {
+  async #bootstrapEtcd(): Promise<void> {
     const { records, etcd, random, log } = this.#init;
     const certified = await this.#newCertificate();
     try {
@@ -189,10 +189,10 @@ export class ManagerRole {
 
   /** Erases the manager state and points this host, now a worker, at another manager. */
   async #eraseRecords(): Promise<void> {
-    const { records, etcd, ownStores } = this.#init;
+    const { records, etcd, localStores } = this.#init;
     await this.#endTerm();
     await etcd.erase();
-    await deleteInPieces(ownStores.used);
+    await deleteBatched(localStores.used);
     const { node, manager } = records.joined;
     const other = records.nodes.find(({ id, role }) => role === "manager" && id !== node);
     const host = other === undefined ? manager.host : advertisedAddressOf(other);

@@ -1,5 +1,5 @@
 import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
-import { CachedStore, deleteInPieces, EtcdStore, MovableStore, type Store } from "../../store/index.ts";
+import { CachedStore, deleteBatched, EtcdStore, MovableStore, type Store } from "../../store/index.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
@@ -7,17 +7,17 @@ import type { HostProbes } from "../host-probes.ts";
 import type { NodeCredentials } from "../identity/certificates.ts";
 import { serverTls } from "../identity/tls.ts";
 import { Manager } from "../manager/manager.ts";
-import { watchEveryMs } from "../manager/node-watch.ts";
+import { livenessIntervalMs } from "../manager/node-watch.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import { type LeaderParts, lead } from "./leader-jobs.ts";
+import { type LeaderDeps, runLeaderJobs } from "./leader-jobs.ts";
 import type { Managers } from "./managers.ts";
 import { etcdOf } from "./member-record.ts";
 import type { NodeNetwork } from "./node-network.ts";
-import type { ownStores } from "./own-stores.ts";
+import type { localStores } from "./own-stores.ts";
 
-export interface ManagerTermInit extends LeaderParts {
+export interface ManagerTermInit extends LeaderDeps {
   /** `used` holds the cluster records until a second manager is added. */
-  readonly ownStores: ReturnType<typeof ownStores>;
+  readonly localStores: ReturnType<typeof localStores>;
   readonly etcd: EtcdProcess;
   readonly managers: Managers;
   readonly network: NodeNetwork;
@@ -31,15 +31,15 @@ export interface ManagerTermInit extends LeaderParts {
 }
 
 /** Polling intervals for other managers' heartbeat data and for a starting etcd. */
-const askManagersEveryMs = 1000;
-const askEtcdEveryMs = 200;
+const managerPollMs = 1000;
+const etcdPollMs = 200;
 /** Timeout for etcd to start and reach quorum. */
 const etcdStartMs = 15_000;
 
 /** One stint as a manager: serves and monitors nodes, and takes part in leader election. */
 export class ManagerTerm {
   readonly #init: ManagerTermInit;
-  readonly #end = new AbortController();
+  readonly #abort = new AbortController();
   readonly #jobs: Jobs;
   #open: { readonly manager: Manager; readonly store: MovableStore } | undefined;
   #server: Awaited<ReturnType<NodeNetwork["serve"]>> | undefined;
@@ -52,11 +52,11 @@ export class ManagerTerm {
   /** Opens the store. A sole manager is ready immediately and becomes the leader. */
   constructor(init: ManagerTermInit) {
     this.#init = init;
-    this.#jobs = init.jobs.group(this.#end.signal);
+    this.#jobs = init.jobs.group(this.#abort.signal);
     if (etcdOf(init.records.joined) === undefined) {
-      this.#use(new CachedStore(init.ownStores.used));
+      this.#use(new CachedStore(init.localStores.used));
       this.manager?.addressReports.expect(init.records.joined.node);
-      this.#follow("leader");
+      this.#setLeadership("leader");
     } else this.#campaign = this.#joinElection();
   }
 
@@ -85,11 +85,11 @@ export class ManagerTerm {
     this.#server?.setTls(serverTls(credentials));
   }
 
-  /** Migrates the records to a new etcd, calling `record` to commit. On error nothing changes. */
-  async moveToEtcd(record: () => Promise<void>): Promise<void> {
+  /** Migrates the records to a new etcd, calling `commit` to commit. On error nothing changes. */
+  async moveToEtcd(commit: () => Promise<void>): Promise<void> {
     const target = await this.#openEtcd();
     try {
-      await this.#open?.store.moveTo(target, record);
+      await this.#open?.store.moveTo(target, commit);
     } catch (error) {
       await target.close();
       throw error;
@@ -98,8 +98,8 @@ export class ManagerTerm {
   }
 
   async close(): Promise<void> {
-    this.#end.abort();
-    this.#follow("no quorum");
+    this.#abort.abort();
+    this.#setLeadership("no quorum");
     await this.#server?.close(0);
     await this.#campaign;
     await this.#open?.store.close();
@@ -108,41 +108,39 @@ export class ManagerTerm {
   /** Waits until the local etcd is a voter with quorum. Throws STORE after {@link etcdStartMs}. */
   async #openEtcd(): Promise<Store> {
     const { etcd, clock, random } = this.#init;
-    const end = clock.monotonic() + etcdStartMs;
+    const deadline = clock.monotonic() + etcdStartMs;
     for (;;) {
       try {
-        await this.#tellProgress();
+        await this.#reportProgress();
         return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
       } catch (cause) {
-        if (clock.monotonic() > end)
-          throw new WeftError("STORE", `etcd does not start, or finds no quorum: ${etcd.lastWords}`, {
+        if (clock.monotonic() > deadline)
+          throw new WeftError("STORE", `etcd does not start, or finds no quorum: ${etcd.lastMessage}`, {
             cause,
           });
       }
-      await clock.sleep(askEtcdEveryMs, this.#end.signal);
+      await clock.sleep(etcdPollMs, this.#abort.signal);
     }
   }
 
   /** Reports replication progress while an etcd learner. Throws STORE or Managers.call() errors. */
-  async #tellProgress(): Promise<void> {
+  async #reportProgress(): Promise<void> {
     const { records, etcd, managers } = this.#init;
     const membership = records.own?.membership;
-    if (membership?.state !== "learner" || membership.hasCopied) return;
+    if (membership?.state !== "learner" || membership.isCaughtUp) return;
     await managers.call(managerRoutes.copyProgress, { Revision: await EtcdStore.localRevision(etcd.client) });
   }
 
   async #joinElection(): Promise<void> {
-    const { etcd, clock, ownStores, wake } = this.#init;
+    const { etcd, clock, localStores, wake } = this.#init;
     const jobs = this.#jobs;
-    void jobs.add("records from before etcd").retry({ pauseMs: 1000 }, () => deleteInPieces(ownStores.used));
+    void jobs.add("records from before etcd").retry({ delayMs: 1000 }, () => deleteBatched(localStores.used));
     if (this.#open === undefined)
-      await jobs
-        .add("records in etcd")
-        .retry({ pauseMs: askEtcdEveryMs, longestPauseMs: askEtcdEveryMs }, async () => {
-          this.#use(await this.#openEtcd());
-          wake();
-        });
-    await campaign(etcd.client, clock, jobs, (leadership) => this.#follow(leadership));
+      await jobs.add("records in etcd").retry({ delayMs: etcdPollMs, maxDelayMs: etcdPollMs }, async () => {
+        this.#use(await this.#openEtcd());
+        wake();
+      });
+    await campaign(etcd.client, clock, jobs, (leadership) => this.#setLeadership(leadership));
   }
 
   #use(backing: Store): void {
@@ -153,14 +151,14 @@ export class ManagerTerm {
     this.#watchNodes(manager);
     // An unreadable record must not block startup, since restoring a backup needs a running daemon.
     for (const feature of features)
-      void this.#jobs.add("the manager's records").retry({ pauseMs: 1000 }, () => {
+      void this.#jobs.add("the manager's records").retry({ delayMs: 1000 }, () => {
         const stop = feature.watchRecords?.(manager);
-        if (stop !== undefined) this.#end.signal.addEventListener("abort", stop);
+        if (stop !== undefined) this.#abort.signal.addEventListener("abort", stop);
       });
   }
 
   /** Starts or stops the leader jobs, and closes record streams when quorum is lost. */
-  #follow(leadership: Leadership): void {
+  #setLeadership(leadership: Leadership): void {
     if (leadership === "no quorum") this.#quorum.abort();
     else if (this.#quorum.signal.aborted) this.#quorum = new AbortController();
     if (leadership !== "leader") {
@@ -168,30 +166,32 @@ export class ManagerTerm {
       this.#leading = undefined;
     } else if (this.#leading === undefined && this.#open !== undefined) {
       this.#leading = new AbortController();
-      lead(this.#open.manager, this.#init, this.#jobs.group(this.#leading.signal));
+      runLeaderJobs(this.#open.manager, this.#init, this.#jobs.group(this.#leading.signal));
     }
   }
 
   /** Monitors node liveness. Each node talks to one manager, so managers exchange heartbeat data. */
   #watchNodes(manager: Manager): void {
     const { records, managers, probes, clock } = this.#init;
-    const own = records.joined.node;
-    void this.#jobs.add("nodes").repeat({ pauseMs: watchEveryMs, longestPauseMs: watchEveryMs }, () => {
-      const { leadership } = this;
-      return manager.watch.look({
-        own,
-        hasQuorum: leadership !== "no quorum",
-        leads: leadership === "leader",
-        probes,
+    const self = records.joined.node;
+    void this.#jobs
+      .add("nodes")
+      .repeat({ delayMs: livenessIntervalMs, maxDelayMs: livenessIntervalMs }, () => {
+        const { leadership } = this;
+        return manager.liveness.check({
+          self,
+          hasQuorum: leadership !== "no quorum",
+          isLeader: leadership === "leader",
+          probes,
+        });
       });
-    });
-    void this.#jobs.add("heartbeats at other managers").repeat({ pauseMs: askManagersEveryMs }, () => {
-      const asked = clock.monotonic();
-      for (const { id } of records.nodes.filter(({ id, role }) => role === "manager" && id !== own))
+    void this.#jobs.add("heartbeats at other managers").repeat({ delayMs: managerPollMs }, () => {
+      const requestedAt = clock.monotonic();
+      for (const { id } of records.nodes.filter(({ id, role }) => role === "manager" && id !== self))
         managers
           .at(id)
-          .call(managerRoutes.heard)
-          .then((heard) => manager.watch.hearOf(heard, asked))
+          .call(managerRoutes.lastSeen)
+          .then((lastSeen) => manager.liveness.mergeLastSeen(lastSeen, requestedAt))
           .catch(() => {}); // its nodes will fail over
     });
   }

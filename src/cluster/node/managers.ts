@@ -4,7 +4,7 @@ import { defaultTimes } from "../manager/node-status.ts";
 import { advertisedAddressOf, type NodeRecord } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
 import type { ManagerCaller, ManagerRoute } from "../manager-route.ts";
-import { mostKnown, type RecordChanges } from "../protocol.ts";
+import { maxKnown, type RecordChanges } from "../protocol.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { ManagerAddress } from "./member-record.ts";
 import type { ManagerConnection, NodeNetwork } from "./node-network.ts";
@@ -19,14 +19,14 @@ export interface ManagersInit {
 }
 
 /** How long to wait for a manager before also sending the request to the next one. */
-const askNextAfterMs = 1500;
+const hedgeDelayMs = 1500;
 /** Timeout for a manager status request. */
-const surveyMs = 3000;
-const workersAtOnce = 8;
-const mostConnections = 64;
+const statusTimeoutMs = 3000;
+const workerBatchSize = 8;
+const maxConnections = 64;
 
 /** Whether an error means the manager is unavailable, so a retry or another manager may succeed. */
-export function isManagerAway(error: unknown): boolean {
+export function isManagerUnavailable(error: unknown): boolean {
   return (
     isWeftError(error) &&
     ["MANAGER_UNREACHABLE", "RESPONSE_LOST", "NO_QUORUM", "NOT_A_MANAGER"].includes(error.code)
@@ -47,10 +47,10 @@ export class Managers implements ManagerCaller {
   #unrecorded: string | undefined;
   #stream = new AbortController();
   /** Round-robin cursor over workers. */
-  #turns = 0;
+  #cursor = 0;
   /** Cached connections by host, and the settings they were created with. */
   readonly #connections = new Map<string, ManagerConnection>();
-  #basis = "";
+  #cacheKey = "";
   /** Instance ID that distinguishes this daemon from one on a cloned host. */
   readonly #daemon: Id;
   #cloned: WeftError | undefined;
@@ -61,17 +61,17 @@ export class Managers implements ManagerCaller {
   }
 
   /** Tries each manager in turn until one responds. The request must be idempotent. */
-  call<Body, Answer>(
-    route: ManagerRoute<never, Body, Answer>,
+  call<Body, Result>(
+    route: ManagerRoute<never, Body, Result>,
     body?: Body,
     reference?: string,
-  ): Promise<Answer> {
+  ): Promise<Result> {
     if (this.#cloned !== undefined) return Promise.reject(this.#cloned);
-    return this.#ask((manager) => manager.call(route, body, reference));
+    return this.#request((manager) => manager.call(route, body, reference));
   }
 
   /** Fails all later calls with `error`, so a clone can't pose as the original while it restarts. */
-  silenceClone(error: WeftError): void {
+  markCloned(error: WeftError): void {
     this.#cloned = error;
   }
 
@@ -92,7 +92,7 @@ export class Managers implements ManagerCaller {
     const [host = ""] = this.#hosts();
     this.#current = host;
     try {
-      const known = this.#init.records.entries().slice(0, mostKnown);
+      const known = this.#init.records.entries().slice(0, maxKnown);
       const messages = this.#connect(host).records(
         AbortSignal.any([signal, stream.signal]),
         known.map(digestOf).join(""),
@@ -104,7 +104,7 @@ export class Managers implements ManagerCaller {
   }
 
   /** Whether this node closed the last record stream itself, and so can reconnect without backoff. */
-  get hasTurned(): boolean {
+  get hasSwitched(): boolean {
     return this.#stream.signal.aborted;
   }
 
@@ -122,7 +122,7 @@ export class Managers implements ManagerCaller {
   }
 
   /** Returns the IDs of the reachable managers. */
-  async survey(): Promise<readonly Id[]> {
+  async reachable(): Promise<readonly Id[]> {
     const managers = this.#nodes("manager");
     const statuses = await this.#statuses(managers.map((node) => this.#hostOf(node)));
     return managers
@@ -136,20 +136,20 @@ export class Managers implements ManagerCaller {
    */
   async followRestore(): Promise<void> {
     const known = this.#init.records.fabric?.restored ?? 0;
-    const statuses = await this.#statuses(this.#someSilent().map((node) => this.#hostOf(node)));
+    const statuses = await this.#statuses(this.#sampleSilent().map((node) => this.#hostOf(node)));
     const newer = statuses.find(({ Restored }) => Restored > known);
-    if (newer !== undefined) this.#turnTo(newer.host);
+    if (newer !== undefined) this.#switchTo(newer.host);
   }
 
   /** Whether one of this cluster's managers responds at `host`. */
-  async answersAt(host: string): Promise<boolean> {
-    const answers = this.#connect(host)
+  async respondsAt(host: string): Promise<boolean> {
+    const responds = this.#connect(host)
       .call(managerRoutes.status)
       .then(
         () => true,
         (error: unknown) => isWeftError(error, "NODE_CLONED"),
       );
-    return (await within(this.#init.clock, surveyMs, answers)) ?? false;
+    return (await within(this.#init.clock, statusTimeoutMs, responds)) ?? false;
   }
 
   /**
@@ -160,22 +160,22 @@ export class Managers implements ManagerCaller {
     const { records } = this.#init;
     await this.#open(manager).call(managerRoutes.status);
     await records.putMember({ ...records.joined, manager });
-    this.#turnTo(manager.host);
+    this.#switchTo(manager.host);
     this.reconnect();
   }
 
-  async #ask<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
+  async #request<T>(request: (manager: ManagerConnection) => Promise<T>): Promise<T> {
     const [host = "", ...others] = this.#hosts();
     if (others.length === 0) return request(this.#connect(host));
-    const { at, answer } = await this.#firstAnswer(request, host, others);
-    if (at !== host) this.#turnTo(at);
-    return answer;
+    const { at, response } = await this.#firstResponse(request, host, others);
+    if (at !== host) this.#switchTo(at);
+    return response;
   }
 
   /** Switches to a known manager that has quorum. Returns false if there is none. */
   async #findQuorum(): Promise<boolean> {
     try {
-      await this.#ask(async (manager) => {
+      await this.#request(async (manager) => {
         const { HasQuorum } = await manager.call(managerRoutes.status);
         if (!HasQuorum) throw new WeftError("NO_QUORUM", "the manager has no quorum");
       });
@@ -187,22 +187,22 @@ export class Managers implements ManagerCaller {
 
   /** Finds a manager with quorum, trying other hosts in case the managers moved or were replaced. */
   async #search(): Promise<void> {
-    if (await within(this.#init.clock, askNextAfterMs * this.#hosts().length, this.#findQuorum())) return;
-    const silent = this.#someSilent().filter(({ role }) => role === "worker");
+    if (await within(this.#init.clock, hedgeDelayMs * this.#hosts().length, this.#findQuorum())) return;
+    const silent = this.#sampleSilent().filter(({ role }) => role === "worker");
     // A live worker may have been promoted since, so each search tries a different one.
     const workers = this.#nodes("worker");
-    const next = workers[this.#turns % workers.length];
+    const next = workers[this.#cursor % workers.length];
     const hosts = [...silent, ...(next === undefined ? [] : [next])].map((node) => this.#hostOf(node));
     const statuses = await this.#statuses([...this.#movedHosts(), ...hosts]);
     const other = statuses.find(({ HasQuorum }) => HasQuorum);
-    if (other !== undefined) this.#turnTo(other.host);
+    if (other !== undefined) this.#switchTo(other.host);
   }
 
   /** Returns managers' gossip addresses that differ from the records. These can be forged. */
   #movedHosts(): readonly string[] {
     return this.#nodes("manager").flatMap(({ id, address }) => {
-      const heard = this.#init.gossip()?.addressOf(id) ?? address;
-      return heard === address ? [] : [heard];
+      const gossiped = this.#init.gossip()?.addressOf(id) ?? address;
+      return gossiped === address ? [] : [gossiped];
     });
   }
 
@@ -217,7 +217,7 @@ export class Managers implements ManagerCaller {
       return undefined;
     };
     try {
-      return await within(this.#init.clock, surveyMs, first());
+      return await within(this.#init.clock, statusTimeoutMs, first());
     } catch (error) {
       if (isWeftError(error, "NODE_REMOVED")) throw error;
       return undefined; // fall back to recorded managers; the next search may retry this host
@@ -227,13 +227,13 @@ export class Managers implements ManagerCaller {
   }
 
   /** Samples the nodes gossip cannot reach: every manager, and a rotating subset of workers. */
-  #someSilent(): readonly NodeRecord[] {
+  #sampleSilent(): readonly NodeRecord[] {
     const silent = (role: NodeRecord["role"]) => this.#nodes(role).filter((node) => !this.#isAlive(node));
     const workers = silent("worker");
-    const first = (++this.#turns * workersAtOnce) % workers.length;
+    const first = (++this.#cursor * workerBatchSize) % workers.length;
     return [
       ...silent("manager"),
-      ...[...workers.slice(first), ...workers.slice(0, first)].slice(0, workersAtOnce),
+      ...[...workers.slice(first), ...workers.slice(0, first)].slice(0, workerBatchSize),
     ];
   }
 
@@ -247,7 +247,7 @@ export class Managers implements ManagerCaller {
       statuses.map((status) =>
         within(
           this.#init.clock,
-          surveyMs,
+          statusTimeoutMs,
           status.catch(() => undefined), // not a live manager
         ),
       ),
@@ -259,30 +259,32 @@ export class Managers implements ManagerCaller {
    * Resolves with the first response, even a rejection. If no manager is available, throws the most
    * informative error.
    */
-  async #firstAnswer<T>(
+  async #firstResponse<T>(
     request: (manager: ManagerConnection) => Promise<T>,
     host: string,
     [next, ...rest]: readonly string[],
-  ): Promise<{ readonly at: string; readonly answer: Promise<T> }> {
-    const answer = request(this.#connect(host));
-    const own = answer
+  ): Promise<{ readonly at: string; readonly response: Promise<T> }> {
+    const response = request(this.#connect(host));
+    const own = response
       .catch((error: unknown) => {
-        if (isManagerAway(error) || isWeftError(error, "CERTIFICATE_REJECTED")) throw error;
+        if (isManagerUnavailable(error) || isWeftError(error, "CERTIFICATE_REJECTED")) throw error;
       })
-      .then(() => ({ at: host, answer }));
+      .then(() => ({ at: host, response }));
     if (next === undefined) return own;
     const early = await within(
       this.#init.clock,
-      askNextAfterMs,
+      hedgeDelayMs,
       own.catch(() => undefined), // Promise.any() below gets the error
     );
     if (early !== undefined) return early;
-    return Promise.any([own, this.#firstAnswer(request, next, rest)]).catch(({ errors }: AggregateError) => {
-      throw errors.find((error) => isWeftError(error, "NO_QUORUM")) ?? errors[0];
-    });
+    return Promise.any([own, this.#firstResponse(request, next, rest)]).catch(
+      ({ errors }: AggregateError) => {
+        throw errors.find((error) => isWeftError(error, "NO_QUORUM")) ?? errors[0];
+      },
+    );
   }
 
-  #turnTo(host: string): void {
+  #switchTo(host: string): void {
     if (host !== this.#current) this.reconnect();
     if (this.#hosts().includes(host)) this.#current = host;
     else this.#unrecorded = host;
@@ -337,15 +339,15 @@ export class Managers implements ManagerCaller {
   #connect(host: string): ManagerConnection {
     const member = this.#init.records.joined;
     // Drop cached connections when the certificate, the CAs or the set of managers changes.
-    const basis = JSON.stringify([
+    const cacheKey = JSON.stringify([
       member.credentials.certificate,
       member.credentials.ca,
       member.manager.port,
       this.#heartbeatTimeout,
       this.#nodes("manager").map(({ id }) => id),
     ]);
-    if (basis !== this.#basis || this.#connections.size > mostConnections) this.#connections.clear(); // the manager closes idle ones
-    this.#basis = basis;
+    if (cacheKey !== this.#cacheKey || this.#connections.size > maxConnections) this.#connections.clear(); // the manager closes idle ones
+    this.#cacheKey = cacheKey;
     const connection = this.#connections.get(host) ?? this.#open({ ...member.manager, host });
     this.#connections.set(host, connection);
     return connection;

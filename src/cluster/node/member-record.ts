@@ -1,7 +1,7 @@
 import { z } from "zod";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
 import { NodeCredentials } from "../identity/certificates.ts";
-import { NodeFacts } from "../protocol.ts";
+import { NodeInfo } from "../protocol.ts";
 
 const ManagerAddress = recordOf({ host: z.string(), port: z.number() });
 export type ManagerAddress = z.infer<typeof ManagerAddress>;
@@ -20,12 +20,12 @@ export type EtcdRecord = z.infer<typeof EtcdRecord>;
 
 /** A manager's storage backend and listen address. */
 const Management = z.discriminatedUnion("store", [
-  recordOf({ store: z.literal("own"), listen: ManagerAddress, isInSecondFolder: z.boolean().optional() }), // see ownStores()
+  recordOf({ store: z.literal("own"), listen: ManagerAddress, isInSecondDir: z.boolean().optional() }), // see localStores()
   recordOf({ store: z.literal("etcd"), listen: ManagerAddress, etcd: EtcdRecord }),
 ]);
 
 /** A host's advertised address and data path (VTEP) address. */
-const ChosenAddresses = NodeFacts.pick({ Address: true, DataAddress: true });
+const ChosenAddresses = NodeInfo.pick({ Address: true, DataAddress: true });
 export type ChosenAddresses = z.infer<typeof ChosenAddresses>;
 
 /** The persisted state a node needs to rejoin its cluster after a restart. */

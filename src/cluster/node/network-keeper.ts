@@ -2,37 +2,38 @@ import type { Network, NetworkOptions } from "../../cnm/index.ts";
 import { compact, type Id, isWeftError, type Job, type Jobs, WeftError } from "../../core/index.ts";
 import { mtuProblem, overlayOption } from "../../drivers/index.ts";
 import {
+  builtinDrivers,
   type ClusterNetwork,
-  mtuBetween,
+  clusterMtu,
   networkTable,
-  ownDrivers,
   poolsOf,
   retiredTable,
 } from "../manager/records.ts";
-import { mostReleased } from "../protocol.ts";
+import { maxReleased } from "../protocol.ts";
 import { clusterNetworksOf } from "./leaving.ts";
 import { clusterIpam, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { RemoteEndpointsInit } from "./remote-endpoints.ts";
 
-export interface NetworkKeeperInit extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
+export interface NetworkControllerInit
+  extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay"> {
   readonly jobs: Jobs;
 }
 
 /** Reconciles this host's networks with the cluster's network records. */
-export class NetworkKeeper {
-  readonly #init: NetworkKeeperInit;
+export class NetworkController {
+  readonly #init: NetworkControllerInit;
   /** The last recall counter this node has handled, per network. */
   readonly #recalls = new Map<Id, number>();
   readonly #networkJobs = new Map<Id, Job>();
   /** Missing prerequisites by network. These don't fail a job: not every node needs every network. */
-  readonly #unequipped = new Map<Id, WeftError>();
+  readonly #setupErrors = new Map<Id, WeftError>();
   /** Networks being created in the background, since plugins can be slow. */
   readonly #creations = new Map<Id, Promise<unknown>>();
   readonly #recallJob: Job;
   readonly #mtuJob: Job;
 
-  constructor(init: NetworkKeeperInit) {
+  constructor(init: NetworkControllerInit) {
     this.#init = init;
     this.#recallJob = init.jobs.add("spare addresses");
     this.#mtuJob = init.jobs.add("packet sizes");
@@ -42,12 +43,12 @@ export class NetworkKeeper {
 
   /** Returns the error, if any, that prevented creating or deleting a network on this host. */
   failureOf(network: Id): unknown {
-    return this.#networkJobs.get(network)?.failure ?? this.#unequipped.get(network);
+    return this.#networkJobs.get(network)?.failure ?? this.#setupErrors.get(network);
   }
 
   /** Returns the error for a network's missing config network, parent interface or plugin. */
-  lackOf(network: Id): WeftError | undefined {
-    return this.#unequipped.get(network);
+  setupErrorOf(network: Id): WeftError | undefined {
+    return this.#setupErrors.get(network);
   }
 
   /** Waits for any background creation of the network to succeed or fail. */
@@ -56,7 +57,7 @@ export class NetworkKeeper {
   }
 
   /** Creates missing cluster networks on this host and deletes removed ones. Never rejects. */
-  async keepNetworks(): Promise<void> {
+  async reconcile(): Promise<void> {
     const { records, controller } = this.#init;
     const { own, fabric, networks } = records;
     if (fabric === undefined || own === undefined) return;
@@ -67,12 +68,12 @@ export class NetworkKeeper {
     this.#forgetJobs((id) => !desired.has(id) && !presentIds.has(id) && !creating.has(id));
     for (const network of present.filter(({ id }) => !desired.has(id)))
       await this.#jobOf(network).attempt(() => this.#delete(network));
-    await this.#recallJob.attempt(() => this.#followRecalls());
+    await this.#recallJob.attempt(() => this.#handleRecalls());
     for (const network of networks) {
       const { id, driver } = network;
       if (creating.has(id)) continue;
       const creation = this.#jobOf(network).attempt(() => presentIds.has(id) || this.#create(network));
-      if (ownDrivers.includes(driver)) await creation;
+      if (builtinDrivers.includes(driver)) await creation;
       else
         this.#creations.set(
           id,
@@ -81,7 +82,7 @@ export class NetworkKeeper {
     }
     // A low path MTU is only reported: the network still works for small packets and on other paths.
     await this.#mtuJob.attempt(() => {
-      const [problem] = narrowOverlays(records);
+      const [problem] = overlayMtuWarnings(records);
       if (problem !== undefined) throw new WeftError("INVALID_OPTION", problem);
     });
   }
@@ -93,7 +94,7 @@ export class NetworkKeeper {
     const retired = Array.from(records.all(retiredTable).values(), ({ id }) => id);
     if (own === undefined || retired.length === 0) return [];
     const here = new Set(controller.networks().map(({ id }) => id));
-    return retired.filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, mostReleased);
+    return retired.filter((id) => !here.has(id) && addresses.holds(own.id, id)).slice(0, maxReleased);
   }
 
   async #create(network: ClusterNetwork): Promise<void> {
@@ -102,15 +103,15 @@ export class NetworkKeeper {
     if (!records.all(networkTable).has(id)) return;
     try {
       // As in Docker, plugins get node discovery events before their first network.
-      if (!ownDrivers.includes(driver))
+      if (!builtinDrivers.includes(driver))
         await controller.drivers.discover(records.hosts, [await controller.drivers.network(driver)]);
       await controller.createNetwork(driver, name, networkOptions(network));
-      this.#unequipped.delete(id);
+      this.#setupErrors.delete(id);
     } catch (error) {
-      const lack = asLack(network, error);
-      if (lack === undefined) this.#unequipped.delete(id);
-      else this.#unequipped.set(id, lack);
-      if (lack === undefined) throw error;
+      const setupError = asSetupError(network, error);
+      if (setupError === undefined) this.#setupErrors.delete(id);
+      else this.#setupErrors.set(id, setupError);
+      if (setupError === undefined) throw error;
     }
   }
 
@@ -137,12 +138,12 @@ export class NetworkKeeper {
       if (!isGone(id)) continue;
       job.succeed();
       this.#networkJobs.delete(id);
-      this.#unequipped.delete(id);
+      this.#setupErrors.delete(id);
     }
   }
 
   /** Releases spare addresses that the managers have recalled. Retried on the next call on error. */
-  async #followRecalls(): Promise<void> {
+  async #handleRecalls(): Promise<void> {
     for (const network of this.#init.records.networks) {
       const { id, recalls } = network;
       if (recalls !== (this.#recalls.get(id) ?? recalls)) await this.#init.overlay.recall(network);
@@ -152,7 +153,7 @@ export class NetworkKeeper {
 }
 
 /** Returns an actionable error if `cause` is a missing prerequisite on this host. */
-function asLack({ configFrom }: ClusterNetwork, cause: unknown): WeftError | undefined {
+function asSetupError({ configFrom }: ClusterNetwork, cause: unknown): WeftError | undefined {
   if (isWeftError(cause, "DRIVER_NOT_FOUND") || isWeftError(cause, "PARENT_MISSING")) return cause;
   if (!isWeftError(cause, "NETWORK_NOT_FOUND")) return undefined;
   const advice = `create it on this node, such as by weft network create --config-only -o parent=eth0 ${configFrom}`;
@@ -183,9 +184,9 @@ function networkOptions(network: ClusterNetwork) {
 }
 
 /** Returns a warning for each overlay network that the path MTU is too small for. */
-export function narrowOverlays({ own, nodes, networks }: NodeRecords): string[] {
+export function overlayMtuWarnings({ own, nodes, networks }: NodeRecords): string[] {
   if (own === undefined) return [];
-  const underlay = { vtep: own.vtep, mtu: mtuBetween(nodes) };
+  const underlay = { vtep: own.vtep, mtu: clusterMtu(nodes) };
   return networks
     .filter(({ driver }) => driver === "overlay")
     .flatMap((overlay) => {

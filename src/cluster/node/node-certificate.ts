@@ -27,9 +27,9 @@ export class NodeCertificate {
   /** The latest CA revision for which this node has a certificate. */
   casRevision = 0;
   /** When renewal is due, in Unix ms. */
-  #renewal = 0;
+  #renewAt = 0;
   /** The inputs to the last certificate check. */
-  #basis: object | undefined;
+  #inputs: object | undefined;
 
   constructor(init: NodeCertificateInit) {
     this.#init = init;
@@ -39,11 +39,11 @@ export class NodeCertificate {
    * Updates the trusted CAs, and renews the certificate if it is due, has an outdated CA or role, or was
    * superseded using a stolen key. Propagates store and manager errors.
    */
-  async keep(): Promise<void> {
+  async reconcile(): Promise<void> {
     const { clock, records, heartbeats, managers, role } = this.#init;
     const { own, fabric, joined: member } = records;
     const cas = fabric?.cas;
-    const basis = {
+    const inputs = {
       cas: cas?.revision,
       role: own?.role,
       address: own?.address,
@@ -51,7 +51,7 @@ export class NodeCertificate {
     };
     const isReplaced =
       member.renewal !== undefined || isWeftError(heartbeats.failure, "CERTIFICATE_REPLACED");
-    if (deepEqual(basis, this.#basis) && clock.now() < this.#renewal && !isReplaced) return;
+    if (deepEqual(inputs, this.#inputs) && clock.now() < this.#renewAt && !isReplaced) return;
     const ca = cas?.keys.join("\n") ?? member.credentials.ca;
     const { certificate } = member.credentials;
     const isCurrent =
@@ -69,9 +69,9 @@ export class NodeCertificate {
       heartbeats.succeed();
       managers.reconnect(); // the record stream still uses the old key
     }
-    this.#basis = basis;
+    this.#inputs = inputs;
     this.casRevision = cas?.revision ?? 0;
-    this.#renewal = renewalTime(credentials.certificate);
+    this.#renewAt = renewalTime(credentials.certificate);
   }
 
   async #renew(): Promise<Omit<NodeCredentials, "ca">> {

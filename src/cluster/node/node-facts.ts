@@ -3,7 +3,7 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { isIP } from "node:net";
 import { availableParallelism, totalmem } from "node:os";
-import { type Controller, namedMachines } from "../../cnm/index.ts";
+import { type Controller, configuredHosts } from "../../cnm/index.ts";
 import {
   addressPart,
   contains,
@@ -12,8 +12,8 @@ import {
   isIpv4,
   isLinkLocal,
   isLoopback,
-  leastMtu,
   lengthOf,
+  minMtu,
   type Prefix,
   parseAddress,
   WeftError,
@@ -22,18 +22,18 @@ import {
 import { addressPrefix, type HostFacts, usedPrefixes } from "../../facts/index.ts";
 import { wireguardLink } from "../../kernel/index.ts";
 import { isRoutable } from "../manager/checked-facts.ts";
-import { mostUsedPrefixes, type NodeFacts } from "../protocol.ts";
+import { maxUsedPrefixes, type NodeInfo } from "../protocol.ts";
 import { publicKeyOf } from "../wireguard/keys.ts";
 import type { ChosenAddresses, MemberRecord } from "./member-record.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
-import { summarise, withoutNested } from "./summarise.ts";
+import { summarize, withoutNested } from "./summarise.ts";
 
 /** Read once, because a VM's memory can change constantly and each change would reach all nodes. */
 const machine = { architecture: hostArchitecture, memory: totalmem(), cpus: availableParallelism() };
 
-/** The sources {@link nodeFacts} reads from. */
-export interface FactSources {
+/** The sources {@link collectNodeInfo} reads from. */
+export interface NodeInfoSources {
   readonly facts: HostFacts;
   /** Defaults to the real host network. */
   readonly network?: NodeNetwork;
@@ -49,22 +49,22 @@ export interface FactSources {
  * Collects the node info to send to the managers. Prefers the oldest previously used address, so that a node
  * returns to it after temporarily losing a link. Throws INVALID_OPTION.
  */
-export async function nodeFacts(
-  sources: FactSources,
+export async function collectNodeInfo(
+  sources: NodeInfoSources,
   { advertise, dataPath, manager, management, wireguard, chosen = [] }: Partial<MemberRecord>,
-): Promise<NodeFacts> {
+): Promise<NodeInfo> {
   const { facts, network = socketNetwork } = sources;
-  const own = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
-  const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => own.get(one[kind]) ?? []).at(0);
+  const local = new Map<string, IpAddress>(facts.hostAddresses().map(({ address }) => [address, address]));
+  const kept = (kind: keyof ChosenAddresses) => chosen.flatMap((one) => local.get(one[kind]) ?? []).at(0);
   const other = management === undefined ? manager?.host : undefined; // routing to itself would not help
   // With WireGuard, the advertised address may belong to a port-forwarding router.
-  const ofRouter =
-    wireguard && advertise && isIP(advertise) && !own.has(parseAddress(advertise))
+  const natAddress =
+    wireguard && advertise && isIP(advertise) && !local.has(parseAddress(advertise))
       ? parseAddress(advertise)
       : undefined;
-  const Address = kept("Address") ?? (await chooseOwnAddress(facts, ofRouter ? undefined : advertise, other));
+  const Address = kept("Address") ?? (await chooseAddress(facts, natAddress ? undefined : advertise, other));
   const DataAddress =
-    kept("DataAddress") ?? (dataPath === undefined ? Address : await chooseOwnAddress(facts, dataPath));
+    kept("DataAddress") ?? (dataPath === undefined ? Address : await chooseAddress(facts, dataPath));
   const Subnets = [...new Set(facts.hostSubnets().map(({ subnet }) => subnet))].sort();
   return {
     Hostname: network.hostname(),
@@ -78,7 +78,7 @@ export async function nodeFacts(
       Wireguard: {
         Key: publicKeyOf(wireguard.privateKey),
         Port: wireguard.port,
-        Addresses: outerAddresses(facts, Address, ofRouter),
+        Addresses: outerAddresses(facts, Address, natAddress),
       },
     }),
     HasEtcd: network.hasEtcd(),
@@ -87,12 +87,12 @@ export async function nodeFacts(
 }
 
 /** Returns candidate WireGuard endpoints, covering both families for single-stack peers. */
-function outerAddresses(facts: HostFacts, own: IpAddress, ofRouter: IpAddress | undefined): IpAddress[] {
-  const ofOtherFamily = facts.wayOut(isIpv4(own) ? 6 : 4)?.source;
+function outerAddresses(facts: HostFacts, local: IpAddress, natAddress: IpAddress | undefined): IpAddress[] {
+  const otherFamily = facts.egressRoute(isIpv4(local) ? 6 : 4)?.source;
   return [
-    ...(ofRouter ? [ofRouter] : []),
-    own,
-    ...(ofOtherFamily && isRoutable(ofOtherFamily) ? [ofOtherFamily] : []),
+    ...(natAddress ? [natAddress] : []),
+    local,
+    ...(otherFamily && isRoutable(otherFamily) ? [otherFamily] : []),
   ];
 }
 
@@ -100,58 +100,58 @@ function outerAddresses(facts: HostFacts, own: IpAddress, ofRouter: IpAddress | 
  * Returns the prefixes that new overlay networks must avoid on this host. Includes local networks, and
  * overlay networks that were lost in a restore but still have containers here.
  */
-function usedOf({ facts, nameservers = [], controller, records }: FactSources): NodeFacts["Used"] {
+function usedOf({ facts, nameservers = [], controller, records }: NodeInfoSources): NodeInfo["Used"] {
   const { taken, routed } = usedPrefixes(facts, nameservers);
   const isForgotten = (network: string) => records?.networks.every(({ id }) => id !== network);
   const pools = (controller?.networks() ?? [])
     .filter((network) => network.info().scope === "local" || (network.joined && isForgotten(network.id)))
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0); // networks without IPAM have a /0 pool
-  const named = controller === undefined ? [] : machinesOutside(controller);
+  const named = controller === undefined ? [] : externalHosts(controller);
   return {
-    taken: summarise(withoutNested(taken), mostUsedPrefixes),
-    routed: summarise([...routed, ...pools, ...named], mostUsedPrefixes),
+    taken: summarize(withoutNested(taken), maxUsedPrefixes),
+    routed: summarize([...routed, ...pools, ...named], maxUsedPrefixes),
   };
 }
 
 /** Returns the external hosts that local sandboxes refer to, excluding container addresses. */
-function machinesOutside(controller: Pick<Controller, "networks" | "sandboxes">): readonly Prefix[] {
+function externalHosts(controller: Pick<Controller, "networks" | "sandboxes">): readonly Prefix[] {
   const subnets = controller
     .networks()
     .flatMap((network) => network.info().pools.map(({ pool }) => pool))
     .filter((pool) => lengthOf(pool) > 0);
   return controller
     .sandboxes()
-    .flatMap((sandbox) => namedMachines(sandbox.info()))
+    .flatMap((sandbox) => configuredHosts(sandbox.info()))
     .filter((address) => !isLoopback(address) && !subnets.some((subnet) => contains(subnet, address)))
     .map(addressPrefix);
 }
 
 /** Number of previous address choices a node remembers. */
-const mostChoices = 4;
+const maxChoices = 4;
 
 /** Returns {@link MemberRecord.chosen} updated with the addresses just reported. */
 export function withChoice(
   chosen: readonly ChosenAddresses[],
-  { Address, DataAddress }: NodeFacts,
+  { Address, DataAddress }: NodeInfo,
 ): readonly ChosenAddresses[] {
   const isKnown = chosen.some((one) => one.Address === Address && one.DataAddress === DataAddress);
-  return isKnown ? chosen : [...chosen, { Address, DataAddress }].slice(-mostChoices);
+  return isKnown ? chosen : [...chosen, { Address, DataAddress }].slice(-maxChoices);
 }
 
 /**
  * Picks the address to advertise. `wanted` is a user-specified local address or interface name. Defaults to
  * the source address for reaching `manager`, or the host's only address. Throws INVALID_OPTION.
  */
-async function chooseOwnAddress(
+async function chooseAddress(
   facts: HostFacts,
   wanted: string | undefined,
   manager?: string,
 ): Promise<IpAddress> {
-  if (wanted !== undefined) return readWanted(facts, wanted);
-  const source = manager === undefined ? facts.wayOut(4)?.source : await sourceTo(manager);
+  if (wanted !== undefined) return resolveAddress(facts, wanted);
+  const source = manager === undefined ? facts.egressRoute(4)?.source : await sourceTo(manager);
   if (source !== undefined) return source;
-  const all = addressesToOthers(facts);
+  const all = externalAddresses(facts);
   const choices = all.some(isIpv4) ? all.filter(isIpv4) : all;
   const [only] = choices;
   if (only !== undefined && choices.length === 1) return only;
@@ -163,7 +163,7 @@ async function chooseOwnAddress(
 }
 
 /** Returns the addresses on the host's external interfaces. */
-function addressesToOthers(facts: HostFacts): readonly IpAddress[] {
+function externalAddresses(facts: HostFacts): readonly IpAddress[] {
   const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
   links.delete(wireguardLink);
   return [...links]
@@ -176,7 +176,7 @@ export function linkMtuOf(facts: HostFacts, address: IpAddress): number {
   const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
   const link = [...links].find((name) => facts.addressesOn(name).some((one) => addressPart(one) === address));
   const mtu = link === undefined ? undefined : facts.link(link)?.mtu;
-  return Math.max(leastMtu.ipv6, mtu ?? ethernetMtu);
+  return Math.max(minMtu.ipv6, mtu ?? ethernetMtu);
 }
 
 const ethernetMtu = 1500;
@@ -185,17 +185,17 @@ const wireguardBytes = 40 + 8 + 16 + 16;
 
 /** Returns the WireGuard MTU for the link with `address`. Very low link MTUs cause fragmentation. */
 export function wireguardMtuOf(facts: HostFacts, address: IpAddress): number {
-  return Math.max(leastMtu.ipv6, linkMtuOf(facts, address) - wireguardBytes);
+  return Math.max(minMtu.ipv6, linkMtuOf(facts, address) - wireguardBytes);
 }
 
-function readWanted(facts: HostFacts, wanted: string): IpAddress {
+function resolveAddress(facts: HostFacts, wanted: string): IpAddress {
   const [first] = facts.addressesOn(wanted);
   if (first !== undefined) return addressPart(first);
   const address = facts.hostAddresses().find((one) => one.address === wanted)?.address;
   if (address !== undefined) return address;
   throw new WeftError(
     "INVALID_OPTION",
-    `this host has no address or interface ${wanted}: it has ${addressesToOthers(facts).join(", ")}`,
+    `this host has no address or interface ${wanted}: it has ${externalAddresses(facts).join(", ")}`,
   );
 }
 

@@ -7,7 +7,7 @@ import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts
 import type { AbsentNetwork, ClusterNetworks } from "./cluster-networks.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
-import { type Quorum, type QuorumParts, quorumOf } from "./quorum.ts";
+import { type Quorum, type QuorumDeps, quorumOf } from "./quorum.ts";
 
 /** Cluster health as seen from one node. */
 export interface NodeHealth {
@@ -22,7 +22,7 @@ export interface NodeHealth {
   /** Number of gossip entries rejected since the daemon started. */
   readonly droppedEntries: number;
   /** Networks missing a local prerequisite. Other missing networks show up as failed jobs. */
-  readonly unequipped: readonly AbsentNetwork[];
+  readonly needingSetup: readonly AbsentNetwork[];
   readonly quorum: Quorum;
   /** Network paths to the live nodes. */
   readonly paths: readonly NodePath[];
@@ -37,7 +37,7 @@ export interface NodeHealth {
 
 /** Rechecks tunnel ports, manager quorum and paths to other nodes. Can take several seconds. */
 export async function healthOf(
-  parts: QuorumParts,
+  deps: QuorumDeps,
   host: {
     isAlive(node: Id): boolean;
     readonly droppedEntries: number;
@@ -45,12 +45,12 @@ export async function healthOf(
     readonly wireguard: WireguardPeers;
   },
 ): Promise<NodeHealth> {
-  const { session, records } = parts;
-  await session.tunnels.keepPorts({ again: true });
-  const [quorum] = await Promise.all([quorumOf(parts), session.checkPaths({ again: true })]);
+  const { session, records } = deps;
+  await session.tunnels.syncPorts({ again: true });
+  const [quorum] = await Promise.all([quorumOf(deps), session.checkPaths({ again: true })]);
   return {
     quorum,
-    unequipped: host.networks.absent().filter(({ isUnequipped }) => isUnequipped),
+    needingSetup: host.networks.absent().filter(({ needsSetup }) => needsSetup),
     usedByOthers: usedByOthers(records),
     nodes: records.nodes.length,
     silent: records.nodes.filter(({ id }) => !host.isAlive(id)).map(({ hostname }) => hostname),

@@ -13,7 +13,7 @@ import {
 } from "../../core/index.ts";
 import type { AddressLease, AddressRequest, IpamDriver, PoolId } from "../../ipam/index.ts";
 import { AddressText, arrayOf, IdText, recordOf } from "../../store/index.ts";
-import type { Addresses, AddressesRequest } from "../protocol.ts";
+import type { AddressesRequest, AddressesResponse } from "../protocol.ts";
 
 /** The persisted record of this node's addresses in one subnet of a cluster network. */
 export const HeldAddresses = recordOf({
@@ -26,9 +26,9 @@ export const HeldAddresses = recordOf({
 });
 export type HeldAddresses = z.infer<typeof HeldAddresses>;
 
-export interface NodeIpamParts {
+export interface NodeIpamDeps {
   /** Requests addresses from a manager. Throws MANAGER_UNREACHABLE or manager errors. */
-  readonly ask: (network: Id, request: AddressesRequest) => Promise<Addresses>;
+  readonly ask: (network: Id, request: AddressesRequest) => Promise<AddressesResponse>;
   /** Whether the address is fixed, that is, reserved for an owner that can move between nodes. */
   readonly isFixed?: (network: Id, address: IpAddress) => boolean;
   /** Whether the network is exposed to host processes. */
@@ -44,11 +44,11 @@ export interface NodeIpamParts {
 /** Name of the IPAM driver for cluster networks. */
 export const clusterIpam = "cluster";
 /** Low watermark: below this many spare addresses, the node requests more. */
-const fewSpare = 2;
+const minSpare = 2;
 /** Number of spare addresses to refill to. */
-const enoughSpare = 4;
+const targetSpare = 4;
 /** High watermark: above this many spare addresses, the node releases some. */
-const manySpare = 16;
+const maxSpare = 16;
 
 /**
  * The node-side IPAM driver for cluster networks. It prefetches a few addresses from the manager, so that
@@ -58,7 +58,7 @@ export class NodeIpam implements IpamDriver {
   readonly name = clusterIpam;
   readonly capabilities = { requiresMacAddress: false, requiresRequestReplay: false };
   readonly defaultAddressSpaces = { local: "cluster", global: "cluster" };
-  readonly #parts: NodeIpamParts;
+  readonly #deps: NodeIpamDeps;
   readonly #pools = new Map<PoolId, HeldAddresses>();
   readonly #used = new Map<PoolId, Set<IpAddress>>();
   /** Serializes manager requests per pool, so that one cannot release what another just obtained. */
@@ -66,8 +66,8 @@ export class NodeIpam implements IpamDriver {
   readonly #writes = new KeyedLock();
 
   /** `records` is the state persisted by the previous run. */
-  constructor(parts: NodeIpamParts, records: Iterable<readonly [PoolId, HeldAddresses]>) {
-    this.#parts = parts;
+  constructor(deps: NodeIpamDeps, records: Iterable<readonly [PoolId, HeldAddresses]>) {
+    this.#deps = deps;
     this.#pools = new Map(records);
   }
 
@@ -108,22 +108,22 @@ export class NodeIpam implements IpamDriver {
       this.#writes.run(pool, async () => {
         this.#pools.delete(pool);
         this.#used.delete(pool);
-        await this.#parts.save(pool, undefined);
+        await this.#deps.save(pool, undefined);
       }),
     );
   }
 
   async requestAddress(pool: PoolId, { address }: AddressRequest): Promise<AddressLease> {
     const taken = address === undefined ? await this.#takeSpare(pool) : await this.#takeChosen(pool, address);
-    if (this.#spare(pool).length < fewSpare) this.#ask(pool, [], enoughSpare).catch(this.#parts.onError);
+    if (this.#spare(pool).length < minSpare) this.#request(pool, [], targetSpare).catch(this.#deps.onError);
     return { address: withLength(pool, taken), data: {} };
   }
 
   async releaseAddress(pool: PoolId, address: IpAddress): Promise<void> {
     this.#usedIn(pool).delete(address);
-    if (this.#isFixed(pool, address)) await this.#giveBack(pool, [address]);
-    else if (this.#spare(pool).length > manySpare)
-      await this.#giveBack(pool, this.#spare(pool).slice(enoughSpare));
+    if (this.#isFixed(pool, address)) await this.#release(pool, [address]);
+    else if (this.#spare(pool).length > maxSpare)
+      await this.#release(pool, this.#spare(pool).slice(targetSpare));
   }
 
   /**
@@ -138,9 +138,9 @@ export class NodeIpam implements IpamDriver {
     }: { readonly keepsHost?: boolean; readonly held?: readonly PoolId[] } = {},
   ): Promise<void> {
     for (const pool of new Set([...this.#pools.keys(), ...held])) {
-      if (partsOf(pool).network !== network) continue;
+      if (parsePoolId(pool).network !== network) continue;
       const isIdle = !keepsHost && this.#usedIn(pool).size === 0;
-      await this.#giveBack(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // an idle host releases its gateway address too
+      await this.#release(pool, isIdle ? this.addressesIn(pool) : this.#unused(pool)); // an idle host releases its gateway address too
     }
   }
 
@@ -152,12 +152,12 @@ export class NodeIpam implements IpamDriver {
 
   /** Reports all local addresses to the manager. Returns those that conflict with another holder. */
   async claim(pool: PoolId): Promise<readonly IpAddress[]> {
-    await this.#ask(pool, [], 0, true);
+    await this.#request(pool, [], 0, true);
     const { all } = this.#recordOf(pool);
     return this.addressesIn(pool).filter((address) => !all.includes(address));
   }
 
-  async #giveBack(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
+  async #release(pool: PoolId, unneeded: readonly IpAddress[]): Promise<void> {
     // Forget the addresses locally first. If notifying the manager fails, the next request covers it.
     for (const one of unneeded) this.#usedIn(pool).add(one); // block concurrent allocation
     try {
@@ -169,15 +169,15 @@ export class NodeIpam implements IpamDriver {
     } finally {
       for (const one of unneeded) this.#usedIn(pool).delete(one);
     }
-    this.#ask(pool, [], 0).catch(this.#parts.onError);
+    this.#request(pool, [], 0).catch(this.#deps.onError);
   }
 
   async #takeSpare(pool: PoolId): Promise<IpAddress> {
-    await this.#parts.untilUsable?.();
+    await this.#deps.untilUsable?.();
     // Wait for any in-flight request. If it gets the last free address, a second would recall it.
     if (this.#spare(pool).length === 0) await this.#requests.run(pool, async () => {});
     try {
-      if (this.#spare(pool).length === 0) await this.#ask(pool, [], enoughSpare, true);
+      if (this.#spare(pool).length === 0) await this.#request(pool, [], targetSpare, true);
     } catch (error) {
       if (this.#spare(pool).length === 0) throw error; // an earlier request may have succeeded
     }
@@ -188,11 +188,11 @@ export class NodeIpam implements IpamDriver {
   }
 
   async #takeChosen(pool: PoolId, address: IpAddress): Promise<IpAddress> {
-    await this.#parts.untilUsable?.();
+    await this.#deps.untilUsable?.();
     const isTaken = () => this.#usedIn(pool).has(address) || this.#recordOf(pool).host === address;
     // A fixed address may since have moved to another node.
     const isOwn = this.#recordOf(pool).all.includes(address) && !this.#isFixed(pool, address);
-    if (!isTaken() && !isOwn) await this.#ask(pool, [address], 0, true);
+    if (!isTaken() && !isOwn) await this.#request(pool, [address], 0, true);
     if (isTaken())
       throw new WeftError("ADDRESS_IN_USE", "Address already in use", { details: { address, poolId: pool } });
     this.#usedIn(pool).add(address);
@@ -200,9 +200,9 @@ export class NodeIpam implements IpamDriver {
   }
 
   /** Requests the `chosen` addresses and refills to `spare`. `isNeeded`: an endpoint is waiting. */
-  #ask(pool: PoolId, chosen: readonly IpAddress[], spare: number, isNeeded = false): Promise<void> {
+  #request(pool: PoolId, chosen: readonly IpAddress[], spare: number, isNeeded = false): Promise<void> {
     return this.#requests.run(pool, async () => {
-      const { network, subnet } = partsOf(pool);
+      const { network, subnet } = parsePoolId(pool);
       const Count = Math.max(0, spare - this.#spare(pool).length);
       const { revision = 0 } = this.#recordOf(pool);
       const request = {
@@ -212,9 +212,9 @@ export class NodeIpam implements IpamDriver {
         Count,
         Recall: isNeeded,
         Revision: revision,
-        ...(this.#parts.isExposed?.(network) && { Exposed: true as const }),
+        ...(this.#deps.isExposed?.(network) && { Exposed: true as const }),
       };
-      const { Addresses: given, Revision } = await this.#parts.ask(network, request);
+      const { Addresses: given, Revision } = await this.#deps.ask(network, request);
       await this.#change(pool, (record) => ({
         ...record,
         all: given.map(parseAddress),
@@ -233,7 +233,7 @@ export class NodeIpam implements IpamDriver {
   }
 
   #isFixed(pool: PoolId, address: IpAddress): boolean {
-    return this.#parts.isFixed?.(partsOf(pool).network, address) ?? false;
+    return this.#deps.isFixed?.(parsePoolId(pool).network, address) ?? false;
   }
 
   #usedIn(pool: PoolId): Set<IpAddress> {
@@ -250,7 +250,7 @@ export class NodeIpam implements IpamDriver {
   #change(pool: PoolId, change: (record: HeldAddresses) => HeldAddresses): Promise<HeldAddresses> {
     return this.#writes.run(pool, async () => {
       const record = change(this.#recordOf(pool));
-      await this.#parts.save(pool, record);
+      await this.#deps.save(pool, record);
       this.#pools.set(pool, record);
       return record;
     });
@@ -262,15 +262,15 @@ export function poolIdOf(network: string, subnet: Prefix): PoolId {
   return `${network}/${subnet}`;
 }
 
-function partsOf(pool: PoolId): { readonly network: Id; readonly subnet: Prefix } {
+function parsePoolId(pool: PoolId): { readonly network: Id; readonly subnet: Prefix } {
   const at = pool.indexOf("/");
   return { network: IdText.parse(pool.slice(0, at)), subnet: parsePrefix(pool.slice(at + 1)) };
 }
 
 function withLength(pool: PoolId, address: IpAddress): InterfaceAddress {
-  return interfaceAddress(address, lengthOf(partsOf(pool).subnet));
+  return interfaceAddress(address, lengthOf(parsePoolId(pool).subnet));
 }
 
 function noAddress(pool: PoolId): WeftError {
-  return new WeftError("NO_AVAILABLE_ADDRESSES", `subnet ${partsOf(pool).subnet} has no free address`);
+  return new WeftError("NO_AVAILABLE_ADDRESSES", `subnet ${parsePoolId(pool).subnet} has no free address`);
 }

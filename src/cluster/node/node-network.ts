@@ -10,12 +10,12 @@ import {
   type Timers,
   type Transport,
 } from "../../gossip/index.ts";
-import { findPathMtu, type Path } from "../../kernel/index.ts";
+import { findPathMtu, type ProbePath } from "../../kernel/index.ts";
 import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import { type ProbeResult, probeHost } from "../host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
-import { type NodeFacts, silenceMs } from "../protocol.ts";
+import { idleTimeoutMs, type NodeInfo } from "../protocol.ts";
 import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-network.ts";
 import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
 import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
@@ -28,11 +28,11 @@ export interface NodeNetwork extends WireguardNetwork {
   readonly timers: Timers;
   openTransport(address: SocketAddress): Promise<Transport>;
   /** See {@link findPathMtu}. */
-  pathMtu(path: Path, signal: AbortSignal): Promise<number | undefined>;
+  pathMtu(path: ProbePath, signal: AbortSignal): Promise<number | undefined>;
   /** See {@link probeHost}. */
   probe(to: SocketAddress): Promise<ProbeResult>;
   /** See {@link joinCluster}. */
-  join(manager: ManagerAddress, token: string, facts: NodeFacts): Promise<Admission>;
+  join(manager: ManagerAddress, token: string, facts: NodeInfo): Promise<Admission>;
   /** See {@link ManagerClient}. */
   connect(member: MemberRecord, isRemoved: (id: Id) => boolean, settings: ClientSettings): ManagerConnection;
   /** See {@link serveManager}. */
@@ -41,8 +41,8 @@ export interface NodeNetwork extends WireguardNetwork {
   hostname(): string;
   /** Whether the etcd binary is installed. Required on managers of a multi-manager cluster. */
   hasEtcd(): boolean;
-  /** Creates the local etcd process handle without starting it. Data is stored in `folder`. */
-  etcd(folder: string, clock: Clock, jobs: Jobs): EtcdProcess;
+  /** Creates the local etcd process handle without starting it. Data is stored in `dir`. */
+  etcd(dir: string, clock: Clock, jobs: Jobs): EtcdProcess;
 }
 
 /** The production implementation, backed by real sockets. */
@@ -59,12 +59,12 @@ export const socketNetwork: NodeNetwork = {
   serve: serveManager,
   hostname,
   hasEtcd,
-  etcd: (folder, clock, jobs) => new EtcdProcess(folder, clock, jobs),
+  etcd: (dir, clock, jobs) => new EtcdProcess(dir, clock, jobs),
 };
 
 async function listenForGossip({ address, port }: SocketAddress): Promise<Server> {
   const server = createServer({ noDelay: true });
-  server.listen({ fd: listeningSocket(address, port, silenceMs) });
+  server.listen({ fd: listeningSocket(address, port, idleTimeoutMs) });
   await once(server, "listening");
   return server;
 }

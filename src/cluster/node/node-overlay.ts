@@ -14,24 +14,24 @@ import {
   type Announcement,
   announcementType,
   type DriverNetwork,
-  type Encryption,
+  type EncryptionConfig,
   type EtcdPeers,
   type OverlayFacts,
   type OverlayNode,
   type TunnelEnds,
-  type Wireguard,
+  type WireguardConfig,
 } from "../../drivers/index.ts";
 import { leasesOf } from "../../ipam/index.ts";
 import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/index.ts";
-import { FolderStore, type Store, Table } from "../../store/index.ts";
+import { DirStore, type Store, Table } from "../../store/index.ts";
 import { etcdPort } from "../etcd/members.ts";
 import { fixedTable } from "../manager/addresses.ts";
-import { type ClusterNetwork, mtuBetween } from "../manager/records.ts";
+import { type ClusterNetwork, clusterMtu } from "../manager/records.ts";
 import { checkAnnouncement } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { IpsecPeers } from "./ipsec-peers.ts";
-import { isManagerAway } from "./managers.ts";
-import { HeldAddresses, NodeIpam, type NodeIpamParts, poolIdOf } from "./node-ipam.ts";
+import { isManagerUnavailable } from "./managers.ts";
+import { HeldAddresses, NodeIpam, type NodeIpamDeps, poolIdOf } from "./node-ipam.ts";
 import type { NodeRecords } from "./node-records.ts";
 import { notInCluster } from "./node-records.ts";
 
@@ -39,9 +39,9 @@ import { notInCluster } from "./node-records.ts";
 const heldTable = new Table("held-addresses", HeldAddresses);
 
 /** How long to wait for a network's records after subscribing. */
-const subscribeWithinMs = 2000;
+const subscribeTimeoutMs = 2000;
 
-export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
+export interface NodeOverlayInit extends Pick<NodeIpamDeps, "ask"> {
   /** The controller's store. */
   readonly store: Store;
   readonly records: NodeRecords;
@@ -57,7 +57,7 @@ export interface NodeOverlayInit extends Pick<NodeIpamParts, "ask"> {
   readonly gossip: () => EndpointGossip | undefined;
   readonly controller: () => Controller | undefined;
   readonly etcdPeers: () => EtcdPeers | undefined;
-  readonly wireguard: () => Wireguard | undefined;
+  readonly wireguard: () => WireguardConfig | undefined;
   /** Returns the manager's error if this host was removed from the cluster. */
   readonly removal: () => unknown;
   /** Returns why a cluster network could not be created on this host. */
@@ -74,14 +74,14 @@ export class NodeOverlay implements OverlayFacts {
   /** The IPAM driver for overlay networks. */
   readonly ipam: NodeIpam;
   readonly peers: IpsecPeers;
-  readonly #told = new Map<Id, Announcement>();
-  /** Network subscriptions, keyed by the endpoint or {@link whileHearing} call that holds them. */
-  readonly #heard = new Map<Id, Id>();
+  readonly #published = new Map<Id, Announcement>();
+  /** Network subscriptions, keyed by the endpoint or {@link withSubscription} call that holds them. */
+  readonly #subscriptions = new Map<Id, Id>();
 
   constructor(init: NodeOverlayInit) {
     const { store, clock, random, ask, onIpamError, untilUsable } = init;
     this.#init = init;
-    this.peers = new IpsecPeers(new FolderStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
+    this.peers = new IpsecPeers(new DirStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
     const records = [...heldTable.entries(store)];
     this.ipam = new NodeIpam(
       {
@@ -99,7 +99,7 @@ export class NodeOverlay implements OverlayFacts {
             else heldTable.put(transaction, pool, record);
           }),
         onError: (error) => {
-          if (!isManagerAway(error)) onIpamError(error);
+          if (!isManagerUnavailable(error)) onIpamError(error);
         },
       },
       records,
@@ -109,26 +109,26 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** The local endpoints published to other nodes. */
-  get told(): ReadonlyMap<Id, Announcement> {
-    return this.#told;
+  get published(): ReadonlyMap<Id, Announcement> {
+    return this.#published;
   }
 
   /** The handler that publishes local endpoints to other nodes. */
   get announcer(): HeldHandler {
-    const tell = async ({ spec }: HeldObject) => {
-      const announcement = this.#withOwnKey(spec as Announcement); // always created by announced()
+    const publish = async ({ spec }: HeldObject) => {
+      const announcement = this.#withNodeKey(spec as Announcement); // always created by announced()
       checkAnnouncement(announcement);
-      this.#told.set(announcement.id, announcement);
-      this.#init.gossip()?.tell(announcement);
+      this.#published.set(announcement.id, announcement);
+      this.#init.gossip()?.publish(announcement);
     };
     return {
       type: announcementType,
       rank: heldRanks.name,
-      acquire: tell,
-      change: tell,
+      acquire: publish,
+      change: publish,
       release: async ({ spec }) => {
-        const { id, network } = this.#withOwnKey(spec as Announcement); // as above
-        this.#told.delete(id);
+        const { id, network } = this.#withNodeKey(spec as Announcement); // as above
+        this.#published.delete(id);
         this.#init.gossip()?.retract({ id, network });
       },
     };
@@ -138,7 +138,7 @@ export class NodeOverlay implements OverlayFacts {
   node(): OverlayNode {
     const { own, fabric, nodes } = this.#init.records;
     if (own === undefined || fabric === undefined) throw notInCluster();
-    return { vtep: own.vtep, port: fabric.dataPort, number: own.number, mtu: mtuBetween(nodes) };
+    return { vtep: own.vtep, port: fabric.dataPort, number: own.number, mtu: clusterMtu(nodes) };
   }
 
   tunnelEnds(): TunnelEnds | undefined {
@@ -155,20 +155,20 @@ export class NodeOverlay implements OverlayFacts {
     };
   }
 
-  encryption(): Encryption | undefined {
+  encryption(): EncryptionConfig | undefined {
     const { own, fabric } = this.#init.records;
     if (own === undefined || fabric === undefined) return undefined;
     const { epoch, all: peers } = this.peers;
     return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keyring.keys, peers };
   }
 
-  wireguard(): Wireguard | undefined {
+  wireguard(): WireguardConfig | undefined {
     return this.#init.wireguard();
   }
 
   /** Whether this host has joined any overlay network. */
   get isOnAnyNetwork(): boolean {
-    return this.#heard.size + this.#told.size > 0;
+    return this.#subscriptions.size + this.#published.size > 0;
   }
 
   /** Whether this host has joined any encrypted network. */
@@ -177,21 +177,21 @@ export class NodeOverlay implements OverlayFacts {
     return encrypted.size > 0 && this.#networksInUse().some((id) => encrypted.has(id));
   }
 
-  /** Allocates the host's addresses in a network and calls {@link hearOf}. */
+  /** Allocates the host's addresses in a network and calls {@link subscribe}. */
   async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
-    this.#refuseRemoved(id);
+    this.#assertJoinable(id);
     const [addresses] = await Promise.all([
       Promise.all(pools.map(({ pool }) => this.ipam.hostAddress(poolIdOf(id, pool)))),
-      this.hearOf(id, endpoint),
+      this.subscribe(id, endpoint),
     ]);
     return addresses;
   }
 
   /** Subscribes to a network's remote endpoints. Throws NODE_REMOVED or NETWORK_NOT_FOUND. */
-  async hearOf(network: Id, endpoint: Id): Promise<void> {
-    this.#refuseRemoved(network);
-    this.#heard.set(endpoint, network);
-    await this.#hear(network);
+  async subscribe(network: Id, endpoint: Id): Promise<void> {
+    this.#assertJoinable(network);
+    this.#subscriptions.set(endpoint, network);
+    await this.#subscribe(network);
   }
 
   whyAbsent(reference: string): unknown {
@@ -209,13 +209,13 @@ export class NodeOverlay implements OverlayFacts {
 
   /** Drops an endpoint's subscription, and leaves the network's gossip if it was the last. */
   leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
-    this.#heard.delete(endpoint);
+    this.#subscriptions.delete(endpoint);
     if (this.#networksInUse().includes(id)) return;
     const { gossip, controller, records, onEncryptionChange } = this.#init;
     gossip()?.leaveNetwork(id);
     const remotes = controller()?.remotes(id) ?? [];
     controller()
-      ?.hear(remotes.map((remote) => ({ news: "end", id: remote.id })))
+      ?.updateRemotes(remotes.map((remote) => ({ kind: "end", id: remote.id })))
       .catch(() => {}); // it is closed
     if (records.encrypted.has(id)) onEncryptionChange();
   }
@@ -232,11 +232,11 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** Subscribes to a network's remote endpoints for the duration of `work`. */
-  async whileHearing<T>(network: Id, work: () => T): Promise<T> {
+  async withSubscription<T>(network: Id, work: () => T): Promise<T> {
     const call = newId(this.#init.random);
-    this.#heard.set(call, network);
+    this.#subscriptions.set(call, network);
     try {
-      await this.#hear(network);
+      await this.#subscribe(network);
       return work();
     } finally {
       this.leaveNetwork({ id: network }, call);
@@ -250,17 +250,19 @@ export class NodeOverlay implements OverlayFacts {
    */
   async follow(network: Id): Promise<void> {
     const { records, clock, subscribe } = this.#init;
-    if (records.follows(network)) return;
+    if (records.isSubscribed(network)) return;
     try {
       await subscribe(network);
-      await waitUntil(clock, { withinMs: subscribeWithinMs, everyMs: 5 }, () => records.follows(network));
+      await waitUntil(clock, { timeoutMs: subscribeTimeoutMs, intervalMs: 5 }, () =>
+        records.isSubscribed(network),
+      );
     } catch (error) {
       // Keep working without a manager, even with addresses that a restored manager doesn't know.
-      if (!isManagerAway(error)) throw error;
+      if (!isManagerUnavailable(error)) throw error;
     }
   }
 
-  #refuseRemoved(network: Id): void {
+  #assertJoinable(network: Id): void {
     const removal = this.#init.removal();
     if (removal !== undefined) throw removal;
     if (!this.#init.records.networks.some(({ id }) => id === network))
@@ -271,22 +273,22 @@ export class NodeOverlay implements OverlayFacts {
   }
 
   /** Makes a driver table entry's gossip key unique, since its ID is the same on every node. */
-  #withOwnKey(announcement: Announcement): Announcement {
+  #withNodeKey(announcement: Announcement): Announcement {
     if (announcement.entry === undefined) return announcement;
     const name = `${this.#init.records.member?.node} ${announcement.id}`;
     return { ...announcement, id: createHash("sha256").update(name).digest("hex") as Id }; // 64 hexadecimal digits
   }
 
-  async #hear(network: Id): Promise<void> {
+  async #subscribe(network: Id): Promise<void> {
     await this.follow(network);
     const gossip = this.#init.gossip();
-    const isNew = gossip?.isOn(network) === false;
+    const isNew = gossip?.hasJoined(network) === false;
     await gossip?.joinNetwork(network);
     if (isNew) this.#init.onJoin(network);
   }
 
   /** Returns the subscribed networks, including those of endpoints that predate a restart. */
   #networksInUse(): readonly Id[] {
-    return [...this.#heard.values(), ...[...this.#told.values()].map(({ network }) => network)];
+    return [...this.#subscriptions.values(), ...[...this.#published.values()].map(({ network }) => network)];
   }
 }

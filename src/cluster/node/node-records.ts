@@ -1,7 +1,7 @@
 import { Events, type Id, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { type ClusterHost, isEncrypted } from "../../drivers/index.ts";
 import {
-  FolderStore,
+  DirStore,
   readRecord,
   type Store,
   type StoreEntry,
@@ -12,7 +12,7 @@ import {
 import type { AnyTable, ClusterTable } from "../cluster-table.ts";
 import { type AssignedAddresses, assignedTable, subscriptionTable } from "../manager/addresses.ts";
 import { type FabricRecord, fabricTable, settingsKey } from "../manager/cluster-records.ts";
-import { goodbyeTable } from "../manager/node-status.ts";
+import { shutdownNoticeTable } from "../manager/node-status.ts";
 import {
   type ClusterNetwork,
   type NodeRecord,
@@ -20,13 +20,13 @@ import {
   nodeTable,
   removedManagerTable,
 } from "../manager/records.ts";
-import type { Goodbye, RecordChanges } from "../protocol.ts";
+import type { RecordChanges, ShutdownNotice } from "../protocol.ts";
 import { AddressHolders } from "./address-holders.ts";
 import { MemberRecord } from "./member-record.ts";
 
 const memberTable = new Table("member", MemberRecord);
 const memberKey = "own";
-const copiesFolder = "copies/";
+const copiesDir = "copies/";
 
 /** Replicated records by table and key. The maps are immutable, so each is parsed only once. */
 type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
@@ -68,7 +68,7 @@ export class NodeRecords {
     this.#store = store;
     this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
     this.#member = memberTable.get(store, memberKey);
-    this.#saved = new FolderStore(store, copiesFolder);
+    this.#saved = new DirStore(store, copiesDir);
     const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
     this.#copies = this.#changed(new Map(), saved);
   }
@@ -94,14 +94,14 @@ export class NodeRecords {
 
   /** Returns all replicated records with their manager store keys. */
   entries(): readonly StoreEntry[] {
-    const copies = [...this.#copies].flatMap(([{ folder }, values]) =>
-      Array.from(values, ([key, value]) => ({ key: folder + key, value })),
+    const copies = [...this.#copies].flatMap(([{ keyPrefix }, values]) =>
+      Array.from(values, ([key, value]) => ({ key: keyPrefix + key, value })),
     );
     return [...copies, ...Array.from(this.addresses.entries, ([key, value]) => ({ key, value }))];
   }
 
   /** Whether this node is subscribed to a network's address assignments and feature records. */
-  follows(network: Id): boolean {
+  isSubscribed(network: Id): boolean {
     return this.all(subscriptionTable).has(`${this.#member?.node}/${network}`);
   }
 
@@ -136,8 +136,8 @@ export class NodeRecords {
   }
 
   /** Shutdown notices from daemons that stopped gracefully and have not yet restarted. */
-  get goodbyes(): ReadonlyMap<string, Goodbye> {
-    return this.all(goodbyeTable);
+  get shutdownNotices(): ReadonlyMap<string, ShutdownNotice> {
+    return this.all(shutdownNoticeTable);
   }
 
   /** The local node's record, once it has arrived. */
@@ -173,22 +173,22 @@ export class NodeRecords {
    * host may need to reconcile, which address and ephemeral records don't require. Throws INVALID_RESPONSE,
    * changing nothing, if a record fails validation.
    */
-  take({ Complete, Records }: RecordChanges): Promise<boolean> {
+  apply({ Complete, Records }: RecordChanges): Promise<boolean> {
     return this.#lock.run("copies", async () => {
       const all = Object.entries(Records);
       const changes = all.filter(([key]) => this.#tableOf(key) !== undefined); // a newer manager may have more tables
       const copies = checked(() => this.#changed(Complete ? new Map() : this.#copies, changes));
       const assigned = checked(() => assignedIn(all));
       if (Complete) this.addresses.clear();
-      for (const [key, record] of assigned) this.addresses.take(key, record);
+      for (const [key, record] of assigned) this.addresses.apply(key, record);
       if (!Complete && changes.length === 0) return false;
-      const lasting = changes.filter(([key]) => this.#tableOf(key)?.isFleeting === false);
-      const isLasting = Complete || lasting.length > 0;
+      const durable = changes.filter(([key]) => this.#tableOf(key)?.isEphemeral === false);
+      const isDurable = Complete || durable.length > 0;
       // Persist first: after a crash, a task container with no stored record would be removed.
-      if (isLasting)
-        await this.#write(copies, Complete || this.#isUnsaved ? undefined : lasting).catch(() => {}); // save() reports the error
+      if (isDurable)
+        await this.#write(copies, Complete || this.#isUnsaved ? undefined : durable).catch(() => {}); // save() reports the error
       this.#use(copies);
-      return isLasting;
+      return isDurable;
     });
   }
 
@@ -199,16 +199,16 @@ export class NodeRecords {
       this.#store.transact((transaction) => {
         deleteAll(transaction);
         memberTable.put(transaction, memberKey, member);
-        for (const [key, value] of copies) transaction.put(copiesFolder + key, value);
+        for (const [key, value] of copies) transaction.put(copiesDir + key, value);
       }),
     );
     this.#member = member;
-    await this.take(all);
+    await this.apply(all);
   }
 
   /** Applies a network change made by the local manager without waiting for the record stream. */
-  async takeNetwork(id: Id, network: ClusterNetwork | undefined): Promise<void> {
-    await this.take({ Complete: false, Records: { [networkTable.folder + id]: network ?? null } });
+  async applyNetwork(id: Id, network: ClusterNetwork | undefined): Promise<void> {
+    await this.apply({ Complete: false, Records: { [networkTable.keyPrefix + id]: network ?? null } });
   }
 
   /** Persists any unsaved changes. Propagates store errors. */
@@ -229,19 +229,19 @@ export class NodeRecords {
   }
 
   #tableOf(key: StoreKey): AnyTable | undefined {
-    return this.#tables.find(({ folder }) => key.startsWith(folder));
+    return this.#tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
   }
 
   /** Returns the replica with `changes` applied. Throws STORE if a value fails validation. */
   #changed(before: Copies, changes: Changes): Copies {
     const copies = new Map(before);
     for (const table of this.#tables) {
-      const own = changes.filter(([key]) => key.startsWith(table.folder));
-      if (own.length === 0) continue;
+      const matching = changes.filter(([key]) => key.startsWith(table.keyPrefix));
+      if (matching.length === 0) continue;
       const values = new Map(before.get(table));
-      for (const [key, value] of own)
-        if (value === null) values.delete(key.slice(table.folder.length));
-        else values.set(key.slice(table.folder.length), value);
+      for (const [key, value] of matching)
+        if (value === null) values.delete(key.slice(table.keyPrefix.length));
+        else values.set(key.slice(table.keyPrefix.length), value);
       const sorted = new Map([...values].sort(([a], [b]) => (a < b ? -1 : 1)));
       table.readCopies(sorted);
       copies.set(table, sorted);
@@ -277,14 +277,14 @@ function deleteAll(transaction: Transaction): void {
 }
 
 function asChanges(copies: Copies): Changes {
-  return [...copies].flatMap(([{ folder, isFleeting }, values]) =>
-    Array.from(isFleeting ? [] : values, ([key, value]) => [folder + key, value] as const),
+  return [...copies].flatMap(([{ keyPrefix, isEphemeral }, values]) =>
+    Array.from(isEphemeral ? [] : values, ([key, value]) => [keyPrefix + key, value] as const),
   );
 }
 
 function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAddresses | undefined])[] {
   return changes
-    .filter(([key]) => key.startsWith(assignedTable.folder))
+    .filter(([key]) => key.startsWith(assignedTable.keyPrefix))
     .map(([key, value]) => [key, value === null ? undefined : readRecord(assignedTable.schema, key, value)]);
 }
 

@@ -1,13 +1,13 @@
 import { type Clock, ConcurrencyLimit, KeyedLock } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import type { Path } from "../../kernel/index.ts";
+import type { ProbePath } from "../../kernel/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
 import { linkMtuOf } from "./node-facts.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 /** The network path from this node to another. */
-export interface NodePath extends Path {
+export interface NodePath extends ProbePath {
   readonly node: NodeRecord;
   /** The result of the last probe, if any. */
   readonly result?: PathResult | undefined;
@@ -29,7 +29,7 @@ export interface PathsInit {
 
 /** How long a probe result stays valid. */
 const lifetimeMs = 5 * 60_000;
-const checksAtOnce = 16;
+const maxConcurrentChecks = 16;
 
 /** Discovers the path MTU from this node to every other node. */
 export class Paths {
@@ -56,11 +56,11 @@ export class Paths {
   }
 
   /**
-   * Returns the smallest path MTU to any node, capped at `linkMtu`. Unprobed paths count as `former`, so that
-   * a restart does not change the MTU.
+   * Returns the smallest path MTU to any node, capped at `linkMtu`. Unprobed paths count as `previous`, so
+   * that a restart does not change the MTU.
    */
-  mtu(linkMtu: number, former = linkMtu): number {
-    const found = this.all().map(({ result }) => (result === undefined ? former : result.mtu));
+  mtu(linkMtu: number, previous = linkMtu): number {
+    const found = this.all().map(({ result }) => (result === undefined ? previous : result.mtu));
     return Math.min(linkMtu, ...found.filter((mtu) => mtu !== undefined));
   }
 
@@ -76,10 +76,10 @@ export class Paths {
       const { clock, network } = this.#init;
       const all = this.all();
       this.#results = new Map(all.flatMap((path) => (path.result ? [[keyOf(path), path.result]] : [])));
-      const isOld = ({ result }: NodePath) =>
+      const isStale = ({ result }: NodePath) =>
         result === undefined || clock.monotonic() - result.checked >= lifetimeMs;
-      const due = all.filter((path) => isWanted(path) && (again || isOld(path)));
-      const limit = new ConcurrencyLimit(checksAtOnce);
+      const due = all.filter((path) => isWanted(path) && (again || isStale(path)));
+      const limit = new ConcurrencyLimit(maxConcurrentChecks);
       const checkOne = async (path: NodePath) => {
         // Keep the previous MTU if there is no reply.
         const mtu = (await network.pathMtu(path, signal)) ?? path.result?.mtu;
@@ -91,6 +91,6 @@ export class Paths {
   }
 }
 
-function keyOf({ from, to, linkMtu }: Path): string {
+function keyOf({ from, to, linkMtu }: ProbePath): string {
   return `${from} ${to} ${linkMtu}`;
 }

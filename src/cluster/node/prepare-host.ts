@@ -4,12 +4,12 @@ import type { HostFacts } from "../../facts/index.ts";
 import { parseJoinToken } from "../identity/index.ts";
 import { newPrivateKey } from "../wireguard/keys.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { refuseTakenPorts, refuseTakenWireguardPort } from "./tunnel-ports.ts";
+import { checkTunnelPorts, checkWireguardPort } from "./tunnel-ports.ts";
 
 const defaultWireguardPort = 51_820;
 
 /** User options whose validity depends on whether the cluster uses WireGuard. */
-interface HostChoices {
+interface HostOptions {
   readonly listen?: ManagerAddress | undefined;
   readonly dataPath?: string | undefined;
   readonly wireguardPort?: number | undefined;
@@ -23,27 +23,27 @@ export function prepareHost(
   facts: Pick<HostFacts, "udpPortUsers" | "missingFeature">,
   random: Random,
   token: string,
-  { listen, dataPath, wireguardPort }: HostChoices,
+  { listen, dataPath, wireguardPort }: HostOptions,
 ): MemberRecord["wireguard"] {
   const { dataPort, usesWireguard } = parseJoinToken(token);
-  const refusal = (why: string) => new WeftError("INVALID_OPTION", why);
-  refuseTakenPorts(facts, dataPort);
+  const invalid = (why: string) => new WeftError("INVALID_OPTION", why);
+  checkTunnelPorts(facts, dataPort);
   if (!usesWireguard) {
     if (wireguardPort === undefined) return undefined;
-    throw refusal("--wireguard-port is only for a cluster that is created with --wireguard: leave it out");
+    throw invalid("--wireguard-port is only for a cluster that is created with --wireguard: leave it out");
   }
   const port = wireguardPort ?? defaultWireguardPort;
   if (dataPath !== undefined)
-    throw refusal("WireGuard carries all packets between the nodes: leave --data-path-addr out");
+    throw invalid("WireGuard carries all packets between the nodes: leave --data-path-addr out");
   if (listen !== undefined && !["0.0.0.0", "::"].includes(listen.host))
-    throw refusal(`a manager has to listen inside WireGuard too: use --listen-addr 0.0.0.0:${listen.port}`);
+    throw invalid(`a manager has to listen inside WireGuard too: use --listen-addr 0.0.0.0:${listen.port}`);
   const missing = facts.missingFeature("WireGuard");
   if (missing !== undefined)
     throw new WeftError(
       "FEATURE_MISSING",
       `the new node's kernel has no WireGuard, which a cluster with --wireguard needs: load the module ${missing.module}, or use Linux 5.6 or later with it`,
     );
-  refuseTakenWireguardPort(facts, port, "choose another one with --wireguard-port");
-  refuseTakenWireguardPort(facts, probePort, "use a cluster without --wireguard");
+  checkWireguardPort(facts, port, "choose another one with --wireguard-port");
+  checkWireguardPort(facts, probePort, "use a cluster without --wireguard");
   return { privateKey: newPrivateKey(random), port };
 }

@@ -1,9 +1,9 @@
 import { type Clock, type Id, type Jobs, messageOf, WeftError, waitUntil } from "../../core/index.ts";
-import { piecesOf, type StoreReader } from "../../store/index.ts";
+import { batchesOf, type StoreReader } from "../../store/index.ts";
 import type { Leadership } from "../etcd/election.ts";
 import type { Role } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
-import { answers } from "../manager/node-status.ts";
+import { isResponsive } from "../manager/node-status.ts";
 import { votersAmong } from "../manager/records.ts";
 import type { NodeRecords } from "./node-records.ts";
 import type { Session } from "./session.ts";
@@ -20,7 +20,7 @@ export interface Quorum {
   readonly leadership: Leadership | undefined;
 }
 
-export interface QuorumParts {
+export interface QuorumDeps {
   readonly session: Session;
   readonly records: NodeRecords;
   readonly clock: Clock;
@@ -30,21 +30,21 @@ export interface QuorumParts {
 /** Base timeout for a role change. */
 const roleTimeoutMs = 60_000;
 /** Extra time a new manager gets per chunk to replicate (1,000 records or 1 MB). */
-const copyPieceMs = 2000;
-const checkRoleEveryMs = 200;
+const copyChunkMs = 2000;
+const pollIntervalMs = 200;
 /** How long to wait for a heartbeat from a node that may have just restarted. */
-const returnMs = 5000;
+const reconnectMs = 5000;
 
 const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
 /** Polls the managers to check quorum. Can take several seconds. */
-export async function quorumOf({ session, records }: QuorumParts): Promise<Quorum> {
-  const answering = await session.managers.survey();
+export async function quorumOf({ session, records }: QuorumDeps): Promise<Quorum> {
+  const reachable = await session.managers.reachable();
   const voters = votersAmong(records.nodes);
   return {
     voters: voters.length,
     needed: majorityOf(voters.length),
-    silent: voters.filter(({ id }) => !answering.includes(id)).map(({ hostname }) => hostname),
+    silent: voters.filter(({ id }) => !reachable.includes(id)).map(({ hostname }) => hostname),
     joining: records.nodes
       .filter((node) => node.role === "manager" && !voters.includes(node))
       .map(({ hostname }) => hostname),
@@ -55,32 +55,32 @@ export async function quorumOf({ session, records }: QuorumParts): Promise<Quoru
 /**
  * Promotes or demotes a node and waits for the change to finish. A failed promotion is rolled back. Throws
  * NODE_IN_USE if the cluster would lose quorum, or any error from Manager.updateNode() or
- * {@link untilRoleTaken}. See NodeChange for `force`.
+ * {@link waitForRole}. See NodeChange for `force`.
  */
 export async function changeRole(
-  parts: QuorumParts,
+  deps: QuorumDeps,
   manager: Manager,
   id: Id,
   role: Role,
   force: boolean,
 ): Promise<void> {
-  const { session } = parts;
+  const { session } = deps;
   const node = manager.nodes().find((one) => one.id === id);
   if (node === undefined || node.role === role) return;
-  const answering = await session.managers.survey();
+  const reachable = await session.managers.reachable();
   const others = votersAmong(manager.nodes()).filter((one) => one.id !== id);
-  const silent = others.filter((one) => !answering.includes(one.id)).map(({ hostname }) => hostname);
-  const refuse = (why: string) =>
+  const silent = others.filter((one) => !reachable.includes(one.id)).map(({ hostname }) => hostname);
+  const inUse = (why: string) =>
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
-  if (role === "manager" && !(await isHeardSoon(parts, manager, id)))
-    throw refuse("it does not answer: start weft there");
+  if (role === "manager" && !(await waitForHeartbeat(deps, manager, id)))
+    throw inUse("it does not answer: start weft there");
   // etcd only accepts a new member while all existing members are healthy.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
-    throw refuse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
-  const withinMs = await roleTimeoutWith(manager.store);
+    throw inUse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
+  const timeoutMs = await roleTimeoutWith(manager.store);
   await manager.updateNode(id, { role, force });
   try {
-    await untilRoleTaken(parts, id, role, withinMs);
+    await waitForRole(deps, id, role, timeoutMs);
   } catch (error) {
     if (role === "manager") await manager.updateNode(id, { role: "worker", force: true });
     throw error;
@@ -89,49 +89,49 @@ export async function changeRole(
 
 /** Returns the role change timeout in ms, scaled to the size of the store. */
 export async function roleTimeoutWith(records: StoreReader): Promise<number> {
-  let pieces = 0;
-  for await (const _ of piecesOf([...records.range("")])) pieces++;
-  return roleTimeoutMs + (pieces - 1) * copyPieceMs;
+  let chunks = 0;
+  for await (const _ of batchesOf([...records.range("")])) chunks++;
+  return roleTimeoutMs + (chunks - 1) * copyChunkMs;
 }
 
-function isHeardSoon({ clock }: QuorumParts, manager: Manager, id: Id): Promise<boolean> {
-  return waitUntil(clock, { withinMs: returnMs, everyMs: checkRoleEveryMs }, () =>
-    answers(manager.statusOf(id)),
+function waitForHeartbeat({ clock }: QuorumDeps, manager: Manager, id: Id): Promise<boolean> {
+  return waitUntil(clock, { timeoutMs: reconnectMs, intervalMs: pollIntervalMs }, () =>
+    isResponsive(manager.statusOf(id)),
   );
 }
 
 /**
  * Waits until a promoted node is a reachable voter, or a demoted one has left etcd. Throws NO_QUORUM after
- * `withinMs`.
+ * `timeoutMs`.
  */
-export async function untilRoleTaken(
-  { session, records, clock, jobs }: QuorumParts,
+export async function waitForRole(
+  { session, records, clock, jobs }: QuorumDeps,
   id: Id,
   role: Role,
-  withinMs = roleTimeoutMs,
+  timeoutMs = roleTimeoutMs,
 ): Promise<void> {
   const isDone = async () => {
     const node = records.node(id);
     if (node?.role !== role) return false;
     if (role === "worker") return node.membership === undefined;
-    return node.membership?.state === "voter" && (await session.managers.survey()).includes(id);
+    return node.membership?.state === "voter" && (await session.managers.reachable()).includes(id);
   };
-  if (await waitUntil(clock, { withinMs, everyMs: checkRoleEveryMs }, isDone)) return;
+  if (await waitUntil(clock, { timeoutMs, intervalMs: pollIntervalMs }, isDone)) return;
   const { port } = records.joined.manager;
   const failing = jobs.failing().filter(({ component }) => component === "cluster");
   const reasons = failing.map(({ error }) => `: ${messageOf(error)}`).join("");
   throw new WeftError(
     "NO_QUORUM",
-    `the node has not become a ${role} within ${Math.round(withinMs / 1000)} s${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
+    `the node has not become a ${role} within ${Math.round(timeoutMs / 1000)} s${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
   );
 }
 
 /** Returns NO_QUORUM or NOT_A_MANAGER to explain why this node has no running manager. */
-export function whyNoManager({ own, nodes }: NodeRecords, etcdWords: string): WeftError {
+export function noManagerError({ own, nodes }: NodeRecords, etcdLogTail: string): WeftError {
   if (own?.role === "manager")
     return new WeftError(
       "NO_QUORUM",
-      `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${etcdWords})`,
+      `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${etcdLogTail})`,
     );
   const managers = nodes
     .filter(({ role }) => role === "manager")

@@ -1,13 +1,13 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
-import { checkedFacts } from "../manager/checked-facts.ts";
+import { validateNodeInfo } from "../manager/checked-facts.ts";
 import { votersAmong } from "../manager/records.ts";
 import { announcePort } from "./announce-port.ts";
-import { isManagerAway } from "./managers.ts";
+import { isManagerUnavailable } from "./managers.ts";
 import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { type FactSources, nodeFacts, withChoice } from "./node-facts.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
 import { inCluster } from "./node-records.ts";
-import type { QuorumParts } from "./quorum.ts";
-import { refuseTakenWireguardPort } from "./tunnel-ports.ts";
+import type { QuorumDeps } from "./quorum.ts";
+import { checkWireguardPort } from "./tunnel-ports.ts";
 
 /** User options for joining a cluster. */
 export interface JoinOptions {
@@ -20,7 +20,7 @@ export interface JoinOptions {
 }
 
 /** How long the command waits for the manager's records, in ms. */
-const recordsWithinMs = 5000;
+const syncTimeoutMs = 5000;
 
 /**
  * Gives an existing node addresses it cannot discover: a manager's if it has lost them all, or new local
@@ -30,16 +30,16 @@ const recordsWithinMs = 5000;
  * Managers.moveTo() or {@link announcePort}. Nothing changes on failure.
  */
 export async function rejoin(
-  host: FactSources,
-  parts: QuorumParts,
+  host: NodeInfoSources,
+  deps: QuorumDeps,
   { token, manager, advertise, dataPath, wireguardPort }: JoinOptions,
 ): Promise<MemberRecord> {
-  const { session, records } = parts;
+  const { session, records } = deps;
   if (session.removal !== undefined) throw session.removal;
   const isWorker = records.joined.management === undefined;
-  const answering = (await session.managers.survey()).length;
-  const lacksManager = isWorker && answering === 0;
-  const lacksAddress = await nodeFacts(host, records.joined).then(
+  const reachable = (await session.managers.reachable()).length;
+  const needsManager = isWorker && reachable === 0;
+  const needsAddress = await collectNodeInfo(host, records.joined).then(
     () => false,
     () => true, // thrown again below unless the user gave a new address
   );
@@ -51,33 +51,33 @@ export async function rejoin(
     );
   const moved = wireguard && wireguardPort !== undefined ? { ...wireguard, port: wireguardPort } : undefined;
   const hasNewPort = moved !== undefined && moved.port !== wireguard?.port;
-  if (hasNewPort) refuseTakenWireguardPort(host.facts, moved.port, "choose another one");
+  if (hasNewPort) checkWireguardPort(host.facts, moved.port, "choose another one");
   const wanted = compact({ advertise, dataPath, wireguard: moved });
   const isChosen = Object.keys(wanted).length > 0;
-  if (!lacksManager && !lacksAddress) {
+  if (!needsManager && !needsAddress) {
     if (token !== undefined) throw inCluster();
-    if (!isChosen) throw nothingToJoin(isWorker || 2 * answering > votersAmong(records.nodes).length);
+    if (!isChosen) throw nothingToJoin(isWorker || 2 * reachable > votersAmong(records.nodes).length);
   }
 
   const chosen = isChosen ? [] : (records.joined.chosen ?? []);
-  const facts = await nodeFacts(host, { ...records.joined, manager, ...wanted, chosen });
+  const info = await collectNodeInfo(host, { ...records.joined, manager, ...wanted, chosen });
   const others = records.nodes.filter(({ id }) => id !== records.joined.node);
-  checkedFacts(facts, {
+  validateNodeInfo(info, {
     node: records.own ?? { number: 0 },
     others,
     fabric: records.fabric,
   });
   try {
-    if (lacksManager) await session.managers.moveTo(manager);
+    if (needsManager) await session.managers.moveTo(manager);
   } catch (error) {
     if (isWeftError(error, "CERTIFICATE_REJECTED")) throw inCluster();
-    if (!hasNewPort || !isManagerAway(error)) throw error; // the old port may be why managers are unreachable
+    if (!hasNewPort || !isManagerUnavailable(error)) throw error; // the old port may be why managers are unreachable
   }
-  const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, facts) });
+  const save = () => records.putMember({ ...records.joined, ...wanted, chosen: withChoice(chosen, info) });
   // An update between these two steps would announce the old port again.
-  if (hasNewPort) await session.betweenUpdates(() => announcePort(parts, facts).then(save));
+  if (hasNewPort) await session.withUpdateLock(() => announcePort(deps, info).then(save));
   else await save();
-  await session.follower.followNow(recordsWithinMs);
+  await session.follower.followNow(syncTimeoutMs);
   await session.update();
   return records.joined;
 }

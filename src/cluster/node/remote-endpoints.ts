@@ -1,5 +1,5 @@
 import { createHash } from "node:crypto";
-import type { Controller, RemoteNews, RemoteRecord } from "../../cnm/index.ts";
+import type { Controller, RemoteRecord, RemoteUpdate } from "../../cnm/index.ts";
 import {
   type Clock,
   deepEqual,
@@ -11,12 +11,12 @@ import {
   type Jobs,
   macFromIpv4,
 } from "../../core/index.ts";
-import type { Claims, ClusterFeature } from "../feature.ts";
+import type { ClusterFeature, EndpointClaims } from "../feature.ts";
 import type { HostProbes } from "../host-probes.ts";
 import type { ClusterNetwork, NodeRecord } from "../manager/records.ts";
 import type { EntryText } from "../protocol.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
-import { believed } from "./endpoint-claims.ts";
+import { validEndpoints } from "./endpoint-claims.ts";
 import { readEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
 import type { NodeOverlay } from "./node-overlay.ts";
@@ -40,18 +40,18 @@ const missingMs = 2000;
 /** Cooldown as a multiple of the last diff's duration. One message can force a very large diff. */
 const pauseFactor = 4;
 /** Caps the cooldown, in case the whole process stalled during the diff. */
-const longestPauseMs = 2000;
+const maxPauseMs = 2000;
 /** Time and size budget for one diff pass. The controller applies its changes as one batch. */
 const slice = { ms: 50, changes: 1024 };
 
 /** A network's pending changes since its last diff. */
-interface Due {
+interface PendingDiff {
   /** Nodes whose entries changed, oldest first. */
   readonly nodes: Set<Id>;
   /** Whether every node needs to be diffed. */
-  isWhole: boolean;
+  isFull: boolean;
   /** Deleted endpoints. */
-  readonly ended: Set<Id>;
+  readonly deleted: Set<Id>;
 }
 
 /**
@@ -63,18 +63,18 @@ export class RemoteEndpoints {
   readonly #hosts: SilentHosts;
   readonly #job: Job;
   /** Networks waiting to be diffed, oldest first. */
-  readonly #due = new Map<Id, Due>();
-  #isComparisonPlanned = false;
+  readonly #due = new Map<Id, PendingDiff>();
+  #isDiffScheduled = false;
   /** When each remote endpoint went missing from gossip, in monotonic ms. */
   readonly #missing = new Map<Id, number>();
   /** Caches each entry with its {@link localIdOf} ID, which every diff needs. */
   readonly #local = new WeakMap<RemoteRecord, RemoteRecord>();
   /** Per network, nodes with rejected entries to recheck, since the records may just be lagging. */
-  #doubted = new Map<Id, Set<Id>>();
+  #rejected = new Map<Id, Set<Id>>();
   /** Caches parsed shutdown notice entries, which every diff needs. */
-  readonly #read = new WeakMap<EntryText, RemoteRecord | string>();
+  readonly #parsed = new WeakMap<EntryText, RemoteRecord | string>();
   /** The earliest time gossip may trigger another diff, in monotonic ms. */
-  #nextComparison = 0;
+  #nextDiff = 0;
 
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
@@ -83,11 +83,11 @@ export class RemoteEndpoints {
   }
 
   /** Queues a gossip change for batched processing; see EndpointGossipInit.onChange. */
-  hear(network: Id, node: Id, ended?: string): void {
+  handleChange(network: Id, node: Id, deleted?: string): void {
     const due = this.#dueOf(network);
     due.nodes.add(node);
-    if (ended !== undefined) due.ended.add(localIdOf(network, node, ended));
-    this.#compareSoon();
+    if (deleted !== undefined) due.deleted.add(localIdOf(network, node, deleted));
+    this.#scheduleDiff();
   }
 
   /**
@@ -96,16 +96,16 @@ export class RemoteEndpoints {
    */
   check(network?: Id): void {
     const ids = network === undefined ? this.#init.records.networks.map(({ id }) => id) : [network];
-    for (const id of ids) this.#dueOf(id).isWhole = true;
-    if (network === undefined) this.#compareDue([...this.#due.keys()], slice);
-    else this.#compareDue(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
+    for (const id of ids) this.#dueOf(id).isFull = true;
+    if (network === undefined) this.#diffPending([...this.#due.keys()], slice);
+    else this.#diffPending(ids, { ms: Number.POSITIVE_INFINITY, changes: Number.POSITIVE_INFINITY });
   }
 
   /** Revalidates rejected entries after address assignments have changed. */
-  checkDoubted(): void {
-    const doubted = this.#doubted;
-    this.#doubted = new Map();
-    for (const [network, nodes] of doubted) for (const node of nodes) this.hear(network, node);
+  recheckRejected(): void {
+    const rejected = this.#rejected;
+    this.#rejected = new Map();
+    for (const [network, nodes] of rejected) for (const node of nodes) this.handleChange(network, node);
   }
 
   /** Probes silent nodes' hosts and hides dead ones from DNS. Must be called twice per second. */
@@ -114,7 +114,7 @@ export class RemoteEndpoints {
     const silent = overlay.isOnAnyNetwork
       ? records.nodes.filter(({ id }) => gossip()?.isAlive(id) === false)
       : [];
-    if (this.#hosts.look(silent)) this.check();
+    if (this.#hosts.check(silent)) this.check();
   }
 
   /**
@@ -122,25 +122,31 @@ export class RemoteEndpoints {
    * containers started elsewhere in the meantime can reach local ones. The next start removes any that gossip
    * doesn't confirm. Never rejects.
    */
-  async anticipate(): Promise<void> {
+  async preinstallSpares(): Promise<void> {
     const { records, controller, gossip } = this.#init;
-    const news = records.networks
-      .filter(({ id, driver }) => driver === "overlay" && gossip()?.isOn(id))
+    const updates = records.networks
+      .filter(({ id, driver }) => driver === "overlay" && gossip()?.hasJoined(id))
       .flatMap(({ id: network }) => {
         const used = new Set(controller.remotes(network).flatMap(({ addresses }) => addresses));
-        return records.addresses.of(network).flatMap(({ holder, address }): RemoteNews[] => {
+        return records.addresses.of(network).flatMap(({ holder, address }): RemoteUpdate[] => {
           const node = records.node(holder);
           if (node === undefined || node === records.own || used.has(address) || !isIpv4(address)) return [];
-          const way = { addresses: [address], macAddress: macFromIpv4(address), vtep: node.vtep };
+          const route = { addresses: [address], macAddress: macFromIpv4(address), vtep: node.vtep };
           return [
             {
-              news: "endpoint",
-              endpoint: { id: localIdOf(network, holder, address), network, node: holder, names: [], ...way },
+              kind: "endpoint",
+              endpoint: {
+                id: localIdOf(network, holder, address),
+                network,
+                node: holder,
+                names: [],
+                ...route,
+              },
             },
           ];
         });
       });
-    await controller.hear(news).catch(() => {}); // the controller is closed
+    await controller.updateRemotes(updates).catch(() => {}); // the controller is closed
   }
 
   /**
@@ -150,87 +156,87 @@ export class RemoteEndpoints {
   forgetAll(): Promise<void> {
     const { records, controller } = this.#init;
     const remotes = records.networks.flatMap(({ id }) => controller.remotes(id));
-    return this.#apply(remotes.map(({ id }) => ({ news: "end", id })));
+    return this.#apply(remotes.map(({ id }) => ({ kind: "end", id })));
   }
 
   /** Returns a network's valid local and remote endpoints, excluding those on dead hosts. */
   all(network: Id): readonly RemoteRecord[] {
     const { records, gossip } = this.#init;
     const record = records.networks.find(({ id }) => id === network);
-    const heard = byNode(gossip()?.endpoints(network) ?? []);
+    const gossiped = byNode(gossip()?.endpoints(network) ?? []);
     if (record === undefined) return [];
     return records.nodes.flatMap((node) => {
       const entries =
-        heard.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#leftBehind(network, node.id));
-      return this.#believed(record, { node, endpoints: entries, previous: [], refuse: () => {} });
+        gossiped.get(node.id) ?? (this.#hosts.isDead(node.id) ? [] : this.#fromNotice(network, node.id));
+      return this.#validate(record, { node, endpoints: entries, previous: [], reject: () => {} });
     });
   }
 
   /** Syncs the IPsec peers with the endpoints on encrypted networks. Returns whether they changed. */
-  keepPeers(coming: readonly RemoteRecord[] = [], going: ReadonlySet<Id> = new Set()): boolean {
+  syncPeers(added: readonly RemoteRecord[] = [], removed: ReadonlySet<Id> = new Set()): boolean {
     const { records, controller, overlay } = this.#init;
     const { peers } = overlay;
     const { revision } = peers;
     if (overlay.isEncrypting) {
       const staying = [...records.encrypted]
         .flatMap((id) => controller.remotes(id))
-        .filter(({ id }) => !going.has(id));
+        .filter(({ id }) => !removed.has(id));
       peers.keepOnly(new Set(records.nodes.map(({ vtep }) => vtep)));
-      peers.meet(
-        [...staying, ...coming].flatMap(({ node, network, vtep, epoch }) =>
+      peers.update(
+        [...staying, ...added].flatMap(({ node, network, vtep, epoch }) =>
           epoch !== undefined && records.encrypted.has(network) && records.node(node)?.vtep === vtep
             ? [{ vtep, epoch }]
             : [],
         ),
       );
-    } else peers.end();
+    } else peers.clear();
     return peers.revision !== revision;
   }
 
-  #dueOf(network: Id): Due {
-    const due = this.#due.get(network) ?? { nodes: new Set(), isWhole: false, ended: new Set() };
+  #dueOf(network: Id): PendingDiff {
+    const due = this.#due.get(network) ?? { nodes: new Set(), isFull: false, deleted: new Set() };
     this.#due.set(network, due);
     return due;
   }
 
   /** Schedules the next diff. With `applied`, waits for it and then yields to other work first. */
-  #compareSoon(applied?: Promise<void>): void {
-    if (this.#isComparisonPlanned) return;
-    this.#isComparisonPlanned = true;
+  #scheduleDiff(applied?: Promise<void>): void {
+    if (this.#isDiffScheduled) return;
+    this.#isDiffScheduled = true;
     const { clock } = this.#init;
-    const compare = () => {
-      this.#isComparisonPlanned = false;
-      const began = clock.monotonic();
-      void this.#job.attempt(() => this.#compareDue([...this.#due.keys()], slice)); // synchronous
+    const diff = () => {
+      this.#isDiffScheduled = false;
+      const started = clock.monotonic();
+      void this.#job.attempt(() => this.#diffPending([...this.#due.keys()], slice)); // synchronous
       const now = clock.monotonic();
-      this.#nextComparison = now + Math.min(longestPauseMs, pauseFactor * (now - began));
+      this.#nextDiff = now + Math.min(maxPauseMs, pauseFactor * (now - started));
     };
-    const waitMs = () => this.#nextComparison - clock.monotonic();
-    if (applied === undefined && waitMs() < 1) queueMicrotask(compare);
+    const waitMs = () => this.#nextDiff - clock.monotonic();
+    if (applied === undefined && waitMs() < 1) queueMicrotask(diff);
     else
       void Promise.resolve(applied)
         .then(() => clock.sleep(Math.max(1, waitMs())))
-        .then(compare);
+        .then(diff);
   }
 
-  /** Diffs pending nodes within `most`, but at least one. One message can affect every network. */
-  #compareDue(networks: readonly Id[], most: typeof slice): void {
-    let news: readonly RemoteNews[] = [];
+  /** Diffs pending nodes within `limit`, but at least one. One message can affect every network. */
+  #diffPending(networks: readonly Id[], limit: typeof slice): void {
+    let updates: readonly RemoteUpdate[] = [];
     try {
-      for (const ofNode of this.#compare(networks, most.ms)) {
-        news = news.concat(ofNode);
-        if (news.length >= most.changes) break;
+      for (const batch of this.#diff(networks, limit.ms)) {
+        updates = updates.concat(batch);
+        if (updates.length >= limit.changes) break;
       }
     } finally {
-      const applied = this.#apply(news);
-      if (this.#due.size > 0) this.#compareSoon(applied);
+      const applied = this.#apply(updates);
+      if (this.#due.size > 0) this.#scheduleDiff(applied);
     }
   }
 
   /** Yields controller updates for each pending node. Nodes that aren't consumed stay pending. */
-  *#compare(networks: readonly Id[], mostMs: number): Iterable<readonly RemoteNews[]> {
+  *#diff(networks: readonly Id[], maxMs: number): Iterable<readonly RemoteUpdate[]> {
     const { records, controller, clock } = this.#init;
-    const end = clock.monotonic() + mostMs;
+    const deadline = clock.monotonic() + maxMs;
     const gossip = this.#init.gossip();
     const byId = new Map(records.networks.map((record) => [record.id, record]));
     for (const network of networks) {
@@ -238,37 +244,43 @@ export class RemoteEndpoints {
       this.#due.delete(network);
       if (gossip === undefined || record === undefined || due === undefined) continue;
       const known = byNode(controller.remotes(network));
-      const heard = byNode(gossip.endpoints(network));
+      const gossiped = byNode(gossip.endpoints(network));
       const { nodes } = due;
-      if (due.isWhole)
-        for (const id of [...known.keys(), ...heard.keys(), ...[...records.goodbyes.keys()].filter(isId)])
+      if (due.isFull)
+        for (const id of [
+          ...known.keys(),
+          ...gossiped.keys(),
+          ...[...records.shutdownNotices.keys()].filter(isId),
+        ])
           nodes.add(id);
       try {
         for (const id of nodes) {
           nodes.delete(id);
-          const former = known.get(id) ?? [];
+          const previous = known.get(id) ?? [];
           const node = records.node(id); // removed nodes may still gossip; new ones count once their record arrives
-          const isHeard = node !== undefined && id !== records.own?.id && gossip.isOn(network);
-          const remembered = former.filter((one) => !due.ended.has(one.id));
-          const desired = isHeard ? this.#desired(gossip, record, node, heard.get(id) ?? [], remembered) : [];
-          yield this.#newsOf(former, desired);
+          const isTracked = node !== undefined && id !== records.own?.id && gossip.hasJoined(network);
+          const remembered = previous.filter((one) => !due.deleted.has(one.id));
+          const desired = isTracked
+            ? this.#desired(gossip, record, node, gossiped.get(id) ?? [], remembered)
+            : [];
+          yield this.#updatesFor(previous, desired);
         }
       } finally {
-        if (nodes.size > 0) this.#due.set(network, { ...due, isWhole: false }); // after the other networks
+        if (nodes.size > 0) this.#due.set(network, { ...due, isFull: false }); // after the other networks
       }
-      if (clock.monotonic() > end) return;
+      if (clock.monotonic() > deadline) return;
     }
   }
 
   /** Returns the updates that turn `before` into `desired`. */
-  #newsOf(before: readonly RemoteRecord[], desired: readonly RemoteRecord[]): readonly RemoteNews[] {
-    const former = new Map(before.map((one) => [one.id, one]));
-    const news = desired.filter((endpoint) => !deepEqual(former.get(endpoint.id), endpoint));
-    for (const endpoint of desired) former.delete(endpoint.id);
-    for (const gone of former.keys()) this.#missing.delete(gone);
+  #updatesFor(before: readonly RemoteRecord[], desired: readonly RemoteRecord[]): readonly RemoteUpdate[] {
+    const previous = new Map(before.map((one) => [one.id, one]));
+    const updates = desired.filter((endpoint) => !deepEqual(previous.get(endpoint.id), endpoint));
+    for (const endpoint of desired) previous.delete(endpoint.id);
+    for (const gone of previous.keys()) this.#missing.delete(gone);
     return [
-      ...Array.from(former.keys(), (gone) => ({ news: "end", id: gone }) as const),
-      ...news.map((endpoint) => ({ news: "endpoint", endpoint }) as const),
+      ...Array.from(previous.keys(), (gone) => ({ kind: "end", id: gone }) as const),
+      ...updates.map((endpoint) => ({ kind: "endpoint", endpoint }) as const),
     ];
   }
 
@@ -277,30 +289,30 @@ export class RemoteEndpoints {
     gossip: EndpointGossip,
     network: ClusterNetwork,
     node: NodeRecord,
-    heard: readonly RemoteRecord[],
+    gossiped: readonly RemoteRecord[],
     remembered: readonly RemoteRecord[],
   ): readonly RemoteRecord[] {
-    const entries = heard.length > 0 ? heard : this.#leftBehind(network.id, node.id);
-    const told = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
-    for (const id of told.keys()) this.#missing.delete(id);
+    const entries = gossiped.length > 0 ? gossiped : this.#fromNotice(network.id, node.id);
+    const published = new Map(entries.map((entry) => this.#withLocalId(entry)).map((one) => [one.id, one]));
+    for (const id of published.keys()) this.#missing.delete(id);
     // After a restart, gossip is incomplete until it has resynced.
     const isComplete = gossip.isAlive(node.id) && !gossip.isWaiting(network.id);
-    const kept = remembered.filter(({ id }) => !told.has(id) && !this.#isGone(id, isComplete));
-    const refuse = (endpoint: RemoteRecord, why: string) => {
-      if (!told.has(endpoint.id) || heard.length === 0) return; // it was valid when published
-      this.#init.dropped.addContradicted(node.id, why, endpoint);
-      this.#doubted.set(network.id, (this.#doubted.get(network.id) ?? new Set<Id>()).add(node.id));
+    const kept = remembered.filter(({ id }) => !published.has(id) && !this.#isGone(id, isComplete));
+    const reject = (endpoint: RemoteRecord, why: string) => {
+      if (!published.has(endpoint.id) || gossiped.length === 0) return; // it was valid when published
+      this.#init.dropped.addConflict(node.id, why, endpoint);
+      this.#rejected.set(network.id, (this.#rejected.get(network.id) ?? new Set<Id>()).add(node.id));
     };
-    const endpoints = [...told.values(), ...kept];
-    const counted = this.#believed(network, { node, endpoints, previous: remembered, refuse });
-    if (heard.length === 0 && this.#hosts.isDead(node.id)) {
+    const endpoints = [...published.values(), ...kept];
+    const valid = this.#validate(network, { node, endpoints, previous: remembered, reject });
+    if (gossiped.length === 0 && this.#hosts.isDead(node.id)) {
       // A host that shut down may boot without its tunnel guard, so drop it as a tunnel peer.
-      const hasShutDown = this.#init.records.goodbyes.get(node.id)?.Reason === "shutdown";
-      return hasShutDown ? [] : counted.map((one) => ({ ...one, silent: true }));
+      const hasShutDown = this.#init.records.shutdownNotices.get(node.id)?.Reason === "shutdown";
+      return hasShutDown ? [] : valid.map((one) => ({ ...one, silent: true }));
     }
-    const hasFailed = heard.length === 0 && gossip.hasFailed(node.id);
-    const isAway = hasFailed || this.#init.records.goodbyes.has(node.id);
-    return isAway ? counted.map((one) => ({ ...one, away: true })) : counted;
+    const hasFailed = gossiped.length === 0 && gossip.hasFailed(node.id);
+    const isOffline = hasFailed || this.#init.records.shutdownNotices.has(node.id);
+    return isOffline ? valid.map((one) => ({ ...one, away: true })) : valid;
   }
 
   #isGone(endpoint: Id, isComplete: boolean): boolean {
@@ -312,22 +324,25 @@ export class RemoteEndpoints {
   }
 
   /** Returns the endpoints in a node's shutdown notice, in case this host missed them in gossip. */
-  #leftBehind(network: Id, node: Id): readonly RemoteRecord[] {
-    return (this.#init.records.goodbyes.get(node)?.Endpoints ?? [])
+  #fromNotice(network: Id, node: Id): readonly RemoteRecord[] {
+    return (this.#init.records.shutdownNotices.get(node)?.Endpoints ?? [])
       .filter(({ Network }) => Network === network)
       .map((entry) => {
-        const read = this.#read.get(entry) ?? readEntry(network, node, entry.Key, entry.Value);
-        this.#read.set(entry, read);
+        const read = this.#parsed.get(entry) ?? readEntry(network, node, entry.Key, entry.Value);
+        this.#parsed.set(entry, read);
         return read;
       })
       .filter((read) => typeof read !== "string");
   }
 
   /** Validates a node's endpoints against the cluster records, then against each feature's. */
-  #believed(network: ClusterNetwork, claims: Omit<Claims, "records" | "network">): readonly RemoteRecord[] {
+  #validate(
+    network: ClusterNetwork,
+    claims: Omit<EndpointClaims, "records" | "network">,
+  ): readonly RemoteRecord[] {
     const { records, features } = this.#init;
     const holderOf = (address: IpAddress) => records.addresses.holderOf(network.id, address);
-    let endpoints = believed(claims.endpoints, { node: claims.node, network, holderOf }, claims.refuse);
+    let endpoints = validEndpoints(claims.endpoints, { node: claims.node, network, holderOf }, claims.reject);
     for (const feature of features)
       endpoints = feature.checkClaims?.({ ...claims, records, network: network.id, endpoints }) ?? endpoints;
     return endpoints;
@@ -340,15 +355,15 @@ export class RemoteEndpoints {
   }
 
   /** Resolves once the controller has applied the updates. Never rejects. */
-  #apply(news: readonly RemoteNews[]): Promise<void> {
-    if (news.length === 0) return Promise.resolve();
+  #apply(updates: readonly RemoteUpdate[]): Promise<void> {
+    if (updates.length === 0) return Promise.resolve();
     const { controller, records } = this.#init;
-    const coming = news.flatMap((one) => (one.news === "endpoint" ? [one.endpoint] : []));
-    const going = new Set(news.map((one) => (one.news === "endpoint" ? one.endpoint.id : one.id)));
+    const added = updates.flatMap((one) => (one.kind === "endpoint" ? [one.endpoint] : []));
+    const removed = new Set(updates.map((one) => (one.kind === "endpoint" ? one.endpoint.id : one.id)));
     // Set up encryption before the endpoints become reachable.
-    if (coming.some(({ network }) => records.encrypted.has(network)) && this.keepPeers(coming, going))
+    if (added.some(({ network }) => records.encrypted.has(network)) && this.syncPeers(added, removed))
       controller.planHost("encryption").catch(() => {}); // the next update retries and reports errors
-    return controller.hear(news).catch(() => {}); // the controller is closed
+    return controller.updateRemotes(updates).catch(() => {}); // the controller is closed
   }
 }
 

@@ -25,7 +25,7 @@ export type RoleState =
 export type RoleStep = "nothing" | "join etcd" | "serve" | "found etcd" | "only vote" | "erase records";
 
 /** Inputs to the role state machine. */
-export interface RoleFacts {
+export interface RoleInput {
   readonly management: MemberRecord["management"];
   /** The local node's record, once it has arrived. */
   readonly own: Pick<NodeRecord, "role" | "membership"> | undefined;
@@ -33,7 +33,7 @@ export interface RoleFacts {
   readonly hasOtherManagers: boolean;
 }
 
-export function roleStateOf({ management, own }: Omit<RoleFacts, "hasOtherManagers">): RoleState {
+export function roleStateOf({ management, own }: Omit<RoleInput, "hasOtherManagers">): RoleState {
   const member = own && etcdMemberOf(own);
   if (management === undefined)
     return own?.role === "manager" && member !== undefined ? "promoted" : "worker";
@@ -46,14 +46,14 @@ export function roleStateOf({ management, own }: Omit<RoleFacts, "hasOtherManage
 }
 
 /** Returns the action to take in the current role state. */
-export function nextStep(facts: RoleFacts): RoleStep {
-  switch (roleStateOf(facts)) {
+export function nextStep(input: RoleInput): RoleStep {
+  switch (roleStateOf(input)) {
     case "worker":
       return "nothing";
     case "promoted":
       return "join etcd";
     case "sole manager":
-      return facts.hasOtherManagers ? "found etcd" : "serve";
+      return input.hasOtherManagers ? "found etcd" : "serve";
     case "joining":
     case "voter":
       return "serve";

@@ -2,36 +2,36 @@ import { type Id, isWeftError, type Job, type Jobs, KeyedLock, type WeftError } 
 import type { HostFacts } from "../../facts/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import type { NodeJob } from "../feature.ts";
-import { HostProbes, probeEveryMs } from "../host-probes.ts";
+import { HostProbes, probeIntervalMs } from "../host-probes.ts";
 import { defaultTimes, type NodeStatus, nodeStatus } from "../manager/node-status.ts";
-import { type Goodbye, type Heartbeat, longestMessage } from "../protocol.ts";
+import { type Heartbeat, maxMessageLength, type ShutdownNotice } from "../protocol.ts";
 import { forgetQuestions } from "../questions/questions.ts";
-import { WireguardKeeper } from "../wireguard/wireguard-keeper.ts";
-import { AddressKeeper } from "./address-keeper.ts";
+import { WireguardController } from "../wireguard/wireguard-keeper.ts";
+import { AddressController } from "./address-keeper.ts";
 import { writeEntry } from "./endpoint-entry.ts";
 import type { EndpointGossip } from "./endpoint-gossip.ts";
-import { FactsKeeper } from "./facts-keeper.ts";
-import { GossipKeeper } from "./gossip-keeper.ts";
+import { NodeInfoController } from "./facts-keeper.ts";
+import { GossipController } from "./gossip-keeper.ts";
 import { Heartbeats } from "./heartbeats.ts";
-import { hindranceOf } from "./hindrance.ts";
+import { notReadyReasonOf } from "./hindrance.ts";
 import { ManagerRole } from "./manager-role.ts";
 import type { ManagerTermInit } from "./manager-term.ts";
 import { Managers } from "./managers.ts";
-import { NetworkKeeper } from "./network-keeper.ts";
+import { NetworkController } from "./network-keeper.ts";
 import { NodeCertificate } from "./node-certificate.ts";
 import { Paths } from "./paths.ts";
-import { RecordFollower, type RecordNews } from "./record-follower.ts";
+import { RecordFollower, type RecordUpdate } from "./record-follower.ts";
 import { RemoteEndpoints, type RemoteEndpointsInit } from "./remote-endpoints.ts";
-import { TunnelKeeper } from "./tunnel-keeper.ts";
+import { TunnelController } from "./tunnel-keeper.ts";
 
 /** Interval of the periodic resync, which catches changes that raise no event. */
-const checkHostEveryMs = 5000;
+const resyncIntervalMs = 5000;
 /** How often a node checks its manager's liveness in gossip. */
-const checkManagerEveryMs = 1000;
+const managerCheckMs = 1000;
 
 export interface SessionInit
   extends Omit<RemoteEndpointsInit, "probes" | "gossip">,
-    Pick<ManagerTermInit, "ownStores" | "etcd" | "network" | "random" | "log" | "wireguard"> {
+    Pick<ManagerTermInit, "localStores" | "etcd" | "network" | "random" | "log" | "wireguard"> {
   /** The daemon's data directory. */
   readonly root: string;
   readonly facts: HostFacts;
@@ -49,23 +49,23 @@ export class Session {
   readonly #lock = new KeyedLock();
   /** The queued update, if it has not started yet. */
   #next: Promise<void> | undefined;
-  #isTellingPlugins = false;
+  #isNotifyingPlugins = false;
   readonly managers: Managers;
   readonly role: ManagerRole;
-  readonly tunnels: TunnelKeeper;
-  readonly #wireguard: WireguardKeeper;
-  readonly networks: NetworkKeeper;
+  readonly tunnels: TunnelController;
+  readonly #wireguard: WireguardController;
+  readonly networks: NetworkController;
   /** Path MTU discovery for the other nodes. */
   readonly paths: Paths;
   readonly remotes: RemoteEndpoints;
   readonly follower: RecordFollower;
-  readonly addresses: AddressKeeper;
+  readonly addresses: AddressController;
   readonly #heartbeats: Heartbeats;
   readonly #certificate: NodeCertificate;
-  readonly #facts: FactsKeeper;
-  readonly #gossip: GossipKeeper;
+  readonly #nodeInfo: NodeInfoController;
+  readonly #gossip: GossipController;
   readonly #group: Jobs;
-  readonly #jobs: ReturnType<typeof jobsOfUpdate>;
+  readonly #jobs: ReturnType<typeof updateJobs>;
   readonly #featureJobs: readonly (readonly [Job, NodeJob])[];
   readonly #removal: Job;
   /** Resolves once this host has created the cluster networks and knows the other nodes. */
@@ -77,44 +77,44 @@ export class Session {
     const jobs = init.jobs.group(this.#stop.signal, "cluster");
     this.#init = init;
     this.#group = jobs;
-    this.#jobs = jobsOfUpdate(jobs);
+    this.#jobs = updateJobs(jobs);
     this.#removal = init.jobs.group(this.#closed.signal, "cluster").add("manager");
     const gossip = () => this.gossip;
     const managers = new Managers({ ...init, gossip });
     const probes = new HostProbes(init.clock, (to) => init.network.probe(to));
-    const parts = { ...init, jobs, gossip, managers, probes };
+    const deps = { ...init, jobs, gossip, managers, probes };
     this.managers = managers;
     this.role = new ManagerRole({
-      ...parts,
+      ...deps,
       isAlive: (node) => this.#isAlive(node),
       wake: () => void this.update(),
     });
-    this.tunnels = new TunnelKeeper(parts);
-    this.#wireguard = new WireguardKeeper(parts);
-    this.networks = new NetworkKeeper(parts);
+    this.tunnels = new TunnelController(deps);
+    this.#wireguard = new WireguardController(deps);
+    this.networks = new NetworkController(deps);
     this.paths = new Paths(init);
-    this.remotes = new RemoteEndpoints(parts);
+    this.remotes = new RemoteEndpoints(deps);
     this.follower = new RecordFollower({
-      ...parts,
-      onRecords: (news) => this.#onRecords(news),
+      ...deps,
+      onRecords: (update) => this.#onRecords(update),
       onRemoved: (error) => void this.#onRemoved(error),
     });
-    this.addresses = new AddressKeeper({
-      ...parts,
+    this.addresses = new AddressController({
+      ...deps,
       ipam: init.overlay.ipam,
       isFollowing: () => this.follower.isFollowing,
-      tellFacts: () => this.#facts.keepNow(),
+      sendNodeInfo: () => this.#nodeInfo.reconcileNow(),
     });
-    this.#heartbeats = new Heartbeats({ ...parts, stream: this.follower.job, words: () => this.#words() });
-    this.#certificate = new NodeCertificate({ ...parts, role: this.role, heartbeats: this.#heartbeats.job });
-    this.#facts = new FactsKeeper({
-      ...parts,
+    this.#heartbeats = new Heartbeats({ ...deps, stream: this.follower.job, payload: () => this.#payload() });
+    this.#certificate = new NodeCertificate({ ...deps, role: this.role, heartbeats: this.#heartbeats.job });
+    this.#nodeInfo = new NodeInfoController({
+      ...deps,
       paths: this.paths,
       certificate: this.#certificate,
       onCloned: (error) => void this.#onRemoved(error),
     });
-    this.#gossip = new GossipKeeper({ ...parts, remotes: this.remotes });
-    const node = { records, managers, controller, failureOfNetwork: (id: Id) => this.networks.failureOf(id) };
+    this.#gossip = new GossipController({ ...deps, remotes: this.remotes });
+    const node = { records, managers, controller, networkError: (id: Id) => this.networks.failureOf(id) };
     this.#featureJobs = features
       .flatMap((feature) => feature.nodeJobs?.(node) ?? [])
       .map((one) => [jobs.add(one.name), one]);
@@ -141,22 +141,22 @@ export class Session {
   /** Starts the background jobs, which run until {@link close}. */
   run(): void {
     const { managers } = this;
-    const repeat = (name: string, pauseMs: number, work: () => unknown) =>
-      void this.#group.add(name).repeat({ pauseMs }, work);
-    this.role.begin();
-    void this.#tellPlugins(); // after a reboot, containers start before the first update ends
-    repeat("host", checkHostEveryMs, () => this.update());
-    repeat("choice of a manager", checkManagerEveryMs, () => managers.check());
+    const repeat = (name: string, delayMs: number, work: () => unknown) =>
+      void this.#group.add(name).repeat({ delayMs }, work);
+    this.role.start();
+    void this.#notifyPlugins(); // after a reboot, containers start before the first update ends
+    repeat("host", resyncIntervalMs, () => this.update());
+    repeat("choice of a manager", managerCheckMs, () => managers.check());
     repeat(
       "other managers",
-      checkHostEveryMs,
+      resyncIntervalMs,
       () => this.#init.records.joined.management && managers.followRestore(),
     );
-    repeat("old questions", checkHostEveryMs, () => {
+    repeat("old questions", resyncIntervalMs, () => {
       const { manager, leadership } = this.role;
       return manager && leadership !== "no quorum" && forgetQuestions(manager, this.#init.records);
     });
-    repeat("silent hosts", probeEveryMs, () => this.remotes.probe());
+    repeat("silent hosts", probeIntervalMs, () => this.remotes.probe());
     this.#wireguard.run();
     this.follower.run();
     this.addresses.run();
@@ -175,26 +175,26 @@ export class Session {
       const jobs = this.#jobs;
       const isKnown = records.own !== undefined; // records may arrive mid-update
       await jobs.records.attempt(() => records.save());
-      await this.tunnels.keepGuard();
-      await this.#wireguard.keep();
-      await this.tunnels.keepPorts();
-      await jobs.role.attempt(() => this.role.keep());
-      await jobs.certificate.attempt(() => this.#certificate.keep());
-      await jobs.gossip.attempt(() => this.#gossip.keep());
-      await jobs.facts.attempt(() => this.#facts.keep());
-      await this.networks.keepNetworks();
-      for (const [job, ofFeature] of this.#featureJobs) await job.attempt(() => ofFeature.run());
+      await this.tunnels.syncGuard();
+      await this.#wireguard.reconcile();
+      await this.tunnels.syncPorts();
+      await jobs.role.attempt(() => this.role.reconcile());
+      await jobs.certificate.attempt(() => this.#certificate.reconcile());
+      await jobs.gossip.attempt(() => this.#gossip.reconcile());
+      await jobs.facts.attempt(() => this.#nodeInfo.reconcile());
+      await this.networks.reconcile();
+      for (const [job, nodeJob] of this.#featureJobs) await job.attempt(() => nodeJob.run());
       await jobs.remotes.attempt(() => this.remotes.check());
-      this.#heartbeats.hurry();
+      this.#heartbeats.sendIfChanged();
       void this.checkPaths();
-      void this.#tellPlugins();
+      void this.#notifyPlugins();
       if (isKnown) this.#markReady();
     });
     return this.#next;
   }
 
   /** Runs `work` with the {@link update} lock held. */
-  betweenUpdates(work: () => Promise<void>): Promise<void> {
+  withUpdateLock(work: () => Promise<void>): Promise<void> {
     return this.#lock.run("update", work);
   }
 
@@ -216,32 +216,32 @@ export class Session {
     const { nodes, own } = this.#init.records;
     const all =
       manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
-    const reason = this.#hindrance(this.follower.unfollowedMs);
+    const reason = this.#notReadyReason(this.follower.streamDownMs);
     if (manager === undefined && own !== undefined && reason !== "")
       return [{ hostname: own.hostname, ...nodeStatus("unready", reason) }];
     return all.filter(({ reason }) => reason !== "");
   }
 
   /** Sends a shutdown notice to a manager. Call {@link close} afterward. Never rejects. */
-  async sayGoodbye(reason: Goodbye["Reason"]): Promise<void> {
+  async announceShutdown(reason: ShutdownNotice["Reason"]): Promise<void> {
     const { records, overlay, log } = this.#init;
     const { own } = records;
     if (own === undefined || this.#stop.signal.aborted) return;
     const author = { vtep: own.vtep, epoch: overlay.peers.epoch };
-    const endpoints = reason === "shutdown" ? [] : [...overlay.told.values()];
+    const endpoints = reason === "shutdown" ? [] : [...overlay.published.values()];
     const entries = endpoints.map((one) => ({
       Network: one.network,
       Key: one.id,
       Value: writeEntry(one, author),
     }));
-    const unheard = "no manager knows that this daemon ends in order: its tasks may move to other nodes";
+    const warning = "no manager knows that this daemon ends in order: its tasks may move to other nodes";
     try {
-      if (await this.#heartbeats.goodbye(reason, entries)) await this.role.handOver(reason);
-      else log.warn({}, unheard);
+      if (await this.#heartbeats.shutdownNotice(reason, entries)) await this.role.handOver(reason);
+      else log.warn({}, warning);
     } catch (error) {
-      log.warn({ err: error }, unheard);
+      log.warn({ err: error }, warning);
     }
-    if (reason === "restart") await this.remotes.anticipate();
+    if (reason === "restart") await this.remotes.preinstallSpares();
   }
 
   /** Stops immediately. Peers keep this node's endpoints for a while unless `leaves` is set. */
@@ -259,12 +259,12 @@ export class Session {
     });
   }
 
-  async #onRecords(news: RecordNews): Promise<void> {
-    this.remotes.checkDoubted();
-    this.addresses.onRecords(news);
-    if (!news.needsUpdate) return;
-    await this.tunnels.keepGuard(); // new nodes rely on the guard now; update() may block on a manager
-    await this.#wireguard.keep(); // revoke a removed node's key right away
+  async #onRecords(update: RecordUpdate): Promise<void> {
+    this.remotes.recheckRejected();
+    this.addresses.onRecords(update);
+    if (!update.needsUpdate) return;
+    await this.tunnels.syncGuard(); // new nodes rely on the guard now; update() may block on a manager
+    await this.#wireguard.reconcile(); // revoke a removed node's key right away
     void this.update(); // not awaited, so changes coalesce
   }
 
@@ -275,19 +275,19 @@ export class Session {
   async #onRemoved(error: WeftError): Promise<void> {
     this.#removal.fail(error);
     this.#init.records.isClone = error.code === "NODE_CLONED";
-    if (this.#init.records.isClone) this.managers.silenceClone(error);
+    if (this.#init.records.isClone) this.managers.markCloned(error);
     await this.#halt(false);
     await this.remotes.forgetAll();
-    await this.#wireguard.giveUp();
+    await this.#wireguard.teardown();
   }
 
   /** Sends node discovery events to network plugins. Never awaited, because plugins can be slow. */
-  async #tellPlugins(): Promise<void> {
-    if (this.#isTellingPlugins) return;
-    this.#isTellingPlugins = true;
+  async #notifyPlugins(): Promise<void> {
+    if (this.#isNotifyingPlugins) return;
+    this.#isNotifyingPlugins = true;
     const { records, controller } = this.#init;
     await this.#jobs.plugins.attempt(() => controller.drivers.discover(records.hosts));
-    this.#isTellingPlugins = false;
+    this.#isNotifyingPlugins = false;
   }
 
   #isAlive(node: Id): boolean {
@@ -295,33 +295,33 @@ export class Session {
   }
 
   /** Builds the next heartbeat's payload. */
-  #words(): Omit<Heartbeat, "Run"> {
+  #payload(): Omit<Heartbeat, "Run"> {
     // Don't blame this node for a manager outage, or the recovered manager would move its new tasks.
-    const isHeard = this.#heartbeats.job.failure === undefined;
+    const isConnected = this.#heartbeats.job.failure === undefined;
     const { failure } = this.addresses.job;
     return {
       KeysRevision: this.#gossip.keysRevision,
-      CasRevision: this.#facts.casRevision,
+      CasRevision: this.#nodeInfo.casRevision,
       Released: this.networks.released(),
-      Hindrance: this.#hindrance(isHeard ? this.follower.unfollowedMs : 0),
-      ...(isWeftError(failure, "ADDRESS_IN_USE") && { Warning: failure.message.slice(0, longestMessage) }),
+      NotReadyReason: this.#notReadyReason(isConnected ? this.follower.streamDownMs : 0),
+      ...(isWeftError(failure, "ADDRESS_IN_USE") && { Warning: failure.message.slice(0, maxMessageLength) }),
     };
   }
 
-  #hindrance(unfollowedMs: number): string {
+  #notReadyReason(streamDownMs: number): string {
     const { root, records } = this.#init;
-    return hindranceOf({
+    return notReadyReasonOf({
       freeBytes: freeBytes(root),
       saveFailure: this.#jobs.records.failure,
-      factsFailure: this.#jobs.facts.failure,
+      infoFailure: this.#jobs.facts.failure,
       streamFailure: this.removal ?? this.follower.job.failure,
-      unfollowedMs,
+      streamDownMs,
       heartbeatTimeout: (records.fabric?.times ?? defaultTimes).heartbeatTimeout,
     });
   }
 }
 
-function jobsOfUpdate(jobs: Jobs) {
+function updateJobs(jobs: Jobs) {
   return {
     records: jobs.add("records"),
     role: jobs.add("manager's server"),

@@ -5,7 +5,7 @@ import type { NodeRecord } from "../manager/records.ts";
 import type { NodeRecords } from "./node-records.ts";
 
 export interface SilentHostsInit {
-  readonly records: Pick<NodeRecords, "fabric" | "goodbyes" | "networks">;
+  readonly records: Pick<NodeRecords, "fabric" | "shutdownNotices" | "networks">;
   readonly controller: Pick<Controller, "remotes">;
   readonly clock: Pick<Clock, "monotonic">;
   readonly probes: Pick<HostProbes, "probe">;
@@ -14,7 +14,7 @@ export interface SilentHostsInit {
 /** A host's containers are presumed dead after this long with no reply. Faster than gossip. */
 const deadMs = 3000;
 /** Maximum containers to probe per host. One reply is enough. */
-const mostProbed = 3;
+const maxProbed = 3;
 
 /**
  * Checks whether containers are still reachable on nodes that gossip has lost. The kernel keeps forwarding
@@ -39,37 +39,37 @@ export class SilentHosts {
   }
 
   /** Probes the hosts of the `silent` nodes. Returns whether any was newly marked dead. */
-  look(silent: readonly NodeRecord[]): boolean {
+  check(silent: readonly NodeRecord[]): boolean {
     const { records, clock } = this.#init;
     const { fabric } = records;
     if (fabric === undefined) return false;
     const now = clock.monotonic();
-    const former = this.#dead;
+    const previous = this.#dead;
     this.#since = new Map(silent.map(({ id }) => [id, this.#since.get(id) ?? now]));
     const isDead = (node: NodeRecord) => {
       const since = this.#since.get(node.id) ?? now;
-      if (former.has(node.id) || now - since > fabric.times.restartGrace) return true;
-      return now - Math.max(since, this.#lastSign(node, fabric.gossipPort)) >= deadMs;
+      if (previous.has(node.id) || now - since > fabric.times.restartGrace) return true;
+      return now - Math.max(since, this.#lastAlive(node, fabric.gossipPort)) >= deadMs;
     };
     this.#dead = new Set(silent.filter(isDead).map(({ id }) => id));
-    return [...this.#dead].some((id) => !former.has(id));
+    return [...this.#dead].some((id) => !previous.has(id));
   }
 
   /** Probes a node and returns when its containers last appeared alive, in monotonic ms. */
-  #lastSign({ id, address }: NodeRecord, port: number): number {
+  #lastAlive({ id, address }: NodeRecord, port: number): number {
     const { records, controller, probes } = this.#init;
     const { answered, accepted } = probes.probe(id, { address, port });
-    if (answered === accepted || records.goodbyes.get(id)?.Reason === "restart") return answered;
+    if (answered === accepted || records.shutdownNotices.get(id)?.Reason === "restart") return answered;
     // Either the daemon crashed or the host rebooted without weft. Probe containers to tell which.
     const containers = records.networks
       .toSorted((a, b) => Number(b.driver === "overlay") - Number(a.driver === "overlay")) // the host may have no route to the others
       .flatMap((network) => controller.remotes(network.id))
       .filter(({ node, names }) => node === id && names.length > 0)
       .flatMap(({ addresses }) => addresses.slice(0, 1))
-      .slice(0, mostProbed);
-    const signs = containers.map(
+      .slice(0, maxProbed);
+    const replies = containers.map(
       (container, i) => probes.probe(`${id} ${i}`, { address: container, port }).answered,
     );
-    return Math.max(accepted, Math.min(answered, Math.max(...signs)));
+    return Math.max(accepted, Math.min(answered, Math.max(...replies)));
   }
 }

@@ -9,12 +9,12 @@ import {
   prefixOf,
 } from "../../core/index.ts";
 
-/** Aggregates prefixes into a sorted list of at most `most` (>= 2), widening the longest first. */
-export function summarise(prefixes: readonly Prefix[], most: number): Prefix[] {
+/** Aggregates prefixes into a sorted list of at most `max` (>= 2), widening the longest first. */
+export function summarize(prefixes: readonly Prefix[], max: number): Prefix[] {
   let summary = new Set(prefixes);
-  for (let longest = 31; summary.size > most; longest--) {
+  for (let maxLength = 31; summary.size > max; maxLength--) {
     const widen = (prefix: Prefix) => {
-      const limit = (longest * bitsOf(familyOf(prefix))) / 32;
+      const limit = (maxLength * bitsOf(familyOf(prefix))) / 32;
       return lengthOf(prefix) > limit ? prefixOf(addressPart(prefix), limit) : prefix;
     };
     summary = new Set(Array.from(summary, widen));

@@ -2,9 +2,9 @@ import type { Controller } from "../../cnm/index.ts";
 import { deepEqual, type Job, type Jobs } from "../../core/index.ts";
 import type { OverlayFacts, TunnelEnds } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
-import { refuseTakenPorts } from "./tunnel-ports.ts";
+import { checkTunnelPorts } from "./tunnel-ports.ts";
 
-export interface TunnelKeeperInit {
+export interface TunnelControllerInit {
   readonly controller: Pick<Controller, "planHost">;
   readonly overlay: Pick<OverlayFacts, "tunnelEnds">;
   readonly facts: Pick<HostFacts, "udpPortUsers">;
@@ -12,8 +12,8 @@ export interface TunnelKeeperInit {
 }
 
 /** Maintains the tunnel guard (firewall rules) and UDP ports, needed even with no networks. */
-export class TunnelKeeper {
-  readonly #init: TunnelKeeperInit;
+export class TunnelController {
+  readonly #init: TunnelControllerInit;
   readonly #guardJob: Job;
   readonly #portsJob: Job;
   /** The inputs the guard was last built from. */
@@ -22,7 +22,7 @@ export class TunnelKeeper {
   #held: Pick<TunnelEnds, "own" | "port"> | undefined;
   #hasHeld = false;
 
-  constructor(init: TunnelKeeperInit) {
+  constructor(init: TunnelControllerInit) {
     this.#init = init;
     this.#guardJob = init.jobs.add("guard of the tunnels");
     this.#portsJob = init.jobs.add("ports of the tunnels");
@@ -34,7 +34,7 @@ export class TunnelKeeper {
   }
 
   /** Reconciles the tunnel guard with the node records. Never rejects. */
-  async keepGuard(): Promise<void> {
+  async syncGuard(): Promise<void> {
     const { controller, overlay } = this.#init;
     await this.#guardJob.attempt(async () => {
       const ends = overlay.tunnelEnds();
@@ -46,7 +46,7 @@ export class TunnelKeeper {
   }
 
   /** Binds the tunnel ports. Once bound, rechecks for conflicts only with `again`. Never rejects. */
-  async keepPorts({ again = false } = {}): Promise<void> {
+  async syncPorts({ again = false } = {}): Promise<void> {
     const { controller, overlay, facts } = this.#init;
     await this.#portsJob.attempt(async () => {
       const ends = overlay.tunnelEnds();
@@ -54,7 +54,7 @@ export class TunnelKeeper {
       const desired = { own: ends.own, port: ends.port };
       if (deepEqual(desired, this.#held) && !again) return;
       this.#held = undefined;
-      refuseTakenPorts(facts, ends.port);
+      checkTunnelPorts(facts, ends.port);
       await controller.planHost("ports");
       this.#held = desired;
       this.#hasHeld = true;

@@ -6,7 +6,7 @@ import type { HostFacts } from "../../facts/index.ts";
  * Throws PORT_IN_USE if another process uses a tunnel port derived from `dataPort`. The tunnel guard would
  * drop its packets, and its socket would keep the tunnels from coming up.
  */
-export function refuseTakenPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPort: number): void {
+export function checkTunnelPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);
   for (const port of [clear, encrypted]) {
     const users = facts.udpPortUsers(port);
@@ -19,7 +19,7 @@ export function refuseTakenPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPor
 }
 
 /** Throws PORT_IN_USE if the UDP port is taken, even by weft. `advice` suggests an alternative. */
-export function refuseTakenWireguardPort(
+export function checkWireguardPort(
   facts: Pick<HostFacts, "udpPortUsers">,
   port: number,
   advice: string,
@@ -33,7 +33,7 @@ export function refuseTakenWireguardPort(
 }
 
 /** Throws INVALID_OPTION if the gossip port conflicts with a tunnel port. */
-export function refuseSharedPort(dataPort: number, gossipPort: number): void {
+export function checkGossipPort(dataPort: number, gossipPort: number): void {
   const { clear, encrypted } = tunnelPorts(dataPort);
   if (gossipPort !== clear && gossipPort !== encrypted) return;
   throw new WeftError(

@@ -4,9 +4,9 @@ import type { Driver, DriverNetwork } from "../../drivers/index.ts";
 import type { StoreReader } from "../../store/index.ts";
 import { type ClusterNetwork, networkTable, poolsOf, retiredTable } from "../manager/records.ts";
 import { putDraft } from "./orders.ts";
-import { isUnanswered, type PluginParts, unlessRefused } from "./plugin-parts.ts";
-import { allocationTable, asFailure, type Draft, draftTable } from "./records.ts";
-import { Repetitions } from "./repetitions.ts";
+import { ignoreRejection, isUnanswered, type PluginDeps } from "./plugin-parts.ts";
+import { allocationTable, asFailure, draftTable, type NetworkDraft } from "./records.ts";
+import { RetryLimit } from "./repetitions.ts";
 
 /** Options a driver adds to a network. Size-limited because they are replicated to all nodes. */
 const AllocatedOptions = z
@@ -14,17 +14,17 @@ const AllocatedOptions = z
   .refine((options) => JSON.stringify(options).length <= 16_384);
 
 /** Makes the leader's calls to one global-scope network driver. Runs must not overlap. */
-export class DriverWork {
-  readonly #parts: PluginParts;
+export class DriverSync {
+  readonly #deps: PluginDeps;
   readonly #name: string;
-  readonly #repetitions: Repetitions;
+  readonly #retries: RetryLimit;
   /** Whether the local driver knows the existing networks, which another leader may have allocated. */
   #isReplayed = false;
 
-  constructor(parts: PluginParts, name: string) {
-    this.#parts = parts;
+  constructor(deps: PluginDeps, name: string) {
+    this.#deps = deps;
     this.#name = name;
-    this.#repetitions = new Repetitions(name, parts.log);
+    this.#retries = new RetryLimit(name, deps.log);
   }
 
   /** Frees removed or abandoned networks, then allocates new ones. Throws if the driver is down. */
@@ -32,7 +32,7 @@ export class DriverWork {
     const {
       manager: { store },
       drivers,
-    } = this.#parts;
+    } = this.#deps;
     const gone = this.#allocated().filter((id) => existing(store, id) === undefined);
     const drafts = draftTable
       .list(store)
@@ -42,8 +42,8 @@ export class DriverWork {
       const driver = await drivers.network(this.#name);
       await store.transact(() => {}); // catch up on the previous leader's commits
       for (const id of gone) {
-        if (!(await this.#markReturning(id))) continue;
-        await this.#repetitions.attempt(id, async () => driver.freeNetwork?.(id));
+        if (!(await this.#markReleasing(id))) continue;
+        await this.#retries.attempt(id, async () => driver.freeNetwork?.(id));
         await store.transact((transaction) => allocationTable.delete(transaction, id));
       }
       if (drafts.length > 0 && !this.#isReplayed) await this.#replay(driver);
@@ -60,35 +60,35 @@ export class DriverWork {
   }
 
   /** Marks an allocation for release. Returns false if the network turns out to exist. */
-  #markReturning(network: Id): Promise<boolean> {
-    return this.#parts.manager.store.transact((transaction) => {
+  #markReleasing(network: Id): Promise<boolean> {
+    return this.#deps.manager.store.transact((transaction) => {
       if (existing(transaction, network) !== undefined) return false;
-      allocationTable.put(transaction, network, { plugin: this.#name, network, isReturning: true });
+      allocationTable.put(transaction, network, { plugin: this.#name, network, isReleasing: true });
       return true;
     });
   }
 
   #allocated(): readonly Id[] {
     return allocationTable
-      .list(this.#parts.manager.store)
+      .list(this.#deps.manager.store)
       .flatMap(({ plugin, network }) => (plugin === this.#name ? network : []));
   }
 
   #others(except: Id): readonly Omit<DriverNetwork, "answer">[] {
     return this.#allocated()
       .filter((id) => id !== except)
-      .flatMap((id) => existing(this.#parts.manager.store, id) ?? [])
+      .flatMap((id) => existing(this.#deps.manager.store, id) ?? [])
       .map(viewOf);
   }
 
   async #replay(driver: Driver): Promise<void> {
-    for (const network of this.#allocated().flatMap((id) => existing(this.#parts.manager.store, id) ?? []))
-      await driver.allocateNetwork?.(viewOf(network), this.#others(network.id)).catch(unlessRefused);
+    for (const network of this.#allocated().flatMap((id) => existing(this.#deps.manager.store, id) ?? []))
+      await driver.allocateNetwork?.(viewOf(network), this.#others(network.id)).catch(ignoreRejection);
     this.#isReplayed = true;
   }
 
-  async #allocate(driver: Driver, { network }: Draft): Promise<void> {
-    const { store } = this.#parts.manager;
+  async #allocate(driver: Driver, { network }: NetworkDraft): Promise<void> {
+    const { store } = this.#deps.manager;
     const { id } = network;
     const isWanted = await store.transact((transaction) => {
       if (draftTable.has(transaction, id))
@@ -96,26 +96,26 @@ export class DriverWork {
       return draftTable.has(transaction, id);
     });
     if (!isWanted) return;
-    const answer = AllocatedOptions.safeParse(
+    const result = AllocatedOptions.safeParse(
       await driver.allocateNetwork?.(viewOf(network), this.#others(id)),
     );
-    if (!answer.success)
+    if (!result.success)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
         `driver ${this.#name} answered to allocateNetwork with options that are no texts, or too long`,
       );
-    const options = { ...network.options, ...answer.data };
+    const options = { ...network.options, ...result.data };
     await store.transact((transaction) => {
       const draft = draftTable.get(transaction, id);
       // The requesting manager may have timed out, or another leader may have freed the network.
       const allocation = allocationTable.get(transaction, id);
-      if (draft && !draft.failure && allocation && !allocation.isReturning)
+      if (draft && !draft.failure && allocation && !allocation.isReleasing)
         putDraft(transaction, { network: { ...network, options }, asksDriver: false });
     });
   }
 
-  #fail(error: unknown, drafts: readonly Draft[]): Promise<void> {
-    return this.#parts.manager.store.transact((transaction) => {
+  #fail(error: unknown, drafts: readonly NetworkDraft[]): Promise<void> {
+    return this.#deps.manager.store.transact((transaction) => {
       for (const draft of drafts.flatMap(({ network }) => draftTable.get(transaction, network.id) ?? []))
         draftTable.put(transaction, draft.network.id, { failure: asFailure(error), ...draft });
     });

@@ -8,68 +8,68 @@ import {
 } from "../../ipam/index.ts";
 import { isAssignable } from "../manager/address-refusals.ts";
 import { type ClusterSubnet, networkIn } from "../manager/records.ts";
-import { refuseUsedSubnets } from "../manager/subnets.ts";
+import { assertSubnetsFree } from "../manager/subnets.ts";
 import { Leases } from "./leases.ts";
 import { putDraft } from "./orders.ts";
-import { isUnanswered, type PluginParts } from "./plugin-parts.ts";
+import { isUnanswered, type PluginDeps } from "./plugin-parts.ts";
 import {
-  type AddressLack,
+  type AddressShortage,
   addressLeaseTable,
   asFailure,
-  type Draft,
   draftTable,
+  type NetworkDraft,
   orderTable,
   poolLeaseTable,
 } from "./records.ts";
-import { Repetitions } from "./repetitions.ts";
+import { RetryLimit } from "./repetitions.ts";
 import { UnneededLeases } from "./unneeded-leases.ts";
 
 /** Minimum interval between replays, since a replay calls the plugin once per address. */
-const replayEveryMs = 10_000;
+const replayIntervalMs = 10_000;
 
 /** Makes the leader's calls to one IPAM plugin. Runs must not overlap. */
-export class IpamWork {
-  readonly #parts: PluginParts;
+export class IpamSync {
+  readonly #deps: PluginDeps;
   readonly #name: string;
   readonly #unneeded: UnneededLeases;
-  readonly #repetitions: Repetitions;
+  readonly #retries: RetryLimit;
   /** When leases were last replayed to the plugin. Undefined if it may have restarted since. */
   #replayed: number | undefined;
 
-  constructor(parts: PluginParts, name: string) {
-    this.#parts = parts;
+  constructor(deps: PluginDeps, name: string) {
+    this.#deps = deps;
     this.#name = name;
-    this.#repetitions = new Repetitions(name, parts.log);
-    this.#unneeded = new UnneededLeases(parts.manager, name);
+    this.#retries = new RetryLimit(name, deps.log);
+    this.#unneeded = new UnneededLeases(deps.manager, name);
   }
 
   /** Releases unneeded leases, then serves pending requests. Throws if the plugin is unreachable. */
   async run(): Promise<void> {
-    const { manager, drivers, log } = this.#parts;
+    const { manager, drivers, log } = this.#deps;
     const isUnsettled = await this.#unneeded.mark();
     if (!isUnsettled && this.#drafts().length + this.#orders().length === 0) return;
     await manager.store.transact(() => {}); // catch up on the previous leader's commits
     const [drafts, orders] = [this.#drafts(), this.#orders()];
     try {
       const plugin = await drivers.ipam(this.#name);
-      const leases = new Leases(manager, plugin, log, this.#repetitions);
+      const leases = new Leases(manager, plugin, log, this.#retries);
       // Replay first, or a plugin that lost its state could hand an existing pool to a new network.
       if (this.#replayed === undefined || (drafts.length > 0 && this.#isReplayOld))
         await this.#replay(plugin, leases);
-      await leases.askAgain();
+      await leases.resendPending();
       await this.#unneeded.mark();
       // Release first: repeating the previous leader's release later could free a new allocation.
-      await leases.giveBack();
+      await leases.release();
       for (const draft of drafts)
         await this.#allocate(leases.driverFor(draft.network.id), draft).catch((error) =>
           this.#fail(error, [draft], []),
         );
       for (const order of orders)
-        await this.#fulfil(leases, ...order)
+        await this.#fulfill(leases, ...order)
           .catch(async (error: unknown) => {
-            if (!this.#mayHaveForgotten(plugin, error)) throw error;
+            if (!this.#mayHaveRestarted(plugin, error)) throw error;
             await this.#replay(plugin, leases);
-            await this.#fulfil(leases, ...order);
+            await this.#fulfill(leases, ...order);
           })
           .catch((error) => this.#fail(error, [], [order]));
     } catch (error) {
@@ -81,32 +81,32 @@ export class IpamWork {
 
   async #replay(plugin: IpamDriver, leases: Leases): Promise<void> {
     if (plugin.capabilities.requiresRequestReplay) await leases.replay();
-    this.#replayed = this.#parts.manager.clock.monotonic();
+    this.#replayed = this.#deps.manager.clock.monotonic();
   }
 
   /** A rejected request is the only sign that a plugin restarted between calls. */
-  #mayHaveForgotten({ capabilities }: IpamDriver, error: unknown): boolean {
+  #mayHaveRestarted({ capabilities }: IpamDriver, error: unknown): boolean {
     return capabilities.requiresRequestReplay && !isUnanswered(error) && this.#isReplayOld;
   }
 
   get #isReplayOld(): boolean {
-    return this.#parts.manager.clock.monotonic() - (this.#replayed ?? 0) >= replayEveryMs;
+    return this.#deps.manager.clock.monotonic() - (this.#replayed ?? 0) >= replayIntervalMs;
   }
 
-  #drafts(): readonly Draft[] {
+  #drafts(): readonly NetworkDraft[] {
     return draftTable
-      .list(this.#parts.manager.store)
+      .list(this.#deps.manager.store)
       .filter(({ network, wanted, failure }) => network.ipam?.driver === this.#name && wanted && !failure);
   }
 
   #orders(): readonly Order[] {
-    return [...orderTable.entries(this.#parts.manager.store)].filter(
+    return [...orderTable.entries(this.#deps.manager.store)].filter(
       ([, { plugin, failure }]) => plugin === this.#name && !failure,
     );
   }
 
   /** Allocates the subnets for a new network. */
-  async #allocate(plugin: IpamDriver, { network, wanted }: Draft): Promise<void> {
+  async #allocate(plugin: IpamDriver, { network, wanted }: NetworkDraft): Promise<void> {
     if (wanted === undefined) return;
     const configs = parseNetworkConfig({
       enableIpv4: true,
@@ -121,21 +121,25 @@ export class IpamWork {
       skipGateway: ([4, 6] as const).filter((family) => !wanted.gateways.includes(family)),
     });
     const subnets = pools.map((pool, at) => subnetOf(network.driver, pool, configs[at]));
-    await this.#parts.manager.store.transact((transaction) => {
+    await this.#deps.manager.store.transact((transaction) => {
       const draft = draftTable.get(transaction, network.id);
       const held = poolLeaseTable
         .list(transaction, `${network.id}/`)
-        .filter(({ answer, isReturning }) => answer && !isReturning);
+        .filter(({ answer, isReleasing }) => answer && !isReleasing);
       // The requesting manager may have timed out, or another leader may have released the pools.
       if (draft?.wanted === undefined || draft.failure || held.length !== pools.length) return;
-      refuseUsedSubnets(transaction, network, subnets);
+      assertSubnetsFree(transaction, network, subnets);
       putDraft(transaction, { network: { ...network, subnets }, asksDriver: draft.asksDriver });
     });
   }
 
   /** Leases all of the `chosen` addresses, and at least one of the `count` dynamic ones. */
-  async #fulfil(leases: Leases, key: string, { network, subnet, chosen, count }: AddressLack): Promise<void> {
-    const { store } = this.#parts.manager;
+  async #fulfill(
+    leases: Leases,
+    key: string,
+    { network, subnet, chosen, count }: AddressShortage,
+  ): Promise<void> {
+    const { store } = this.#deps.manager;
     if (!orderTable.has(store, key)) return; // the requester timed out
     const { ipam: { options = {} } = {}, subnets } = networkIn(store, network);
     const wanted = subnets.find((one) => one.subnet === subnet);
@@ -147,12 +151,12 @@ export class IpamWork {
     const known = addressLeaseTable.list(store, `${network}/`);
     for (const address of chosen)
       if (!known.some(({ answer }) => answer === address))
-        await leases.takeAddress(network, pool, { address, options });
+        await leases.leaseAddress(network, pool, { address, options });
     let given = 0;
     try {
       // A plugin that lost its state may hand out every known address again.
       for (let tries = count + known.length; given < count && tries > 0; tries--) {
-        const address = await leases.takeAddress(network, pool, { options });
+        const address = await leases.leaseAddress(network, pool, { options });
         if (address === undefined) continue;
         if (!contains(wanted.range, address) || !isAssignable(wanted, address))
           throw new WeftError(
@@ -170,19 +174,19 @@ export class IpamWork {
         `plugin ${this.#name} gives only addresses that are in use`,
       );
     // Keep the leases: a transaction that needs many addresses uses none until it has them all.
-    if (count > 0) this.#unneeded.keepLonger(network);
+    if (count > 0) this.#unneeded.resetIdle(network);
     await store.transact((transaction) => orderTable.delete(transaction, key));
   }
 
   /** Records a rejection for the requester. Rethrows if the outcome of the plugin call is unknown. */
-  async #fail(error: unknown, drafts: readonly Draft[], orders: readonly Order[]): Promise<void> {
+  async #fail(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
     if (isUnanswered(error)) throw error;
     await this.#record(error, drafts, orders);
   }
 
-  #record(error: unknown, drafts: readonly Draft[], orders: readonly Order[]): Promise<void> {
+  #record(error: unknown, drafts: readonly NetworkDraft[], orders: readonly Order[]): Promise<void> {
     const failure = asFailure(error);
-    return this.#parts.manager.store.transact((transaction) => {
+    return this.#deps.manager.store.transact((transaction) => {
       for (const draft of drafts.flatMap(({ network }) => draftTable.get(transaction, network.id) ?? []))
         if (draft.wanted !== undefined) draftTable.put(transaction, draft.network.id, { failure, ...draft });
       for (const [key] of orders) {
@@ -193,7 +197,7 @@ export class IpamWork {
   }
 }
 
-type Order = readonly [key: string, lack: AddressLack];
+type Order = readonly [key: string, lack: AddressShortage];
 
 /** A plugin may return an unrequested gateway. Overlay networks have none and just reserve it. */
 function subnetOf(

@@ -20,9 +20,9 @@ import {
   requestAddress,
 } from "../../ipam/index.ts";
 import type { Table } from "../../store/index.ts";
-import type { ManagerParts } from "../feature.ts";
+import type { ManagerDeps } from "../feature.ts";
 import type { NodeLog } from "../node/node-log.ts";
-import { isUnanswered, unlessRefused } from "./plugin-parts.ts";
+import { ignoreRejection, isUnanswered } from "./plugin-parts.ts";
 import {
   type AddressRecord,
   addressLeaseTable,
@@ -30,7 +30,7 @@ import {
   type PoolRecord,
   poolLeaseTable,
 } from "./records.ts";
-import type { Repetitions } from "./repetitions.ts";
+import type { RetryLimit } from "./repetitions.ts";
 
 /**
  * The option that carries an idempotency key. Docker's plugin protocol cannot query the outcome of a request
@@ -41,13 +41,13 @@ const requestOption = "weft.request";
 
 /** Calls an IPAM plugin and records every lease it may hold. Methods propagate plugin errors. */
 export class Leases {
-  readonly #manager: ManagerParts;
+  readonly #manager: ManagerDeps;
   readonly #plugin: IpamDriver;
   readonly #log: NodeLog;
-  readonly #repetitions: Repetitions;
+  readonly #retries: RetryLimit;
 
-  constructor(manager: ManagerParts, plugin: IpamDriver, log: NodeLog, repetitions: Repetitions) {
-    this.#repetitions = repetitions;
+  constructor(manager: ManagerDeps, plugin: IpamDriver, log: NodeLog, retries: RetryLimit) {
+    this.#retries = retries;
     this.#manager = manager;
     this.#plugin = plugin;
     this.#log = log;
@@ -60,13 +60,13 @@ export class Leases {
     return {
       ...{ name, capabilities, defaultAddressSpaces },
       requestPool: async (request) => {
-        const pool = await this.#takePool(network, request);
+        const pool = await this.#leasePool(network, request);
         pools.set(pool.poolId, pool);
         return pool;
       },
       requestAddress: async (poolId, request) => {
         const pool = pools.get(poolId);
-        const address = pool && (await this.takeAddress(network, pool, request, true));
+        const address = pool && (await this.leaseAddress(network, pool, request, true));
         return { address: pool && address && interfaceAddress(address, lengthOf(pool.pool)), data: {} };
       },
       releasePool: async () => {},
@@ -75,49 +75,53 @@ export class Leases {
   }
 
   /** Leases an address. Returns undefined if the plugin returns one the cluster already holds. */
-  async takeAddress(
+  async leaseAddress(
     network: Id,
     { poolId, pool }: PoolLease,
     { address, options }: AddressRequest,
-    isOfNetwork?: true,
+    isReserved?: true,
   ): Promise<IpAddress | undefined> {
     const { store, random } = this.#manager;
     const id = newId(random);
     // Use a random MAC: the address has no endpoint yet and will have several over time.
     const mac = this.#plugin.capabilities.requiresMacAddress ? { [macAddressOption]: randomMac(random) } : {};
     const request = { ...compact({ address }), options: { ...options, ...mac, [requestOption]: id } };
-    const record = { plugin: this.#plugin.name, network, poolId, pool, request, ...compact({ isOfNetwork }) };
+    const record = { plugin: this.#plugin.name, network, poolId, pool, request, ...compact({ isReserved }) };
     await store.transact((transaction) => addressLeaseTable.put(transaction, `${network}/${id}`, record));
-    return this.#askAddress(`${network}/${id}`, record);
+    return this.#requestAddress(`${network}/${id}`, record);
   }
 
   /** Resends requests whose responses were lost, so that any resulting lease can be released. */
-  async askAgain(): Promise<void> {
-    const again = async (table: Pick<Table<unknown>, "delete">, key: string, ask: () => Promise<unknown>) => {
+  async resendPending(): Promise<void> {
+    const again = async (
+      table: Pick<Table<unknown>, "delete">,
+      key: string,
+      send: () => Promise<unknown>,
+    ) => {
       const [network, request] = key.split("/");
       const warning = `a plugin's answer was lost: if it ignores the option ${requestOption}, it may keep a pool or an address`;
-      if (await this.#repetitions.attempt(key, () => ask().catch(unlessRefused)))
+      if (await this.#retries.attempt(key, () => send().catch(ignoreRejection)))
         this.#log.warn({ plugin: this.#plugin.name, network, request }, warning);
       else await this.#manager.store.transact((transaction) => table.delete(transaction, key));
     };
-    for (const [key, record] of this.#own(poolLeaseTable))
-      if (record.answer === undefined) await again(poolLeaseTable, key, () => this.#askPool(key, record));
-    for (const [key, record] of this.#own(addressLeaseTable))
+    for (const [key, record] of this.#leases(poolLeaseTable))
+      if (record.answer === undefined) await again(poolLeaseTable, key, () => this.#requestPool(key, record));
+    for (const [key, record] of this.#leases(addressLeaseTable))
       if (record.answer === undefined)
-        await again(addressLeaseTable, key, () => this.#askAddress(key, record));
+        await again(addressLeaseTable, key, () => this.#requestAddress(key, record));
   }
 
   /** Releases the leases marked for release: addresses first, then pools. */
-  async giveBack(): Promise<void> {
+  async release(): Promise<void> {
     const { store } = this.#manager;
-    for (const [key, { isReturning, poolId, answer }] of this.#own(addressLeaseTable)) {
-      if (!isReturning || answer === undefined) continue;
-      await this.#repetitions.attempt(key, () => this.#plugin.releaseAddress(poolId, answer));
+    for (const [key, { isReleasing, poolId, answer }] of this.#leases(addressLeaseTable)) {
+      if (!isReleasing || answer === undefined) continue;
+      await this.#retries.attempt(key, () => this.#plugin.releaseAddress(poolId, answer));
       await store.transact((transaction) => addressLeaseTable.delete(transaction, key));
     }
-    for (const [key, { isReturning, answer }] of this.#own(poolLeaseTable)) {
-      if (!isReturning || answer === undefined) continue;
-      await this.#repetitions.attempt(key, async () => {
+    for (const [key, { isReleasing, answer }] of this.#leases(poolLeaseTable)) {
+      if (!isReleasing || answer === undefined) continue;
+      await this.#retries.attempt(key, async () => {
         const gateway = gatewayOf(answer); // like Docker, also release the pool's gateway
         if (gateway !== undefined) await this.#plugin.releaseAddress(answer.poolId, gateway);
         await this.#plugin.releasePool(answer.poolId);
@@ -128,19 +132,19 @@ export class Leases {
 
   /** Replays all leases to a stateless plugin, which may reject those it still knows. */
   async replay(): Promise<void> {
-    for (const [key, { request, answer }] of this.#own(poolLeaseTable)) {
+    for (const [key, { request, answer }] of this.#leases(poolLeaseTable)) {
       if (answer === undefined) continue;
       const again = await this.#plugin
         .requestPool({ ...poolRequestOf(request), pool: answer.pool })
-        .catch(unlessRefused);
+        .catch(ignoreRejection);
       if (again?.pool === answer.pool && again.poolId !== answer.poolId)
         await this.#rename(key, again.poolId);
     }
-    for (const [, { poolId, request, answer }] of this.#own(addressLeaseTable))
+    for (const [, { poolId, request, answer }] of this.#leases(addressLeaseTable))
       if (answer !== undefined)
         await this.#plugin
           .requestAddress(poolId, { address: answer, options: request.options })
-          .catch(unlessRefused);
+          .catch(ignoreRejection);
   }
 
   /** Updates a pool's ID. A plugin with sequential IDs assigns different ones after a replay. */
@@ -155,7 +159,7 @@ export class Leases {
     });
   }
 
-  async #takePool(
+  async #leasePool(
     network: Id,
     { addressSpace, family, pool, subPool, options }: PoolRequest,
   ): Promise<PoolLease> {
@@ -170,15 +174,15 @@ export class Leases {
     await this.#manager.store.transact((transaction) =>
       poolLeaseTable.put(transaction, `${network}/${id}`, record),
     );
-    return this.#askPool(`${network}/${id}`, record);
+    return this.#requestPool(`${network}/${id}`, record);
   }
 
-  async #askPool(key: string, record: PoolRecord): Promise<PoolLease> {
-    const answer = await this.#ask(poolLeaseTable, key, () =>
+  async #requestPool(key: string, record: PoolRecord): Promise<PoolLease> {
+    const answer = await this.#call(poolLeaseTable, key, () =>
       this.#plugin.requestPool(poolRequestOf(record.request)),
     );
     const isKnown = await this.#manager.store.transact((transaction) => {
-      refuseSettled(poolLeaseTable.get(transaction, key));
+      assertPending(poolLeaseTable.get(transaction, key));
       // Drop a duplicate pool without releasing it, which would free it for the other network too.
       const isKnown = leasesOf(transaction, poolLeaseTable, record.plugin).some(
         ([, other]) => other.answer?.poolId === answer.poolId,
@@ -194,14 +198,14 @@ export class Leases {
     );
   }
 
-  async #askAddress(key: string, record: AddressRecord): Promise<IpAddress | undefined> {
+  async #requestAddress(key: string, record: AddressRecord): Promise<IpAddress | undefined> {
     const { address, options } = record.request;
-    const given = await this.#ask(addressLeaseTable, key, () =>
+    const given = await this.#call(addressLeaseTable, key, () =>
       requestAddress(this.#plugin, record, { ...compact({ address }), options }),
     );
     const answer = given && addressPart(given);
     return this.#manager.store.transact((transaction) => {
-      refuseSettled(addressLeaseTable.get(transaction, key));
+      assertPending(addressLeaseTable.get(transaction, key));
       // A plugin that lost its state can return a duplicate. Don't release it: the address is in use.
       const isKnown = addressLeaseTable
         .list(transaction, `${record.network}/`)
@@ -213,7 +217,7 @@ export class Leases {
   }
 
   /** Calls the plugin, and deletes the lease record if the request is rejected. */
-  async #ask<T>(table: Pick<Table<unknown>, "delete">, key: string, call: () => Promise<T>): Promise<T> {
+  async #call<T>(table: Pick<Table<unknown>, "delete">, key: string, call: () => Promise<T>): Promise<T> {
     try {
       return await call();
     } catch (error) {
@@ -224,7 +228,9 @@ export class Leases {
   }
 
   /** Yields the plugin's leases, rereading each in case another leader has changed it. */
-  *#own<Lease extends { readonly plugin: string }>(table: Table<Lease>): Iterable<readonly [string, Lease]> {
+  *#leases<Lease extends { readonly plugin: string }>(
+    table: Table<Lease>,
+  ): Iterable<readonly [string, Lease]> {
     const { store } = this.#manager;
     for (const [key] of leasesOf(store, table, this.#plugin.name)) {
       const lease = table.get(store, key);
@@ -246,7 +252,7 @@ function gatewayOf({ data }: PoolLease): IpAddress | undefined {
 }
 
 /** Two leaders can briefly overlap. The other may have resent the request and released the lease. */
-function refuseSettled(record: PoolRecord | AddressRecord | undefined): void {
+function assertPending(record: PoolRecord | AddressRecord | undefined): void {
   if (record === undefined || record.answer !== undefined)
     throw new WeftError("NOT_A_MANAGER", "another manager has become the leader meanwhile: try again");
 }

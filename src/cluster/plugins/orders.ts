@@ -1,18 +1,24 @@
 import { type Id, newId, WeftError, waitUntil } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import type { ManagerParts } from "../feature.ts";
+import type { ManagerDeps } from "../feature.ts";
 import { leaderOf } from "../manager/cluster-records.ts";
 import { type ClusterNetwork, networkIn, networkTable, nodeTable } from "../manager/records.ts";
-import { type AddressLack, type Draft, draftTable, type Failure, orderTable } from "./records.ts";
+import {
+  type AddressShortage,
+  draftTable,
+  type NetworkDraft,
+  orderTable,
+  type PluginFailure,
+} from "./records.ts";
 
 /** How long to wait for the leader. Address requests must fail before the node's 10 s timeout. */
-const patienceMs = { network: 60_000, addresses: 8000 };
-const checkEveryMs = 10;
+const timeoutMs = { network: 60_000, addresses: 8000 };
+const pollIntervalMs = 10;
 /** The leader handles requests sequentially, so a large one would block other nodes. */
-const mostOrdered = 4;
+const maxBatchSize = 4;
 
 /** Saves a network draft, or publishes it as a network once no plugin calls remain. */
-export function putDraft(transaction: Transaction, draft: Draft): void {
+export function putDraft(transaction: Transaction, draft: NetworkDraft): void {
   const { network, wanted, asksDriver } = draft;
   if (wanted !== undefined || asksDriver) {
     draftTable.put(transaction, network.id, draft);
@@ -26,9 +32,9 @@ export function putDraft(transaction: Transaction, draft: Draft): void {
  * Waits for the leader to allocate a new network through its plugins. Throws plugin errors or
  * PLUGIN_UNREACHABLE, in which case the network is discarded.
  */
-export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Promise<ClusterNetwork> {
+export async function untilAllocated({ store, clock }: ManagerDeps, id: Id): Promise<ClusterNetwork> {
   const isSettled = () => !draftTable.has(store, id) || draftTable.get(store, id)?.failure !== undefined;
-  await waitUntil(clock, { withinMs: patienceMs.network, everyMs: checkEveryMs }, isSettled);
+  await waitUntil(clock, { timeoutMs: timeoutMs.network, intervalMs: pollIntervalMs }, isSettled);
   const draft = await store.transact((transaction) => {
     const left = draftTable.get(transaction, id);
     draftTable.delete(transaction, id);
@@ -36,7 +42,7 @@ export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Pr
   });
   if (draft === undefined) return networkIn(store, id);
   const plugin = draft.wanted ? draft.network.ipam?.driver : draft.network.driver;
-  throw errorOf(store, draft.failure ?? tooLate(plugin, patienceMs.network));
+  throw errorOf(store, draft.failure ?? timedOut(plugin, timeoutMs.network));
 }
 
 /**
@@ -44,22 +50,25 @@ export async function untilAllocated({ store, clock }: ManagerParts, id: Id): Pr
  * PLUGIN_UNREACHABLE.
  */
 export async function orderAddresses(
-  { store, clock, random }: ManagerParts,
+  { store, clock, random }: ManagerDeps,
   plugin: string,
-  lack: AddressLack,
+  shortage: AddressShortage,
 ): Promise<void> {
   const id = newId(random);
-  const part = { chosen: lack.chosen.slice(0, mostOrdered), count: Math.min(lack.count, mostOrdered) };
-  await store.transact((transaction) => orderTable.put(transaction, id, { ...lack, ...part, plugin }));
+  const part = {
+    chosen: shortage.chosen.slice(0, maxBatchSize),
+    count: Math.min(shortage.count, maxBatchSize),
+  };
+  await store.transact((transaction) => orderTable.put(transaction, id, { ...shortage, ...part, plugin }));
   const isSettled = () => !orderTable.has(store, id) || orderTable.get(store, id)?.failure !== undefined;
-  await waitUntil(clock, { withinMs: patienceMs.addresses, everyMs: checkEveryMs }, isSettled);
+  await waitUntil(clock, { timeoutMs: timeoutMs.addresses, intervalMs: pollIntervalMs }, isSettled);
   const order = orderTable.get(store, id);
   if (order === undefined) return;
   await store.transact((transaction) => orderTable.delete(transaction, id));
-  throw errorOf(store, order.failure ?? tooLate(plugin, patienceMs.addresses));
+  throw errorOf(store, order.failure ?? timedOut(plugin, timeoutMs.addresses));
 }
 
-function tooLate(plugin: string | undefined, ms: number): Failure {
+function timedOut(plugin: string | undefined, ms: number): PluginFailure {
   return {
     code: "PLUGIN_UNREACHABLE",
     message: `there was no answer from plugin ${plugin} within ${ms / 1000} s: see weft doctor there`,
@@ -67,7 +76,7 @@ function tooLate(plugin: string | undefined, ms: number): Failure {
 }
 
 /** Names the leader in plugin availability errors, since that is the host the user must fix. */
-function errorOf(reader: StoreReader, { code, message }: Failure): WeftError {
+function errorOf(reader: StoreReader, { code, message }: PluginFailure): WeftError {
   if (code !== "PLUGIN_UNREACHABLE" && code !== "DRIVER_NOT_FOUND") return new WeftError(code, message);
   const leader = leaderOf(reader);
   const hostname = leader && nodeTable.get(reader, leader)?.hostname;

@@ -1,32 +1,32 @@
 import type { Job, Jobs } from "../../core/index.ts";
 import type { LeaderJob } from "../feature.ts";
 import { networkTable, retiredTable } from "../manager/records.ts";
-import { DriverWork } from "./driver-work.ts";
-import { IpamWork } from "./ipam-work.ts";
-import type { PluginParts } from "./plugin-parts.ts";
+import { DriverSync } from "./driver-work.ts";
+import { IpamSync } from "./ipam-work.ts";
+import type { PluginDeps } from "./plugin-parts.ts";
 import { allocationTable, draftTable, orderTable, poolLeaseTable } from "./records.ts";
 
 /** How often the leader checks for leases to release. */
-const giveBackEveryMs = 2000;
+const releaseIntervalMs = 2000;
 /** How long a failed request is kept. After that, the requesting manager is assumed to be gone. */
-const failedForMs = 10_000;
+const failureTtlMs = 10_000;
 
 /** Returns the leader job that spawns a job per plugin, so a hung plugin cannot block the others. */
-export function pluginJob(parts: PluginParts, jobs: Jobs): LeaderJob {
-  const { store, clock } = parts.manager;
+export function pluginJob(deps: PluginDeps, jobs: Jobs): LeaderJob {
+  const { store, clock } = deps.manager;
   const running = new Map<string, Job>();
-  const wake = (name: string, newWork: () => IpamWork | DriverWork) => {
+  const wake = (name: string, newWork: () => IpamSync | DriverSync) => {
     if (running.has(name)) return running.get(name)?.wake();
     const [job, work] = [jobs.add(name), newWork()];
     running.set(name, job);
-    void job.repeat({ pauseMs: giveBackEveryMs }, () => work.run());
+    void job.repeat({ delayMs: releaseIntervalMs }, () => work.run());
   };
   let failed = new Map<string, number>();
-  const forgetFailed = async () => {
+  const pruneFailed = async () => {
     const now = clock.monotonic();
     const all = [...draftTable.entries(store), ...orderTable.entries(store)];
     failed = new Map(all.filter(([, { failure }]) => failure).map(([key]) => [key, failed.get(key) ?? now]));
-    const old = [...failed].filter(([, since]) => now - since >= failedForMs);
+    const old = [...failed].filter(([, since]) => now - since >= failureTtlMs);
     if (old.length > 0)
       await store.transact((transaction) => {
         for (const [key] of old) for (const table of [draftTable, orderTable]) table.delete(transaction, key);
@@ -42,13 +42,13 @@ export function pluginJob(parts: PluginParts, jobs: Jobs): LeaderJob {
       ...drafts.flatMap(({ network, asksDriver }) => (asksDriver ? network.driver : [])),
       ...allocationTable.list(store).map(({ plugin }) => plugin),
     ];
-    for (const name of new Set(ipam)) wake(`IPAM plugin ${name}`, () => new IpamWork(parts, name));
-    for (const name of new Set(drivers)) wake(`network driver ${name}`, () => new DriverWork(parts, name));
-    return forgetFailed();
+    for (const name of new Set(ipam)) wake(`IPAM plugin ${name}`, () => new IpamSync(deps, name));
+    for (const name of new Set(drivers)) wake(`network driver ${name}`, () => new DriverSync(deps, name));
+    return pruneFailed();
   };
   return {
     name: "orders for plugins",
-    pauseMs: failedForMs,
+    delayMs: failureTtlMs,
     watches: [draftTable, orderTable, networkTable, retiredTable],
     run,
   };

@@ -1,11 +1,11 @@
 import type { HostDrivers } from "../../cnm/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import type { ManagerParts } from "../feature.ts";
+import type { ManagerDeps } from "../feature.ts";
 import type { NodeLog } from "../node/node-log.ts";
 
 /** Dependencies for the leader's plugin calls. */
-export interface PluginParts {
-  readonly manager: ManagerParts;
+export interface PluginDeps {
+  readonly manager: ManagerDeps;
   readonly drivers: Pick<HostDrivers, "network" | "ipam">;
   readonly log: NodeLog;
 }
@@ -16,7 +16,7 @@ export function isUnanswered(error: unknown): boolean {
 }
 
 /** Ignores a plugin's rejection, which is expected for repeated calls. Rethrows other errors. */
-export function unlessRefused(error: unknown): undefined {
+export function ignoreRejection(error: unknown): undefined {
   if (isUnanswered(error)) throw error;
   return undefined;
 }

@@ -27,19 +27,19 @@ import { type AnyTable, ClusterTable } from "../cluster-table.ts";
 import { ClusterNetwork } from "../manager/records.ts";
 
 /** The error from a failed plugin request. */
-const Failure = recordOf({
+const PluginFailure = recordOf({
   code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalogue, code)),
   message: z.string(),
 });
-export type Failure = z.infer<typeof Failure>;
+export type PluginFailure = z.infer<typeof PluginFailure>;
 
 /** Converts an error for storage. In-process drivers can throw any value. */
-export function asFailure(error: unknown): Failure {
+export function asFailure(error: unknown): PluginFailure {
   return { code: isWeftError(error) ? error.code : "INVALID_DRIVER_RESPONSE", message: messageOf(error) };
 }
 
 /** A network awaiting plugin allocation. Its name, VNI and subnets are already reserved. */
-const Draft = recordOf({
+const NetworkDraft = recordOf({
   network: ClusterNetwork,
   /** What to request from the IPAM plugin. Unset once the network has its subnets. */
   wanted: recordOf({
@@ -49,26 +49,34 @@ const Draft = recordOf({
   }).optional(),
   /** Whether the network driver must also allocate the network. */
   asksDriver: z.boolean(),
-  failure: Failure.optional(),
+  failure: PluginFailure.optional(),
 });
-export type Draft = z.infer<typeof Draft>;
+export type NetworkDraft = z.infer<typeof NetworkDraft>;
 
 /** Network drafts, keyed by network ID. */
-export const draftTable = new ClusterTable({ name: "network-drafts", schema: Draft, audience: "managers" });
+export const draftTable = new ClusterTable({
+  name: "network-drafts",
+  schema: NetworkDraft,
+  audience: "managers",
+});
 
 /** The addresses a manager needs: the specific `chosen` ones, plus any `count` others. */
-export const AddressLack = recordOf({
+export const AddressShortage = recordOf({
   network: IdText,
   subnet: PrefixText,
   chosen: arrayOf(AddressText),
   count: z.number(),
 });
-export type AddressLack = z.infer<typeof AddressLack>;
+export type AddressShortage = z.infer<typeof AddressShortage>;
 
 /** Pending address requests, keyed by random ID. The leader deletes each once it is fulfilled. */
 export const orderTable = new ClusterTable({
   name: "address-orders",
-  schema: recordOf({ ...AddressLack.unwrap().shape, plugin: z.string(), failure: Failure.optional() }),
+  schema: recordOf({
+    ...AddressShortage.unwrap().shape,
+    plugin: z.string(),
+    failure: PluginFailure.optional(),
+  }),
   audience: "managers",
 });
 
@@ -76,7 +84,7 @@ const lease = {
   plugin: z.string(),
   network: IdText,
   /** Set before the leader releases the lease, after which it must not be used. */
-  isReturning: z.literal(true).optional(),
+  isReleasing: z.literal(true).optional(),
 };
 
 /** A pool request. Until a response is recorded, the plugin may or may not hold a pool. */
@@ -108,7 +116,7 @@ const AddressRecord = recordOf({
   request: recordOf({ address: AddressText.optional(), options: mapOf(z.string()) }),
   answer: AddressText.optional(),
   /** Set for gateway and auxiliary addresses, which are held for the network's lifetime. */
-  isOfNetwork: z.literal(true).optional(),
+  isReserved: z.literal(true).optional(),
 });
 export type AddressRecord = z.infer<typeof AddressRecord>;
 
@@ -138,7 +146,7 @@ export const pluginTables: readonly AnyTable[] = [
 export function leasedIn(reader: StoreReader, network: Id): readonly IpAddress[] {
   return addressLeaseTable
     .list(reader, `${network}/`)
-    .flatMap(({ answer, isOfNetwork, isReturning }) => (isOfNetwork || isReturning ? [] : (answer ?? [])))
+    .flatMap(({ answer, isReserved, isReleasing }) => (isReserved || isReleasing ? [] : (answer ?? [])))
     .sort((a, b) => Number(addressToBigInt(a) - addressToBigInt(b)));
 }
 

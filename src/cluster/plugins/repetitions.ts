@@ -1,12 +1,12 @@
 import type { NodeLog } from "../node/node-log.ts";
 
-const mostFailures = 3;
+const maxFailures = 3;
 
 /**
  * Abandons plugin calls that keep failing, so that one cannot block the rest forever. An unavailable plugin
  * uses up no retries, because the leader's plugin lookup fails first.
  */
-export class Repetitions {
+export class RetryLimit {
   readonly #plugin: string;
   readonly #log: NodeLog;
   readonly #failures = new Map<string, number>();
@@ -20,15 +20,15 @@ export class Repetitions {
   async attempt(key: string, call: () => Promise<unknown>): Promise<boolean> {
     const failures = this.#failures.get(key) ?? 0;
     this.#failures.set(key, failures + 1);
-    const isGivenUp = failures >= mostFailures;
+    const isExhausted = failures >= maxFailures;
     const [network, request] = key.split("/");
-    if (isGivenUp)
+    if (isExhausted)
       this.#log.warn(
         { plugin: this.#plugin, network, request },
-        `a plugin has failed ${mostFailures} times at one call, and may keep what it has given`,
+        `a plugin has failed ${maxFailures} times at one call, and may keep what it has given`,
       );
     else await call();
     this.#failures.delete(key);
-    return !isGivenUp;
+    return !isExhausted;
   }
 }

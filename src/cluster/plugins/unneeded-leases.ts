@@ -1,7 +1,7 @@
 import type { Id } from "../../core/index.ts";
 import type { StoreReader, Table } from "../../store/index.ts";
-import type { ManagerParts } from "../feature.ts";
-import { isNeeded } from "../manager/addresses.ts";
+import type { ManagerDeps } from "../feature.ts";
+import { isAllocated } from "../manager/addresses.ts";
 import { networkTable, retiredTable } from "../manager/records.ts";
 import {
   type AddressRecord,
@@ -15,16 +15,16 @@ import {
 /** How long an unassigned address stays leased. Long enough for its requester to assign it. */
 const idleMs = 10_000;
 /** Releases block new requests, and a worker can free thousands of addresses in one go. */
-const mostAtOnce = 16;
+const maxBatchSize = 16;
 
 /** Decides which pools and addresses to release to an IPAM plugin. */
 export class UnneededLeases {
-  readonly #manager: ManagerParts;
+  readonly #manager: ManagerDeps;
   readonly #plugin: string;
   /** When each address became unassigned, in monotonic ms, by lease key. */
   #idle = new Map<string, number>();
 
-  constructor(manager: ManagerParts, plugin: string) {
+  constructor(manager: ManagerDeps, plugin: string) {
     this.#manager = manager;
     this.#plugin = plugin;
   }
@@ -35,12 +35,11 @@ export class UnneededLeases {
     const now = clock.monotonic();
     const idle = leasesOf(store, addressLeaseTable, this.#plugin).filter(([, lease]) => isIdle(store, lease));
     this.#idle = new Map(idle.map(([key]) => [key, this.#idle.get(key) ?? now]));
-    const old = [...this.#idle].filter(([, since]) => now - since >= idleMs).slice(0, mostAtOnce);
-    const isIdleForLong = (key: string) => old.some(([other]) => other === key);
+    const old = [...this.#idle].filter(([, since]) => now - since >= idleMs).slice(0, maxBatchSize);
+    const isExpired = (key: string) => old.some(([other]) => other === key);
     const hasAddresses = await this.#markIn(
       addressLeaseTable,
-      (reader, key, lease) =>
-        !hasSubnets(reader, lease.network) || (isIdleForLong(key) && isIdle(reader, lease)),
+      (reader, key, lease) => !hasSubnets(reader, lease.network) || (isExpired(key) && isIdle(reader, lease)),
     );
     const hasPools = await this.#markIn(
       poolLeaseTable,
@@ -50,7 +49,7 @@ export class UnneededLeases {
   }
 
   /** Resets the idle timers for a network's addresses. */
-  keepLonger(network: Id): void {
+  resetIdle(network: Id): void {
     for (const key of this.#idle.keys()) if (key.startsWith(network)) this.#idle.delete(key);
   }
 
@@ -61,15 +60,15 @@ export class UnneededLeases {
     const { store } = this.#manager;
     const dueIn = (reader: StoreReader) =>
       leasesOf(reader, table, this.#plugin).filter(
-        ([key, lease]) => lease.answer !== undefined && !lease.isReturning && isUnneeded(reader, key, lease),
+        ([key, lease]) => lease.answer !== undefined && !lease.isReleasing && isUnneeded(reader, key, lease),
       );
     if (dueIn(store).length > 0)
       await store.transact((transaction) => {
         for (const [key, lease] of dueIn(transaction))
-          table.put(transaction, key, { ...lease, isReturning: true });
+          table.put(transaction, key, { ...lease, isReleasing: true });
       });
     return leasesOf(store, table, this.#plugin).some(
-      ([, { answer, isReturning }]) => answer === undefined || isReturning,
+      ([, { answer, isReleasing }]) => answer === undefined || isReleasing,
     );
   }
 }
@@ -81,6 +80,6 @@ function hasSubnets(reader: StoreReader, network: Id): boolean {
   return networkTable.has(reader, network) || retiredTable.has(reader, network);
 }
 
-function isIdle(reader: StoreReader, { network, answer, isOfNetwork }: AddressRecord): boolean {
-  return answer !== undefined && !isOfNetwork && !isNeeded(reader, network, answer);
+function isIdle(reader: StoreReader, { network, answer, isReserved }: AddressRecord): boolean {
+  return answer !== undefined && !isReserved && !isAllocated(reader, network, answer);
 }

@@ -1,11 +1,11 @@
 import type { Duplex } from "node:stream";
 import { type Id, newId, type Random, shortId, WeftError } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
-import { answers, statusOf, statusTables } from "../manager/node-status.ts";
+import { isResponsive, statusOf, statusTables } from "../manager/node-status.ts";
 import { nodeTable } from "../manager/records.ts";
 
 /** The most connections that a manager asks of one node. A node with more than 64 would lose the one for its records. */
-export const mostDialBacks = 32;
+export const maxDialBacks = 32;
 
 /** A connection that a manager has asked a node for. */
 export interface DialBack {
@@ -37,14 +37,14 @@ export class DialBacks {
   /** Begins to wait for a connection of a node. Throws QUOTA_EXCEEDED. */
   expect(node: Id): DialBack {
     const store = this.#store;
-    if ([...this.#entries.values()].filter((entry) => entry.node === node).length >= mostDialBacks)
+    if ([...this.#entries.values()].filter((entry) => entry.node === node).length >= maxDialBacks)
       throw new WeftError(
         "QUOTA_EXCEEDED",
-        `this manager has ${mostDialBacks} channels to the node already: end one, or use another manager`,
+        `this manager has ${maxDialBacks} channels to the node already: end one, or use another manager`,
       );
     const ticket = newId(this.#random);
     const check = () => {
-      if (nodeTable.get(store, node) === undefined || !answers(statusOf(store, node))) entry.close();
+      if (nodeTable.get(store, node) === undefined || !isResponsive(statusOf(store, node))) entry.close();
     };
     const watches = [nodeTable, ...statusTables].map((table) => table.watch(store, check));
     const close = () => {

@@ -13,7 +13,7 @@ export interface AnswerPart<Item> {
 }
 
 /** While so many batches of a node wait for the reader, the node has to wait too. */
-const mostWaiting = 4;
+const maxWaiting = 4;
 
 interface InboxRules {
   /** Whether nodes that join later may answer too. */
@@ -56,7 +56,7 @@ export class Inbox<Item> {
     if (this.#ended.has(node) || !(isOpen || this.#awaited.has(node))) return { Taken: true };
     if (batch !== undefined && batch === this.#lastBatches.get(node)) return { Taken: true };
     if (limits === undefined) this.#awaited.set(node, this.#clock.monotonic());
-    if (this.#parts.filter((part) => part.node === node).length >= mostWaiting) return { Taken: false };
+    if (this.#parts.filter((part) => part.node === node).length >= maxWaiting) return { Taken: false };
     this.#lastBatches.set(node, batch);
     const excess = limits && this.#excessOf(node, Items, limits);
     if (excess !== undefined) return this.end(node, `its answer has more than ${excess}`);
@@ -110,7 +110,7 @@ export class Inbox<Item> {
     this.#woken = woken;
     signal.addEventListener("abort", wake);
     const leftMs = Math.min(...this.#awaited.values()) + silenceMs - this.#clock.monotonic();
-    await this.#clock.sleep(Math.max(0, Math.min(leftMs, longestSleepMs)), woken.signal).catch(() => {}); // woken
+    await this.#clock.sleep(Math.max(0, Math.min(leftMs, maxSleepMs)), woken.signal).catch(() => {}); // woken
     signal.removeEventListener("abort", wake);
     for (const [node, heard] of this.#awaited)
       if (this.#clock.monotonic() - heard >= silenceMs)
@@ -119,4 +119,4 @@ export class Inbox<Item> {
 }
 
 /** A timer cannot wait for ever. */
-const longestSleepMs = 3_600_000;
+const maxSleepMs = 3_600_000;

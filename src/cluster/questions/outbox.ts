@@ -1,5 +1,5 @@
 import { type Clock, messageOf } from "../../core/index.ts";
-import { longestMessage } from "../protocol.ts";
+import { maxMessageLength } from "../protocol.ts";
 import { type AnswerBatch, type AnswerReceipt, batchLimits } from "./question.ts";
 
 /**
@@ -57,7 +57,7 @@ export async function postAnswer<Item>(
     while (queue.length > 0);
   } catch (error) {
     await posted.catch(() => queue.splice(0)); // a batch was refused, and the reader has to hear of that too
-    do await postNext({ Failure: messageOf(error).slice(0, longestMessage) });
+    do await postNext({ Failure: messageOf(error).slice(0, maxMessageLength) });
     while (queue.length > 0);
   } finally {
     done.abort();

@@ -4,7 +4,7 @@
 import { z } from "zod";
 import { IdText, recordOf } from "../../store/index.ts";
 import { ClusterTable } from "../cluster-table.ts";
-import { listOf, Message } from "../protocol.ts";
+import { listOf, StatusMessage } from "../protocol.ts";
 
 /** Something that a manager can ask a node. The answer is a list of items, which may go on for as long as somebody reads it. */
 export interface Question<Body, Item> {
@@ -35,7 +35,7 @@ export const broadcastTable = new ClusterTable({
   name: "questions-to-all",
   schema: QuestionRecord,
   audience: "all nodes",
-  isFleeting: true,
+  isEphemeral: true,
 });
 
 /** The questions to single nodes, by `NODE/ID`. */
@@ -43,7 +43,7 @@ export const questionTable = new ClusterTable({
   name: "questions",
   schema: QuestionRecord,
   audience: "one node",
-  isFleeting: true,
+  isEphemeral: true,
 });
 
 /** The most items in one {@link AnswerBatch}, and its largest size in bytes. */
@@ -56,7 +56,7 @@ export const AnswerBatch = z.object({
   Id: IdText.optional(),
   Items: listOf(z.unknown(), batchLimits.items),
   Last: z.boolean(),
-  Failure: Message.optional(),
+  Failure: StatusMessage.optional(),
 });
 export type AnswerBatch = z.infer<typeof AnswerBatch>;
 

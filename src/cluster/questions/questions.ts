@@ -1,10 +1,10 @@
 import { type Clock, type Id, isWeftError, messageOf, newId, type Random } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
 import type { Manager } from "../manager/manager.ts";
-import { answers, statusTables } from "../manager/node-status.ts";
+import { isResponsive, statusTables } from "../manager/node-status.ts";
 import { uniqueNameOf } from "../manager/records.ts";
 import { managerRoutes } from "../manager/routes.ts";
-import { isManagerAway, type Managers } from "../node/managers.ts";
+import { isManagerUnavailable, type Managers } from "../node/managers.ts";
 import type { NodeRecords } from "../node/node-records.ts";
 import { type AnswerPart, type AnswerSize, Inbox } from "./inbox.ts";
 import { type Answerer, type Post, postAnswer } from "./outbox.ts";
@@ -40,7 +40,7 @@ export interface NodeAnswer<Item> {
 }
 
 /** A hostile node could answer without an end. */
-const largestAnswer: AnswerSize = { items: 5000, bytes: 8_000_000 };
+const maxAnswer: AnswerSize = { items: 5000, bytes: 8_000_000 };
 
 /** How long a node waits before it sends a batch again that has not reached the manager, in ms. */
 const againMs = 1000;
@@ -119,7 +119,7 @@ export class Questions {
     const whole: NodeAnswer<Item>[] = [];
     for await (const { node, isLast, failure, ...part } of this.ask(question, body, {
       ...asking,
-      limits: largestAnswer,
+      limits: maxAnswer,
     })) {
       const all = items.get(node) ?? [];
       items.set(node, all);
@@ -151,7 +151,7 @@ export class Questions {
       const giveUp = () => {
         for (const node of isEndless ? [] : others) {
           const status = manager.statusOf(node);
-          if (!answers(status)) inbox.end(node, `it is ${status.state}: ${status.reason}`);
+          if (!isResponsive(status)) inbox.end(node, `it is ${status.state}: ${status.reason}`);
         }
       };
       giveUp();
@@ -195,9 +195,9 @@ export class Questions {
       const batch = { Question: id, Id: newId(random), ...items };
       for (; ; await clock.sleep(againMs, signal)) {
         try {
-          return await managers().at(manager).call(managerRoutes.answer, batch);
+          return await managers().at(manager).call(managerRoutes.respond, batch);
         } catch (error) {
-          if (!isManagerAway(error) && !isWeftError(error, "QUOTA_EXCEEDED")) throw error;
+          if (!isManagerUnavailable(error) && !isWeftError(error, "QUOTA_EXCEEDED")) throw error;
         }
       }
     };

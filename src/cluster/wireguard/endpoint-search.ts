@@ -9,7 +9,7 @@ const silentAfterMs = 12_000;
 /** How long to try each endpoint. The kernel retries handshakes every 5 s. */
 const attemptMs = 6000;
 /** Session key lifetime. Once it passes, received bytes are only failed handshake attempts. */
-const keysLastMs = 180_000;
+const keyLifetimeMs = 180_000;
 
 /**
  * Returns a peer's candidate endpoints, best first. `seen` is the source endpoint observed by the leader,
@@ -21,11 +21,11 @@ export function endpointsOf(
   own: NodeRecord,
 ): readonly WireguardEndpoint[] {
   if (wireguard === undefined) return [];
-  const named = wireguard.addresses.map((address) => ({ address, port: wireguard.port }));
+  const advertised = wireguard.addresses.map((address) => ({ address, port: wireguard.port }));
   const isOwn = (address: IpAddress) => address === own.wireguard?.address; // the same private address on another LAN
-  const onLan = named.filter(({ address }) => own.subnets.some((subnet) => contains(subnet, address)));
+  const onLan = advertised.filter(({ address }) => own.subnets.some((subnet) => contains(subnet, address)));
   const families = own.wireguard?.addresses.map(familyOf) ?? [];
-  const all = [...onLan, ...(seen === undefined ? [] : [seen]), ...named].filter(
+  const all = [...onLan, ...(seen === undefined ? [] : [seen]), ...advertised].filter(
     ({ address }) => families.includes(familyOf(address)) && !isOwn(address),
   );
   return all.filter((one, i) => all.findIndex((other) => deepEqual(one, other)) === i);
@@ -39,7 +39,7 @@ export class EndpointSearch {
   #receivedBytes: number;
   /** The kernel's last handshake time, and when we first saw it, as the wall clock can jump. */
   #handshake: { readonly value: number; readonly time: number };
-  #heard: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
+  #lastReceived: { readonly endpoint: WireguardEndpoint | undefined; readonly time: number } | undefined;
   #nextAttempt: number;
 
   /** `known` is the kernel's existing peer state. A past handshake counts as active until timeout. */
@@ -48,7 +48,7 @@ export class EndpointSearch {
     this.#planned = { endpoint: first, attempt: 0 };
     this.#receivedBytes = receivedBytes;
     this.#handshake = { value: lastHandshake, time: now };
-    this.#heard = lastHandshake === 0 ? undefined : { endpoint: undefined, time: now };
+    this.#lastReceived = lastHandshake === 0 ? undefined : { endpoint: undefined, time: now };
     this.#nextAttempt = now + (lastHandshake === 0 ? attemptMs : silentAfterMs);
   }
 
@@ -58,22 +58,22 @@ export class EndpointSearch {
   }
 
   /** Whether the kernel has direct traffic with the peer. Needs no daemon; relays can't forge it. */
-  isHeard(now: number): boolean {
-    return this.#heard !== undefined && now - this.#heard.time < silentAfterMs;
+  isActive(now: number): boolean {
+    return this.#lastReceived !== undefined && now - this.#lastReceived.time < silentAfterMs;
   }
 
   /** Returns the source endpoint of the peer's packets, or undefined if none are arriving. */
-  heardFrom(now: number): WireguardEndpoint | undefined {
-    return this.isHeard(now) ? this.#heard?.endpoint : undefined;
+  activeEndpoint(now: number): WireguardEndpoint | undefined {
+    return this.isActive(now) ? this.#lastReceived?.endpoint : undefined;
   }
 
   /** Updates from the kernel's peer state, and moves to the next endpoint on timeout. */
-  follow(endpoints: () => readonly WireguardEndpoint[], peer: WireguardPeer | undefined, now: number): void {
+  update(endpoints: () => readonly WireguardEndpoint[], peer: WireguardPeer | undefined, now: number): void {
     const { receivedBytes = 0, lastHandshake = 0, endpoint } = peer ?? {};
     if (lastHandshake !== this.#handshake.value) this.#handshake = { value: lastHandshake, time: now };
-    const hasKeys = lastHandshake !== 0 && now - this.#handshake.time < keysLastMs;
+    const hasKeys = lastHandshake !== 0 && now - this.#handshake.time < keyLifetimeMs;
     if (hasKeys && receivedBytes !== this.#receivedBytes) {
-      this.#heard = { endpoint, time: now };
+      this.#lastReceived = { endpoint, time: now };
       this.#nextAttempt = now + silentAfterMs;
     }
     this.#receivedBytes = receivedBytes;
@@ -83,10 +83,10 @@ export class EndpointSearch {
   #tryNext(endpoints: readonly WireguardEndpoint[], now: number): void {
     const { attempt, endpoint: tried } = this.#planned;
     // After losing a working endpoint, restart the search from the best candidate.
-    const last = this.#heard === undefined ? endpoints.findIndex((one) => deepEqual(one, tried)) : -1;
+    const last = this.#lastReceived === undefined ? endpoints.findIndex((one) => deepEqual(one, tried)) : -1;
     const next = endpoints[(last + 1) % endpoints.length];
     if (next !== undefined) this.#planned = { endpoint: next, attempt: attempt + 1 };
-    this.#heard = undefined;
+    this.#lastReceived = undefined;
     this.#nextAttempt = now + attemptMs;
   }
 }

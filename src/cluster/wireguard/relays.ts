@@ -4,7 +4,7 @@ import { contains, type Id, parsePrefix } from "../../core/index.ts";
 import { relayBlocks } from "../../drivers/index.ts";
 import type { WireguardEndpoint } from "../../kernel/netlink/index.ts";
 import type { StoreReader } from "../../store/index.ts";
-import { answers, statusOf } from "../manager/node-status.ts";
+import { isResponsive, statusOf } from "../manager/node-status.ts";
 import { advertisedAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
 import { seenTable } from "./seen-table.ts";
 
@@ -15,9 +15,9 @@ export function mayRelay({ wireguard, role, isRelay }: NodeRecord): boolean {
 
 /** Assigns a relay a probe address block if one is free, or clears the block of a non-relay. */
 export function withRelayBlock(node: NodeRecord, nodes: readonly NodeRecord[]): NodeRecord {
-  const { relayBlock: former, ...plain } = node;
+  const { relayBlock: previous, ...plain } = node;
   if (!mayRelay(node)) return plain;
-  const relayBlock = former ?? relayBlocks.find((block) => nodes.every((one) => one.relayBlock !== block));
+  const relayBlock = previous ?? relayBlocks.find((block) => nodes.every((one) => one.relayBlock !== block));
   return relayBlock === undefined ? plain : { ...plain, relayBlock };
 }
 
@@ -26,7 +26,7 @@ export interface Topology {
   readonly nodes: readonly NodeRecord[];
   /** Returns a node's record in {@link seenTable}. */
   readonly seenAt: (node: Id) => WireguardEndpoint | undefined;
-  readonly answers: (node: Id) => boolean;
+  readonly isAlive: (node: Id) => boolean;
 }
 
 /** Reads the {@link Topology} from a manager's store. */
@@ -34,7 +34,7 @@ export function topologyIn(reader: StoreReader): Topology {
   return {
     nodes: nodeTable.list(reader),
     seenAt: (node) => seenTable.get(reader, node),
-    answers: (node) => answers(statusOf(reader, node)),
+    isAlive: (node) => isResponsive(statusOf(reader, node)),
   };
 }
 
@@ -48,12 +48,12 @@ export function whyRelayIsNeeded(relay: NodeRecord, topology: Topology): string 
   const reach = reachOf(relay, topology);
   if (!mayRelay(relay) || others.length < 2 || reach === reaches.nobody) return undefined;
   const successors = others.filter(
-    (other) => mayRelay(other) && topology.answers(other.id) && reachOf(other, topology) >= reach,
+    (other) => mayRelay(other) && topology.isAlive(other.id) && reachOf(other, topology) >= reach,
   );
   if (successors.length === 0)
     return `all other relays are silent or behind NATs, so some nodes may reach only ${relay.hostname}`;
   if (successors.some(({ role }) => role === "manager")) return undefined; // offline nodes can resync from it
-  const silent = others.find(({ id }) => !topology.answers(id));
+  const silent = others.find(({ id }) => !topology.isAlive(id));
   return (
     silent && `node ${silent.hostname} does not answer, and may know no other relay than ${relay.hostname}`
   );

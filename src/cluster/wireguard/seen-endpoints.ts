@@ -9,7 +9,7 @@ import { seenTable } from "./seen-table.ts";
 import type { WireguardPeers } from "./wireguard-peers.ts";
 
 /** Polling interval. Also caps the update rate for a node whose port keeps changing. */
-const lookEveryMs = 2000;
+const pollIntervalMs = 2000;
 
 /** With WireGuard, returns the leader job that publishes nodes' NAT endpoints, in place of STUN. */
 export function endpointJobs(
@@ -17,33 +17,33 @@ export function endpointJobs(
   peers: Pick<WireguardPeers, "statusOf">,
 ): readonly LeaderJob[] {
   if (fabricTable.get(store, settingsKey)?.wireguardSubnet === undefined) return [];
-  const news = (reader: StoreReader) =>
+  const changes = (reader: StoreReader) =>
     nodeTable.list(reader).flatMap((node) => {
       const recorded = seenTable.get(reader, node.id);
-      const seen = endpointToRecord(node, peers.statusOf(node.id)?.heardFrom, recorded);
+      const seen = endpointToRecord(node, peers.statusOf(node.id)?.activeEndpoint, recorded);
       return deepEqual(seen, recorded) ? [] : [{ id: node.id, seen }];
     });
   const run = async () => {
-    if (news(store).length === 0) return;
+    if (changes(store).length === 0) return;
     await store.transact((transaction) => {
-      for (const { id, seen } of news(transaction)) {
+      for (const { id, seen } of changes(transaction)) {
         if (seen === undefined) seenTable.delete(transaction, id);
         else seenTable.put(transaction, id, seen);
       }
     });
   };
-  return [{ name: "endpoints of WireGuard", pauseMs: lookEveryMs, run }];
+  return [{ name: "endpoints of WireGuard", delayMs: pollIntervalMs, run }];
 }
 
 /** Returns a node's desired {@link seenTable} record, given its current source endpoint. */
 export function endpointToRecord(
   { wireguard }: Pick<NodeRecord, "wireguard">,
-  heard: WireguardEndpoint | undefined,
+  observed: WireguardEndpoint | undefined,
   recorded: WireguardEndpoint | undefined,
 ): WireguardEndpoint | undefined {
-  if (heard === undefined || !isRoutable(heard.address)) return recorded;
-  const isNamed = heard.port === wireguard?.port && wireguard.addresses.includes(heard.address);
-  if (!isNamed) return heard;
+  if (observed === undefined || !isRoutable(observed.address)) return recorded;
+  const isAdvertised = observed.port === wireguard?.port && wireguard.addresses.includes(observed.address);
+  if (!isAdvertised) return observed;
   // A leader on the node's LAN cannot see its NAT, so keep what a previous leader observed.
-  return recorded?.address === heard.address ? undefined : recorded;
+  return recorded?.address === observed.address ? undefined : recorded;
 }

@@ -7,5 +7,5 @@ export const seenTable = new ClusterTable({
   name: "seen-endpoints",
   schema: recordOf({ address: AddressText, port: z.number() }),
   audience: "all nodes",
-  endsWithNode: true,
+  deleteWithNode: true,
 });

@@ -1,15 +1,15 @@
 import type { Controller } from "../../cnm/index.ts";
 import { type Clock, deepEqual, type IpAddress, type Job, type Jobs, KeyedLock } from "../../core/index.ts";
-import { probeBlocks, tunnelAddress, type Way, type Wireguard } from "../../drivers/index.ts";
+import { type PeerPath, probeBlocks, tunnelAddress, type WireguardConfig } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import { isPortTaken } from "../../kernel/index.ts";
 import type { NodeRecords } from "../node/node-records.ts";
-import { refuseTakenWireguardPort } from "../node/tunnel-ports.ts";
+import { checkWireguardPort } from "../node/tunnel-ports.ts";
 import { readProbe, writeProbe } from "./ways.ts";
 import type { ProbeSocket, WireguardNetwork } from "./wireguard-network.ts";
-import type { Peer, WireguardPeers } from "./wireguard-peers.ts";
+import type { TunnelPeer, WireguardPeers } from "./wireguard-peers.ts";
 
-export interface WireguardKeeperInit {
+export interface WireguardControllerInit {
   readonly records: Pick<NodeRecords, "member">;
   readonly wireguard: WireguardPeers;
   readonly controller: Pick<Controller, "planHost">;
@@ -23,19 +23,19 @@ export interface WireguardKeeperInit {
 const roundMs = 1000;
 
 /** Maintains the WireGuard link and probes paths to peers. A no-op in clusters without WireGuard. */
-export class WireguardKeeper {
-  readonly #init: WireguardKeeperInit;
+export class WireguardController {
+  readonly #init: WireguardControllerInit;
   readonly #job: Job;
   readonly #rounds: Job;
   readonly #lock = new KeyedLock();
   /** The last applied link configuration. */
-  #planned: Wireguard | undefined;
+  #planned: WireguardConfig | undefined;
   /** Probe sockets, keyed by local address. */
   readonly #sockets = new Map<IpAddress, ProbeSocket>();
   /** Maps a probe's source address to its peer and path. */
-  #senders = new Map<string, { readonly peer: Peer; readonly way: Way }>();
+  #senders = new Map<string, { readonly peer: TunnelPeer; readonly path: PeerPath }>();
 
-  constructor(init: WireguardKeeperInit) {
+  constructor(init: WireguardControllerInit) {
     this.#init = init;
     this.#job = init.jobs.add("WireGuard");
     this.#rounds = init.jobs.add("ways of WireGuard", { cause: this.#job });
@@ -50,34 +50,34 @@ export class WireguardKeeper {
   /** Starts periodic probing. */
   run(): void {
     if (this.#init.records.member?.wireguard === undefined) return;
-    void this.#rounds.repeat({ pauseMs: roundMs, longestPauseMs: roundMs }, () => this.#round());
+    void this.#rounds.repeat({ delayMs: roundMs, maxDelayMs: roundMs }, () => this.#round());
   }
 
   /** Reconciles the link with the records and selected paths. Never rejects. */
-  async keep(): Promise<void> {
+  async reconcile(): Promise<void> {
     if (this.#init.records.member?.wireguard === undefined) return;
-    await this.#lock.run("link", () => this.#job.attempt(() => this.#keepLink()));
+    await this.#lock.run("link", () => this.#job.attempt(() => this.#syncLink()));
   }
 
   /**
    * Removes the link on a removed or cloned host. A clone has the same key and would hijack the original's
    * traffic. Throws KernelError.
    */
-  async giveUp(): Promise<void> {
+  async teardown(): Promise<void> {
     if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
   }
 
   async #round(): Promise<void> {
     const { wireguard, clock } = this.#init;
     wireguard.choose();
-    await this.keep();
+    await this.reconcile();
     // Probe after switching paths, so that the peer follows immediately.
     for (const peer of wireguard.all.values())
-      for (const way of peer.ways.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
-        this.#probe(peer, way);
+      for (const path of peer.paths.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
+        this.#probe(peer, path);
   }
 
-  async #keepLink(): Promise<void> {
+  async #syncLink(): Promise<void> {
     const { wireguard, controller, facts } = this.#init;
     const desired = wireguard.desired();
     if (desired === undefined || deepEqual(desired, this.#planned)) return;
@@ -85,7 +85,7 @@ export class WireguardKeeper {
       await controller.planHost("wireguard");
     } catch (error) {
       const advice = "run weft cluster join --wireguard-port PORT MANAGER";
-      if (isPortTaken(error)) refuseTakenWireguardPort(facts, desired.port, advice);
+      if (isPortTaken(error)) checkWireguardPort(facts, desired.port, advice);
       throw error;
     }
     await this.#listen(desired);
@@ -94,23 +94,23 @@ export class WireguardKeeper {
   }
 
   /** Opens a probe socket for each path. */
-  async #listen(link: Wireguard): Promise<void> {
+  async #listen(link: WireguardConfig): Promise<void> {
     const { wireguard, network, jobs } = this.#init;
     const blocks = [...probeBlocks(link)];
     this.#senders = new Map(
       [...wireguard.all.values()].flatMap((peer) =>
         blocks
-          .filter(([way]) => way !== peer.node.number)
-          .map(([way, block]) => [tunnelAddress(link.subnet, block, peer.node.number), { peer, way }]),
+          .filter(([path]) => path !== peer.node.number)
+          .map(([path, block]) => [tunnelAddress(link.subnet, block, peer.node.number), { peer, path }]),
       ),
     );
-    const own = blocks.map(([, block]) => tunnelAddress(link.subnet, block, link.number));
-    const hear = (from: string, datagram: Uint8Array) => this.#hear(from, datagram);
-    for (const address of own.filter((one) => !this.#sockets.has(one))) {
-      this.#sockets.set(address, await network.openProbeSocket(address, hear));
+    const local = blocks.map(([, block]) => tunnelAddress(link.subnet, block, link.number));
+    const onProbe = (from: string, datagram: Uint8Array) => this.#receive(from, datagram);
+    for (const address of local.filter((one) => !this.#sockets.has(one))) {
+      this.#sockets.set(address, await network.openProbeSocket(address, onProbe));
       if (jobs.signal.aborted) break;
     }
-    this.#closeSocketsExcept(jobs.signal.aborted ? [] : own);
+    this.#closeSocketsExcept(jobs.signal.aborted ? [] : local);
   }
 
   #closeSocketsExcept(addresses: readonly IpAddress[]): void {
@@ -118,24 +118,24 @@ export class WireguardKeeper {
       if (!addresses.includes(address) && this.#sockets.delete(address)) socket.close();
   }
 
-  #probe({ node, ways }: Peer, way: Way): void {
+  #probe({ node, paths }: TunnelPeer, path: PeerPath): void {
     if (this.#planned === undefined) return;
     const { subnet, number } = this.#planned;
-    const block = probeBlocks(this.#planned).get(way);
+    const block = probeBlocks(this.#planned).get(path);
     if (block === undefined) return; // path not configured on the link yet
-    const probe = writeProbe(ways.probeFor(way, this.#init.clock.monotonic()));
+    const probe = writeProbe(paths.probeFor(path, this.#init.clock.monotonic()));
     this.#sockets
       .get(tunnelAddress(subnet, block, number))
       ?.send(tunnelAddress(subnet, block, node.number), probe);
   }
 
   /** WireGuard has already verified that `from` belongs to the peer or to this path's relay. */
-  #hear(from: string, datagram: Uint8Array): void {
+  #receive(from: string, datagram: Uint8Array): void {
     const sender = this.#senders.get(from);
     if (sender === undefined) return;
-    const { peer, way } = sender;
-    const former = peer.ways.chosen;
-    if (peer.ways.hear(way, readProbe(datagram), this.#init.clock.monotonic())) this.#probe(peer, way);
-    if (peer.ways.chosen !== former) void this.keep();
+    const { peer, path } = sender;
+    const previous = peer.paths.chosen;
+    if (peer.paths.receive(path, readProbe(datagram), this.#init.clock.monotonic())) this.#probe(peer, path);
+    if (peer.paths.chosen !== previous) void this.reconcile();
   }
 }

@@ -21,10 +21,10 @@ export interface ProbeSocket {
 export interface WireguardNetwork {
   /** Reads the link's peers from the kernel. Empty if there is no link. Throws KernelError. */
   wireguardPeers(): readonly WireguardPeer[];
-  /** Binds a local address and passes each datagram and its source to `hear`. Throws bind errors. */
+  /** Binds a local address and passes each datagram and its source to `onProbe`. Throws bind errors. */
   openProbeSocket(
     address: IpAddress,
-    hear: (from: string, datagram: Uint8Array) => void,
+    onProbe: (from: string, datagram: Uint8Array) => void,
   ): Promise<ProbeSocket>;
 }
 
@@ -38,7 +38,7 @@ export const wireguardNetwork: WireguardNetwork = {
       socket.close();
     }
   },
-  async openProbeSocket(address, hear) {
+  async openProbeSocket(address, onProbe) {
     const socket = createSocket("udp4");
     try {
       await once(socket.bind(probePort, address), "listening");
@@ -48,7 +48,7 @@ export const wireguardNetwork: WireguardNetwork = {
     }
     socket.on("error", () => {}); // treat send errors as packet loss
     socket.on("message", (datagram, from) => {
-      if (from.port === probePort) hear(from.address, datagram);
+      if (from.port === probePort) onProbe(from.address, datagram);
     });
     return { send: (to, datagram) => socket.send(datagram, probePort, to), close: () => socket.close() };
   },

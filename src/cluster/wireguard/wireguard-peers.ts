@@ -1,6 +1,6 @@
 import { createSecretKey, type KeyObject } from "node:crypto";
 import { type Clock, type Id, prefixOf, waitUntil } from "../../core/index.ts";
-import { directWay, type Relay, type Way, type Wireguard } from "../../drivers/index.ts";
+import { directPath, type PeerPath, type Relay, type WireguardConfig } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
 import { hostAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
@@ -8,7 +8,7 @@ import { wireguardMtuOf } from "../node/node-facts.ts";
 import type { NodeRecords } from "../node/node-records.ts";
 import { EndpointSearch, endpointsOf } from "./endpoint-search.ts";
 import { seenTable } from "./seen-table.ts";
-import { Ways } from "./ways.ts";
+import { PathSelector } from "./ways.ts";
 import type { WireguardNetwork } from "./wireguard-network.ts";
 
 export interface WireguardPeersInit {
@@ -19,9 +19,9 @@ export interface WireguardPeersInit {
 }
 
 /** Path selection and endpoint discovery state for one peer. */
-export interface Peer {
+export interface TunnelPeer {
   readonly node: NodeRecord;
-  readonly ways: Ways;
+  readonly paths: PathSelector;
   readonly search: EndpointSearch;
 }
 
@@ -33,20 +33,20 @@ export interface PeerStatus {
   /** Whether probes succeed on the active path. Requires both daemons to be running. */
   readonly isUp: boolean;
   /** The source endpoint of the peer's direct packets, or undefined if none are arriving. */
-  readonly heardFrom: WireguardEndpoint | undefined;
+  readonly activeEndpoint: WireguardEndpoint | undefined;
   /** The peer's candidate endpoints. */
   readonly endpoints: readonly WireguardEndpoint[];
 }
 
 /** How long a new node waits for its first path, then the rest. Allows for 5 s handshake retries. */
-const firstWayMs = 14_000;
-const otherWaysMs = 10_000;
+const firstPathMs = 14_000;
+const otherPathsMs = 10_000;
 /** How long the list of uplink bridges is cached. Reading it takes one request per bridge. */
-const uplinksLastMs = 10_000;
+const uplinksTtlMs = 10_000;
 
 /** Formats a path as `direct` or `relay NAME`, adding `(silent)` if it does not appear to work. */
-export function wayText({ relay, isUp, heardFrom }: PeerStatus): string {
-  const isSilent = !isUp && (relay !== undefined || heardFrom === undefined);
+export function formatPeerPath({ relay, isUp, activeEndpoint }: PeerStatus): string {
+  const isSilent = !isUp && (relay !== undefined || activeEndpoint === undefined);
   return `${relay === undefined ? "direct" : `relay ${relay.hostname}`}${isSilent ? " (silent)" : ""}`;
 }
 
@@ -67,7 +67,7 @@ export class WireguardPeers {
     | {
         readonly basis: object;
         readonly own: Id;
-        readonly peers: ReadonlyMap<Id, Peer>;
+        readonly peers: ReadonlyMap<Id, TunnelPeer>;
         readonly relays: readonly Relay[];
       }
     | undefined;
@@ -79,22 +79,22 @@ export class WireguardPeers {
   }
 
   /** All peers by node ID. Empty without WireGuard. Throws KernelError. */
-  get all(): ReadonlyMap<Id, Peer> {
+  get all(): ReadonlyMap<Id, TunnelPeer> {
     return this.#current().peers;
   }
 
   /** The node numbers of all relays. */
-  get relays(): readonly Way[] {
+  get relays(): readonly PeerPath[] {
     return this.#current().relays.map(({ number }) => number);
   }
 
   /** Returns the relays eligible for reaching the given node. */
-  relaysTo({ number }: NodeRecord): readonly Way[] {
+  relaysTo({ number }: NodeRecord): readonly PeerPath[] {
     return this.relays.filter((relay) => relay !== number && relay !== this.#init.records.own?.number);
   }
 
   /** Returns the desired link, or undefined without WireGuard or records. Throws KernelError. */
-  desired(): Wireguard | undefined {
+  desired(): WireguardConfig | undefined {
     const { records, facts } = this.#init;
     const { own, fabric, member } = records;
     if (
@@ -114,11 +114,11 @@ export class WireguardPeers {
       mtu: wireguardMtuOf(facts, hostAddressOf(own)),
       uplinkBridges: this.#uplinkBridges(),
       relays: this.#current().relays,
-      peers: Array.from(this.all.values(), ({ node, ways, search }) => ({
+      peers: Array.from(this.all.values(), ({ node, paths, search }) => ({
         number: node.number,
         publicKey: node.wireguard?.key ?? "",
         search: search.planned,
-        way: ways.chosen,
+        path: paths.chosen,
       })),
     };
   }
@@ -127,9 +127,9 @@ export class WireguardPeers {
   choose(): void {
     const known = this.#inKernel();
     const now = this.#init.clock.monotonic();
-    for (const { node, ways, search } of this.all.values()) {
-      search.follow(() => this.#endpointsOf(node), known.get(node.wireguard?.key), now);
-      ways.choose(this.relaysTo(node), now);
+    for (const { node, paths, search } of this.all.values()) {
+      search.update(() => this.#endpointsOf(node), known.get(node.wireguard?.key), now);
+      paths.choose(this.relaysTo(node), now);
     }
   }
 
@@ -137,13 +137,13 @@ export class WireguardPeers {
   statusOf(id: Id): PeerStatus | undefined {
     const peer = this.all.get(id);
     if (peer === undefined) return undefined;
-    const { node, ways, search } = peer;
+    const { node, paths, search } = peer;
     const now = this.#init.clock.monotonic();
     return {
       node,
-      relay: this.#init.records.nodes.find(({ number }) => number === ways.chosen),
-      isUp: ways.isUp(ways.chosen, now),
-      heardFrom: search.heardFrom(now),
+      relay: this.#init.records.nodes.find(({ number }) => number === paths.chosen),
+      isUp: paths.isUp(paths.chosen, now),
+      activeEndpoint: search.activeEndpoint(now),
       endpoints: this.#endpointsOf(node),
     };
   }
@@ -159,12 +159,12 @@ export class WireguardPeers {
       this.statuses()
         .filter(({ isUp }) => isUp)
         .map(({ node }) => node.number);
-    const wait = (withinMs: number, isDone: () => boolean) =>
-      waitUntil(this.#init.clock, { withinMs, everyMs: 100 }, isDone);
+    const wait = (timeoutMs: number, isDone: () => boolean) =>
+      waitUntil(this.#init.clock, { timeoutMs, intervalMs: 100 }, isDone);
     const reachesRelay = () =>
       this.all.size === 0 || reached().some((number) => this.relays.includes(number));
-    await wait(firstWayMs, reachesRelay);
-    if (reachesRelay()) await wait(otherWaysMs, () => reached().length === this.all.size);
+    await wait(firstPathMs, reachesRelay);
+    if (reachesRelay()) await wait(otherPathsMs, () => reached().length === this.all.size);
   }
 
   #current() {
@@ -172,31 +172,35 @@ export class WireguardPeers {
     const basis = records.all(nodeTable);
     if (this.#state?.basis === basis) return this.#state;
     const { own, nodes } = records;
-    if (own?.wireguard === undefined) return { peers: new Map<Id, Peer>(), relays: [] };
+    if (own?.wireguard === undefined) return { peers: new Map<Id, TunnelPeer>(), relays: [] };
     const known = this.#inKernel();
     const relays = nodes.filter(({ relayBlock }) => relayBlock !== undefined);
-    const peerFor = (node: NodeRecord): Peer => {
-      const former = this.#state?.own === own.id ? this.#state.peers.get(node.id) : undefined;
-      if (former !== undefined) return { ...former, node };
+    const peerFor = (node: NodeRecord): TunnelPeer => {
+      const previous = this.#state?.own === own.id ? this.#state.peers.get(node.id) : undefined;
+      if (previous !== undefined) return { ...previous, node };
       const carries = ({ wireguard }: NodeRecord) =>
         known.get(wireguard?.key)?.allowedIps.includes(prefixOf(node.address, 32));
-      const way = relays.find((relay) => relay !== node && carries(relay))?.number ?? directWay;
+      const path = relays.find((relay) => relay !== node && carries(relay))?.number ?? directPath;
       const search = new EndpointSearch(
         this.#endpointsOf(node),
         known.get(node.wireguard?.key),
         clock.monotonic(),
       );
-      return { node, ways: new Ways(own.number < node.number, way, (now) => search.isHeard(now)), search };
+      return {
+        node,
+        paths: new PathSelector(own.number < node.number, path, (now) => search.isActive(now)),
+        search,
+      };
     };
     const peers = new Map(nodes.filter((node) => node !== own).map((node) => [node.id, peerFor(node)]));
     this.#state = { basis, own: own.id, peers, relays: relaysAmong(nodes) };
-    for (const { node, ways } of peers.values()) ways.choose(this.relaysTo(node), clock.monotonic()); // a relay may have gone
+    for (const { node, paths } of peers.values()) paths.choose(this.relaysTo(node), clock.monotonic()); // a relay may have gone
     return this.#state;
   }
 
   #uplinkBridges(): readonly string[] {
     const time = this.#init.clock.monotonic();
-    if (this.#uplinks === undefined || time - this.#uplinks.time >= uplinksLastMs)
+    if (this.#uplinks === undefined || time - this.#uplinks.time >= uplinksTtlMs)
       this.#uplinks = { time, bridges: this.#init.facts.uplinkBridges() };
     return this.#uplinks.bridges;
   }

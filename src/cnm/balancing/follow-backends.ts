@@ -6,10 +6,10 @@ import type { EndpointRecord } from "../records/records.ts";
 import {
   backendsOn,
   byNetwork,
-  type Change,
   connectedSandbox,
   endpointsOn,
   hostPlans,
+  type PlanChange,
   type ServiceGroup,
   type ServingEndpoint,
   sandboxPlans,
@@ -35,25 +35,22 @@ export async function prepareBackend(context: CnmContext, endpoint: EndpointReco
  * Reconciles the services backed by the `changed` endpoints. `changed` has each endpoint's old state, new
  * state, or both. Never rejects; failures are emitted as events.
  */
-export async function followBackends(
-  context: CnmContext,
-  changed: readonly ServingEndpoint[],
-): Promise<void> {
+export async function syncBackends(context: CnmContext, changed: readonly ServingEndpoint[]): Promise<void> {
   const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
   const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
   for (const group of byNetwork(services)) await applyBackends(context, group, changed.length);
   const networks = new Set(services.map(({ network }) => network));
   const backends = new Map([...networks].flatMap((network) => [...backendsOn(context, network)]));
   for (const service of services) {
-    const now = backends.get(service.id) ?? [];
+    const current = backends.get(service.id) ?? [];
     const alive = new Set([
-      ...now.filter(({ silent }) => silent !== true).flatMap(({ addresses }) => addresses),
-      ...targetsOf(now).map(({ address }) => address),
+      ...current.filter(({ silent }) => silent !== true).flatMap(({ addresses }) => addresses),
+      ...targetsOf(current).map(({ address }) => address),
     ]);
-    const dead = [...changed, ...now]
+    const dead = [...changed, ...current]
       .filter(({ backend }) => backend?.service === service.id)
       .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
-    if (dead.length > 0) forgetFlows(context, service, new Set(dead));
+    if (dead.length > 0) flushFlows(context, service, new Set(dead));
   }
 }
 
@@ -61,17 +58,17 @@ export async function followBackends(
  * Flushes conntrack entries for dead tasks in the background, as it takes a few ms per sandbox. New tasks
  * that reuse those addresses are enabled afterward, in one batch.
  */
-function forgetFlows(context: CnmContext, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
+function flushFlows(context: CnmContext, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
   const { background, reconciler, staleFlows } = context;
   const { id, network } = service;
   const keyOf = (address: IpAddress) => `flows of ${id} to ${address}`;
   for (const address of dead) {
-    const noteEnd = staleFlows.add(id, address);
+    const done = staleFlows.add(id, address);
     background.start(keyOf(address), async () => {
       try {
         await reconciler.runEffects(flowsTo(context, service, address));
       } finally {
-        noteEnd();
+        done();
       }
     });
   }
@@ -87,7 +84,7 @@ function forgetFlows(context: CnmContext, service: VirtualService, dead: Readonl
  * Flushes conntrack entries from a service's published ports to a network the routing mesh has left. The
  * tasks there have stopped, but gossip may not report that until the service is off the network.
  */
-export function forgetMeshFlows(context: CnmContext, service: VirtualService): void {
+export function flushMeshFlows(context: CnmContext, service: VirtualService): void {
   const backends = backendsOn(context, service.network).get(service.id) ?? [];
   const effects = backends.flatMap(({ addresses }) =>
     addresses.flatMap((task) => meshFlowsTo(service, task)),
@@ -136,7 +133,7 @@ export async function applyServices(context: CnmContext, services: readonly Virt
  * Applies additions as well as removals with takeDown(), which does not roll back on failure: one sandbox
  * that deleted weft's rules must not block the rest. Failures are emitted as events.
  */
-async function apply(context: CnmContext, changes: readonly Change[]): Promise<void> {
+async function apply(context: CnmContext, changes: readonly PlanChange[]): Promise<void> {
   const { removed } = await takeDown(context, new Map(changes));
   removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
 }

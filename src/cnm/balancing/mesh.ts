@@ -1,9 +1,9 @@
 import {
   addressForProxy,
+  type BalancerTarget,
   hasMeshPorts,
   type OpenMeshPort,
   planMeshPort,
-  type Target,
   type VirtualService,
 } from "../../balancer/index.ts";
 import {
@@ -20,7 +20,7 @@ import {
 import { reservedPort } from "../../drivers/index.ts";
 import { selectedAddresses } from "../../facts/index.ts";
 import { type Effect, hostNetns } from "../../kernel/index.ts";
-import { formatHostPort, type PublishedPort, refusalError, type TakenPort } from "../../ports/index.ts";
+import { bindError, formatHostPort, type PublishedPort, type TakenPort } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { type CnmContext, serviceOwner } from "../context.ts";
 import { isLostByAnother } from "../published-ports/port-bindings.ts";
@@ -71,7 +71,7 @@ function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
 }
 
 /** Whether the host is attached to a network, so that the routing mesh can forward into it. */
-export function isEntry({ tables }: CnmContext, network: Id): boolean {
+export function isHostAttached({ tables }: CnmContext, network: Id): boolean {
   return tables.networks.get(network)?.meshAddresses !== undefined;
 }
 
@@ -116,7 +116,7 @@ export function reserveMeshPorts(
 ): MeshReservation {
   const { lostPorts, events } = context;
   const { id, network } = service;
-  const ports = isEntry(context, network) ? portsOnHost(context, service) : [];
+  const ports = isHostAttached(context, network) ? portsOnHost(context, service) : [];
   const reservedBefore = reservedForwards(context, ports);
   const lostBefore = lostPorts.get(id);
   const open: OpenMeshPort[] = [];
@@ -125,9 +125,9 @@ export function reserveMeshPorts(
   for (const port of ports) {
     const wasOpen = service.open.some((one) => isSameHostPort(one, port));
     if (onlyOpen && !wasOpen) continue;
-    const rival = wasOpen ? undefined : rivalFor(context, service, port);
-    if (rival !== undefined) {
-      errors.push(rival);
+    const conflict = wasOpen ? undefined : conflictFor(context, service, port);
+    if (conflict !== undefined) {
+      errors.push(conflict);
       continue;
     }
     const taken = reserve(context, id, port, wasOpen);
@@ -151,19 +151,19 @@ export function reserveMeshPorts(
  * Detects two services binding the same host address and port, which managers cannot foresee. The first
  * service wins.
  */
-function rivalFor(
+function conflictFor(
   { tables }: CnmContext,
   { name }: VirtualService,
   port: OpenMeshPort,
 ): WeftError | undefined {
   const { hostAddress } = port;
   if (hostAddress === undefined) return undefined;
-  const rival = [...tables.services.all()].find(
+  const conflict = [...tables.services.all()].find(
     (other) => other.name !== name && other.open.some((one) => isSameHostPort(one, port)),
   );
-  if (rival === undefined) return undefined;
+  if (conflict === undefined) return undefined;
   const where = formatHostPort({ ...port, hostAddress });
-  return new WeftError("PORT_IN_USE", `service ${rival.name} has the port ${where}: choose another port`);
+  return new WeftError("PORT_IN_USE", `service ${conflict.name} has the port ${where}: choose another port`);
 }
 
 /** Returns the sockets the mesh has actually reserved for `ports`. */
@@ -186,8 +186,7 @@ function reserve(
   const [holder, forwards] = [holderOf(port), forwardsOf(port)];
   if (wasOpen) return hostPorts.reserve(holder, forwards).filter(isTaken);
   const binding = forwards.find((forward) => isLostByAnother(lostPorts, id, forward));
-  if (binding !== undefined)
-    return [{ binding, reason: refusalError({ hostPort: binding, why: "published" }) }];
+  if (binding !== undefined) return [{ binding, reason: bindError({ hostPort: binding, why: "published" }) }];
   const taken = hostPorts.reserve(holder, forwards).filter(isTaken);
   if (taken.length > 0) hostPorts.release(holder, forwards);
   return taken;
@@ -204,7 +203,7 @@ function takenError({ binding, reason }: TakenPort): WeftError {
 /** The backends for a service's ports, and the client address families handled by NAT. */
 export interface MeshTargets {
   readonly families: readonly Family[];
-  readonly targets: readonly Target[];
+  readonly targets: readonly BalancerTarget[];
 }
 
 /** Plans the objects that forward a service's open host ports to its targets. */
@@ -213,7 +212,7 @@ export function meshPlan(
   { id, network, balance, open }: HostServiceRecord,
   { families, targets }: MeshTargets,
 ): readonly Wanted[] {
-  if (open.length === 0 || !isEntry(context, network)) return [];
+  if (open.length === 0 || !isHostAttached(context, network)) return [];
   const forwards = open.flatMap(forwardsOf);
   const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
   const rules = open.flatMap((port): Wanted[] => {

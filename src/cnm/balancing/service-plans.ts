@@ -1,9 +1,9 @@
 import {
   type Backend,
+  type BalancerTarget,
   hasMeshPorts,
-  planMeshAnswers,
+  planMeshReplies,
   planVip,
-  type Target,
   type VirtualService,
 } from "../../balancer/index.ts";
 import { addressPart, familyOf, type Id, type IpAddress } from "../../core/index.ts";
@@ -12,7 +12,7 @@ import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
 import { published } from "../names/resolver.ts";
 import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
-import { isEntry, type MeshTargets, meshPlan } from "./mesh.ts";
+import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
 
 /** The fields of a local or remote endpoint that matter for load balancing. */
 export interface ServingEndpoint {
@@ -23,10 +23,10 @@ export interface ServingEndpoint {
 }
 
 /** An owner and its new desired objects. */
-export type Change = readonly [OwnerId, readonly Wanted[]];
+export type PlanChange = readonly [OwnerId, readonly Wanted[]];
 
 /** Plans services on the host and in each attached sandbox. Removed services get an empty plan. */
-export function servicePlans(context: CnmContext, services: readonly VirtualService[]): Change[] {
+export function servicePlans(context: CnmContext, services: readonly VirtualService[]): PlanChange[] {
   return byNetwork(services).flatMap((group) => [
     ...hostPlans(context, group),
     ...sandboxPlans(context, group, endpointsOn(context, group.network)),
@@ -51,20 +51,22 @@ export function byNetwork(services: readonly VirtualService[]): readonly Service
  * Plans the services' DNS names, host-accessible VIPs and routing mesh ports. A service published on several
  * networks shares its rules among them, so they are all replanned together.
  */
-export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] {
+export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChange[] {
   const { services } = context.tables;
   const published = [...services.all()].filter((service) => hasMeshPorts(service) && !service.isDraining);
   const names = new Set(ids.map((id) => services.get(id)?.name));
-  const namesakes = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
+  const siblings = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
   const backends = new Map<Id, ReturnType<typeof backendsOn>>();
   const backendsOf = ({ id, network }: VirtualService) => {
     if (!backends.has(network)) backends.set(network, backendsOn(context, network));
     return backends.get(network)?.get(id) ?? [];
   };
-  return [...new Set([...ids, ...namesakes])].map((id) => {
+  return [...new Set([...ids, ...siblings])].map((id) => {
     const service = services.get(id);
     if (service === undefined || service.isDraining) return [serviceOwner(id), []];
-    const parts = published.filter(({ name, network }) => name === service.name && isEntry(context, network));
+    const parts = published.filter(
+      ({ name, network }) => name === service.name && isHostAttached(context, network),
+    );
     const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
     const own = backendsOf(service);
     return [serviceOwner(id), [...namesPlan(service, own), ...exposedVips(context, service, own), ...mesh]];
@@ -72,7 +74,7 @@ export function hostPlans(context: CnmContext, { ids }: ServiceGroup): Change[] 
 }
 
 /** Returns the host plans for all services on a network. */
-export function hostPlansOn(context: CnmContext, network: Id): Change[] {
+export function hostPlansOn(context: CnmContext, network: Id): PlanChange[] {
   const services = [...context.tables.services.all()].filter((service) => service.network === network);
   return byNetwork(services).flatMap((group) => hostPlans(context, group));
 }
@@ -95,13 +97,13 @@ function meshTargets(
   parts: readonly VirtualService[],
   backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
 ): MeshTargets {
-  const answering = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
-  const serving = parts.filter((part) => answering(part).length > 0);
+  const primaries = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
+  const serving = parts.filter((part) => primaries(part).length > 0);
   // If any task has no IPv6, all IPv6 clients go through the proxy.
   const families = ([4, 6] as const).filter((family) =>
     (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
   );
-  return { families, targets: targetsOf(serving.flatMap(answering)) };
+  return { families, targets: targetsOf(serving.flatMap(primaries)) };
 }
 
 /** Plans the services' rules in the sandboxes of the given client endpoints. */
@@ -109,13 +111,13 @@ export function sandboxPlans(
   context: CnmContext,
   { network, ids }: ServiceGroup,
   clients: readonly EndpointRecord[],
-): Change[] {
+): PlanChange[] {
   const backends = backendsOn(context, network);
   return ids.flatMap((id) => {
     const service = context.tables.services.get(id);
     const targets = targetsOf(backends.get(id) ?? []);
     return clients.map(
-      (client): Change => [
+      (client): PlanChange => [
         serviceOwner(id, client.id),
         service ? clientPlan(context, client, service, targets) : [],
       ],
@@ -124,7 +126,7 @@ export function sandboxPlans(
 }
 
 /** Replans a network's services in the sandbox of an endpoint that has joined or left. */
-export function clientPlans(context: CnmContext, client: EndpointRecord): Change[] {
+export function clientPlans(context: CnmContext, client: EndpointRecord): PlanChange[] {
   const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
   return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
 }
@@ -173,12 +175,13 @@ function isPeer(endpoint: ServingEndpoint): boolean {
  * since it has no return path to new clients. If no task is ready, fail open: a draining task still responds,
  * and a silent host may only have lost its daemon.
  */
-export function targetsOf(all: readonly ServingEndpoint[]): readonly Target[] {
+export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTarget[] {
   const backends = all.filter(({ backend }) => backend?.isStarting !== true);
-  const heard = backends.filter(({ silent }) => silent !== true);
+  const reachable = backends.filter(({ silent }) => silent !== true);
   const ready = backends.filter(isReady);
   const chosen =
-    [ready.filter(({ away }) => away !== true), ready, heard].find(({ length }) => length > 0) ?? backends;
+    [ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
+    backends;
   return chosen.flatMap(({ addresses, backend }) =>
     addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
   );
@@ -204,7 +207,7 @@ function clientPlan(
   { tables, paths }: CnmContext,
   client: EndpointRecord,
   service: HostServiceRecord,
-  targets: readonly Target[],
+  targets: readonly BalancerTarget[],
 ): readonly Wanted[] {
   const { id, vips, balance } = service;
   const connected = connectedSandbox(client);
@@ -225,7 +228,7 @@ function clientPlan(
   const objects: readonly KernelObject[] = [
     // The kernel stops translating established connections when a namespace loses its last NAT chain.
     ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
-    ...(isMeshTask && !hasUserNamespace ? planMeshAnswers(netns, join.ifname) : []),
+    ...(isMeshTask && !hasUserNamespace ? planMeshReplies(netns, join.ifname) : []),
   ];
   return objects
     .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins

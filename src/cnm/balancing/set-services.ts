@@ -2,11 +2,11 @@ import { hasMeshPorts, type OpenMeshPort, type VirtualService } from "../../bala
 import { deepEqual, type Id } from "../../core/index.ts";
 import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
-import { reachRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
+import { programRemotes, remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
 import { networkPlan } from "../plans.ts";
 import type { HostServiceRecord, NetworkRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
-import { applyServices, forgetMeshFlows } from "./follow-backends.ts";
+import { applyServices, flushMeshFlows } from "./follow-backends.ts";
 import { isMeshed, isSameHostPort, portsOnHost, putService, reserveMeshPorts } from "./mesh.ts";
 
 /** Why a service's routing mesh port is closed on this host, or has NAT rules but no socket. */
@@ -35,7 +35,7 @@ export function setServices(
     const left = leftByMesh(context, published);
     // Do this first, to free ports that may have moved to another service.
     await applyServices(context, record(context, wanted));
-    for (const service of left) forgetMeshFlows(context, service);
+    for (const service of left) flushMeshFlows(context, service);
 
     const entries = new Set(published.map(({ network }) => network));
     const problems: MeshProblem[] = [];
@@ -53,7 +53,7 @@ export function setServices(
 }
 
 /** Reclaims service ports that other processes have released. Returns the remaining conflicts. */
-export function takeLostMeshPorts(context: CnmContext): Promise<readonly MeshProblem[]> {
+export function reclaimMeshPorts(context: CnmContext): Promise<readonly MeshProblem[]> {
   const { tables, lostPorts, locks } = context;
   return locks.run(servicesLock, () =>
     openPorts(
@@ -120,14 +120,16 @@ export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
   if (networkOf(context, id).meshAddresses !== undefined) return;
   await updateNetworkFacts(context, id);
   await context.locks.run(networkOwner(id), async () => {
-    const former = networkOf(context, id);
+    const previous = networkOf(context, id);
     try {
-      const meshAddresses = await driverOf(context, former.driver).cluster?.enterMesh(driverNetwork(former));
-      const network = await putNetwork(context, { ...former, meshAddresses });
+      const meshAddresses = await driverOf(context, previous.driver).cluster?.enterMesh(
+        driverNetwork(previous),
+      );
+      const network = await putNetwork(context, { ...previous, meshAddresses });
       await context.reconciler.change(new Map([[networkOwner(id), networkPlan(context, network)]]));
-      await reachRemotes(context, id);
+      await programRemotes(context, id);
     } catch (error) {
-      await undoEntry(context, former);
+      await rollBackAttach(context, previous);
       throw error;
     }
   });
@@ -137,9 +139,9 @@ export async function enterMesh(context: CnmContext, id: Id): Promise<void> {
 }
 
 /** Rolls back a failed {@link enterMesh}. Doesn't await the store, since the disk may be full. */
-function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
+function rollBackAttach(context: CnmContext, previous: NetworkRecord): Promise<void> {
   const { networks } = context.tables;
-  const { id } = former;
+  const { id } = previous;
   if (networks.get(id)?.meshAddresses !== undefined)
     context.store.transactLater((transaction) =>
       networks.change(transaction, id, (record) => ({
@@ -147,8 +149,8 @@ function undoEntry(context: CnmContext, former: NetworkRecord): Promise<void> {
         meshAddresses: networks.get(id)?.meshAddresses,
       })),
     );
-  networks.set(former);
-  return withdrawHost(context, former);
+  networks.set(previous);
+  return detachHost(context, previous);
 }
 
 /** Detaches the host unless the network is exposed or has ports. Requires {@link servicesLock}. */
@@ -156,11 +158,11 @@ export function leaveUnneededMesh(context: CnmContext, id: Id): Promise<void> {
   return context.locks.run(networkOwner(id), async () => {
     const network = context.tables.networks.get(id);
     if (network?.meshAddresses === undefined || network.exposed === true || isMeshed(context, id)) return;
-    await withdrawHost(context, await putNetwork(context, { ...network, meshAddresses: undefined }));
+    await detachHost(context, await putNetwork(context, { ...network, meshAddresses: undefined }));
   });
 }
 
-async function withdrawHost(context: CnmContext, network: NetworkRecord): Promise<void> {
+async function detachHost(context: CnmContext, network: NetworkRecord): Promise<void> {
   const { id } = network;
   await takeDown(
     context,

@@ -59,9 +59,9 @@ export class ConnectionLimit {
   async #sample(usage: number) {
     const { facts } = this.#context;
     const flows = await facts.trackedFlows({ max: sampleSize + (usage >= evictAt ? maxEvictions : 0) });
-    const ofHost = new Set(facts.hostAddresses().map(({ address }) => address));
+    const hostAddresses = new Set(facts.hostAddresses().map(({ address }) => address));
     const sample = flows.slice(0, sampleSize).map(({ original }) => original.source);
-    const clients = sample.filter((address) => !ofHost.has(address));
+    const clients = sample.filter((address) => !hostAddresses.has(address));
     // Replicas spread legitimate load over a subnet, so a whole network is blocked only as a last resort.
     // It then stays a suspect, or our own evictions would lift the block.
     const sources = listSources(this.#context).filter(
@@ -71,7 +71,9 @@ export class ConnectionLimit {
     // Evicting from the sample itself would skew the next one against everybody else.
     const deleted = flows
       .slice(sampleSize)
-      .filter(({ original: { source } }) => !ofHost.has(source) && blocked.some((one) => owns(one, source)));
+      .filter(
+        ({ original: { source } }) => !hostAddresses.has(source) && blocked.some((one) => owns(one, source)),
+      );
     return { blocked, deleted };
   }
 }

@@ -1,10 +1,10 @@
 import { addressPart, contains, type IpAddress } from "../../core/index.ts";
-import type { Source } from "../../drivers/index.ts";
+import type { TrafficSource } from "../../drivers/index.ts";
 import type { CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 
 /** Lists containers, then networks, since a container can spoof addresses only within its subnet. */
-export function listSources({ tables, drivers, facts }: CnmContext): readonly Source[] {
+export function listSources({ tables, drivers, facts }: CnmContext): readonly TrafficSource[] {
   const containers = [...tables.sandboxes.all()].map(({ id, containerId }) => {
     const leases = tables.endpointsIn(id).flatMap(({ addresses }) => addresses);
     return { name: `container ${containerId}`, addresses: leases.map((one) => addressPart(one.address)) };
@@ -24,7 +24,7 @@ export function listSources({ tables, drivers, facts }: CnmContext): readonly So
 }
 
 /** Whether the address belongs to the source. */
-export function owns({ addresses = [], subnets = [] }: Source, address: IpAddress): boolean {
+export function owns({ addresses = [], subnets = [] }: TrafficSource, address: IpAddress): boolean {
   return addresses.includes(address) || subnets.some((subnet) => contains(subnet, address));
 }
 
@@ -33,11 +33,11 @@ export function owns({ addresses = [], subnets = [] }: Source, address: IpAddres
  * Connections charged to an offending container do not count against its network.
  */
 export function findOffenders(
-  sources: readonly Source[],
+  sources: readonly TrafficSource[],
   clients: readonly IpAddress[],
   max: number,
-): readonly Source[] {
-  const offenders: Source[] = [];
+): readonly TrafficSource[] {
+  const offenders: TrafficSource[] = [];
   let uncharged = clients;
   for (const source of sources) {
     const others = uncharged.filter((address) => !owns(source, address));

@@ -12,7 +12,7 @@ import { type CnmContext, driverOf, networkOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";
-import { takeAddress } from "./take-address.ts";
+import { allocateAddress } from "./take-address.ts";
 
 /** Reply timeout per probe round. RFC 5227 waits for seconds, too slow for container startup. */
 const windowMs = 200;
@@ -31,7 +31,7 @@ const maxTried = 64;
 /** Factor by which the number of addresses grows in each probe round. */
 const growth = 4;
 /** The rounds probe 1, 4, 16 and 43 addresses. */
-const setCount = 4;
+const roundCount = 4;
 
 /**
  * Validates {@link conflictProbeOption}. Throws UNKNOWN_OPTION if the driver never attaches to a physical
@@ -60,17 +60,17 @@ export function probedLink(context: CnmContext, network: NetworkRecord): string 
  * Throws ADDRESS_CONFLICT if another machine, such as the router, already uses an address that the new
  * network would assign to this host. May also throw ABORTED.
  */
-export async function refuseHeldHostAddresses(
+export async function assertHostAddressesFree(
   { facts }: CnmContext,
   driver: Driver,
   network: NetworkRecord,
   signal: AbortSignal | undefined,
 ): Promise<void> {
-  const asked = driver.underlay?.hostAddresses?.(driverNetwork(network));
-  if (asked === undefined || !probesForConflicts(network.options)) return;
-  const { link, addresses } = asked;
-  const isEnough = (held: readonly HeldAddress[]) => held.length > 0;
-  const [held] = await facts.heldAddresses(link, { addresses, ours: [], windowMs, isEnough, signal });
+  const planned = driver.underlay?.hostAddresses?.(driverNetwork(network));
+  if (planned === undefined || !probesForConflicts(network.options)) return;
+  const { link, addresses } = planned;
+  const shouldStop = (held: readonly HeldAddress[]) => held.length > 0;
+  const [held] = await facts.addressesInUse(link, { addresses, ours: [], windowMs, shouldStop, signal });
   if (held === undefined) return;
   const { address, mac } = held;
   throw new WeftError(
@@ -85,7 +85,7 @@ export interface EndpointGuard {
   /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
   readonly check: () => void;
   /** Stops defending the addresses. Call once the interface is up or the endpoint is discarded. */
-  readonly end: () => void;
+  readonly stop: () => void;
 }
 
 /**
@@ -103,7 +103,7 @@ export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: End
     const [held] = guard.held();
     if (held !== undefined) throw conflict(link, held);
   };
-  return { check, end: () => guard.end() };
+  return { check, stop: () => guard.end() };
 }
 
 /** An endpoint about to join a sandbox, and the link to probe for address conflicts. */
@@ -184,14 +184,14 @@ class Search {
     const { clock } = this.#context;
     const deadline = clock.monotonic() + budgetMs;
     for (let set = 1, size = growth; ; set++, size *= growth) {
-      const remainingMs = deadline - clock.monotonic() - minWindowMs * Math.max(0, setCount - set);
+      const remainingMs = deadline - clock.monotonic() - minWindowMs * Math.max(0, roundCount - set);
       await this.#probe(Math.max(minWindowMs, Math.min(windowMs, remainingMs)));
       const families = [...this.#candidates]
         .filter(([, candidates]) => candidates.length === 0)
         .map(([family]) => family);
       if (families.length === 0) return this.#result();
       for (const family of families) {
-        if ((await this.#takeMore(family, size)) === 0) throw this.#exhausted(family);
+        if ((await this.#allocateMore(family, size)) === 0) throw this.#exhausted(family);
       }
     }
   }
@@ -212,7 +212,7 @@ class Search {
    */
   async #probe(ms: number): Promise<void> {
     const sets = [...this.#candidates.values()].map((set) => set.map(ipOf));
-    const isEnough = (held: readonly HeldAddress[]) => {
+    const shouldStop = (held: readonly HeldAddress[]) => {
       const addresses = new Set(held.map(({ address }) => address));
       return (
         this.#fixed.some((one) => addresses.has(one)) ||
@@ -220,9 +220,9 @@ class Search {
       );
     };
     const all = [...this.#fixed, ...sets.flat()];
-    const held = await probe(this.#context, this.#link, this.#endpoint, all, ms, isEnough, this.#signal);
-    const refused = held.find(({ address }) => this.#fixed.includes(address));
-    if (refused !== undefined) throw conflict(this.#link, refused);
+    const held = await probe(this.#context, this.#link, this.#endpoint, all, ms, shouldStop, this.#signal);
+    const clash = held.find(({ address }) => this.#fixed.includes(address));
+    if (clash !== undefined) throw conflict(this.#link, clash);
     this.held.push(...held);
     const addresses = new Set(held.map(({ address }) => address));
     for (const [family, set] of this.#candidates)
@@ -236,11 +236,11 @@ class Search {
    * Allocates up to `size` more addresses and returns the count. Conflicting addresses stay allocated so that
    * IPAM does not hand them out again.
    */
-  async #takeMore(family: Family, size: number): Promise<number> {
+  async #allocateMore(family: Family, size: number): Promise<number> {
     const taken: AddressRecord[] = [];
     const tried = this.held.filter(({ address }) => familyOf(address) === family).length;
     while (taken.length < Math.min(size, maxTried - tried)) {
-      const one = await this.#takeOne(family);
+      const one = await this.#allocateOne(family);
       if (one === undefined) break;
       this.#reserved.push(one);
       taken.push(one);
@@ -249,11 +249,11 @@ class Search {
     return taken.length;
   }
 
-  async #takeOne(family: Family): Promise<AddressRecord | undefined> {
+  async #allocateOne(family: Family): Promise<AddressRecord | undefined> {
     const { macAddress } = this.#endpoint;
     try {
-      const wish = { macAddress, avoidedAddresses: this.#avoidedAddresses, signal: this.#signal };
-      const one = await takeAddress(this.#context, this.#network, family, wish);
+      const request = { macAddress, avoidedAddresses: this.#avoidedAddresses, signal: this.#signal };
+      const one = await allocateAddress(this.#context, this.#network, family, request);
       // Some IPAM drivers always return the same address for a MAC address.
       return one === undefined || this.#reserved.some(({ address }) => address === one.address)
         ? undefined
@@ -288,11 +288,11 @@ function probe(
   { macAddress }: EndpointRecord,
   addresses: readonly IpAddress[],
   ms: number,
-  isEnough: (held: readonly HeldAddress[]) => boolean,
+  shouldStop: (held: readonly HeldAddress[]) => boolean,
   signal: AbortSignal | undefined,
 ): Promise<readonly HeldAddress[]> {
   const ours = macAddress === undefined ? [] : [macAddress];
-  return facts.heldAddresses(link, { addresses, ours, windowMs: ms, isEnough, signal });
+  return facts.addressesInUse(link, { addresses, ours, windowMs: ms, shouldStop, signal });
 }
 
 function ipOf({ address }: AddressRecord): IpAddress {

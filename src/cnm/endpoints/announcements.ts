@@ -1,5 +1,5 @@
 import { announced, announcedEntry, type Driver } from "../../drivers/index.ts";
-import { toldDigests } from "../../policy/index.ts";
+import { truncateDigests } from "../../policy/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
 import { namesOf, published } from "../names/resolver.ts";
@@ -15,12 +15,12 @@ export function publishedNames(
 ): readonly Wanted[] {
   const { id, macAddress, join } = endpoint;
   const spec = namesOf(network, endpoint, sandbox);
-  const here = { object: published(spec) };
-  if (network.scope !== "global") return [here];
+  const local = { object: published(spec) };
+  if (network.scope !== "global") return [local];
   const { names, addresses } = spec;
   const { labels } = containerOf(sandbox);
   return [
-    here,
+    local,
     {
       object: announced({
         id,
@@ -29,7 +29,7 @@ export function publishedNames(
         addresses,
         macAddress: driver.cluster === undefined ? undefined : macAddress,
         backend: join?.backend,
-        labels: labels === undefined ? undefined : toldDigests(labels),
+        labels: labels === undefined ? undefined : truncateDigests(labels),
         announced: join?.answer?.announced,
       }),
     },

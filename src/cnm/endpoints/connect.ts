@@ -19,16 +19,10 @@ import {
   takeDown,
   withLocks,
 } from "../context.ts";
-import {
-  callDriver,
-  checkedJoinAnswer,
-  driverEndpoint,
-  driverNetwork,
-  sandboxNetns,
-} from "../driver-calls.ts";
+import { callDriver, driverEndpoint, driverNetwork, parseJoinResult, sandboxNetns } from "../driver-calls.ts";
 import { freeInterfaceName } from "../names.ts";
 import { endpointPlan, sandboxPlan } from "../plans.ts";
-import { refuseUnenforced } from "../policies/gaps.ts";
+import { assertEnforceable } from "../policies/gaps.ts";
 import { dropStaleLostPorts, type Rebinding, rebind } from "../published-ports/port-bindings.ts";
 import type { EndpointRecord, JoinRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { updateNetworkFacts } from "../recovery/changed-facts.ts";
@@ -40,22 +34,22 @@ import {
   type JoinOptions,
   linkLocalAddresses,
   otherJoins,
-  refuseConfigOnly,
+  rejectConfigOnly,
   withInterfaceName,
 } from "./endpoint-options.ts";
 import { inGatewayOrder, moveGateway, newGatewayRecord } from "./gateway.ts";
 import {
   applyFirstJoin,
-  beginHearing,
   deleteReplacedRemotes,
-  endHearing,
   remotesAfterLeave,
+  unwatchRemotes,
+  watchRemotes,
 } from "./remote-endpoints.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
-import { refuseTakenGateway } from "./take-address.ts";
+import { assertGatewayFree } from "./take-address.ts";
 
 /** A request to connect a sandbox to a network. */
-export interface Connection {
+export interface ConnectRequest {
   readonly network: Id;
   readonly sandbox: Id;
   /** The ID of an existing endpoint, or options for a new one. */
@@ -84,16 +78,16 @@ interface Checked {
  * Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, or an IPAM, driver or kernel error. On
  * failure, a new endpoint is deleted and an existing one stays disconnected.
  */
-export async function connect(context: CnmContext, connection: Connection): Promise<EndpointRecord> {
-  const { endpoint: given, join } = connection;
+export async function connect(context: CnmContext, request: ConnectRequest): Promise<EndpointRecord> {
+  const { endpoint: given, join } = request;
   const isNew = typeof given !== "string";
-  const factsUpdate = updateNetworkFacts(context, connection.network);
+  const factsUpdate = updateNetworkFacts(context, request.network);
   if (factsUpdate !== undefined) await factsUpdate;
   // A stack's network and policies arrive together. Its first task must wait until the policies apply.
   if (context.policyState.changing !== undefined) await context.policyState.changing;
 
-  const first = await withLocks(context, connection.network, connection.sandbox, async () => {
-    const checked = await check(context, connection);
+  const first = await withLocks(context, request.network, request.sandbox, async () => {
+    const checked = await check(context, request);
     const link = probedLink(context, checked.network);
     const endpoint = isNew
       ? await allocateEndpoint(context, checked.network, given.name, given)
@@ -113,13 +107,13 @@ export async function connect(context: CnmContext, connection: Connection): Prom
     const search = { network, link, endpoint, chosen, avoidedAddresses, signal: join.signal };
     endpoint = await withUnusedAddresses(context, search);
     guard = guardEndpoint(context, link, endpoint);
-    return await withLocks(context, connection.network, connection.sandbox, async () => {
+    return await withLocks(context, request.network, request.sandbox, async () => {
       guard?.check();
       // The sandbox, the network and other endpoints may have changed during the probe.
-      const checked = await check(context, connection);
+      const checked = await check(context, request);
       if (isNew) {
         linkLocalAddresses(context.tables, network, given.linkLocalAddresses ?? []);
-        refuseTakenGateway(context, network, endpoint);
+        assertGatewayFree(context, network, endpoint);
       }
       isDiscardable = false; // from here on attach() discards a new endpoint if it fails
       return attach(context, checked, endpoint, isNew);
@@ -129,7 +123,7 @@ export async function connect(context: CnmContext, connection: Connection): Prom
       await context.locks.run(networkOwner(network.id), () => discardEndpoint(context, network, endpoint));
     throw error;
   } finally {
-    guard?.end();
+    guard?.stop();
   }
 }
 
@@ -138,21 +132,21 @@ export async function connect(context: CnmContext, connection: Connection): Prom
  * endpoint. Throws NETWORK_NOT_FOUND, SANDBOX_NOT_FOUND, ENDPOINT_NOT_FOUND, ENDPOINT_JOINED, or any error
  * from {@link checkJoin}.
  */
-async function check(context: CnmContext, { endpoint: given, ...connection }: Connection): Promise<Checked> {
+async function check(context: CnmContext, { endpoint: given, ...request }: ConnectRequest): Promise<Checked> {
   const isNew = typeof given !== "string";
   if (!isNew && endpointOf(context, given).join?.leaving === true)
     await context.background.settled(endpointOwner(given));
-  const network = networkOf(context, connection.network);
+  const network = networkOf(context, request.network);
   const endpoint = isNew ? undefined : endpointOf(context, given);
-  const sandbox = sandboxOf(context, connection.sandbox);
-  refuseConfigOnly(network);
-  refuseUnenforced(context, network);
+  const sandbox = sandboxOf(context, request.sandbox);
+  rejectConfigOnly(network);
+  assertEnforceable(context, network);
   if (endpoint?.join !== undefined)
     throw new WeftError(
       "ENDPOINT_JOINED",
       `another container is attached to the same network endpoint ${endpoint.name}`,
     );
-  const join = withInterfaceName(connection.join, (isNew ? given : endpoint)?.options);
+  const join = withInterfaceName(request.join, (isNew ? given : endpoint)?.options);
   checkJoin(context, network, sandbox, otherJoins(context, sandbox), join);
   return { network, sandbox, join };
 }
@@ -189,26 +183,26 @@ async function attach(
     if (isSandboxNew || bound !== sandbox) tables.sandboxes.put(transaction, bound);
     writeEndpoint(context, transaction, network, joined);
   };
-  const place = joinPlace(context, sandbox.id, options);
-  let join: JoinRecord = { ...place, ifname: "" };
+  const base = initialJoin(context, sandbox.id, options);
+  let join: JoinRecord = { ...base, ifname: "" };
   let isDriverCalled = false;
   let rebinding: Rebinding | undefined;
   try {
-    await beginHearing(context, network, endpoint.id);
+    await watchRemotes(context, network, endpoint.id);
     // Leave `state` unchanged: crash recovery uses it to tell whether the endpoint predates this join.
     if (driver.capabilities.imperative)
       await store.transact((transaction) => write(transaction, { ...endpoint, join }, sandbox));
     isDriverCalled = true;
     const view = { sandboxId: sandbox.id, netns: sandboxNetns(context.paths, sandbox) };
     const joining = driverEndpoint(endpoint, sandbox.ports);
-    const ask = () => driver.join(driverNetwork(network), joining, view, options.signal);
-    const answer = checkedJoinAnswer(driver, await callDriver(driver, "join", ask, options.signal));
+    const call = () => driver.join(driverNetwork(network), joining, view, options.signal);
+    const answer = parseJoinResult(driver, await callDriver(driver, "join", call, options.signal));
     const interfaces = others.map((other) => other.endpoint.join?.ifname ?? "");
     const ifname =
       driver.capabilities.needsAddresses && options.handover === undefined
         ? (options.interfaceName ?? freeInterfaceName(answer.interfacePrefix ?? "eth", new Set(interfaces)))
         : "";
-    join = { ...place, ifname, answer };
+    join = { ...base, ifname, answer };
 
     const attached: EndpointRecord = { ...endpoint, state: "creating", join };
     const all = [...others, { endpoint: attached, network }];
@@ -245,9 +239,9 @@ async function attach(
       await context.background.settled(owner);
     }
     rebinding?.undo();
-    endHearing(context, network, endpoint.id);
+    unwatchRemotes(context, network, endpoint.id);
     await prepared.discard?.();
-    throw explainRefusal(driver, network, endpoint, error);
+    throw explainError(driver, network, endpoint, error);
   }
   const ready: EndpointRecord = { ...endpointOf(context, endpoint.id), state: "ready" };
   tables.setEndpoint(ready);
@@ -256,7 +250,7 @@ async function attach(
 }
 
 /** Returns the join record fields that are known before the driver is called. */
-function joinPlace(
+function initialJoin(
   { tables }: CnmContext,
   sandbox: Id,
   { priority = 0, links = {}, handover }: JoinOptions,
@@ -273,14 +267,14 @@ function joinPlace(
 }
 
 /** Lets the driver translate a kernel error into a more helpful one. */
-function explainRefusal(
+function explainError(
   driver: Driver,
   network: NetworkRecord,
   endpoint: EndpointRecord,
   error: unknown,
 ): unknown {
   if (!isKernelError(error)) return error;
-  return driver.explainRefusal?.(driverNetwork(network), driverEndpoint(endpoint), error) ?? error;
+  return driver.explainError?.(driverNetwork(network), driverEndpoint(endpoint), error) ?? error;
 }
 
 /** A join that failed after the driver was called. */
@@ -351,7 +345,7 @@ export function computeAhead<T>(work: () => T): () => T {
     outcome ??= { result: work() };
     return outcome.result;
   };
-  const turn = setImmediate(() => {
+  const immediate = setImmediate(() => {
     try {
       take();
     } catch {
@@ -359,7 +353,7 @@ export function computeAhead<T>(work: () => T): () => T {
     }
   });
   return () => {
-    clearImmediate(turn);
+    clearImmediate(immediate);
     return take();
   };
 }

@@ -1,5 +1,5 @@
 import { familyOf, type Id, type MacAddress, newId, randomMac, WeftError } from "../../core/index.ts";
-import type { Driver, EndpointAnswer } from "../../drivers/index.ts";
+import type { Driver, EndpointResult } from "../../drivers/index.ts";
 import { endpointLeases, writeLease } from "../../ipam/index.ts";
 import type { Transaction } from "../../store/index.ts";
 import {
@@ -11,12 +11,12 @@ import {
   networkOwner,
   throwIfAborted,
 } from "../context.ts";
-import { callDriver, checkedEndpointAnswer, driverEndpoint, driverNetwork } from "../driver-calls.ts";
+import { callDriver, driverEndpoint, driverNetwork, parseEndpointResult } from "../driver-calls.ts";
 import { findIpamDriver } from "../find-driver.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { checkEndpoint, type EndpointOptions } from "./endpoint-options.ts";
 import { discardEndpoint } from "./remove-endpoint.ts";
-import { takeAddress, takeGateway, takeReserved } from "./take-address.ts";
+import { allocateAddress, claimGateway, claimReserved } from "./take-address.ts";
 
 /**
  * Creates an endpoint and allocates its addresses. It gets an interface when it joins a sandbox. Throws
@@ -65,7 +65,7 @@ export async function allocateEndpoint(
   throwIfAborted(options.signal);
   const { linkLocal, wanted, macAddress } = checkEndpoint(context, network, name, options);
   const driver = driverOf(context, network.driver);
-  await refuseBeyondLimit(context, network, driver);
+  await checkEndpointLimit(context, network, driver);
   await findIpamDriver(context, network.ipamDriver);
   const id = options.id ?? newId(context.random);
   if (context.tables.endpoints.get(id) !== undefined)
@@ -84,12 +84,12 @@ export async function allocateEndpoint(
     options: { ...options.options },
   };
   try {
-    for (const [family, named] of wanted) {
-      const wish = { ...options, named, macAddress: record.macAddress };
+    for (const [family, requested] of wanted) {
+      const request = { ...options, requested, macAddress: record.macAddress };
       const take = async () =>
-        takeGateway(context, network, named) ??
-        takeReserved(context, network, named) ??
-        (await takeAddress(context, network, family, wish));
+        claimGateway(context, network, requested) ??
+        claimReserved(context, network, requested) ??
+        (await allocateAddress(context, network, family, request));
       const address = await allocateOrWait(context, take);
       if (address !== undefined) record = { ...record, addresses: [...record.addresses, address] };
     }
@@ -125,7 +125,7 @@ export async function completeEndpoint(
       () => driver.createEndpoint(driverNetwork(network), driverEndpoint(allocated, ports), signal),
       signal,
     );
-    record = { ...record, ...merged(driver, record, checkedEndpointAnswer(driver, answer)) };
+    record = { ...record, ...mergeAddresses(driver, record, parseEndpointResult(driver, answer)) };
     return { record, discard };
   } catch (error) {
     await discard();
@@ -140,13 +140,13 @@ export async function newMacAddress(
 ): Promise<MacAddress | undefined> {
   const driver = driverOf(context, network.driver);
   const hasOwnMac =
-    driver.capabilities.needsAddresses && driver.decidesMac?.(driverNetwork(network)) !== true;
+    driver.capabilities.needsAddresses && driver.assignsMac?.(driverNetwork(network)) !== true;
   const { capabilities } = await findIpamDriver(context, network.ipamDriver);
   return hasOwnMac || capabilities.requiresMacAddress ? randomMac(context.random) : undefined;
 }
 
 /** Throws NETWORK_FULL if the network is still at its endpoint limit after pending deletions. */
-async function refuseBeyondLimit(
+async function checkEndpointLimit(
   { tables, background }: CnmContext,
   network: NetworkRecord,
   driver: Driver,
@@ -164,15 +164,15 @@ async function refuseBeyondLimit(
 }
 
 /** Merges in driver-assigned addresses. Throws INVALID_DRIVER_RESPONSE if the driver changed an existing one. */
-function merged(
+function mergeAddresses(
   driver: Driver,
   record: EndpointRecord,
-  answer: EndpointAnswer,
+  answer: EndpointResult,
 ): Pick<EndpointRecord, "addresses" | "macAddress"> {
-  const refuse = (what: string, given: unknown, answered: unknown) => {
+  const fail = (what: string, given: unknown, returned: unknown) => {
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `driver ${driver.name} modified interface ${what}: ${String(given)} became ${String(answered)}`,
+      `driver ${driver.name} modified interface ${what}: ${String(given)} became ${String(returned)}`,
     );
   };
   if (
@@ -180,13 +180,13 @@ function merged(
     record.macAddress !== undefined &&
     answer.macAddress !== record.macAddress
   ) {
-    refuse("MAC address", record.macAddress, answer.macAddress);
+    fail("MAC address", record.macAddress, answer.macAddress);
   }
   const addresses = [...record.addresses];
   for (const address of answer.addresses ?? []) {
     const given = record.addresses.find((one) => familyOf(one.address) === familyOf(address));
     if (given === undefined) addresses.push({ poolId: "", address });
-    else if (given.address !== address) refuse("address", given.address, address);
+    else if (given.address !== address) fail("address", given.address, address);
   }
   return { addresses, macAddress: record.macAddress ?? answer.macAddress };
 }

@@ -30,7 +30,7 @@ export interface EndpointOptions {
   readonly ipv4Address?: string;
   readonly ipv6Address?: string;
   /** Assign only the explicitly requested addresses, and don't allocate one for other families. */
-  readonly onlyNamedAddresses?: boolean;
+  readonly onlyStaticAddresses?: boolean;
   /** Addresses to allocate only as a last resort, because they will be requested as static IPs. */
   readonly avoidedAddresses?: readonly IpAddress[];
   /** Default: a random MAC address. */
@@ -72,8 +72,8 @@ export function checkEndpoint(
 ) {
   checkName("endpoint", name);
   for (const alias of options.aliases ?? []) checkName("alias", alias);
-  if (network.predefined === true) refuseOnPredefined(options);
-  refuseConfigOnly(network);
+  if (network.predefined === true) checkPredefinedOptions(options);
+  rejectConfigOnly(network);
   checkEndpointOptions(driverOf(context, network.driver), options.options ?? {});
   return {
     linkLocal: linkLocalAddresses(context.tables, network, options.linkLocalAddresses ?? []),
@@ -83,13 +83,13 @@ export function checkEndpoint(
 }
 
 /** Throws NETWORK_CONFIG if the network is config-only. */
-export function refuseConfigOnly({ configOnly }: NetworkRecord): void {
+export function rejectConfigOnly({ configOnly }: NetworkRecord): void {
   if (configOnly)
     throw new WeftError("NETWORK_CONFIG", "cannot create endpoint on configuration-only network");
 }
 
 /** Rejects options that Docker supports only on user-defined networks. Throws INVALID_OPTION. */
-function refuseOnPredefined({ ipv4Address, ipv6Address, aliases = [] }: EndpointOptions): void {
+function checkPredefinedOptions({ ipv4Address, ipv6Address, aliases = [] }: EndpointOptions): void {
   if (ipv4Address !== undefined || ipv6Address !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
@@ -108,7 +108,7 @@ function refuseOnPredefined({ ipv4Address, ipv6Address, aliases = [] }: Endpoint
  */
 function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
   const wanted: [Family, IpAddress | undefined][] = [];
-  const refuse = (family: Family, address: string) => {
+  const invalid = (family: Family, address: string) => {
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
       `invalid address ${address}: network ${network.name} has no IPv${family}`,
@@ -116,10 +116,12 @@ function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
   };
   const { ipv4Address, ipv6Address } = options;
   if (network.ipv4) wanted.push([4, ipv4Address === undefined ? undefined : parseIpv4(ipv4Address)]);
-  else if (ipv4Address !== undefined) refuse(4, ipv4Address);
+  else if (ipv4Address !== undefined) invalid(4, ipv4Address);
   if (network.ipv6) wanted.push([6, ipv6Address === undefined ? undefined : parseIpv6(ipv6Address)]);
-  else if (ipv6Address !== undefined) refuse(6, ipv6Address);
-  return options.onlyNamedAddresses === true ? wanted.filter(([, named]) => named !== undefined) : wanted;
+  else if (ipv6Address !== undefined) invalid(6, ipv6Address);
+  return options.onlyStaticAddresses === true
+    ? wanted.filter(([, staticIp]) => staticIp !== undefined)
+    : wanted;
 }
 
 /**
@@ -176,18 +178,18 @@ export function linkLocalAddresses(
 }
 
 function linkLocal(text: string, network: NetworkRecord): InterfaceAddress {
-  const refuse = (why: string) =>
+  const invalid = (why: string) =>
     new WeftError("INVALID_OPTION", `invalid link local IP address ${JSON.stringify(text)}: ${why}`);
-  const should = "it should be of 169.254.0.0/16 or fe80::/64";
+  const hint = "it should be of 169.254.0.0/16 or fe80::/64";
   try {
     const address = parseAddress(text);
     const family = familyOf(address);
-    if (!isLinkLocal(address)) throw refuse(should);
+    if (!isLinkLocal(address)) throw invalid(hint);
     if (family === 6 ? !network.ipv6 : !network.ipv4 && !network.ipv6)
-      throw refuse(`network ${network.name} has no IPv${family}`);
+      throw invalid(`network ${network.name} has no IPv${family}`);
     return interfaceAddress(address, linkLocalLength[family]);
   } catch (error) {
-    if (isWeftError(error, "INVALID_ADDRESS")) throw refuse(should);
+    if (isWeftError(error, "INVALID_ADDRESS")) throw invalid(hint);
     throw error;
   }
 }
@@ -236,17 +238,17 @@ export function checkJoin(
     );
   }
   if ((sandbox.handover === true) !== (handover !== undefined)) {
-    const words =
+    const message =
       handover === undefined
         ? `sandbox ${sandbox.containerId} gets its interfaces from Docker: use docker network connect`
         : `sandbox ${sandbox.containerId} has no engine that could take a link`;
-    throw new WeftError("INVALID_OPTION", words);
+    throw new WeftError("INVALID_OPTION", message);
   }
   if (capabilities.hostNetns !== sandbox.hostNetns) {
-    const words = sandbox.hostNetns
+    const message = sandbox.hostNetns
       ? "container sharing network namespace with another container or host cannot be connected to any other network"
       : "cannot connect container to host network - container must be created in host network mode";
-    throw new WeftError("INVALID_OPTION", words);
+    throw new WeftError("INVALID_OPTION", message);
   }
   if (
     others.some((other) => isPrivate(context, other.network)) ||

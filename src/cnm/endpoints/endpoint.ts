@@ -8,7 +8,7 @@ import {
   type IpAddress,
   type MacAddress,
 } from "../../core/index.ts";
-import { followBackends, prepareBackend } from "../balancing/follow-backends.ts";
+import { prepareBackend, syncBackends } from "../balancing/follow-backends.ts";
 import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
 import { type CnmContext, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
 import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
@@ -119,21 +119,21 @@ export class Endpoint {
     const context = this.#context;
     const { operations, locks, store, tables, reconciler } = context;
     return operations.run(async () => {
-      let followed: Promise<void> | undefined;
+      let synced: Promise<void> | undefined;
       try {
         await locks.run(networkOwner(this.networkId), async () => {
-          const former = this.record();
-          const endpoint = change(former);
-          if (deepEqual(endpoint, former)) return;
+          const previous = this.record();
+          const endpoint = change(previous);
+          if (deepEqual(endpoint, previous)) return;
           await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
           tables.setEndpoint(endpoint);
           if (connectedSandbox(endpoint) === undefined) return;
           await prepareBackend(context, endpoint);
-          followed = followBackends(context, [former, endpoint].map(asServing));
+          synced = syncBackends(context, [previous, endpoint].map(asServing));
           await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
         });
       } finally {
-        await followed; // outside the lock, because it updates every sandbox on the network
+        await synced; // outside the lock, because it updates every sandbox on the network
       }
     });
   }

@@ -41,7 +41,7 @@ export function inGatewayOrder(attachments: readonly EndpointAttachment[]): read
 }
 
 /** A sandbox's default route for one address family. */
-export interface Way {
+export interface DefaultRoute {
   readonly attachment: EndpointAttachment;
   /** Undefined for an on-link default route. */
   readonly gateway: IpAddress | undefined;
@@ -52,7 +52,7 @@ export interface Way {
  * attachment gets its default route from router advertisements, because a route installed by weft would
  * override it.
  */
-export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): Way | undefined {
+export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): DefaultRoute | undefined {
   let advertised: number | undefined;
   for (const attachment of ordered) {
     const { priority = 0, answer } = attachment.endpoint.join ?? {};
@@ -90,11 +90,11 @@ function gatewayAttachment(ordered: readonly EndpointAttachment[]): EndpointAtta
  */
 export function newGatewayRecord(
   context: CnmContext,
-  former: readonly EndpointAttachment[],
-  now: readonly EndpointAttachment[],
+  previous: readonly EndpointAttachment[],
+  current: readonly EndpointAttachment[],
 ): EndpointRecord | undefined {
-  const after = gatewayAttachment(now);
-  if (after === undefined || after.endpoint.id === gatewayAttachment(former)?.endpoint.id) return undefined;
+  const after = gatewayAttachment(current);
+  if (after === undefined || after.endpoint.id === gatewayAttachment(previous)?.endpoint.id) return undefined;
   return hasImperativeDriver(context, after) ? withGatewayState(after.endpoint, "pending") : undefined;
 }
 
@@ -104,22 +104,22 @@ export function newGatewayRecord(
  */
 export async function moveGateway(
   context: CnmContext,
-  former: readonly EndpointAttachment[],
-  now: readonly EndpointAttachment[],
+  previous: readonly EndpointAttachment[],
+  current: readonly EndpointAttachment[],
 ): Promise<void> {
-  const before = gatewayAttachment(former);
-  const after = gatewayAttachment(now);
+  const before = gatewayAttachment(previous);
+  const after = gatewayAttachment(current);
   if (before?.endpoint.id === after?.endpoint.id) return;
-  const stays = now.some(({ endpoint }) => endpoint.id === before?.endpoint.id);
-  let refusal: { readonly error: unknown } | undefined;
+  const stays = current.some(({ endpoint }) => endpoint.id === before?.endpoint.id);
+  let failure: { readonly error: unknown } | undefined;
   try {
     if (before !== undefined) await revokeGateway(context, before);
   } catch (error) {
     if (stays) throw error;
-    refusal = { error };
+    failure = { error };
   }
   if (after !== undefined) await replaceGateway(context, stays ? before : undefined, after);
-  if (refusal !== undefined) throw refusal.error;
+  if (failure !== undefined) throw failure.error;
 }
 
 async function replaceGateway(
@@ -128,13 +128,13 @@ async function replaceGateway(
   after: EndpointAttachment,
 ): Promise<void> {
   try {
-    await tellGateway(context, after);
+    await notifyGateway(context, after);
   } catch (error) {
-    const back = [
+    const rollback = [
       () => revokeGateway(context, after),
-      () => (before === undefined ? undefined : tellGateway(context, before)),
+      () => (before === undefined ? undefined : notifyGateway(context, before)),
     ];
-    await runAll("restore the gateway", back).catch((cause: unknown) =>
+    await runAll("restore the gateway", rollback).catch((cause: unknown) =>
       context.events.emit({ event: "removal-failed", what: endpointOwner(after.endpoint.id), error: cause }),
     );
     throw error;
@@ -142,7 +142,7 @@ async function replaceGateway(
 }
 
 /** Notifies the driver that an endpoint is the gateway. The record must already be `pending`. */
-async function tellGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
+async function notifyGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
   const { endpoint, network } = attachment;
   const driver = driverOf(context, network.driver);
   const ports = endpoint.join && context.tables.sandboxes.get(endpoint.join.sandbox)?.ports;
@@ -178,7 +178,7 @@ async function programGateway(context: CnmContext, attachment: EndpointAttachmen
   context.tables.setEndpoint(
     withGatewayState(context.tables.endpoints.get(endpoint.id) ?? endpoint, "pending"),
   );
-  await tellGateway(context, attachment);
+  await notifyGateway(context, attachment);
 }
 
 /** Whether the endpoint's driver is stateful, in which case calls to it must be recorded. */
@@ -195,8 +195,8 @@ function recordGatewayState(
   if (!hasImperativeDriver(context, attachment)) return;
   const { tables, store } = context;
   const { id } = attachment.endpoint;
-  const now = tables.endpoints.get(id);
-  if (now !== undefined) tables.setEndpoint(withGatewayState(now, state));
+  const current = tables.endpoints.get(id);
+  if (current !== undefined) tables.setEndpoint(withGatewayState(current, state));
   store.transactLater((transaction) =>
     tables.endpoints.change(transaction, id, (record) =>
       withGatewayState(record, tables.endpoints.get(id)?.join?.gatewayState),
@@ -226,7 +226,7 @@ export function restoreGateways(context: CnmContext, onError: OnError): void {
     const restored = context.locks.run(sandboxOwner(id), async () => {
       // The previous gateway must be revoked before the new one is programmed.
       for (const endpoint of leaving) await context.background.settled(endpointOwner(endpoint.id));
-      for (const one of gatewayMismatches(context, id)) await correct(context, one, onError);
+      for (const one of gatewayMismatches(context, id)) await fixMismatch(context, one, onError);
     });
     context.background.start(sandboxOwner(id), () => restored);
   }
@@ -252,7 +252,7 @@ function gatewayMismatches(context: CnmContext, sandbox: Id): readonly GatewayMi
     .sort((a, b) => Number(a.isGateway) - Number(b.isGateway));
 }
 
-async function correct(
+async function fixMismatch(
   context: CnmContext,
   { attachment, isGateway }: GatewayMismatch,
   onError: OnError,

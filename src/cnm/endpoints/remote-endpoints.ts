@@ -1,8 +1,8 @@
 import { addressPart, deepEqual, type Id } from "../../core/index.ts";
 import { announcementType } from "../../drivers/index.ts";
 import type { Changes, Wanted } from "../../reconciler/index.ts";
-import { followBackends } from "../balancing/follow-backends.ts";
-import type { Change } from "../balancing/service-plans.ts";
+import { syncBackends } from "../balancing/follow-backends.ts";
+import type { PlanChange } from "../balancing/service-plans.ts";
 import { type CnmContext, driverOf, endpointOwner, isOnHost, remoteOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { published } from "../names/resolver.ts";
@@ -10,22 +10,22 @@ import type { EndpointRecord, NetworkRecord, RemoteRecord } from "../records/rec
 import type { Tables } from "../records/tables.ts";
 
 /** An update about an endpoint on another host. */
-export type RemoteNews =
-  | { readonly news: "endpoint"; readonly endpoint: RemoteRecord }
-  | { readonly news: "end"; readonly id: Id };
+export type RemoteUpdate =
+  | { readonly kind: "endpoint"; readonly endpoint: RemoteRecord }
+  | { readonly kind: "end"; readonly id: Id };
 
 /**
  * Records endpoint updates from other hosts and applies them locally. The records are updated synchronously,
  * so a sandbox joining the network concurrently also sees the endpoints. Never rejects: failures are reported
  * as events.
  */
-export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNews[]): Promise<void> {
-  const records = news.flatMap((one) => record(context, one));
+export async function updateRemotes(context: CnmContext, incoming: readonly RemoteUpdate[]): Promise<void> {
+  const records = incoming.flatMap((one) => recordUpdate(context, one));
   const changed = new Set(records.map(({ id }) => id));
   if (changed.size === 0) return;
   saveLater(context, changed);
   await applyRemotes(context, [...changed]);
-  await followBackends(context, records);
+  await syncBackends(context, records);
 }
 
 /**
@@ -33,16 +33,16 @@ export async function hearOfRemotes(context: CnmContext, news: readonly RemoteNe
  * subscribes on its own when it allocates this host's addresses. Throws NODE_REMOVED, NETWORK_NOT_FOUND, or
  * an error from the manager.
  */
-export async function beginHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): Promise<void> {
-  if (isOfOtherDriver(network)) await context.cluster?.hearOf(network.id, endpoint);
+export async function watchRemotes(context: CnmContext, network: NetworkRecord, endpoint: Id): Promise<void> {
+  if (isGlobalNonOverlay(network)) await context.cluster?.subscribe(network.id, endpoint);
 }
 
-/** Undoes {@link beginHearing}. Safe to call even if that failed. */
-export function endHearing(context: CnmContext, network: NetworkRecord, endpoint: Id): void {
-  if (isOfOtherDriver(network)) context.cluster?.leaveNetwork(driverNetwork(network), endpoint);
+/** Undoes {@link watchRemotes}. Safe to call even if that failed. */
+export function unwatchRemotes(context: CnmContext, network: NetworkRecord, endpoint: Id): void {
+  if (isGlobalNonOverlay(network)) context.cluster?.leaveNetwork(driverNetwork(network), endpoint);
 }
 
-function isOfOtherDriver({ scope, driver }: NetworkRecord): boolean {
+function isGlobalNonOverlay({ scope, driver }: NetworkRecord): boolean {
   return scope === "global" && driver !== "overlay";
 }
 
@@ -56,7 +56,7 @@ function saveLater({ store, tables }: CnmContext, ids: Iterable<Id>): void {
  * itself so that data from another host can never make a join fail. Never rejects: failures are reported as
  * events.
  */
-export function reachRemotes(context: CnmContext, network: Id): Promise<void> {
+export function programRemotes(context: CnmContext, network: Id): Promise<void> {
   return applyRemotes(
     context,
     context.tables.remotes.of(network).map(({ id }) => id),
@@ -77,7 +77,7 @@ export async function applyFirstJoin(
   const plan = changes.get(owner) ?? [];
   const unannounced = plan.filter(({ object }) => object.kind !== "held" || object.type !== announcementType);
   await context.reconciler.change(new Map([...changes, [owner, unannounced]]));
-  await reachRemotes(context, network);
+  await programRemotes(context, network);
   await context.reconciler.change(new Map([[owner, plan]]));
 }
 
@@ -86,7 +86,10 @@ async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<vo
   const [first] = ids;
   if (first === undefined) return;
   try {
-    const planOf = (id: Id): Change => [remoteOwner(id), remotePlan(context, context.tables.remotes.get(id))];
+    const planOf = (id: Id): PlanChange => [
+      remoteOwner(id),
+      remotePlan(context, context.tables.remotes.get(id)),
+    ];
     await context.reconciler.change(new Map(ids.map(planOf)));
   } catch (error) {
     if (ids.length === 1) {
@@ -101,19 +104,19 @@ async function applyRemotes(context: CnmContext, ids: readonly Id[]): Promise<vo
 }
 
 /** Applies one update to the remote endpoint table and returns the added and removed records. */
-function record({ tables }: CnmContext, news: RemoteNews): readonly RemoteRecord[] {
+function recordUpdate({ tables }: CnmContext, incoming: RemoteUpdate): readonly RemoteRecord[] {
   const { remotes } = tables;
-  if (news.news === "endpoint") {
-    const { endpoint } = news;
+  if (incoming.kind === "endpoint") {
+    const { endpoint } = incoming;
     if (deepEqual(remotes.get(endpoint.id), endpoint)) return []; // a rejoining node resends everything
     if (tables.networks.get(endpoint.network) === undefined || isLocal(tables, endpoint)) return [];
     // An address can be reused on another host before we learn that its old endpoint is gone.
-    const former = remotes.sharing(endpoint.network, endpoint);
-    for (const { id } of former) remotes.remove(id);
+    const previous = remotes.sharing(endpoint.network, endpoint);
+    for (const { id } of previous) remotes.remove(id);
     remotes.set(endpoint);
-    return [...former, endpoint];
+    return [...previous, endpoint];
   }
-  const known = remotes.get(news.id);
+  const known = remotes.get(incoming.id);
   if (known === undefined) return [];
   remotes.remove(known.id);
   return [known];
@@ -134,20 +137,20 @@ function isLocal(tables: Tables, { network, addresses, macAddress }: RemoteRecor
  * Deletes remote endpoint records that share an address with a newly joined local endpoint, since they must
  * be stale. Returns the changes that remove their objects, which the caller must apply in the same tick.
  */
-export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRecord): Change[] {
+export function deleteReplacedRemotes(context: CnmContext, endpoint: EndpointRecord): PlanChange[] {
   const { network, addresses, macAddress } = endpoint;
   const { remotes } = context.tables;
   const own = { addresses: addresses.map(({ address }) => addressPart(address)), macAddress };
   const replaced = remotes.sharing(network, own);
-  const former = replaced.map(({ id }) => id);
-  for (const id of former) remotes.remove(id);
-  if (former.length > 0) queueMicrotask(() => void followBackends(context, replaced)); // after the caller's change
-  saveLater(context, former);
-  return former.map((id): Change => [remoteOwner(id), []]);
+  const previous = replaced.map(({ id }) => id);
+  for (const id of previous) remotes.remove(id);
+  if (previous.length > 0) queueMicrotask(() => void syncBackends(context, replaced)); // after the caller's change
+  saveLater(context, previous);
+  return previous.map((id): PlanChange => [remoteOwner(id), []]);
 }
 
 /** Returns changes that remove the remote endpoints of any `networks` this host is no longer on. */
-export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): Change[] {
+export function remotesAfterLeave(context: CnmContext, networks: readonly Id[]): PlanChange[] {
   const left = networks.filter((network) => !isOnHost(context, network));
   return left.flatMap((network) => context.tables.remotes.of(network)).map(({ id }) => [remoteOwner(id), []]);
 }

@@ -1,7 +1,7 @@
 import { addressPart, type Id, runAll, WeftError } from "../../core/index.ts";
-import { endpointLeases, eraseLease } from "../../ipam/index.ts";
+import { deleteLease, endpointLeases } from "../../ipam/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import { followBackends } from "../balancing/follow-backends.ts";
+import { syncBackends } from "../balancing/follow-backends.ts";
 import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
@@ -30,7 +30,7 @@ import {
   putGatewayPending,
   revokeGateway,
 } from "./gateway.ts";
-import { endHearing, remotesAfterLeave } from "./remote-endpoints.ts";
+import { remotesAfterLeave, unwatchRemotes } from "./remote-endpoints.ts";
 
 /**
  * Disconnects an endpoint from its sandbox. Resolves once its DNS names are withdrawn; the interface is
@@ -43,15 +43,15 @@ export async function disconnect(
 ): Promise<void> {
   const { join } = endpointOf(context, endpoint.id);
   if (join === undefined || join.leaving === true) throw notJoined(endpoint.id);
-  const { followed } = await withLocks(context, endpoint.network, join.sandbox, async () => {
+  const { followed: synced } = await withLocks(context, endpoint.network, join.sandbox, async () => {
     const record = endpointOf(context, endpoint.id);
     if (record.join === undefined || record.join.leaving === true) throw notJoined(endpoint.id);
     const sandbox = sandboxOf(context, record.join.sandbox);
-    const former = inGatewayOrder(attachmentsOf(context, sandbox.id));
+    const previous = inGatewayOrder(attachmentsOf(context, sandbox.id));
     const published = sandbox.bindings.length === 0 ? undefined : sandbox.bindings;
     const leaving: EndpointRecord = { ...record, join: { ...record.join, leaving: true, published } };
     const rest = attachmentsOf(context, sandbox.id).filter(({ endpoint }) => endpoint.id !== record.id);
-    const next = newGatewayRecord(context, former, inGatewayOrder(rest));
+    const next = newGatewayRecord(context, previous, inGatewayOrder(rest));
     const { sandbox: bound, undo } = await rebindWithout(context, sandbox, rest);
     try {
       await context.store.transact((transaction) => {
@@ -75,20 +75,20 @@ export async function disconnect(
       ...remotesAfterLeave(context, [record.network]),
     ]);
     const takenDown = takeDown(context, changes);
-    const now = inGatewayOrder(attachmentsOf(context, sandbox.id));
+    const current = inGatewayOrder(attachmentsOf(context, sandbox.id));
     // Notify the driver of the gateway change before calling its leave().
     const withdrawn = takenDown
-      .then(() => moveGateway(context, former, now))
+      .then(() => moveGateway(context, previous, current))
       .catch((error: unknown) =>
         context.events.emit({ event: "removal-failed", what: endpointOwner(record.id), error }),
       );
     // A task's address must not be reused while any sandbox still load balances to it.
-    const followed = followBackends(context, [asServing(leaving)]);
-    finishEndpointLater(context, record.id, removedAfter(Promise.all([withdrawn, followed]), takenDown));
+    const synced = syncBackends(context, [asServing(leaving)]);
+    finishEndpointLater(context, record.id, removedAfter(Promise.all([withdrawn, synced]), takenDown));
     await withdrawn;
-    return { followed };
+    return { followed: synced };
   });
-  await followed; // outside the lock, because it updates every sandbox on the network
+  await synced; // outside the lock, because it updates every sandbox on the network
 }
 
 /**
@@ -134,7 +134,7 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   const record = context.tables.endpoints.get(id);
   const network = record === undefined ? undefined : context.tables.networks.get(record.network);
   if (record?.join?.leaving !== true || network === undefined) return;
-  endHearing(context, network, id);
+  unwatchRemotes(context, network, id);
   // A crash or error prevented the revoke call, so the driver still treats this endpoint as the gateway. If
   // the retry fails, don't proceed with the leave, because nothing would retry the revoke afterward.
   if (record.join.gatewayState !== undefined) await revokeGateway(context, { endpoint: record, network });
@@ -142,8 +142,8 @@ async function finishLeave(context: CnmContext, id: Id): Promise<void> {
   await callDriver(driver, "leave", () => driver.leave(driverNetwork(network), driverEndpoint(record)));
   // The endpoint may be deleted concurrently, so update the stored record instead of overwriting it.
   await context.store.transact((transaction) => context.tables.endpoints.putDisconnected(transaction, id));
-  const now = context.tables.endpoints.get(id);
-  if (now !== undefined) context.tables.setEndpoint({ ...now, join: undefined });
+  const current = context.tables.endpoints.get(id);
+  if (current !== undefined) context.tables.setEndpoint({ ...current, join: undefined });
   await applyPolicies(context); // before another container can get the address
 }
 
@@ -200,7 +200,7 @@ async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
   await context.store.transact((transaction) => {
     context.tables.endpoints.delete(transaction, id);
     for (const lease of endpointLeases(network.ipamDriver, id, record.addresses))
-      eraseLease(transaction, lease);
+      deleteLease(transaction, lease);
   });
   context.tables.removeEndpoint(id);
   await releaseAddresses(context, network, record.addresses);

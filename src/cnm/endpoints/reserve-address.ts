@@ -13,7 +13,7 @@ import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/re
 import { probedLink, withUnusedAddresses } from "./address-conflicts.ts";
 import { newMacAddress } from "./create-endpoint.ts";
 import { releaseAddresses } from "./remove-endpoint.ts";
-import { reservationKey, takeAddress, takeGateway } from "./take-address.ts";
+import { allocateAddress, claimGateway, reservationKey } from "./take-address.ts";
 
 /**
  * An address set aside for an endpoint that will request it explicitly, which consumes the reservation.
@@ -31,29 +31,29 @@ export interface Reservation {
 }
 
 /**
- * Reserves the `named` address, or else any address in the family that is unused on the network's link.
- * Throws any error from {@link takeAddress}, ADDRESS_CONFLICT, or INVALID_IPAM_CONFIG if the IPAM driver does
- * not assign addresses.
+ * Reserves the `requested` address, or else any address in the family that is unused on the network's link.
+ * Throws any error from {@link allocateAddress}, ADDRESS_CONFLICT, or INVALID_IPAM_CONFIG if the IPAM driver
+ * does not assign addresses.
  */
 export async function reserveAddress(
   context: CnmContext,
   networkId: Id,
   family: Family,
-  named: IpAddress | undefined,
+  requested: IpAddress | undefined,
 ): Promise<Reservation> {
   const network = networkOf(context, networkId);
   const macAddress = await newMacAddress(context, network);
   const take = async () =>
-    takeGateway(context, network, named) ??
-    (await takeAddress(context, network, family, { named, macAddress }));
-  const taken = await context.locks.run(networkOwner(network.id), () => allocateOrWait(context, take));
-  if (taken === undefined)
+    claimGateway(context, network, requested) ??
+    (await allocateAddress(context, network, family, { requested, macAddress }));
+  const allocated = await context.locks.run(networkOwner(network.id), () => allocateOrWait(context, take));
+  if (allocated === undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
       `the IPAM driver of network ${network.name} gives no addresses`,
     );
   const reserved =
-    named === undefined ? await unusedOnLink(context, network, family, taken, macAddress) : taken;
+    requested === undefined ? await unusedOnLink(context, network, family, allocated, macAddress) : allocated;
 
   const { reservations } = context;
   const key = reservationKey(network, addressPart(reserved.address));
@@ -71,31 +71,31 @@ export async function reserveAddress(
   };
 }
 
-/** Returns `taken`, or the next free address on a conflict. `taken` is released unless returned. */
+/** Returns `allocated`, or the next free address on a conflict. `allocated` is released unless returned. */
 async function unusedOnLink(
   context: CnmContext,
   network: NetworkRecord,
   family: Family,
-  taken: AddressRecord,
+  allocated: AddressRecord,
   macAddress: MacAddress | undefined,
 ): Promise<AddressRecord> {
   const link = probedLink(context, network);
-  if (link === undefined) return taken;
+  if (link === undefined) return allocated;
   const endpoint: EndpointRecord = {
     id: newId(context.random),
     network: network.id,
     name: "a new endpoint",
     state: "creating",
-    addresses: [taken],
+    addresses: [allocated],
     macAddress,
     aliases: [],
     options: {},
   };
   try {
     const { addresses } = await withUnusedAddresses(context, { network, link, endpoint, chosen: [family] });
-    return addresses[0] ?? taken;
+    return addresses[0] ?? allocated;
   } catch (error) {
-    await releaseAddresses(context, network, [taken]);
+    await releaseAddresses(context, network, [allocated]);
     throw error;
   }
 }

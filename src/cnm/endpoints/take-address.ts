@@ -21,9 +21,9 @@ import { networkPlan } from "../plans.ts";
 import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
 
 /** Constraints on an endpoint's address allocation. */
-export interface AddressWish {
+export interface AllocationOptions {
   /** A static IP requested by the user. */
-  readonly named?: IpAddress | undefined;
+  readonly requested?: IpAddress | undefined;
   /** See {@link EndpointOptions.avoidedAddresses}. */
   readonly avoidedAddresses?: readonly IpAddress[] | undefined;
   readonly macAddress?: MacAddress | undefined;
@@ -36,13 +36,13 @@ export interface AddressWish {
  * (identifying the owner), INVALID_IPAM_CONFIG if no pool contains the requested address, or
  * NO_AVAILABLE_ADDRESSES if all pools are full.
  */
-export async function takeAddress(
+export async function allocateAddress(
   context: Pick<CnmContext, "ipamDrivers" | "tables">,
   network: NetworkRecord,
   family: Family,
-  wish: AddressWish,
+  request: AllocationOptions,
 ): Promise<AddressRecord | undefined> {
-  const { named, avoidedAddresses = [], macAddress: mac, signal } = wish;
+  const { requested, avoidedAddresses = [], macAddress: mac, signal } = request;
   const ipam = ipamDriverOf(context, network.ipamDriver);
   const withMac =
     ipam.capabilities.requiresMacAddress && mac !== undefined ? { [macAddressOption]: mac } : {};
@@ -50,27 +50,27 @@ export async function takeAddress(
   const reasons: string[] = [];
   for (const one of network.pools) {
     const { poolId, pool } = one;
-    if (one.family !== family || (named !== undefined && !contains(pool, named))) continue;
+    if (one.family !== family || (requested !== undefined && !contains(pool, requested))) continue;
     try {
       const address =
-        named === undefined
-          ? await takeAnyExcept(avoidedAddresses, ipam, one, options, signal)
-          : await requestAddress(ipam, one, { address: named, options }, signal);
+        requested === undefined
+          ? await allocateExcept(avoidedAddresses, ipam, one, options, signal)
+          : await requestAddress(ipam, one, { address: requested, options }, signal);
       return address === undefined ? undefined : { poolId, address };
     } catch (error) {
-      if (named !== undefined && isWeftError(error, "ADDRESS_IN_USE"))
-        throw inUse(context, network, named, error);
-      if (named !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
+      if (requested !== undefined && isWeftError(error, "ADDRESS_IN_USE"))
+        throw inUse(context, network, requested, error);
+      if (requested !== undefined || !isWeftError(error, "NO_AVAILABLE_ADDRESSES")) throw error;
       // The built-in driver only allocates locally. Another driver's error may say who holds the addresses.
       if (network.ipamDriver !== "default") reasons.push(`: ${error.message}`);
     }
   }
-  if (named !== undefined) {
-    const message = `invalid address ${named}: It does not belong to any of this network's subnets`;
+  if (requested !== undefined) {
+    const message = `invalid address ${requested}: It does not belong to any of this network's subnets`;
     throw new WeftError("INVALID_IPAM_CONFIG", message);
   }
   if (avoidedAddresses.length > 0)
-    return takeAddress(context, network, family, { ...wish, avoidedAddresses: [] });
+    return allocateAddress(context, network, family, { ...request, avoidedAddresses: [] });
   throw new WeftError(
     "NO_AVAILABLE_ADDRESSES",
     `no available IPv${family} addresses on this network's address pools: ${network.name} (${network.id})${reasons.join("")}`,
@@ -83,37 +83,37 @@ export function reservationKey(network: Pick<NetworkRecord, "id">, address: IpAd
 }
 
 /** Consumes and returns the reservation for the requested address, if there is one. */
-export function takeReserved(
+export function claimReserved(
   { reservations }: Pick<CnmContext, "reservations">,
   network: NetworkRecord,
-  named: IpAddress | undefined,
+  requested: IpAddress | undefined,
 ): AddressRecord | undefined {
-  if (named === undefined) return undefined;
-  const key = reservationKey(network, named);
+  if (requested === undefined) return undefined;
+  const key = reservationKey(network, requested);
   const reserved = reservations.get(key);
   reservations.delete(key);
   return reserved;
 }
 
 /** Allocates an address not in `avoided`. IPAM has no exclusion option, so this retries as needed. */
-async function takeAnyExcept(
+async function allocateExcept(
   avoided: readonly IpAddress[],
   ipam: IpamDriver,
   pool: Pick<PoolLease, "poolId" | "pool">,
   options: IpamOptions,
   signal: AbortSignal | undefined,
 ): Promise<InterfaceAddress | undefined> {
-  const aside = new Set<InterfaceAddress>();
+  const skipped = new Set<InterfaceAddress>();
   try {
     for (;;) {
       const address = await requestAddress(ipam, pool, { options }, signal);
       // Some IPAM drivers always return the same address for a MAC address.
-      if (address === undefined || !avoided.includes(addressPart(address)) || aside.delete(address))
+      if (address === undefined || !avoided.includes(addressPart(address)) || skipped.delete(address))
         return address;
-      aside.add(address);
+      skipped.add(address);
     }
   } finally {
-    for (const address of aside) await ipam.releaseAddress(pool.poolId, addressPart(address));
+    for (const address of skipped) await ipam.releaseAddress(pool.poolId, addressPart(address));
   }
 }
 
@@ -122,37 +122,37 @@ async function takeAnyExcept(
  * neither the host nor another endpoint uses, and undefined otherwise. No lease is needed, because the
  * network already holds one.
  */
-export function takeGateway(
+export function claimGateway(
   context: CnmContext,
   network: NetworkRecord,
-  named: IpAddress | undefined,
+  requested: IpAddress | undefined,
 ): AddressRecord | undefined {
   if (network.scope === "global") return undefined; // another host may already have assigned the address
-  const pool = network.pools.find((one) => named !== undefined && contains(one.pool, named));
+  const pool = network.pools.find((one) => requested !== undefined && contains(one.pool, requested));
   const gateways = [pool?.gateway, pool?.auxAddresses[defaultGatewayName[pool.family]]];
-  const address = gateways.find((one) => one !== undefined && addressPart(one) === named);
+  const address = gateways.find((one) => one !== undefined && addressPart(one) === requested);
   if (address === undefined || driverOf(context, network.driver).capabilities.imperative) return undefined;
-  const isHosts = networkPlan(context, network).some(
+  const usedByHost = networkPlan(context, network).some(
     ({ object }) => object.kind === "address" && object.address === address,
   );
-  const isFree = !isHosts && holderOf(context, network, addressPart(address)) === undefined;
+  const isFree = !usedByHost && ownerOf(context, network, addressPart(address)) === undefined;
   return isFree ? { poolId: "", address } : undefined;
 }
 
-/** Throws ADDRESS_IN_USE if another endpoint took the gateway address after {@link takeGateway}. */
-export function refuseTakenGateway(
+/** Throws ADDRESS_IN_USE if another endpoint took the gateway address after {@link claimGateway}. */
+export function assertGatewayFree(
   context: CnmContext,
   network: NetworkRecord,
   { addresses }: Pick<EndpointRecord, "addresses">,
 ): void {
   const gateway = addresses.find(({ poolId }) => poolId === "");
   const address = gateway && addressPart(gateway.address);
-  if (address !== undefined && holderOf(context, network, address) !== undefined)
+  if (address !== undefined && ownerOf(context, network, address) !== undefined)
     throw inUse(context, network, address);
 }
 
 /** Returns the endpoint that owns an address on the network, even if it is being deleted. */
-function holderOf(
+function ownerOf(
   { tables }: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
@@ -168,9 +168,9 @@ export function inUse(
   context: Pick<CnmContext, "tables">,
   network: NetworkRecord,
   address: IpAddress,
-  refusal?: WeftError,
+  ipamError?: WeftError,
 ): WeftError {
-  const endpoint = holderOf(context, network, address);
+  const endpoint = ownerOf(context, network, address);
   const sandbox = endpoint?.join && context.tables.sandboxes.get(endpoint.join.sandbox);
   const reserved = network.pools.flatMap(({ gateway, auxAddresses }) => [
     ["is the network's gateway", gateway] as const,
@@ -182,7 +182,8 @@ export function inUse(
     reserved.find(([, one]) => one !== undefined && addressPart(one) === address)?.[0];
   // A cluster's manager knows the holders on other hosts.
   // An allocator reports only `details.address`, which adds nothing to this message.
-  const told = refusal === undefined || refusal.details.address !== undefined ? "" : `: ${refusal.message}`;
-  const words = use === undefined ? told : `: ${address} ${use}`;
-  return new WeftError("ADDRESS_IN_USE", `Address already in use${words}`, { details: { address } });
+  const ipamDetail =
+    ipamError === undefined || ipamError.details.address !== undefined ? "" : `: ${ipamError.message}`;
+  const detail = use === undefined ? ipamDetail : `: ${address} ${use}`;
+  return new WeftError("ADDRESS_IN_USE", `Address already in use${detail}`, { details: { address } });
 }

@@ -1,25 +1,25 @@
 import type { Clock } from "../../core/index.ts";
 import type {
   Effect,
-  EffectOutcome,
-  Found,
+  EffectResult,
+  FoundObject,
   Kernel,
   KernelQuery,
   Operation,
-  Outcome,
+  OpResult,
 } from "../../kernel/index.ts";
 import { DurationCounter, type Durations } from "../operations.ts";
 
 /** Monotonic counters of kernel requests. */
-export interface KernelFigures {
+export interface KernelStats {
   /** Change batches. A batch counts as failed if the kernel rejected any change in it. */
   readonly batches: Durations;
   /** Total changes across all batches. */
   readonly changes: number;
   /** Changes rejected by the kernel. */
-  readonly refused: number;
+  readonly rejected: number;
   /** Reads of kernel state. */
-  readonly readings: Durations;
+  readonly reads: Durations;
   /** Side effects, such as address announcements and conntrack flushes. */
   readonly effects: number;
 }
@@ -29,9 +29,9 @@ export class CountedKernel implements Kernel {
   readonly #kernel: Kernel;
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #batches = new DurationCounter();
-  readonly #readings = new DurationCounter();
+  readonly #reads = new DurationCounter();
   #changes = 0;
-  #refused = 0;
+  #rejected = 0;
   #effects = 0;
 
   constructor(kernel: Kernel, clock: Pick<Clock, "monotonic">) {
@@ -39,31 +39,31 @@ export class CountedKernel implements Kernel {
     this.#clock = clock;
   }
 
-  get figures(): KernelFigures {
+  get stats(): KernelStats {
     return {
-      batches: this.#batches.figures,
+      batches: this.#batches.stats,
       changes: this.#changes,
-      refused: this.#refused,
-      readings: this.#readings.figures,
+      rejected: this.#rejected,
+      reads: this.#reads.stats,
       effects: this.#effects,
     };
   }
 
-  read(query: KernelQuery): Promise<readonly Found[]> {
-    return this.#timed(this.#readings, () => this.#kernel.read(query));
+  read(query: KernelQuery): Promise<readonly FoundObject[]> {
+    return this.#timed(this.#reads, () => this.#kernel.read(query));
   }
 
-  apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
+  apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
     this.#changes += operations.length;
-    const isWhole = (outcomes: readonly Outcome[]) => {
-      const refused = outcomes.filter((outcome) => outcome !== undefined && outcome !== "skipped").length;
-      this.#refused += refused;
-      return refused === 0;
+    const succeeded = (outcomes: readonly OpResult[]) => {
+      const rejected = outcomes.filter((outcome) => outcome !== undefined && outcome !== "skipped").length;
+      this.#rejected += rejected;
+      return rejected === 0;
     };
-    return this.#timed(this.#batches, () => this.#kernel.apply(operations), isWhole);
+    return this.#timed(this.#batches, () => this.#kernel.apply(operations), succeeded);
   }
 
-  run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
+  run(effects: readonly Effect[]): Promise<readonly EffectResult[]> {
     this.#effects += effects.length;
     return this.#kernel.run(effects);
   }
@@ -75,16 +75,16 @@ export class CountedKernel implements Kernel {
   async #timed<T>(
     counter: DurationCounter,
     work: () => Promise<T>,
-    isWhole: (result: T) => boolean = () => true,
+    succeeded: (result: T) => boolean = () => true,
   ): Promise<T> {
-    const began = this.#clock.monotonic();
-    let whole = false;
+    const start = this.#clock.monotonic();
+    let ok = false;
     try {
       const result = await work();
-      whole = isWhole(result);
+      ok = succeeded(result);
       return result;
     } finally {
-      counter.add(this.#clock.monotonic() - began, !whole);
+      counter.add(this.#clock.monotonic() - start, !ok);
     }
   }
 }

@@ -3,7 +3,7 @@ import type { ProxyStats } from "../../ports/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { Durations, Verb } from "../operations.ts";
 import type { RepairCounters } from "../recovery/self-repair.ts";
-import type { CountedKernel, KernelFigures } from "./counted-kernel.ts";
+import type { CountedKernel, KernelStats } from "./counted-kernel.ts";
 
 /** Controller metrics since startup. */
 export interface ControllerStats {
@@ -18,7 +18,7 @@ export interface ControllerStats {
   /** The number of background jobs in progress, such as deletions. */
   readonly background: number;
   /** Kernel requests made by the reconciler. */
-  readonly kernel: KernelFigures;
+  readonly kernel: KernelStats;
   readonly repairs: RepairCounters;
   readonly ports: {
     /** The number of reserved host ports. */
@@ -45,17 +45,17 @@ export async function statsOf(
   kernel: CountedKernel,
   repairs: RepairCounters,
 ): Promise<ControllerStats> {
-  const [dns, proxies] = await Promise.all([answerOf(threads.dns), answerOf(threads.proxies)]);
+  const [dns, proxies] = await Promise.all([tryFetch(threads.dns), tryFetch(threads.proxies)]);
   const { tables, operations, background, hostPorts, lostPorts } = context;
   const lost = [...lostPorts.values()].reduce((sum, ports) => sum + ports.size, 0);
   return {
     networks: tables.networks.size,
     endpoints: tables.endpoints.size,
     sandboxes: tables.sandboxes.size,
-    operations: operations.figures,
+    operations: operations.stats,
     running: operations.running,
     background: background.size,
-    kernel: kernel.figures,
+    kernel: kernel.stats,
     repairs,
     ports: {
       published: hostPorts.size,
@@ -67,6 +67,6 @@ export async function statsOf(
 }
 
 /** Returns undefined if a thread is unresponsive, so that the other metrics are still reported. */
-function answerOf<T>(ask: (() => Promise<T>) | undefined): Promise<T | undefined> {
-  return ask === undefined ? Promise.resolve(undefined) : ask().catch(() => undefined);
+function tryFetch<T>(fetchStats: (() => Promise<T>) | undefined): Promise<T | undefined> {
+  return fetchStats === undefined ? Promise.resolve(undefined) : fetchStats().catch(() => undefined);
 }

@@ -23,7 +23,7 @@ export function applyHostResolvConf(context: CnmContext): Promise<void> {
     for (const { sandbox, text } of outdated(context)) {
       const { id } = sandbox;
       await context.locks
-        .run(sandboxOwner(id), () => follow(context, id, text))
+        .run(sandboxOwner(id), () => updateSandbox(context, id, text))
         .catch((error: unknown) =>
           context.events.emit({ event: "follow-failed", what: sandboxOwner(id), error }),
         );
@@ -31,7 +31,7 @@ export function applyHostResolvConf(context: CnmContext): Promise<void> {
   });
 }
 
-async function follow(context: CnmContext, id: Id, text: string): Promise<void> {
+async function updateSandbox(context: CnmContext, id: Id, text: string): Promise<void> {
   const sandbox = context.tables.sandboxes.get(id);
   if (sandbox === undefined || sandbox.state === "deleting") return;
   const current = withText(sandbox, text);

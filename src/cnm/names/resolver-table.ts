@@ -1,5 +1,5 @@
 import { parseIpv4, resolverAddress } from "../../core/index.ts";
-import { askingAddress } from "../../dns/index.ts";
+import { querySourceAddress } from "../../dns/index.ts";
 import { type NetnsRef, type NftTableObject, tableName } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 
@@ -22,7 +22,7 @@ const dnsPort = 53;
 const isDns = match(meta("l4proto"), "==", ["tcp", "udp"]);
 const toResolver = match(payload("ip daddr"), "==", parseIpv4(resolverAddress));
 /** Excludes the queries that weft forwards to Docker's embedded DNS server. */
-const notOwn = match(payload("ip saddr"), "!=", parseIpv4(askingAddress));
+const notOwn = match(payload("ip saddr"), "!=", parseIpv4(querySourceAddress));
 const fromOthers = match(payload("ip saddr"), "!=", parseIpv4(resolverAddress));
 const query = [toResolver, notOwn, isDns, match(payload("th dport"), "==", dnsPort)];
 

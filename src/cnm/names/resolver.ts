@@ -9,8 +9,8 @@ import {
   stackLabel,
 } from "../../core/index.ts";
 import {
-  askingAddress,
   type NameRules,
+  querySourceAddress,
   type RestartingResolver,
   type UpstreamServer,
   type ViewConfig,
@@ -63,7 +63,8 @@ export interface NameSpec {
 
 /**
  * Plans a sandbox's resolver and its redirect rules. They exist even with no networks, so joining or leaving
- * a network never changes the rules. `named` lists the attachments to DNS-enabled networks, in gateway order.
+ * a network never changes the rules. `requested` lists the attachments to DNS-enabled networks, in gateway
+ * order.
  */
 export function resolverPlan(
   sandbox: SandboxRecord,
@@ -132,7 +133,7 @@ function upstreamServers(
   netns: NetnsRef,
 ): readonly UpstreamServer[] {
   if (sandbox.handover === true)
-    return [{ address: parseIpv4(resolverAddress), netns, source: parseIpv4(askingAddress) }];
+    return [{ address: parseIpv4(resolverAddress), netns, source: parseIpv4(querySourceAddress) }];
   if (sandbox.dns.length > 0) return sandbox.dns.map((address) => ({ address, netns }));
   if (!attachments.some(({ network }) => !network.internal)) return [];
   return parseResolvConf(sandbox.hostResolvConf).nameservers.map((server) => ({
@@ -214,7 +215,7 @@ export function nameHandlers(
     });
   };
   // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
-  const showView = async ({ spec }: HeldObject) => {
+  const setView = async ({ spec }: HeldObject) => {
     const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
     dns.view(sandbox, config); // messages are applied in order, so the view takes effect before any later names
   };
@@ -235,7 +236,7 @@ export function nameHandlers(
       type: listenerType,
       rank: heldRanks.listener,
       // The sockets are opened before the first await, so the worker can start serving later.
-      alongside: true,
+      concurrent: true,
       acquire: async ({ spec }) => {
         const listener = spec as ListenerSpec; // always built by resolverPlan
         await dns.serve(listener.sandbox, () => openListener(listener));
@@ -245,8 +246,8 @@ export function nameHandlers(
     {
       type: "dns-view",
       rank: heldRanks.view,
-      acquire: showView,
-      change: showView,
+      acquire: setView,
+      change: setView,
       release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, { networks: [] }), // as above
     },
     {
@@ -267,7 +268,7 @@ export function nameHandlers(
       type: "dns-name",
       rank: heldRanks.name,
       // The name is sent to the worker before the first await, so many names can share one acknowledgment.
-      alongside: true,
+      concurrent: true,
       acquire: publish,
       change: publish,
       release: async ({ spec }) => {

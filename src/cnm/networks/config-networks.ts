@@ -18,7 +18,7 @@ export async function createConfigNetwork(
   name: string,
   options: NetworkOptions,
 ): Promise<NetworkRecord> {
-  refuseOperatorFields(options);
+  rejectOperatorFields(options);
   const { tables, store } = context;
   const { ipv4 = true, ipv6 = false, ipam = {} } = options;
   const subnets = ipam.subnets ?? [];
@@ -53,7 +53,7 @@ export async function createConfigNetwork(
   return network;
 }
 
-function refuseOperatorFields({ internal, attachable, scope, configFrom }: NetworkOptions): void {
+function rejectOperatorFields({ internal, attachable, scope, configFrom }: NetworkOptions): void {
   if (internal === true || attachable === true || (scope !== undefined && scope !== "")) {
     throw new WeftError(
       "NETWORK_CONFIG",
@@ -68,27 +68,27 @@ function refuseOperatorFields({ internal, attachable, scope, configFrom }: Netwo
 }
 
 /**
- * Calls `make` with the options of the `configFrom` network, which is locked against deletion for the
+ * Calls `create` with the options of the `configFrom` network, which is locked against deletion for the
  * duration. Throws NETWORK_NOT_FOUND or NETWORK_CONFIG.
  */
 export function withConfig<T>(
   context: CnmContext,
   options: NetworkOptions,
-  make: (complete: NetworkOptions) => Promise<T>,
+  create: (complete: NetworkOptions) => Promise<T>,
 ): Promise<T> {
-  if (options.pools === undefined) refuseOwnSettings(options);
+  if (options.pools === undefined) rejectOverrides(options);
   const { id } = configNetwork(context, options.configFrom ?? "");
   return context.locks.run(networkOwner(id), () => {
     const config = configNetwork(context, options.configFrom ?? ""); // reread under the lock
     if (options.pools !== undefined) {
-      refuseOtherSubnets(config, options.pools);
-      return make({
+      assertSameSubnets(config, options.pools);
+      return create({
         ...options,
         configFrom: config.name,
         options: { ...options.options, ...config.options },
       });
     }
-    return make({
+    return create({
       ...options,
       configFrom: config.name,
       ipv4: config.ipv4,
@@ -108,7 +108,7 @@ export function withConfig<T>(
  * A cluster network has the same subnets on every node. A config-only network with different subnets was most
  * likely meant for another network segment.
  */
-function refuseOtherSubnets(
+function assertSameSubnets(
   { name, ipv4, ipv6, subnets = [] }: NetworkRecord,
   pools: readonly AllocatedPool[],
 ): void {
@@ -137,7 +137,7 @@ function configNetwork({ tables }: CnmContext, name: string): NetworkRecord {
   throw new WeftError("NETWORK_NOT_FOUND", `configuration network ${JSON.stringify(name)} does not exist`);
 }
 
-function refuseOwnSettings({ ipv4, ipv6, labels = {}, options = {}, ipam = {} }: NetworkOptions): void {
+function rejectOverrides({ ipv4, ipv6, labels = {}, options = {}, ipam = {} }: NetworkOptions): void {
   const { driver = "default", options: ipamOptions = {}, subnets = [] } = ipam;
   const given = [labels, ipamOptions, subnets].some((one) => Object.keys(one).length > 0);
   if (given || ipv4 === false || ipv6 === true || driver !== "default") {

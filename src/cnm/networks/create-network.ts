@@ -18,21 +18,21 @@ import {
   networkOwner,
   throwIfAborted,
 } from "../context.ts";
-import { callDriver, checkedNetworkAnswer, driverNetwork } from "../driver-calls.ts";
-import { checkProbeOption, refuseHeldHostAddresses } from "../endpoints/address-conflicts.ts";
+import { callDriver, driverNetwork, parseNetworkResult } from "../driver-calls.ts";
+import { assertHostAddressesFree, checkProbeOption } from "../endpoints/address-conflicts.ts";
 import { findDriver, findIpamDriver } from "../find-driver.ts";
 import { checkName } from "../names.ts";
 import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { nativeDriversLock } from "../recovery/changed-facts.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
-import { namedMachines } from "../sandboxes/named-machines.ts";
+import { configuredHosts } from "../sandboxes/named-machines.ts";
 import { createConfigNetwork, withConfig } from "./config-networks.ts";
 import { finishDeletion } from "./network.ts";
 import { type NetworkOptions, scopeOf } from "./network-options.ts";
 
 /** Fields that only the predefined networks have. */
-export type OwnNetwork = Pick<NetworkRecord, "predefined" | "settings">;
+export type PredefinedFields = Pick<NetworkRecord, "predefined" | "settings">;
 
 /**
  * Creates a network: validates the options, allocates subnets, writes the record and configures the host.
@@ -47,7 +47,7 @@ export async function createNetwork(
 ): Promise<NetworkRecord> {
   throwIfAborted(options.signal);
   checkName("network", name);
-  refusePredefined(context, name, options);
+  rejectPredefined(context, name, options);
   if (options.configOnly === true) return createConfigNetwork(context, name, options);
   if (options.configFrom === undefined) {
     const all = { ...context.defaultNetworkOptions[driverName], ...options.options };
@@ -62,19 +62,19 @@ export async function makeNetwork(
   driverName: string,
   name: string,
   options: NetworkOptions,
-  own: OwnNetwork = {},
+  fields: PredefinedFields = {},
 ): Promise<NetworkRecord> {
   const driver = await findDriver(context, driverName);
   const scope = options.pools === undefined ? scopeOf(driver, options.scope) : "global";
-  const draft = { ...draftNetwork(context, driver, name, options), scope, ...own };
+  const draft = { ...draftNetwork(context, driver, name, options), scope, ...fields };
   checkProbeOption(driver, draft.options);
-  const { skipGateway, internal: isCutOff = false } = await driver.checkNetwork(driverNetwork(draft));
-  if (isCutOff && options.pools !== undefined)
+  const { skipGateway, internal: isIsolated = false } = await driver.checkNetwork(driverNetwork(draft));
+  if (isIsolated && options.pools !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
       `network ${name} would not reach the other nodes: give it, or its configuration network, the option parent=INTERFACE`,
     );
-  const internal = isCutOff || draft.internal;
+  const internal = isIsolated || draft.internal;
   context.tables.claimNetworkName(name, draft.id);
   try {
     return await context.locks.run(networkOwner(draft.id), () =>
@@ -90,7 +90,7 @@ export async function makeNetwork(
  * Throws NETWORK_PREDEFINED for a reserved name once the predefined networks exist, and INVALID_OPTION for
  * the option reserved for the default `bridge` network.
  */
-function refusePredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
+function rejectPredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
   if (["bridge", "default", "host", "none"].includes(name) && tables.predefined("host") !== undefined) {
     throw new WeftError("NETWORK_PREDEFINED", `operation is not permitted on predefined ${name} network`);
   }
@@ -146,7 +146,7 @@ async function build(
       recorded = true;
     }
     network = await callCreateNetwork(context, driver, network, options.signal);
-    await refuseHeldHostAddresses(context, driver, network, options.signal);
+    await assertHostAddressesFree(context, driver, network, options.signal);
     await commit(context, network);
     recorded = true;
     await context.reconciler.change(new Map([[networkOwner(network.id), networkPlan(context, network)]]));
@@ -172,11 +172,11 @@ function callCreateNetwork(
   network: NetworkRecord,
   signal: AbortSignal | undefined,
 ): Promise<NetworkRecord> {
-  const ask = async () => {
+  const create = async () => {
     const existing = [...context.tables.networks.all()].filter(
       (other) => other.id !== network.id && !other.configOnly,
     );
-    refuseSecondNetwork(driver, existing);
+    checkSingleton(driver, existing);
     const others = existing.filter((other) => shareHost(driver, driverOf(context, other.driver)));
     const view = driverNetwork(network);
     const answer = await callDriver(
@@ -185,13 +185,13 @@ function callCreateNetwork(
       () => driver.createNetwork(view, others.map(driverNetwork), signal),
       signal,
     );
-    const answered = { ...network, answer: checkedNetworkAnswer(driver, answer) };
-    context.tables.networks.set(answered);
-    return answered;
+    const created = { ...network, answer: parseNetworkResult(driver, answer) };
+    context.tables.networks.set(created);
+    return created;
   };
-  if (driver.capabilities.imperative) return ask();
+  if (driver.capabilities.imperative) return create();
   // All built-in drivers share one lock, because their networks can use the same host link.
-  return allocateOrWait(context, () => context.locks.run(nativeDriversLock, ask));
+  return allocateOrWait(context, () => context.locks.run(nativeDriversLock, create));
 }
 
 /** Whether two drivers' networks can conflict, because they share the host's forwarding rules. */
@@ -199,7 +199,7 @@ function shareHost(driver: Driver, other: Driver): boolean {
   return driver === other || (driver.capabilities.forwards === true && other.capabilities.forwards === true);
 }
 
-function refuseSecondNetwork({ name, capabilities }: Driver, existing: readonly NetworkRecord[]): void {
+function checkSingleton({ name, capabilities }: Driver, existing: readonly NetworkRecord[]): void {
   const isSame = ({ driver, state }: NetworkRecord) => driver === name && state !== "deleting";
   if (capabilities.single && existing.some(isSame))
     throw new WeftError("NETWORK_PREDEFINED", `only one instance of "${name}" network is allowed`);
@@ -237,11 +237,11 @@ async function allocate(
  * Returns the prefixes that a new subnet must avoid so that they stay reachable from the host and its
  * sandboxes. In a cluster, this includes node addresses and cluster networks.
  */
-function prefixesOfHost({ facts, tables, otherMachines }: CnmContext): UsedPrefixes {
-  const named = [...tables.sandboxes.all()].flatMap(namedMachines);
-  const { taken, routed } = usedPrefixes(facts, [...otherMachines(), ...named]);
-  const ofCluster = [...tables.networks.all()].filter(({ scope }) => scope === "global");
-  return { taken: [...taken, ...ofCluster.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
+function prefixesOfHost({ facts, tables, remoteHosts }: CnmContext): UsedPrefixes {
+  const named = [...tables.sandboxes.all()].flatMap(configuredHosts);
+  const { taken, routed } = usedPrefixes(facts, [...remoteHosts(), ...named]);
+  const globals = [...tables.networks.all()].filter(({ scope }) => scope === "global");
+  return { taken: [...taken, ...globals.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
 }
 
 /** Search criteria for {@link freeSubnet}. */

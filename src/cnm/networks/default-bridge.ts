@@ -60,15 +60,15 @@ export function settingsOf(bridge: DefaultBridge): BridgeSettings {
 }
 
 /** Describes each changed setting, such as `mtu (1400, was 1500)`. */
-export function changedSettings(former: BridgeSettings, wanted: BridgeSettings): readonly string[] {
-  const shown = (settings: BridgeSettings, name: string) => {
+export function changedSettings(previous: BridgeSettings, wanted: BridgeSettings): readonly string[] {
+  const format = (settings: BridgeSettings, name: string) => {
     const value = settings[name] ?? defaults[name] ?? 0;
     return value === 0 ? "not set" : value;
   };
-  const names = [...new Set([...Object.keys(former), ...Object.keys(wanted)])].sort();
+  const names = [...new Set([...Object.keys(previous), ...Object.keys(wanted)])].sort();
   return names
-    .filter((name) => former[name] !== wanted[name])
-    .map((name) => `${name} (${shown(wanted, name)}, was ${shown(former, name)})`);
+    .filter((name) => previous[name] !== wanted[name])
+    .map((name) => `${name} (${format(wanted, name)}, was ${format(previous, name)})`);
 }
 
 /** Converts bridge settings to network options. Throws INVALID_OPTION for an invalid setting. */
@@ -113,8 +113,8 @@ function subnetOf(bridge: DefaultBridge, family: Family): SubnetConfig | undefin
   const subnet = address === undefined ? range : prefixAround(address);
   if (subnet === undefined) {
     if (gateway === undefined) return undefined;
-    const words = `invalid ${names.gateway} ${gateway}: set ${names.address} or ${names.range} to the subnet that contains it`;
-    throw new WeftError("INVALID_OPTION", words);
+    const message = `invalid ${names.gateway} ${gateway}: set ${names.address} or ${names.range} to the subnet that contains it`;
+    throw new WeftError("INVALID_OPTION", message);
   }
   return {
     subnet,

@@ -5,7 +5,7 @@ import { type HeldHandler, type HeldObject, heldRanks } from "../../reconciler/i
 import type { NetworkRecord } from "../records/records.ts";
 
 /** Directories where container engines look for network configs. Unset ones are skipped. */
-export interface EngineFolders {
+export interface EngineDirs {
   /** The CNI config directory. */
   readonly cni?: string | undefined;
   /** The netavark config directory, used by Podman 5. */
@@ -24,7 +24,7 @@ const capabilities = { portMappings: true, aliases: true, ips: true, mac: true, 
 
 /** Returns held objects for the config files that make a network visible to container engines. */
 export function engineFiles(
-  { cni, netavark }: EngineFolders,
+  { cni, netavark }: EngineDirs,
   { id, name, created, internal, ipv6 }: NetworkRecord,
 ): readonly HeldObject[] {
   const files: EngineFile[] = [];

@@ -3,12 +3,12 @@
 import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../core/index.ts";
 import { nameKey } from "../../dns/index.ts";
 import { isPortTaken } from "../../kernel/index.ts";
-import { type Change, hostPlansOn } from "../balancing/service-plans.ts";
+import { hostPlansOn, type PlanChange } from "../balancing/service-plans.ts";
 import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
 import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { hostResolverOwner, hostResolverPlan } from "../names/host-resolver.ts";
-import { isIn } from "../policies/members.ts";
+import { inNetwork } from "../policies/members.ts";
 import type { NetworkRecord } from "../records/records.ts";
 
 /** See Network.expose(). */
@@ -16,8 +16,8 @@ export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
   const { locks } = context;
   return locks.run(servicesLock, async () => {
     const network = networkOf(context, id);
-    refuseUnreachable(context, network);
-    refuseUnfitName(network);
+    assertReachable(context, network);
+    checkDnsName(network);
     // The host must join an overlay network to get its bridge and learn about remote endpoints.
     if (driverOf(context, network.driver).cluster !== undefined) await enterMesh(context, id);
     try {
@@ -42,8 +42,8 @@ export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
   });
 }
 
-/** See Network.keepExposed(). */
-export function keepHostResolver(context: CnmContext): Promise<void> {
+/** See Network.ensureExposed(). */
+export function ensureHostResolver(context: CnmContext): Promise<void> {
   return context.locks.run(servicesLock, async () => {
     try {
       await context.reconciler.change(new Map([[hostResolverOwner, hostResolverPlan(context)]]));
@@ -54,18 +54,18 @@ export function keepHostResolver(context: CnmContext): Promise<void> {
 }
 
 /** Returns the plans that depend on whether a network is exposed. */
-export function exposurePlans(context: CnmContext, network: Id): Change[] {
+export function exposurePlans(context: CnmContext, network: Id): PlanChange[] {
   return [[hostResolverOwner, hostResolverPlan(context)], ...hostPlansOn(context, network)];
 }
 
-async function recordAndApply(context: CnmContext, former: NetworkRecord): Promise<void> {
+async function recordAndApply(context: CnmContext, previous: NetworkRecord): Promise<void> {
   const { tables, store, reconciler } = context;
-  const { id } = former;
-  await putNetwork(context, { ...former, exposed: true });
+  const { id } = previous;
+  await putNetwork(context, { ...previous, exposed: true });
   try {
     await reconciler.change(new Map(exposurePlans(context, id)));
   } catch (error) {
-    tables.networks.set(former);
+    tables.networks.set(previous);
     store.transactLater((transaction) => tables.networks.save(transaction, id)); // deferred: the disk may be full
     await takeDown(context, new Map(exposurePlans(context, id))); // a concurrent change may have used the exposed record
     throw error;
@@ -73,13 +73,13 @@ async function recordAndApply(context: CnmContext, former: NetworkRecord): Promi
 }
 
 /** Rejects networks that the host cannot reach, since resolving their names would be useless. */
-function refuseUnreachable(context: CnmContext, network: NetworkRecord): void {
-  const obstacle = obstacleOf(context, network);
-  if (obstacle !== undefined)
-    throw new WeftError("NETWORK_UNREACHABLE", `cannot expose network ${network.name}: ${obstacle}`);
+function assertReachable(context: CnmContext, network: NetworkRecord): void {
+  const reason = whyUnreachable(context, network);
+  if (reason !== undefined)
+    throw new WeftError("NETWORK_UNREACHABLE", `cannot expose network ${network.name}: ${reason}`);
 }
 
-function obstacleOf(context: CnmContext, network: NetworkRecord): string | undefined {
+function whyUnreachable(context: CnmContext, network: NetworkRecord): string | undefined {
   if (network.configOnly) return "it has only settings: expose a network that is made from it";
   const { bridging, cluster } = driverOf(context, network.driver);
   if (bridging === undefined)
@@ -87,13 +87,13 @@ function obstacleOf(context: CnmContext, network: NetworkRecord): string | undef
   if (cluster !== undefined) return undefined;
   const bridge = bridging.bridgeOf(driverNetwork(network)).name;
   const own = context.facts.addressesOn(bridge).map(addressPart);
-  const families = own.filter((address) => isIn(network, address)).map(familyOf);
-  const lacking = network.pools.map(({ pool }) => familyOf(pool)).find((one) => !families.includes(one));
-  if (lacking === undefined) return undefined;
-  return `the host has no IPv${lacking} address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
+  const families = own.filter((address) => inNetwork(network, address)).map(familyOf);
+  const missing = network.pools.map(({ pool }) => familyOf(pool)).find((one) => !families.includes(one));
+  if (missing === undefined) return undefined;
+  return `the host has no IPv${missing} address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
 }
 
-function refuseUnfitName({ name }: NetworkRecord): void {
+function checkDnsName({ name }: NetworkRecord): void {
   if (nameKey(`${name}.${weftDomain}`) !== undefined) return;
   throw new WeftError(
     "INVALID_NAME",

@@ -1,6 +1,6 @@
 import { type Family, type Id, type IpAddress, type Prefix, WeftError } from "../../core/index.ts";
-import type { ParentAnswer, Publishing, Underlay } from "../../drivers/index.ts";
-import { eraseLease, networkLeases, type PoolStatus, releaseNetwork } from "../../ipam/index.ts";
+import type { ParentState, Publishing, Underlay } from "../../drivers/index.ts";
+import { deleteLease, networkLeases, type PoolStatus, releaseNetwork } from "../../ipam/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
 import { isMeshed } from "../balancing/mesh.ts";
 import {
@@ -22,15 +22,15 @@ import { type Reservation, reserveAddress } from "../endpoints/reserve-address.t
 import { networkPlan } from "../plans.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { applyFirewallChange } from "../recovery/other-firewalls.ts";
-import type { EngineFolders } from "./engine-files.ts";
-import { exposeNetwork, exposurePlans, keepHostResolver, unexposeNetwork } from "./expose.ts";
+import type { EngineDirs } from "./engine-files.ts";
+import { ensureHostResolver, exposeNetwork, exposurePlans, unexposeNetwork } from "./expose.ts";
 
 /** The state of a network on the host. */
 export interface NetworkStatus {
   /** The name of the network's interface on the host, such as its bridge. */
   readonly interfaceName: string | undefined;
   /** The last known state of the network's parent interface, if it has one. */
-  readonly parent: ParentAnswer | undefined;
+  readonly parent: ParentState | undefined;
   /** Used and free address counts, for pools managed by the built-in IPAM driver. */
   readonly pools: readonly (PoolStatus & { readonly pool: Prefix })[];
 }
@@ -113,11 +113,11 @@ export class Network {
   }
 
   /**
-   * Reserves the `named` address, or any address in the family, for an endpoint to claim later. Throws
+   * Reserves the `requested` address, or any address in the family, for an endpoint to claim later. Throws
    * ADDRESS_IN_USE, NO_AVAILABLE_ADDRESSES, or another IPAM error.
    */
-  reserveAddress(family: Family, named?: IpAddress): Promise<Reservation> {
-    return this.#context.operations.run(() => reserveAddress(this.#context, this.id, family, named));
+  reserveAddress(family: Family, requested?: IpAddress): Promise<Reservation> {
+    return this.#context.operations.run(() => reserveAddress(this.#context, this.id, family, requested));
   }
 
   /** Finds an endpoint by name, ID or unique ID prefix. Throws ENDPOINT_NOT_FOUND or AMBIGUOUS_ID. */
@@ -145,8 +145,8 @@ export class Network {
   }
 
   /** Rebinds the host resolver's port if another process held it at startup. Throws PORT_IN_USE. */
-  keepExposed(): Promise<void> {
-    return this.#context.operations.run(() => keepHostResolver(this.#context));
+  ensureExposed(): Promise<void> {
+    return this.#context.operations.run(() => ensureHostResolver(this.#context));
   }
 
   /** Undoes {@link expose}. A no-op if the network is not exposed. */
@@ -164,9 +164,9 @@ export class Network {
 }
 
 /** Moves every network's engine config files to new directories. Rolls back on FILE_EXISTS. */
-export async function moveEngineFiles(context: CnmContext, folders: EngineFolders): Promise<void> {
-  const former = context.engineFolders;
-  context.engineFolders = folders;
+export async function moveEngineFiles(context: CnmContext, dirs: EngineDirs): Promise<void> {
+  const previous = context.engineDirs;
+  context.engineDirs = dirs;
   try {
     const networks = [...context.tables.networks.all()].filter(
       ({ state, configOnly }) => state === "ready" && !configOnly,
@@ -175,7 +175,7 @@ export async function moveEngineFiles(context: CnmContext, folders: EngineFolder
       new Map(networks.map((one) => [networkOwner(one.id), networkPlan(context, one)])),
     );
   } catch (error) {
-    context.engineFolders = former;
+    context.engineDirs = previous;
     throw error;
   }
 }
@@ -199,7 +199,7 @@ export function deleteNetwork(
       );
     }
     if (record.configOnly) return eraseConfigNetwork(context, record);
-    refuseWhileUsed(context, record);
+    assertUnused(context, record);
     const deleting: NetworkRecord = {
       ...record,
       state: "deleting",
@@ -213,15 +213,15 @@ export function deleteNetwork(
       ? [...exposurePlans(context, record.id), ...remotesAfterLeave(context, [record.id])]
       : [];
     const takenDown = takeDown(context, new Map([[networkOwner(record.id), []], ...exposure]));
-    const followed = takenDown.then(() => applyFirewallChange(context));
-    finishNetworkLater(context, record.id, removedAfter(followed, takenDown));
-    await followed;
+    const synced = takenDown.then(() => applyFirewallChange(context));
+    finishNetworkLater(context, record.id, removedAfter(synced, takenDown));
+    await synced;
     if (record.meshAddresses !== undefined)
       driverOf(context, record.driver).cluster?.leaveMesh(driverNetwork(record));
   });
 }
 
-function refuseWhileUsed(context: CnmContext, network: NetworkRecord): void {
+function assertUnused(context: CnmContext, network: NetworkRecord): void {
   if (network.meshAddresses !== undefined && (network.exposed !== true || isMeshed(context, network.id)))
     throw new WeftError(
       "NETWORK_HAS_ENDPOINTS",
@@ -287,7 +287,7 @@ export async function finishDeletion(
     await context.store.transact((transaction) => {
       context.tables.networks.delete(transaction, network.id);
       for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
-        eraseLease(transaction, lease);
+        deleteLease(transaction, lease);
     });
   context.tables.networks.remove(network.id);
   await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);

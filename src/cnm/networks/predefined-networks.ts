@@ -2,7 +2,7 @@ import { WeftError } from "../../core/index.ts";
 import { parseNetworkConfig } from "../../ipam/index.ts";
 import { type CnmContext, driverOf } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { makeNetwork, type OwnNetwork } from "./create-network.ts";
+import { makeNetwork, type PredefinedFields } from "./create-network.ts";
 import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf } from "./default-bridge.ts";
 import { deleteNetwork } from "./network.ts";
 import type { NetworkOptions } from "./network-options.ts";
@@ -32,32 +32,34 @@ export function ensurePredefined(context: CnmContext, { bridge }: PredefinedNetw
 /** Creates a driver's singleton network, or marks an existing one as predefined. */
 async function ensureSingle(context: CnmContext, driver: string, name: string): Promise<void> {
   if (context.tables.predefined(name) !== undefined) return;
-  const own: OwnNetwork = { predefined: true };
+  const fields: PredefinedFields = { predefined: true };
   const existing = findExisting(context, name, driver);
-  if (existing === undefined) await makeNetwork(context, driver, name, {}, own);
-  else await update(context, { ...existing, ...own });
+  if (existing === undefined) await makeNetwork(context, driver, name, {}, fields);
+  else await update(context, { ...existing, ...fields });
 }
 
 async function ensureBridge(context: CnmContext, bridge: DefaultBridge): Promise<void> {
   const settings = settingsOf(bridge);
   const options = defaultBridgeOptions(bridge);
-  const former = findExisting(context, "bridge", "bridge");
-  if (former !== undefined) {
+  const previous = findExisting(context, "bridge", "bridge");
+  if (previous !== undefined) {
     const changed =
-      former.settings === undefined ? ["bridge (weft's own)"] : changedSettings(former.settings, settings);
+      previous.settings === undefined
+        ? ["bridge (weft's own)"]
+        : changedSettings(previous.settings, settings);
     if (changed.length === 0) return;
-    refuseWhileUsed(context, former, changed);
+    assertUnused(context, previous, changed);
     check(context, options);
-    await deleteNetwork(context, former, true);
+    await deleteNetwork(context, previous, true);
   }
   await makeNetwork(context, "bridge", "bridge", options, { predefined: true, settings });
 }
 
 async function removeBridge(context: CnmContext): Promise<void> {
-  const former = context.tables.predefined("bridge");
-  if (former === undefined) return;
-  refuseWhileUsed(context, former, ["bridge (none)"]);
-  await deleteNetwork(context, former, true);
+  const previous = context.tables.predefined("bridge");
+  if (previous === undefined) return;
+  assertUnused(context, previous, ["bridge (none)"]);
+  await deleteNetwork(context, previous, true);
 }
 
 /** Validates the new settings before the old network is deleted. */
@@ -72,17 +74,17 @@ function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: Networ
  * NETWORK_EXISTS if it uses a different driver.
  */
 function findExisting({ tables }: CnmContext, name: string, driver: string): NetworkRecord | undefined {
-  const former = [...tables.networks.all()].find(
+  const previous = [...tables.networks.all()].find(
     (network) => network.name === name && network.state !== "deleting",
   );
-  if (former === undefined || former.driver === driver) return former;
+  if (previous === undefined || previous.driver === driver) return previous;
   throw new WeftError(
     "NETWORK_EXISTS",
-    `network ${name} already exists with driver ${former.driver}, but the predefined network ${name} needs driver ${driver}: remove the existing network first`,
+    `network ${name} already exists with driver ${previous.driver}, but the predefined network ${name} needs driver ${driver}: remove the existing network first`,
   );
 }
 
-function refuseWhileUsed({ tables }: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
+function assertUnused({ tables }: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
   const endpoints = [...tables.endpointsOf(network.id)];
   if (endpoints.length === 0) return;
   const names = endpoints.map(([name, id]) => {

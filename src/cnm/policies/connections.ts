@@ -2,15 +2,15 @@
 
 import { type Id, type IpAddress, parseAddress } from "../../core/index.ts";
 import { conntrack, nftables } from "../../kernel/netlink/index.ts";
-import { refusalSeconds, refusalSets } from "../../policy/index.ts";
+import { denialSeconds, denialSets } from "../../policy/index.ts";
 import { type CnmContext, isOnHost } from "../context.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
-import type { Attempt } from "./judge.ts";
+import type { ConnectionTuple } from "./judge.ts";
 import { isTracked } from "./policy-plans.ts";
-import { isTrackedAnyway, maxFlows, passesBridge, unseenFlows } from "./unseen-flows.ts";
+import { isTrackedByHost, maxFlows, passesBridge, untrackedFlows } from "./unseen-flows.ts";
 
 /** A connection that is open or was closed within the last two minutes. */
-export interface Connection extends Attempt {
+export interface TrackedConnection extends ConnectionTuple {
   /** Unique among current connections. */
   readonly id: string;
   readonly isOpen: boolean;
@@ -20,7 +20,7 @@ export interface Connection extends Attempt {
 
 /** `isPartial` is true if the list was truncated. */
 export interface ConnectionList {
-  readonly connections: readonly Connection[];
+  readonly connections: readonly TrackedConnection[];
   readonly isPartial: boolean;
 }
 
@@ -30,13 +30,13 @@ export interface ConnectionList {
  */
 export async function listConnections(context: CnmContext, max = maxFlows): Promise<ConnectionList> {
   const { tables, drivers, facts } = context;
-  const unseen = [...tables.networks.all()].filter(
+  const untracked = [...tables.networks.all()].filter(
     (network) =>
       drivers.get(network.driver)?.bridging !== undefined &&
       isOnHost(context, network.id) &&
-      !(hasBridgeNetfilter(context) && (isTracked(context, network) || isTrackedAnyway(context, network))),
+      !(hasBridgeNetfilter(context) && (isTracked(context, network) || isTrackedByHost(context, network))),
   );
-  const staleTests = unseen.map((network) => passesBridge(context, network));
+  const staleTests = untracked.map((network) => passesBridge(context, network));
   const flows = await facts.trackedFlows({ max: max + 1 });
   const tracked = flows.filter((flow) => !staleTests.some((isStale) => isStale(flow)));
   const connections = tracked.map(
@@ -47,7 +47,7 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
       zone = 0,
       tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED,
       bytes,
-    }): Connection => ({
+    }): TrackedConnection => ({
       ...{
         id: String(id),
         client: original.source,
@@ -58,8 +58,8 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
       ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, isForwarded: zone !== 0, bytes },
     }),
   );
-  for (const network of unseen)
-    for (const { original } of await unseenFlows(context, network)) {
+  for (const network of untracked)
+    for (const { original } of await untrackedFlows(context, network)) {
       const {
         source: client,
         sourcePort,
@@ -82,31 +82,30 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
 }
 
 /** A connection's packets or a DNS query, denied `count` times since `first` (Unix time in ms). */
-export type Refusal = { readonly count: number; readonly first: number } & (
-  | ({ readonly of: "connection" } & Attempt)
+export type PolicyDenial = { readonly count: number; readonly first: number } & (
+  | ({ readonly of: "connection" } & ConnectionTuple)
   | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
 );
 
 /** The source that a denial is attributed to. Each source has its own logging limit. */
-type RefusalSource = IpAddress | Id | "outside";
+type DenialSource = IpAddress | Id | "outside";
 
-/** The denials recorded on this host in the last {@link refusalSeconds}. */
-export interface Refusals {
-  readonly refused: readonly Refusal[];
+/** The denials recorded on this host in the last {@link denialSeconds}. */
+export interface PolicyDenials {
+  readonly denied: readonly PolicyDenial[];
   /**
    * Denials over the logging limit, per source: a container's IP or sandbox ID, or `outside` for all external
    * clients.
    */
-  readonly lost: ReadonlyMap<RefusalSource, number>;
+  readonly lost: ReadonlyMap<DenialSource, number>;
 }
 
 /** Lists recent policy denials. Throws KernelError. */
-export function listRefusals({ facts, clock, policyState }: CnmContext): Refusals {
+export function listDenials({ facts, clock, policyState }: CnmContext): PolicyDenials {
   const now = clock.now();
-  const read = (kind: keyof typeof refusalSets) =>
-    refusalSets[kind].flatMap((set) => facts.elementsBeside(set));
-  const refused = read("refused").map(
-    ({ key: [client, server, protocol, port], packets = 0, expiresInMs = 0 }): Refusal => ({
+  const read = (kind: keyof typeof denialSets) => denialSets[kind].flatMap((set) => facts.elementsInSet(set));
+  const denied = read("refused").map(
+    ({ key: [client, server, protocol, port], packets = 0, expiresInMs = 0 }): PolicyDenial => ({
       ...{
         of: "connection",
         client: addressIn(client),
@@ -114,22 +113,21 @@ export function listRefusals({ facts, clock, policyState }: CnmContext): Refusal
         protocol: nftables.protocolNumberOf(String(protocol)),
         port: Number(port),
       },
-      ...{ count: packets, first: now - refusalSeconds * 1000 + expiresInMs },
+      ...{ count: packets, first: now - denialSeconds * 1000 + expiresInMs },
     }),
   );
-  const lost = new Map<RefusalSource, number>(
+  const lost = new Map<DenialSource, number>(
     read("lost").map(({ key: [source], packets = 0 }) => [addressIn(source), packets]),
   );
-  const ofOutsiders = read("outerLost").reduce((sum, { packets = 0 }) => sum + packets, 0);
-  if (ofOutsiders > 0) lost.set("outside", ofOutsiders);
+  const external = read("outerLost").reduce((sum, { packets = 0 }) => sum + packets, 0);
+  if (external > 0) lost.set("outside", external);
   for (const [sandbox, lookups] of policyState.lookups) {
-    for (const [name, counted] of lookups.refused)
-      if (now - counted.first < refusalSeconds * 1000)
-        refused.push({ of: "name", sandbox, name, ...counted });
-      else lookups.refused.delete(name);
+    for (const [name, counted] of lookups.denied)
+      if (now - counted.first < denialSeconds * 1000) denied.push({ of: "name", sandbox, name, ...counted });
+      else lookups.denied.delete(name);
     if (lookups.lost > 0) lost.set(sandbox, lookups.lost);
   }
-  return { refused, lost };
+  return { denied, lost };
 }
 
 function addressIn(field: unknown): IpAddress {

@@ -4,12 +4,12 @@ import { addressPart, contains, messageOf, sizeOf, WeftError } from "../../core/
 import { isLan } from "../../drivers/index.ts";
 import {
   allowedAddressesLabel,
-  closureOf,
   directions,
   enforced,
-  furtherAddresses,
+  extraAddresses,
+  isolationOf,
   labelsOf,
-  once,
+  memoize,
   type Policy,
   peersOf,
 } from "../../policy/index.ts";
@@ -17,18 +17,18 @@ import { attachmentsOf, type CnmContext, driverOf } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import type { LocalMember } from "./member.ts";
-import { furtherOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
+import { extraAddressesOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 
 /** An enforcement gap to report to the user. Level `problem` means policies aren't enforced at all. */
-export interface Gap {
+export interface PolicyGap {
   readonly network: string;
   readonly level: "problem" | "warning";
   readonly text: string;
   readonly advice: string;
 }
 
-type Finding = Pick<Gap, "text" | "advice">;
+type Finding = Pick<PolicyGap, "text" | "advice">;
 
 /** Without br_netfilter, a bridge accepts the setting that sends frames to IP rules but ignores it. */
 export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
@@ -36,7 +36,7 @@ export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
 }
 
 /** Returns why a network's options rule out policy enforcement on any host, if they do. */
-export function optionObstacleOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
+export function optionBlockerOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
   if (network.driver !== "overlay" || !isLan(network)) return undefined;
   return {
     text: "a network with the option lan takes no policy, because its containers can choose their addresses",
@@ -45,12 +45,12 @@ export function optionObstacleOf(network: Pick<NetworkRecord, "driver" | "option
 }
 
 /** Returns why policies cannot be enforced on a local network, or undefined if they can. */
-function obstacleOf(context: CnmContext, network: NetworkRecord): Finding | undefined {
-  return optionObstacleOf(network) ?? driverObstacleOf(context, network.driver);
+function blockerOf(context: CnmContext, network: NetworkRecord): Finding | undefined {
+  return optionBlockerOf(network) ?? driverBlockerOf(context, network.driver);
 }
 
 /** Returns why traffic on a driver's networks bypasses this host's firewall rules, if it does. */
-export function driverObstacleOf(context: CnmContext, driver: string): Finding | undefined {
+export function driverBlockerOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined)
     return {
       text: `the frames of a network with the driver ${driver} pass no rules of the host`,
@@ -64,27 +64,27 @@ export function driverObstacleOf(context: CnmContext, driver: string): Finding |
 }
 
 /** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */
-export function refuseUnenforced(context: CnmContext, network: NetworkRecord): void {
-  const obstacle = enforced(recordedPolicies(context)(network)).length > 0 && obstacleOf(context, network);
-  if (obstacle)
+export function assertEnforceable(context: CnmContext, network: NetworkRecord): void {
+  const blocker = enforced(recordedPolicies(context)(network)).length > 0 && blockerOf(context, network);
+  if (blocker)
     throw new WeftError(
       "FEATURE_MISSING",
-      `network ${network.name} has policies, but ${obstacle.text}: ${obstacle.advice}, or remove the policies`,
+      `network ${network.name} has policies, but ${blocker.text}: ${blocker.advice}, or remove the policies`,
     );
 }
 
 /** Lists the cases where this host allows traffic that the policies deny, or vice versa. */
-export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly Gap[] {
-  return [...context.tables.networks.all()].flatMap((network): readonly Gap[] => {
+export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly PolicyGap[] {
+  return [...context.tables.networks.all()].flatMap((network): readonly PolicyGap[] => {
     const policies = policiesOf(network);
     if (network.state === "deleting") return [];
-    if (policies.length === 0) return formerPolicies(context, network);
-    const obstacle = obstacleOf(context, network);
-    if (obstacle !== undefined) return [{ network: network.name, level: "problem", ...obstacle }];
-    const ofMembers = localMembers(context, network.id).flatMap((member) =>
-      gapsOfMember(context, network, member, policiesOf),
+    if (policies.length === 0) return previousPolicies(context, network);
+    const blocker = blockerOf(context, network);
+    if (blocker !== undefined) return [{ network: network.name, level: "problem", ...blocker }];
+    const findings = localMembers(context, network.id).flatMap((member) =>
+      memberGaps(context, network, member, policiesOf),
     );
-    return [...gapsOfBridge(context, network), ...ofMembers].map((finding) => ({
+    return [...bridgeGaps(context, network), ...findings].map((finding) => ({
       network: network.name,
       level: "warning",
       ...finding,
@@ -93,26 +93,26 @@ export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly 
 }
 
 /** Warns if a network was recreated with a different scope, so its old policies no longer apply. */
-function formerPolicies(context: CnmContext, network: NetworkRecord): readonly Gap[] {
-  const [former] = recordedPolicies(context)({
+function previousPolicies(context: CnmContext, network: NetworkRecord): readonly PolicyGap[] {
+  const [previous] = recordedPolicies(context)({
     ...network,
     scope: network.scope === "local" ? "global" : "local",
   });
-  if (former === undefined) return [];
-  const text = `network ${network.name} is open: policy ${former.name} is for a former network of this name, which had another scope`;
+  if (previous === undefined) return [];
+  const text = `network ${network.name} is open: policy ${previous.name} is for a former network of this name, which had another scope`;
   return [
     { network: network.name, level: "warning", text, advice: "apply its policies again, or remove them" },
   ];
 }
 
-function gapsOfBridge(context: CnmContext, network: NetworkRecord): readonly Finding[] {
+function bridgeGaps(context: CnmContext, network: NetworkRecord): readonly Finding[] {
   const underlay = driverOf(context, network.driver).underlay?.of(driverNetwork(network));
   if (underlay === undefined) return [];
   const text = `the other machines on ${underlay.port ?? underlay.link} can send under a container's address`;
   return [{ text, advice: "use a network without a parent if you do not trust them" }];
 }
 
-function gapsOfMember(
+function memberGaps(
   context: CnmContext,
   network: NetworkRecord,
   member: LocalMember,
@@ -130,11 +130,13 @@ function gapsOfMember(
         advice: "see weft engine ls; Podman needs systemctl enable --now podman.socket",
       },
     ];
-  const closed = directions.filter((direction) => closureOf(policies, member, direction) !== undefined);
+  const closed = directions.filter((direction) => isolationOf(policies, member, direction) !== undefined);
   const findings = [...imageLabelGaps(member, policies), ...addressGaps(network, member, closed.length > 0)];
 
   for (const { network: other } of attachmentsOf(context, sandbox.id)) {
-    const open = closed.filter((direction) => closureOf(policiesOf(other), member, direction) === undefined);
+    const open = closed.filter(
+      (direction) => isolationOf(policiesOf(other), member, direction) === undefined,
+    );
     if (open.length > 0)
       findings.push({
         text: `${name} is also on network ${other.name}, where its ${open.join(" and ")} ${open.length > 1 ? "are" : "is"} open`,
@@ -165,7 +167,7 @@ function imageLabelGaps({ name, local }: LocalMember, policies: readonly Policy[
 }
 
 /** Returns every label used in the policies' selectors, as `KEY=VALUE`. */
-const labelsIn = once((policies: readonly Policy[]): ReadonlySet<string> => {
+const labelsIn = memoize((policies: readonly Policy[]): ReadonlySet<string> => {
   const selectors = policies.flatMap((policy) => [policy.select, ...peersOf(policy).map(({ peer }) => peer)]);
   return new Set(selectors.flatMap((selector) => labelsOf(selector).map((pair) => pair.join("="))));
 });
@@ -176,7 +178,7 @@ function addressGaps(
   isClosed: boolean,
 ): readonly Finding[] {
   try {
-    furtherAddresses(sandbox.labels?.given ?? {});
+    extraAddresses(sandbox.labels?.given ?? {});
   } catch (error) {
     return [
       {
@@ -185,7 +187,7 @@ function addressGaps(
       },
     ];
   }
-  const outside = furtherOf(sandbox).filter(
+  const outside = extraAddressesOf(sandbox).filter(
     (prefix) => sizeOf(prefix) > 1n || !pools.some(({ pool }) => contains(pool, addressPart(prefix))),
   );
   if (!isClosed || outside.length === 0) return [];

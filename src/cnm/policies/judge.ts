@@ -7,30 +7,30 @@ import {
   protocolNumbers,
 } from "../../core/index.ts";
 import {
-  closureOf,
-  type Decision,
   decide,
-  type End,
+  denialSeconds,
   enforced,
+  isolationOf,
   type Policy,
+  type PolicyDecision,
+  type PolicyEnd,
   type Port,
   portOf,
-  refusalSeconds,
 } from "../../policy/index.ts";
 import { isUnspecified } from "../../ports/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import type { Member } from "./member.ts";
+import type { NetworkMember } from "./member.ts";
 import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./members.ts";
 import type { PolicyState } from "./policy-state.ts";
 import { engineNetworkOf } from "./scene.ts";
 
 /** The owner of an address, as far as this host knows. */
-export type JudgedEnd = { readonly address: IpAddress } & (
+export type ResolvedEnd = { readonly address: IpAddress } & (
   | {
       readonly kind: "container";
       readonly network: NetworkRecord;
-      readonly member: Member;
+      readonly member: NetworkMember;
       /** False for the container's address on Docker's gateway bridge, which selectors never match. */
       readonly isPeer: boolean;
     }
@@ -41,7 +41,7 @@ export type JudgedEnd = { readonly address: IpAddress } & (
 );
 
 /** A connection's client and server after NAT. `protocol` is the IP protocol number. */
-export interface Attempt {
+export interface ConnectionTuple {
   readonly client: IpAddress;
   readonly server: IpAddress;
   readonly protocol: number;
@@ -51,35 +51,35 @@ export interface Attempt {
 }
 
 /** The policy verdict for a connection. `audited` means that an audit-mode policy would deny it. */
-export interface Judgement {
-  readonly client: JudgedEnd;
-  readonly server: JudgedEnd;
+export interface Evaluation {
+  readonly client: ResolvedEnd;
+  readonly server: ResolvedEnd;
   /** The server's port. Behind a proxy, this can differ from the port the client connected to. */
   readonly port: number;
   readonly verdict: "allowed" | "denied" | "audited";
-  readonly decision: Decision;
+  readonly decision: PolicyDecision;
 }
 
 /**
  * Identifies a connection's client and server, and evaluates policies the same way the kernel rules do. Uses
  * a snapshot of the records taken at construction.
  */
-export class Judge {
+export class PolicyEvaluator {
   readonly #context: CnmContext;
   readonly #policiesOf: PoliciesOf;
-  readonly #ends = new Map<IpAddress, JudgedEnd>();
+  readonly #ends = new Map<IpAddress, ResolvedEnd>();
   readonly #departed = new Map<IpAddress, PolicyState["departed"]>();
-  readonly #locals: (JudgedEnd & { readonly kind: "container" })[] = [];
+  readonly #locals: (ResolvedEnd & { readonly kind: "container" })[] = [];
 
   constructor(context: CnmContext, policiesOf: PoliciesOf) {
     this.#context = context;
     this.#policiesOf = policiesOf;
-    for (const stay of context.policyState.departed.filter(
-      ({ left }) => context.clock.now() - left < refusalSeconds * 1000,
+    for (const entry of context.policyState.departed.filter(
+      ({ left }) => context.clock.now() - left < denialSeconds * 1000,
     ))
-      for (const address of stay.member.addresses)
-        this.#departed.set(address, [...(this.#departed.get(address) ?? []), stay]);
-    const add = (end: JudgedEnd) => this.#ends.set(end.address, end);
+      for (const address of entry.member.addresses)
+        this.#departed.set(address, [...(this.#departed.get(address) ?? []), entry]);
+    const add = (end: ResolvedEnd) => this.#ends.set(end.address, end);
     for (const { address } of context.facts.hostAddresses()) add({ address, kind: "host" });
     for (const network of context.tables.networks.all()) {
       for (const { addresses, node, macAddress } of context.tables.remotes.of(network.id))
@@ -108,22 +108,22 @@ export class Judge {
    * Evaluates a connection against the enforced policies, then again including audit-mode ones. If `at` (Unix
    * time in ms) is given, addresses are attributed to their owners at that time.
    */
-  judge(attempt: Attempt, at = Number.POSITIVE_INFINITY): Judgement {
-    const found = this.#endAt(attempt.client, at);
+  evaluate(tuple: ConnectionTuple, at = Number.POSITIVE_INFINITY): Evaluation {
+    const found = this.#endAt(tuple.client, at);
     // A packet with this host's source IP may have gone to another node and returned via the routing mesh.
-    const isReturned = attempt.isForwarded === true && found.kind === "host" && found.node === undefined;
-    const client: JudgedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
-    const server = this.#endAt(attempt.server, at, client);
-    const direct = this.#judge(client, server, attempt);
+    const isReturned = tuple.isForwarded === true && found.kind === "host" && found.node === undefined;
+    const client: ResolvedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
+    const server = this.#endAt(tuple.server, at, client);
+    const direct = this.#evaluate(client, server, tuple);
     const behind =
-      direct.verdict === "allowed" && server.kind === "host" ? this.#behindProxy(attempt) : undefined;
+      direct.verdict === "allowed" && server.kind === "host" ? this.#behindProxy(tuple) : undefined;
     if (behind === undefined) return direct;
     // Egress to the host was already allowed, so only the container's ingress remains to be evaluated.
-    return this.#judge(client, behind.server, { ...attempt, port: behind.port }, direct.decision.egress);
+    return this.#evaluate(client, behind.server, { ...tuple, port: behind.port }, direct.decision.egress);
   }
 
   /** Finds a container by IP address or local sandbox ID. */
-  endOf(source: string): JudgedEnd | undefined {
+  endOf(source: string): ResolvedEnd | undefined {
     return [...this.#ends.values()].find(
       (end) =>
         end.kind === "container" && (end.address === source || end.member.local?.sandbox.id === source),
@@ -131,13 +131,13 @@ export class Judge {
   }
 
   /** Returns the policies that deny a sandbox's DNS lookup, or undefined if the sandbox is gone. */
-  judgeLookup(sandbox: Id, name: string): Judgement | undefined {
-    const own = this.#locals.filter(({ member }) => member.local?.sandbox.id === sandbox);
-    const [client] = own;
+  evaluateLookup(sandbox: Id, name: string): Evaluation | undefined {
+    const subject = this.#locals.filter(({ member }) => member.local?.sandbox.id === sandbox);
+    const [client] = subject;
     if (client === undefined) return undefined;
-    const policies = own.flatMap(
+    const policies = subject.flatMap(
       ({ network, member }) =>
-        closureOf(enforced(this.#policiesOf(network)), member, "egress")?.policies ?? [],
+        isolationOf(enforced(this.#policiesOf(network)), member, "egress")?.policies ?? [],
     );
     const server = { address: parseAddress("0.0.0.0"), kind: "external", names: [name] } as const;
     return {
@@ -149,20 +149,20 @@ export class Judge {
     };
   }
 
-  #judge(
-    client: JudgedEnd,
-    server: JudgedEnd,
-    { protocol, port }: Attempt,
-    egress?: Decision["egress"],
-  ): Judgement {
+  #evaluate(
+    client: ResolvedEnd,
+    server: ResolvedEnd,
+    { protocol, port }: ConnectionTuple,
+    egress?: PolicyDecision["egress"],
+  ): Evaluation {
     const isExempt = this.#isExempt(client, server, portOf(protocol, port));
-    const decideBy = (choose: (policies: readonly Policy[]) => readonly Policy[]): Decision => {
-      const inNetworkOf = (own: JudgedEnd) =>
-        own.kind === "container"
+    const decideBy = (choose: (policies: readonly Policy[]) => readonly Policy[]): PolicyDecision => {
+      const inNetworkOf = (subject: ResolvedEnd) =>
+        subject.kind === "container"
           ? decide(
-              choose(this.#policiesOf(own.network)),
-              asEnd(client, own),
-              asEnd(server, own),
+              choose(this.#policiesOf(subject.network)),
+              asEnd(client, subject),
+              asEnd(server, subject),
               portOf(protocol, port),
             )
           : undefined;
@@ -171,7 +171,7 @@ export class Judge {
         ingress: (isExempt ? undefined : inNetworkOf(server)?.ingress) ?? open,
       };
     };
-    const isDenied = (decision: Decision) =>
+    const isDenied = (decision: PolicyDecision) =>
       Object.values(decision).some(({ ruling }) => ruling === "denied");
     const [now, withAudited] = [decideBy(enforced), decideBy((all) => all)];
     if (isDenied(now)) return { client, server, port, verdict: "denied", decision: now };
@@ -185,7 +185,7 @@ export class Judge {
   }
 
   /** The host can always reach its containers, and other nodes can reach routing mesh target ports. */
-  #isExempt(client: JudgedEnd, server: JudgedEnd, port: Port | undefined): boolean {
+  #isExempt(client: ResolvedEnd, server: ResolvedEnd, port: Port | undefined): boolean {
     const { local } = server.kind === "container" ? server.member : {};
     if (client.kind !== "host" || local === undefined) return false;
     return (
@@ -194,19 +194,19 @@ export class Judge {
     );
   }
 
-  #endAt(address: IpAddress, at: number, client?: JudgedEnd): JudgedEnd {
+  #endAt(address: IpAddress, at: number, client?: ResolvedEnd): ResolvedEnd {
     const departed = this.#departed.get(address) ?? [];
-    const former =
+    const previous =
       departed.find(({ left }) => left >= at) ?? (this.#ends.has(address) ? undefined : departed.at(-1));
-    if (former !== undefined)
-      return { address, kind: "container", network: former.network, member: former.member, isPeer: true };
+    if (previous !== undefined)
+      return { address, kind: "container", network: previous.network, member: previous.member, isPeer: true };
     const sandbox = client?.kind === "container" ? client.member.local?.sandbox.id : undefined;
     const names = (sandbox && this.#context.policyState.lookups.get(sandbox)?.names.get(address)) ?? [];
     return this.#ends.get(address) ?? { address, kind: "external", names };
   }
 
   /** Finds the local container behind the published host port that a connection targets. */
-  #behindProxy({ server: address, protocol, port: hostPort }: Attempt) {
+  #behindProxy({ server: address, protocol, port: hostPort }: ConnectionTuple) {
     for (const server of this.#locals) {
       const { bindings = [], engineBindings = [] } = server.member.local?.sandbox ?? {};
       const binding = [...bindings, ...engineBindings].find(
@@ -223,12 +223,12 @@ export class Judge {
 
 const open = { ruling: "open" } as const;
 
-/** Returns one end of a connection as seen by the policies that apply to container `own`. */
-function asEnd(end: JudgedEnd, own: JudgedEnd & { readonly kind: "container" }): End {
+/** Returns one end of a connection as seen by the policies that apply to container `subject`. */
+function asEnd(end: ResolvedEnd, subject: ResolvedEnd & { readonly kind: "container" }): PolicyEnd {
   const { address } = end;
   if (end.kind !== "container") return { address, names: end.kind === "external" ? end.names : [] };
-  if (end.network.id !== own.network.id) return { address };
-  return end === own || end.isPeer
+  if (end.network.id !== subject.network.id) return { address };
+  return end === subject || end.isPeer
     ? { address, container: end.member }
     : { address, networkAddresses: end.member.addresses };
 }

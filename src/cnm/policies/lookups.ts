@@ -11,16 +11,16 @@ import {
 } from "../../core/index.ts";
 import type { NameLookup } from "../../dns/index.ts";
 import type { NftElementObject } from "../../kernel/index.ts";
-import { learntAddress } from "../../policy/index.ts";
+import { learnedAddress } from "../../policy/index.ts";
 import type { CnmContext } from "../context.ts";
 import { containerOf } from "./members.ts";
 import type { SandboxLookups } from "./policy-state.ts";
 
 /** Per-sandbox caps on allowed IPs, names per IP, and denied names. The oldest entry is evicted. */
-const most = { addresses: 1000, names: 8, refused: 200 } as const;
+const limits = { addresses: 1000, names: 8, refused: 200 } as const;
 
 /** A domain's owner controls its DNS answers, so never allow host-local or cloud metadata IPs. */
-const neverOpened = [
+const neverAllowed = [
   "0.0.0.0/8",
   "100.100.100.200/32", // Alibaba Cloud
   "127.0.0.0/8",
@@ -37,7 +37,7 @@ const neverOpened = [
 ].map(parsePrefix);
 
 /** Records a sandbox's DNS lookup and allows the IPs of permitted names. Emits failures as events. */
-export async function hearLookup(
+export async function recordLookup(
   context: CnmContext,
   { sandbox, name, addresses, lost }: NameLookup,
 ): Promise<void> {
@@ -45,14 +45,14 @@ export async function hearLookup(
   if (tables.sandboxes.get(sandbox) === undefined) return;
   const lookups: SandboxLookups = policyState.lookups.get(sandbox) ?? {
     names: new Map(),
-    refused: new Map(),
+    denied: new Map(),
     lost: 0,
   };
   policyState.lookups.set(sandbox, lookups);
   lookups.lost += lost;
   if (addresses === undefined) {
-    const { count = 0, first = clock.now() } = lookups.refused.get(name) ?? {};
-    lookups.lost += putLast(lookups.refused, name, { count: count + 1, first }, most.refused).length;
+    const { count = 0, first = clock.now() } = lookups.denied.get(name) ?? {};
+    lookups.lost += putLast(lookups.denied, name, { count: count + 1, first }, limits.refused).length;
     return;
   }
 
@@ -63,11 +63,11 @@ export async function hearLookup(
   ]);
   const outside = addresses.filter(
     (address) =>
-      !hosts.has(address) && ![...neverOpened, ...subnets].some((subnet) => contains(subnet, address)),
+      !hosts.has(address) && ![...neverAllowed, ...subnets].some((subnet) => contains(subnet, address)),
   );
   const evicted = outside.flatMap((address) => {
     const others = (lookups.names.get(address) ?? []).filter((one) => one !== name);
-    return putLast(lookups.names, address, [name, ...others].slice(0, most.names), most.addresses);
+    return putLast(lookups.names, address, [name, ...others].slice(0, limits.names), limits.addresses);
   });
   const renewed = elementsFor(
     context,
@@ -93,12 +93,12 @@ function putLast<Key, Value>(
   map: Map<Key, Value>,
   key: Key,
   value: Value,
-  room: number,
+  capacity: number,
 ): readonly (readonly [Key, Value])[] {
   map.delete(key);
   map.set(key, value);
   const [oldest] = map;
-  return oldest !== undefined && map.size > room && map.delete(oldest[0]) ? [oldest] : [];
+  return oldest !== undefined && map.size > capacity && map.delete(oldest[0]) ? [oldest] : [];
 }
 
 /** An address and the DNS names that resolved to it. */
@@ -124,7 +124,7 @@ function elementsFor(
         .flatMap(([server]) =>
           clients
             .filter((client) => familyOf(client) === familyOf(server))
-            .map((client) => learntAddress(group, server, client)),
+            .map((client) => learnedAddress(group, server, client)),
         ),
     );
   });

@@ -1,9 +1,9 @@
 import type { Id, IpAddress } from "../../core/index.ts";
-import { type Container, digestsOf, selects } from "../../policy/index.ts";
+import { digestsOf, type PolicyContainer, selects } from "../../policy/index.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 
 /** A local or remote container on a network. */
-export interface Member extends Container {
+export interface NetworkMember extends PolicyContainer {
   /** The endpoint ID. */
   readonly id: Id;
   readonly name: string;
@@ -15,10 +15,10 @@ export interface Member extends Container {
 }
 
 /** A container on this host. */
-export type LocalMember = Member & Required<Pick<Member, "local">>;
+export type LocalMember = NetworkMember & Required<Pick<NetworkMember, "local">>;
 
 /** Returns the service that a task container belongs to: the name prefix that matches its labels. */
-export function serviceOf({ name, labels }: Member): string | undefined {
-  const beginnings = [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index));
-  return beginnings.find((service) => selects(digestsOf({ service }), labels));
+export function serviceOf({ name, labels }: NetworkMember): string | undefined {
+  const prefixes = [...name.matchAll(/\./g)].map(({ index }) => name.slice(0, index));
+  return prefixes.find((service) => selects(digestsOf({ service }), labels));
 }

@@ -3,11 +3,11 @@
 import { meshPortsOf } from "../../balancer/index.ts";
 import { addressPart, contains, type Id, type IpAddress, isNodeMac, type Prefix } from "../../core/index.ts";
 import {
-  type Container,
   digestsOf,
-  furtherAddresses,
-  once,
+  extraAddresses,
+  memoize,
   type Policy,
+  type PolicyContainer,
   type Port,
 } from "../../policy/index.ts";
 import type { CnmContext } from "../context.ts";
@@ -18,7 +18,7 @@ import type {
   RemoteRecord,
   SandboxRecord,
 } from "../records/records.ts";
-import type { LocalMember, Member } from "./member.ts";
+import type { LocalMember, NetworkMember } from "./member.ts";
 
 /** Looks up a network's policies, either as stored or as they would be after a proposed change. */
 export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
@@ -41,30 +41,30 @@ export function recordedPolicies(context: CnmContext): PoliciesOf {
 }
 
 /** Whether an address is in one of a network's subnets. */
-export function isIn({ pools }: NetworkRecord, address: IpAddress): boolean {
+export function inNetwork({ pools }: NetworkRecord, address: IpAddress): boolean {
   return pools.some(({ pool }) => contains(pool, address));
 }
 
 /** Returns a sandbox's name and labels as digests. */
-export const containerOf = once(
-  ({ containerId, labels }: SandboxRecord): Container => ({
+export const containerOf = memoize(
+  ({ containerId, labels }: SandboxRecord): PolicyContainer => ({
     labels: labels && digestsOf({ container: containerId, labels: labels.given }),
     imageLabels: labels && digestsOf({ labels: labels.ofImage }),
   }),
 );
 
 /** Returns the extra addresses that a sandbox's label allows. None if it is invalid; see gaps.ts. */
-export function furtherOf({ labels }: SandboxRecord): readonly Prefix[] {
+export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
   try {
-    return furtherAddresses(labels?.given ?? {});
+    return extraAddresses(labels?.given ?? {});
   } catch {
     return [];
   }
 }
 
 /** Memoized on the immutable records, so the planner can skip unchanged members by identity. */
-const localMember = once((endpoint: EndpointRecord) =>
-  once((sandbox: SandboxRecord): LocalMember => {
+const localMember = memoize((endpoint: EndpointRecord) =>
+  memoize((sandbox: SandboxRecord): LocalMember => {
     const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
     return {
       id: endpoint.id,
@@ -75,8 +75,8 @@ const localMember = once((endpoint: EndpointRecord) =>
     };
   }),
 );
-const remoteMember = once(
-  ({ id, names: [name = ""], addresses, labels, node }: RemoteRecord): Member => ({
+const remoteMember = memoize(
+  ({ id, names: [name = ""], addresses, labels, node }: RemoteRecord): NetworkMember => ({
     id,
     name,
     addresses,
@@ -112,7 +112,7 @@ export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): r
  * Returns the remote containers on a network. A container whose labels are unknown is included only if it is
  * a service backend, since this host may forward clients to it.
  */
-export function remoteMembers({ tables }: CnmContext, network: Id): readonly Member[] {
+export function remoteMembers({ tables }: CnmContext, network: Id): readonly NetworkMember[] {
   return tables.remotes
     .of(network)
     .filter(

@@ -2,11 +2,11 @@ import { addressPart, familyOf, type IpAddress, isLoopback } from "../../core/in
 import type { NameRules } from "../../dns/index.ts";
 import { parseResolvConf } from "../../facts/index.ts";
 import { hostNetns } from "../../kernel/index.ts";
-import { closureOf, decide, enforced, namesOf } from "../../policy/index.ts";
+import { decide, enforced, isolationOf, namesOf } from "../../policy/index.ts";
 import { attachmentsOf, type CnmContext } from "../context.ts";
 import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
-import type { Member } from "./member.ts";
-import { containerOf, isIn, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
+import type { NetworkMember } from "./member.ts";
+import { containerOf, inNetwork, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
 
 const dnsPort = { protocol: "udp", number: 53 } as const;
 
@@ -17,40 +17,40 @@ const dnsPort = { protocol: "udp", number: 53 } as const;
 export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
   const container = containerOf(sandbox);
   const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
-  const outward = networks.filter(({ internal }) => !internal);
+  const external = networks.filter(({ internal }) => !internal);
   // A sandbox with only internal networks has a DNS server only if the engine or user configured one.
-  const ways = outward.length > 0 ? outward : networks;
-  const closures = ways.map((network) => closureOf(enforced(policiesOf(network)), container, "egress"));
+  const paths = external.length > 0 ? external : networks;
+  const closures = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
   const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
   const decision = (network: NetworkRecord, address: IpAddress) => {
-    const own = sandboxAddress(context, sandbox, network, address);
+    const source = sandboxAddress(context, sandbox, network, address);
     const server = { address, container: memberAt(context, network, address) };
-    return decide(enforced(policiesOf(network)), { address: own, container }, server, dnsPort);
+    return decide(enforced(policiesOf(network)), { address: source, container }, server, dnsPort);
   };
-  const mayAsk = (network: NetworkRecord) =>
+  const canQuery = (network: NetworkRecord) =>
     nameServersOf(sandbox).some((address) => decision(network, address).egress.ruling === "allowed");
-  if (closures.includes(undefined) || ways.some(mayAsk)) {
+  if (closures.includes(undefined) || paths.some(canQuery)) {
     const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
     return { patterns, others: isWatched ? "forward and report" : "forward" };
   }
   // User-configured servers are normally queried from inside the sandbox, where the policies would drop the
   // resolver's queries too, so query them from the host instead. The host can reach every container, so skip
   // servers that the sandbox couldn't reach for other reasons.
-  const takesQueries = (address: IpAddress) => {
+  const acceptsQueries = (address: IpAddress) => {
     // The host can reach VIPs on an exposed network, which would bypass the backend task's policies.
     if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
-    const home = [...context.tables.networks.all()].find((network) => isIn(network, address));
+    const home = [...context.tables.networks.all()].find((network) => inNetwork(network, address));
     return (
       home === undefined || (networks.includes(home) && decision(home, address).ingress.ruling !== "denied")
     );
   };
-  const servers = sandbox.dns.filter(takesQueries).map((address) => ({ address, netns: hostNetns }));
-  const isAskedByHost =
-    patterns.length > 0 && outward.length > 0 && servers.length > 0 && !sandbox.dns.some(isLoopback);
+  const servers = sandbox.dns.filter(acceptsQueries).map((address) => ({ address, netns: hostNetns }));
+  const queryFromHost =
+    patterns.length > 0 && external.length > 0 && servers.length > 0 && !sandbox.dns.some(isLoopback);
   return {
     patterns,
     others: container.labels === undefined ? "wait" : "refuse",
-    ...(isAskedByHost && { servers }),
+    ...(queryFromHost && { servers }),
   };
 }
 
@@ -81,9 +81,13 @@ function sandboxAddress(
     .find((one) => familyOf(one) === familyOf(server));
 }
 
-function memberAt(context: CnmContext, network: NetworkRecord, address: IpAddress): Member | undefined {
+function memberAt(
+  context: CnmContext,
+  network: NetworkRecord,
+  address: IpAddress,
+): NetworkMember | undefined {
   const { id } = network;
-  if (!isIn(network, address)) return undefined;
+  if (!inNetwork(network, address)) return undefined;
   return [...localMembers(context, id), ...remoteMembers(context, id)].find(({ addresses }) =>
     addresses.includes(address),
   );

@@ -3,14 +3,14 @@ import type { NameRules } from "../../dns/index.ts";
 import type { Policy } from "../../policy/index.ts";
 import { type CnmContext, networkOf, sandboxOf } from "../context.ts";
 import type { PolicyRecord } from "../records/records.ts";
-import { type ConnectionList, listConnections, listRefusals, type Refusals } from "./connections.ts";
-import { driverObstacleOf, type Gap, listGaps } from "./gaps.ts";
-import { Judge } from "./judge.ts";
-import type { Member } from "./member.ts";
+import { type ConnectionList, listConnections, listDenials, type PolicyDenials } from "./connections.ts";
+import { driverBlockerOf, listGaps, type PolicyGap } from "./gaps.ts";
+import { PolicyEvaluator } from "./judge.ts";
+import type { NetworkMember } from "./member.ts";
 import { localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 import { policyLock, proposedPolicies, setPolicies } from "./set-policies.ts";
-import { beginWatch, endWatch } from "./watch.ts";
+import { startWatch, stopWatch } from "./watch.ts";
 
 /** All policies for this host's networks (`local`) or for the cluster's networks (`global`). */
 export interface ScopedPolicies {
@@ -43,23 +43,23 @@ export class Policies {
   }
 
   /** Returns this host's containers on a network. */
-  members(network: Id): readonly Member[] {
+  members(network: Id): readonly NetworkMember[] {
     return localMembers(this.#context, network);
   }
 
   /** If this host can't enforce policies on a driver's networks, returns why and how to fix it. */
-  obstacle(driver: string): Pick<Gap, "text" | "advice"> | undefined {
-    return driverObstacleOf(this.#context, driver);
+  blocker(driver: string): Pick<PolicyGap, "text" | "advice"> | undefined {
+    return driverBlockerOf(this.#context, driver);
   }
 
-  /** Lists enforcement gaps. Like {@link judge}, accepts `proposed` policies to preview a change. */
-  gaps(proposed?: ScopedPolicies): readonly Gap[] {
+  /** Lists enforcement gaps. Like {@link evaluator}, accepts `proposed` policies to preview a change. */
+  gaps(proposed?: ScopedPolicies): readonly PolicyGap[] {
     return listGaps(this.#context, this.#policiesOf(proposed));
   }
 
   /** Returns a policy evaluator for the current set of containers. */
-  judge(proposed?: ScopedPolicies): Judge {
-    return new Judge(this.#context, this.#policiesOf(proposed));
+  evaluator(proposed?: ScopedPolicies): PolicyEvaluator {
+    return new PolicyEvaluator(this.#context, this.#policiesOf(proposed));
   }
 
   /** Returns which external names a sandbox may resolve. Throws SANDBOX_NOT_FOUND. */
@@ -73,8 +73,8 @@ export class Policies {
   }
 
   /** Lists policy denials from the last few minutes. Throws KernelError. */
-  refusals(): Refusals {
-    return listRefusals(this.#context);
+  denials(): PolicyDenials {
+    return listDenials(this.#context);
   }
 
   /**
@@ -84,15 +84,15 @@ export class Policies {
   async watch(id: Id): Promise<() => Promise<void>> {
     const context = this.#context;
     const network = networkOf(context, id);
-    const inTurn = (work: typeof endWatch) =>
+    const locked = (work: typeof stopWatch) =>
       context.operations.run(() => context.locks.run(policyLock, () => work(context, network)));
-    await inTurn(() =>
-      beginWatch(context, network).catch(async (error: unknown) => {
-        await endWatch(context, network);
+    await locked(() =>
+      startWatch(context, network).catch(async (error: unknown) => {
+        await stopWatch(context, network);
         throw error;
       }),
     );
-    return () => inTurn(endWatch);
+    return () => locked(stopWatch);
   }
 
   #policiesOf(proposed?: ScopedPolicies): PoliciesOf {

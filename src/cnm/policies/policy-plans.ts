@@ -4,7 +4,7 @@
 import { deepEqual, type Id, isNodeMac } from "../../core/index.ts";
 import type { DriverBridging } from "../../drivers/index.ts";
 import { hostNetns, type KernelObject, linkIdentity } from "../../kernel/index.ts";
-import { enforced, once, type PolicyPlan, planPolicies, planTracking } from "../../policy/index.ts";
+import { enforced, memoize, type PolicyPlan, planPolicies, planTracking } from "../../policy/index.ts";
 import type { Changes, OwnerId, PlannedObject, Wanted } from "../../reconciler/index.ts";
 import { type CnmContext, driverOf, endpointOwner, policyOwner } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
@@ -12,11 +12,11 @@ import { restricted } from "../names/resolver.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
 import { localMembers, policyRecordOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
-import type { Planned, Stay } from "./policy-state.ts";
-import { type Claims, sceneOf } from "./scene.ts";
+import type { CachedPlans, LocalMembership } from "./policy-state.ts";
+import { type Claims, planInputOf } from "./scene.ts";
 
 /** Enables conntrack byte counters. Only affects flows created while it is on. */
-const counting: KernelObject = {
+const accounting: KernelObject = {
   kind: "sysctl",
   netns: hostNetns,
   key: "net/netfilter/nf_conntrack_acct",
@@ -46,7 +46,7 @@ export function policyChanges(context: CnmContext, changes: Changes): Changes {
   const movesEndpoint = [...changes.keys()].some((owner) => owner.startsWith("endpoint:"));
   if (state.planned?.revision !== tables.revision + state.revision || movesEndpoint) {
     const planned = planAll(context, changes);
-    noteDepartures(context, planned);
+    recordDepartures(context, planned);
     state.planned = planned;
   }
 
@@ -54,8 +54,8 @@ export function policyChanges(context: CnmContext, changes: Changes): Changes {
   const differences = new Map<OwnerId, readonly Wanted[]>();
   for (const owner of wanted.keys()) state.owners.add(owner);
   for (const owner of state.owners) {
-    const [now, next = []] = [reconciler.desired.wantedBy(owner), wanted.get(owner)];
-    if (!isSame(now, next)) differences.set(owner, next);
+    const [current, next = []] = [reconciler.desired.wantedBy(owner), wanted.get(owner)];
+    if (!isSame(current, next)) differences.set(owner, next);
     else if (next.length === 0) state.owners.delete(owner);
   }
   return differences;
@@ -64,25 +64,25 @@ export function policyChanges(context: CnmContext, changes: Changes): Changes {
 /** Caches successful comparisons, so that a 10,000-element list is deep-compared only once. */
 const equals = new WeakMap<readonly Wanted[], readonly Wanted[]>();
 
-function isSame(now: readonly Wanted[], next: readonly Wanted[]): boolean {
-  if (equals.get(now) !== next && !deepEqual(now, next)) return false;
-  equals.set(now, next);
+function isSame(current: readonly Wanted[], next: readonly Wanted[]): boolean {
+  if (equals.get(current) !== next && !deepEqual(current, next)) return false;
+  equals.set(current, next);
   return true;
 }
 
 /** How many recently disconnected containers to remember. */
-const mostDeparted = 1000;
+const maxDeparted = 1000;
 
-function noteDepartures({ policyState: state, clock }: CnmContext, { stays }: Planned): void {
+function recordDepartures({ policyState: state, clock }: CnmContext, { memberships }: CachedPlans): void {
   const left = clock.now();
-  const gone = [...(state.planned?.stays ?? [])].flatMap(([id, stay]) =>
-    stays.has(id) ? [] : { ...stay, left },
+  const gone = [...(state.planned?.memberships ?? [])].flatMap(([id, entry]) =>
+    memberships.has(id) ? [] : { ...entry, left },
   );
-  if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-mostDeparted);
+  if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-maxDeparted);
 }
 
 /** Memoized so that an unchanged part yields the same array and compares by identity. */
-const asWanted = once((objects: readonly PlannedObject[]): readonly Wanted[] =>
+const asWanted = memoize((objects: readonly PlannedObject[]): readonly Wanted[] =>
   objects.map((object) => ({ object })),
 );
 
@@ -90,13 +90,13 @@ const asWanted = once((objects: readonly PlannedObject[]): readonly Wanted[] =>
  * Pins the endpoint's MAC address with a static FDB entry. Bridges learn from some frames that bypass the
  * rules, so a container could otherwise hijack a neighbor's traffic.
  */
-const fixedEntry = once((bridging: DriverBridging) =>
-  once(({ id, macAddress: mac }: EndpointRecord): readonly KernelObject[] =>
+const staticFdbEntry = memoize((bridging: DriverBridging) =>
+  memoize(({ id, macAddress: mac }: EndpointRecord): readonly KernelObject[] =>
     mac === undefined ? [] : [{ kind: "fdb", netns: hostNetns, link: bridging.portOf(id), mac }],
   ),
 );
 
-function planAll(context: CnmContext, changes: Changes): Planned {
+function planAll(context: CnmContext, changes: Changes): CachedPlans {
   const { tables, reconciler, policyState } = context;
   const wanted = new Map<OwnerId, readonly Wanted[]>();
   const want = (id: Id, part: string, objects: readonly PlannedObject[]) => {
@@ -104,7 +104,7 @@ function planAll(context: CnmContext, changes: Changes): Planned {
   };
   const byNetwork = new Map<Id, PolicyPlan>();
   const sandboxes = new Set<SandboxRecord>();
-  const stays = new Map<Id, Stay>();
+  const memberships = new Map<Id, LocalMembership>();
   const claims: Claims = new Set();
 
   for (const network of tables.networks.all()) {
@@ -119,26 +119,26 @@ function planAll(context: CnmContext, changes: Changes): Planned {
     const locals = localMembers(context, id).filter(
       (one) =>
         isLinked(one.id) ||
-        reconciler.belief.get(linkIdentity(hostNetns, bridging.portOf(one.id))) !== undefined,
+        reconciler.cache.get(linkIdentity(hostNetns, bridging.portOf(one.id))) !== undefined,
     );
     if (locals.length === 0 && network.meshAddresses === undefined) continue;
     const linked = locals.filter((one) => isLinked(one.id));
     for (const { local } of locals) sandboxes.add(local.sandbox);
-    for (const member of locals) stays.set(member.id, { network, member });
+    for (const member of locals) memberships.set(member.id, { network, member });
     const nodes = tables.remotes
       .of(id)
       .flatMap(({ macAddress, addresses }) => (macAddress && isNodeMac(macAddress) ? addresses : []));
     if (linked.length > 0)
       want(id, "tracking", planTracking(bridging.bridgeOf(driverNetwork(network)), nodes));
-    if (policyState.watchers.has(id)) want(id, "counting", [counting]);
+    if (policyState.watchers.has(id)) want(id, "counting", [accounting]);
 
     const record = policyRecordOf(context, network);
     if (record === undefined || enforced(record.policies).length === 0) continue;
-    const plan = planPolicies(sceneOf(context, network, bridging, record, locals, claims));
+    const plan = planPolicies(planInputOf(context, network, bridging, record, locals, claims));
     byNetwork.set(id, plan);
     for (const [part, objects] of plan.parts) want(id, part, objects);
     for (const { local } of linked)
-      want(id, `entry of ${local.endpoint.id}`, fixedEntry(bridging)(local.endpoint));
+      want(id, `entry of ${local.endpoint.id}`, staticFdbEntry(bridging)(local.endpoint));
   }
 
   const policiesOf = recordedPolicies(context);
@@ -147,5 +147,5 @@ function planAll(context: CnmContext, changes: Changes): Planned {
     if (rules.others !== "forward" || rules.patterns.length > 0)
       want(sandbox.id, "names", [restricted(sandbox.id, rules)]);
   }
-  return { revision: tables.revision + policyState.revision, wanted, byNetwork, stays };
+  return { revision: tables.revision + policyState.revision, wanted, byNetwork, memberships };
 }

@@ -2,7 +2,7 @@ import type { Id, IpAddress } from "../../core/index.ts";
 import type { PolicyPlan } from "../../policy/index.ts";
 import type { OwnerId, Wanted } from "../../reconciler/index.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import type { Member } from "./member.ts";
+import type { NetworkMember } from "./member.ts";
 
 /** In-memory policy and flow state. Not persisted across restarts. */
 export interface PolicyState {
@@ -11,10 +11,10 @@ export interface PolicyState {
   /** Keyed by sandbox ID. */
   readonly lookups: Map<Id, SandboxLookups>;
   /** Containers that recently left a tracked network, oldest first. Their flows can outlive them. */
-  departed: readonly (Stay & { readonly left: number })[];
+  departed: readonly (LocalMembership & { readonly left: number })[];
   /** Owner IDs that currently have policy objects. */
   readonly owners: Set<OwnerId>;
-  planned: Planned | undefined;
+  planned: CachedPlans | undefined;
   /** Incremented whenever {@link watchers} changes. */
   revision: number;
   /** Set while a policy update is in progress. Never rejects. */
@@ -22,19 +22,19 @@ export interface PolicyState {
 }
 
 /** The most recently computed policy plans. */
-export interface Planned {
+export interface CachedPlans {
   /** Cache key: the sum of the record and watcher revisions at planning time. */
   readonly revision: number;
   readonly wanted: Map<OwnerId, readonly Wanted[]>;
   readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
   /** Keyed by endpoint ID. */
-  readonly stays: ReadonlyMap<Id, Stay>;
+  readonly memberships: ReadonlyMap<Id, LocalMembership>;
 }
 
 /** A local container's membership in a network. */
-export interface Stay {
+export interface LocalMembership {
   readonly network: NetworkRecord;
-  readonly member: Member;
+  readonly member: NetworkMember;
 }
 
 /** A sandbox's external DNS lookups. Both maps are ordered oldest first. */
@@ -42,7 +42,7 @@ export interface SandboxLookups {
   /** The names that resolved to each address. */
   readonly names: Map<IpAddress, readonly string[]>;
   /** Per denied name, the count and the time of the first denial (Unix time in ms). */
-  readonly refused: Map<string, { readonly count: number; readonly first: number }>;
+  readonly denied: Map<string, { readonly count: number; readonly first: number }>;
   /** The number of denials that were not recorded. */
   lost: number;
 }

@@ -1,11 +1,11 @@
 import { type Family, familyOf, type Id, type IpAddress, parseAddress } from "../../core/index.ts";
 import { type DriverBridging, dockerGatewayBridge } from "../../drivers/index.ts";
 import {
-  type Container,
   enforced,
-  once,
+  memoize,
+  type PolicyContainer,
   type PolicyEndpoint,
-  type PolicyScene,
+  type PolicyInput,
   type ProxiedPort,
 } from "../../policy/index.ts";
 import { isUnspecified, type PortBinding } from "../../ports/index.ts";
@@ -13,8 +13,8 @@ import { attachmentsOf, type CnmContext } from "../context.ts";
 import { driverNetwork } from "../driver-calls.ts";
 import { gatewayFor, inGatewayOrder } from "../endpoints/gateway.ts";
 import type { NetworkRecord, PolicyRecord, SandboxRecord } from "../records/records.ts";
-import type { LocalMember, Member } from "./member.ts";
-import { furtherOf, meshedPorts, recordedPolicies, remoteMembers } from "./members.ts";
+import type { LocalMember, NetworkMember } from "./member.ts";
+import { extraAddressesOf, meshedPorts, recordedPolicies, remoteMembers } from "./members.ts";
 
 /**
  * Docker gateway bridge addresses and host ports already used in some network's plan. Docker doesn't report
@@ -26,25 +26,27 @@ function claim(claims: Claims, key: string): boolean {
   return claims.size < claims.add(key).size;
 }
 
-const localEndpoint = once((bridging: DriverBridging) =>
-  once(({ local: { endpoint, sandbox }, ...member }: LocalMember): PolicyEndpoint => {
+const localEndpoint = memoize((bridging: DriverBridging) =>
+  memoize(({ local: { endpoint, sandbox }, ...member }: LocalMember): PolicyEndpoint => {
     const { macAddress: mac } = endpoint;
     const ports =
       mac === undefined ? [] : [{ link: bridging.portOf(endpoint.id), mac, addresses: member.addresses }];
-    return { ...member, ports, further: furtherOf(sandbox) };
+    return { ...member, ports, extra: extraAddressesOf(sandbox) };
   }),
 );
-const remoteEndpoint = once((member: Member): PolicyEndpoint => ({ ...member, ports: [], further: [] }));
+const remoteEndpoint = memoize(
+  (member: NetworkMember): PolicyEndpoint => ({ ...member, ports: [], extra: [] }),
+);
 
 /** Builds the planPolicies() input for a network. `locals` are its containers on this host. */
-export function sceneOf(
+export function planInputOf(
   context: CnmContext,
   network: NetworkRecord,
   bridging: DriverBridging,
   { number, policies }: PolicyRecord,
   locals: readonly LocalMember[],
   claims: Claims,
-): PolicyScene {
+): PolicyInput {
   const bridge = bridging.bridgeOf(driverNetwork(network));
   const own = locals.map((member): PolicyEndpoint => {
     const [endpoint, { sandbox }] = [localEndpoint(bridging)(member), member.local];
@@ -91,7 +93,7 @@ export function engineNetworkOf(context: CnmContext, sandbox: SandboxRecord): Id
 }
 
 /** Returns the network carrying a sandbox's published ports. The proxy may use the other family. */
-function entryNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
+function ingressNetworkOf(context: CnmContext, sandbox: SandboxRecord, family: Family): Id | undefined {
   const ordered = inGatewayOrder(attachmentsOf(context, sandbox.id));
   return (gatewayFor(ordered, family) ?? gatewayFor(ordered, family === 4 ? 6 : 4))?.attachment.network.id;
 }
@@ -104,7 +106,7 @@ function publishedPorts(
   const { sandbox } = member.local;
   const { bindings, engineBindings = [] } = sandbox;
   return [
-    ...bindings.filter(({ hostAddress }) => entryNetworkOf(context, sandbox, familyOf(hostAddress)) === id),
+    ...bindings.filter(({ hostAddress }) => ingressNetworkOf(context, sandbox, familyOf(hostAddress)) === id),
     ...engineBindings.filter(() => engineNetworkOf(context, sandbox) === id),
   ].map((binding) => proxiedPort(binding, [member]));
 }
@@ -115,7 +117,7 @@ function meshPorts(
   { tables }: CnmContext,
   { id }: NetworkRecord,
   locals: readonly LocalMember[],
-  remotes: readonly Member[],
+  remotes: readonly NetworkMember[],
 ): readonly ProxiedPort[] {
   const services = [...tables.services.all()].filter(
     ({ network, open }) => network === id && open.length > 0,
@@ -135,7 +137,7 @@ function meshPorts(
 
 function proxiedPort(
   { hostAddress, hostPort, protocol, port }: PortBinding,
-  servers: readonly Container[],
+  servers: readonly PolicyContainer[],
 ): ProxiedPort {
   return {
     family: familyOf(hostAddress),

@@ -1,12 +1,12 @@
 import { createHash } from "node:crypto";
 import { deepEqual, type Id, runAll, WeftError } from "../../core/index.ts";
-import { mostNetworks, type Policy } from "../../policy/index.ts";
+import { maxNetworks, type Policy } from "../../policy/index.ts";
 import type { CnmContext } from "../context.ts";
 import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
 import { reopenAddresses } from "./lookups.ts";
 import { type PoliciesOf, policyRecordOf, recordedPolicies } from "./members.ts";
 import { applyPolicies } from "./policy-plans.ts";
-import { beginWatch, endWatch } from "./watch.ts";
+import { startWatch, stopWatch } from "./watch.ts";
 
 type Scope = PolicyRecord["scope"];
 
@@ -31,32 +31,32 @@ async function replacePolicies(
   scope: Scope,
   policies: readonly Policy[],
 ): Promise<void> {
-  const former = [...context.tables.policies.all()].filter((record) => record.scope === scope);
+  const previous = [...context.tables.policies.all()].filter((record) => record.scope === scope);
   const records = recordsFor(context, scope, policies);
-  if (former.length === records.length && records.every((record) => former.includes(record))) return;
+  if (previous.length === records.length && records.every((record) => previous.includes(record))) return;
 
   // Conntrack must be enabled before a network's first policy is added and stay on until its last is removed.
   // Otherwise all traffic would be dropped in between.
   const policiesOf = proposedPolicies(context, scope, policies);
-  const turning = [...context.tables.networks.all()].filter(
+  const toggled = [...context.tables.networks.all()].filter(
     (network) => (policyRecordOf(context, network) === undefined) === policiesOf(network).length > 0,
   );
   const watched: NetworkRecord[] = [];
   try {
-    for (const network of turning) {
+    for (const network of toggled) {
       watched.push(network);
-      await beginWatch(context, network, policiesOf);
+      await startWatch(context, network, policiesOf);
     }
-    await record(context, former, records);
+    await record(context, previous, records);
     await applyPolicies(context).catch(async (error: unknown) => {
-      await record(context, records, former);
+      await record(context, records, previous);
       throw error;
     });
     await reopenAddresses(context);
   } finally {
     await runAll(
       "change of the policies",
-      watched.map((network) => () => endWatch(context, network)),
+      watched.map((network) => () => stopWatch(context, network)),
     );
   }
 }
@@ -78,30 +78,30 @@ function byNetwork(policies: readonly Policy[]): ReadonlyMap<string, readonly Po
 function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]): readonly PolicyRecord[] {
   const taken = new Set([...tables.policies.all()].map(({ number }) => number));
   const freeNumber = () => {
-    for (let number = 1; number <= mostNetworks; number++)
+    for (let number = 1; number <= maxNetworks; number++)
       if (taken.size < taken.add(number).size) return number;
     throw new WeftError(
       "QUOTA_EXCEEDED",
-      `at most ${mostNetworks} networks can have policies: remove some first`,
+      `at most ${maxNetworks} networks can have policies: remove some first`,
     );
   };
   return [...byNetwork(all)].map(([network, policies]) => {
     const id = createHash("sha256").update(`${scope} ${network}`).digest("hex") as Id; // 64 hexadecimal digits
-    const former = tables.policies.get(id);
-    return former && deepEqual(former.policies, policies)
-      ? former
-      : { id, scope, network, number: former?.number ?? freeNumber(), policies };
+    const previous = tables.policies.get(id);
+    return previous && deepEqual(previous.policies, policies)
+      ? previous
+      : { id, scope, network, number: previous?.number ?? freeNumber(), policies };
   });
 }
 
 async function record(
   { store, tables }: CnmContext,
-  former: readonly PolicyRecord[],
+  previous: readonly PolicyRecord[],
   records: readonly PolicyRecord[],
 ): Promise<void> {
   const [gone, added] = [
-    former.filter((one) => !records.includes(one)),
-    records.filter((one) => !former.includes(one)),
+    previous.filter((one) => !records.includes(one)),
+    records.filter((one) => !previous.includes(one)),
   ];
   await store.transact((transaction) => {
     for (const { id } of gone) tables.policies.delete(transaction, id);

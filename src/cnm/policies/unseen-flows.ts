@@ -8,13 +8,13 @@ import type { conntrack } from "../../kernel/netlink/index.ts";
 import { containerZone } from "../../policy/index.ts";
 import { awaitsNetns, type CnmContext } from "../context.ts";
 import type { NetworkRecord } from "../records/records.ts";
-import { isIn, localMembers } from "./members.ts";
+import { inNetwork, localMembers } from "./members.ts";
 
 /** Caps each conntrack dump, because containers control how large the table gets. */
 export const maxFlows = 20_000;
 
 /** Whether the host already tracks bridged traffic, as most Docker hosts do. Overlays opt out. */
-export function isTrackedAnyway({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
+export function isTrackedByHost({ facts }: CnmContext, { scope }: NetworkRecord): boolean {
   return (
     scope === "local" &&
     ["iptables", "ip6tables"].every((name) => facts.sysctl(`net/bridge/bridge-nf-call-${name}`) === "1")
@@ -28,49 +28,53 @@ export function passesBridge(
 ): (flow: conntrack.Flow) => boolean {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
   return ({ original: { source, destination }, zone = 0 }) => {
-    const inside = [source, destination].filter((address) => isIn(network, address) && !hosts.has(address));
+    const inside = [source, destination].filter(
+      (address) => inNetwork(network, address) && !hosts.has(address),
+    );
     return inside.length > (zone === 0 ? 1 : 0);
   };
 }
 
 /** Returns local containers' open TCP connections that are purely bridged. Throws KernelError. */
-export async function unseenFlows(
+export async function untrackedFlows(
   context: CnmContext,
   network: NetworkRecord,
-): Promise<readonly conntrack.UnseenFlow[]> {
+): Promise<readonly conntrack.UntrackedFlow[]> {
   const members = localMembers(context, network.id).filter(({ local }) => !awaitsNetns(local.sandbox));
-  const found: (conntrack.UnseenFlow & { readonly teller: IpAddress })[] = [];
+  const found: (conntrack.UntrackedFlow & { readonly reporter: IpAddress })[] = [];
   const zoneOf = zonesIn(context, network);
   for await (const slice of inSlices(members, 10))
     for (const { addresses, local } of slice)
-      for (const { socket, zone: told } of await socketsOf(
+      for (const { socket, zone: reported } of await socketsOf(
         context,
         network,
         context.paths.netns(local.sandbox.id),
         addresses,
       )) {
-        const zone = zoneOf(socket.peer) ?? told;
-        if (zone !== undefined) found.push({ original: tupleOf(socket), zone, teller: socket.address });
+        const zone = zoneOf(socket.peer) ?? reported;
+        if (zone !== undefined) found.push({ original: tupleOf(socket), zone, reporter: socket.address });
       }
 
   // A container can forge sockets to pose as its neighbor's server, so a connection between two local
   // containers counts only if both ends report it.
   const locals = new Set(members.flatMap(({ addresses }) => addresses));
-  const tellers = new Map<string, Set<IpAddress>>();
-  for (const { original, teller } of found)
-    tellers.set(endsOf(original), new Set(tellers.get(endsOf(original))).add(teller));
+  const reporters = new Map<string, Set<IpAddress>>();
+  for (const { original, reporter } of found)
+    reporters.set(flowKey(original), new Set(reporters.get(flowKey(original))).add(reporter));
   return found
     .filter(({ original }) =>
       [original.source, original.destination].every(
-        (end) => !locals.has(end) || tellers.get(endsOf(original))?.has(end),
+        (end) => !locals.has(end) || reporters.get(flowKey(original))?.has(end),
       ),
     )
-    .filter(({ original, teller }) => teller === original.destination || !locals.has(original.destination))
+    .filter(
+      ({ original, reporter }) => reporter === original.destination || !locals.has(original.destination),
+    )
     .map(({ original, zone }) => ({ original, zone }));
 }
 
 /** Returns a key that is the same for both directions of a connection. */
-function endsOf({ source, sourcePort, destination, destinationPort }: conntrack.Flow["original"]): string {
+function flowKey({ source, sourcePort, destination, destinationPort }: conntrack.Flow["original"]): string {
   return [`${source} ${sourcePort}`, `${destination} ${destinationPort}`].sort().join(" ");
 }
 
@@ -85,7 +89,7 @@ function tupleOf({ address, port, peer, peerPort, isServer }: ConnectedSocket): 
 function zonesIn({ facts }: CnmContext, network: NetworkRecord): (peer: IpAddress) => number | undefined {
   const hosts = new Set(facts.hostAddresses().map(({ address }) => address));
   return (peer) => {
-    if (!isIn(network, peer) || hosts.has(peer)) return undefined;
+    if (!inNetwork(network, peer) || hosts.has(peer)) return undefined;
     return network.scope === "local" ? 0 : containerZone;
   };
 }
@@ -106,12 +110,12 @@ async function socketsOf(
       .filter(({ address, peer }) => own.includes(address) && !own.includes(peer));
     const vips = new Set([...tables.services.all()].flatMap(({ vips }) => vips));
     const isIndirect = ({ peer, isServer }: ConnectedSocket) =>
-      vips.has(peer) || (isServer && !isIn(network, peer));
+      vips.has(peer) || (isServer && !inNetwork(network, peer));
     const needsFlows = network.scope === "global" && sockets.some(isIndirect);
     const flows = needsFlows ? await facts.trackedFlows({ max: maxFlows }, netns) : [];
-    const byEnds = new Map(flows.map((flow) => [endsOf(flow.original), flow]));
+    const byKey = new Map(flows.map((flow) => [flowKey(flow.original), flow]));
     return sockets.map((socket) => {
-      const { original, reply } = byEnds.get(endsOf(tupleOf(socket))) ?? {};
+      const { original, reply } = byKey.get(flowKey(tupleOf(socket))) ?? {};
       return {
         socket: { ...socket, peer: reply && !socket.isServer ? reply.source : socket.peer },
         zone: original?.zone,

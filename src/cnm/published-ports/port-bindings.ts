@@ -63,10 +63,13 @@ export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: Sandb
   else lostPorts.set(id, new Map(remaining));
 }
 
-/** Whether a sandbox or service other than `taker` lost this port and is waiting to rebind it. */
-export function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostPort): boolean {
+/** Whether a sandbox or service other than `requester` lost this port and is waiting to rebind it. */
+export function isLostByAnother(lostPorts: LostPorts, requester: Id, hostPort: HostPort): boolean {
   for (const [sandbox, lost] of lostPorts)
-    if (sandbox !== taker && [...lost.values()].some(({ binding }) => hostPortsConflict(binding, hostPort)))
+    if (
+      sandbox !== requester &&
+      [...lost.values()].some(({ binding }) => hostPortsConflict(binding, hostPort))
+    )
       return true;
   return false;
 }
@@ -78,35 +81,35 @@ export function isLostByAnother(lostPorts: LostPorts, taker: Id, hostPort: HostP
 function portRequests(sandbox: SandboxRecord, paths: IngressPaths): readonly PortRequest[] {
   const requests: PortRequest[] = [];
   // Most specs have no host address, so cache the default addresses per protocol.
-  const unnamed = new Map<PortProtocol, readonly IpAddress[]>();
+  const defaults = new Map<PortProtocol, readonly IpAddress[]>();
   for (const spec of sandbox.ports) {
-    let hostAddresses = spec.hostAddress === undefined ? unnamed.get(spec.protocol) : undefined;
+    let hostAddresses = spec.hostAddress === undefined ? defaults.get(spec.protocol) : undefined;
     if (hostAddresses === undefined) {
       hostAddresses = hostAddressesFor(spec, paths, sandbox.ipv6);
-      if (spec.hostAddress === undefined) unnamed.set(spec.protocol, hostAddresses);
+      if (spec.hostAddress === undefined) defaults.set(spec.protocol, hostAddresses);
     }
     if (hostAddresses.length > 0) requests.push({ spec, hostAddresses });
   }
-  return joinAddresses(requests).sort((a, b) => allocationRank(a.spec) - allocationRank(b.spec));
+  return mergeRequests(requests).sort((a, b) => allocationRank(a.spec) - allocationRank(b.spec));
 }
 
 /**
  * Merges requests that differ only in host address, so that they get the same port number. Requests for the
  * same address stay separate, since each needs its own port.
  */
-function joinAddresses(requests: readonly PortRequest[]): PortRequest[] {
-  const alike = new Map<string, PortRequest[]>();
+function mergeRequests(requests: readonly PortRequest[]): PortRequest[] {
+  const groups = new Map<string, PortRequest[]>();
   for (const request of requests) {
     const { spec, hostAddresses } = request;
     const key = `${targetOf(spec)} ${spec.hostPorts?.first} ${spec.hostPorts?.last}`;
-    const group = alike.get(key) ?? [];
-    alike.set(key, group);
+    const group = groups.get(key) ?? [];
+    groups.set(key, group);
     const other = group.find((one) => !shareAddress(one, request));
     if (other === undefined) group.push(request);
     else
       group[group.indexOf(other)] = { ...other, hostAddresses: [...other.hostAddresses, ...hostAddresses] };
   }
-  return [...alike.values()].flat();
+  return [...groups.values()].flat();
 }
 
 function shareAddress(a: PortRequest, b: PortRequest): boolean {
@@ -130,8 +133,9 @@ function hostAddressesFor(
 ): readonly IpAddress[] {
   const serves = (family: Family) => targetFamily(family, protocol, paths) !== undefined;
   if (hostAddress !== undefined) return serves(familyOf(hostAddress)) ? [hostAddress] : [];
-  const named = paths[4].hostAddress ?? paths[6].hostAddress;
-  if (named !== undefined && !isUnspecified(named)) return serves(familyOf(named)) ? [named] : [];
+  const configured = paths[4].hostAddress ?? paths[6].hostAddress;
+  if (configured !== undefined && !isUnspecified(configured))
+    return serves(familyOf(configured)) ? [configured] : [];
   const families = hostHasIpv6 ? ([4, 6] as const) : ([4] as const);
   return families.filter(serves).map((family) => unspecified[family]);
 }

@@ -25,21 +25,21 @@ export function heldPorts(spec: PortsSpec): HeldObject {
 
 /** Returns the handler for {@link heldPorts} objects. */
 export function portHandler(hostPorts: HostPorts, proxies: PortProxies): HeldHandler {
-  const keeper = new PortKeeper(hostPorts, proxies);
+  const controller = new PortController(hostPorts, proxies);
   const specOf = ({ spec }: HeldObject) => spec as PortsSpec; // always built by heldPorts
   return {
     type: portsType,
     rank: heldRanks.listener,
     // The ports are reserved before the first await, so the proxies can start later.
-    alongside: true,
-    acquire: (object) => keeper.acquire(specOf(object)),
-    change: (object, former) => keeper.change(specOf(object), specOf(former)),
-    release: (object) => keeper.release(specOf(object)),
+    concurrent: true,
+    acquire: (object) => controller.acquire(specOf(object)),
+    change: (object, previous) => controller.change(specOf(object), specOf(previous)),
+    release: (object) => controller.release(specOf(object)),
   };
 }
 
 /** Keeps port reservations and proxies in sync: a port stays reserved as long as its proxy runs. */
-class PortKeeper {
+class PortController {
   readonly #hostPorts: HostPorts;
   readonly #proxies: PortProxies;
 
@@ -64,13 +64,13 @@ class PortKeeper {
 
   async change(spec: PortsSpec, { forwards: held }: PortsSpec): Promise<void> {
     const { holder, forwards: wanted } = spec;
-    const former = new Map(held.map((forward) => [formatHostPort(forward), forward]));
+    const previous = new Map(held.map((forward) => [formatHostPort(forward), forward]));
     const kept = new Set(wanted.map(formatHostPort));
     const moved = wanted.filter((forward) => {
-      const before = former.get(formatHostPort(forward));
+      const before = previous.get(formatHostPort(forward));
       return before !== undefined && !deepEqual(before, forward);
     });
-    const added = wanted.filter((forward) => !former.has(formatHostPort(forward)));
+    const added = wanted.filter((forward) => !previous.has(formatHostPort(forward)));
     await this.acquire({ ...spec, forwards: added });
     const leaving = held.filter((forward) => !kept.has(formatHostPort(forward)));
     const stopped = this.#socketNamesOf(holder, [...moved, ...leaving]);

@@ -1,5 +1,5 @@
 import { formatHostPort, type TakenPort } from "../../ports/index.ts";
-import { takeLostMeshPorts } from "../balancing/set-services.ts";
+import { reclaimMeshPorts } from "../balancing/set-services.ts";
 import { type CnmContext, sandboxOwner, serviceOwner } from "../context.ts";
 import { applySandbox } from "../plans.ts";
 import type { SandboxRecord } from "../records/records.ts";
@@ -41,8 +41,8 @@ function reservePortsOf(context: CnmContext, sandbox: SandboxRecord): readonly U
 }
 
 /** Reclaims lost ports that have become free, and returns those still unavailable. */
-export async function takeLostPorts(context: CnmContext): Promise<readonly UnavailablePort[]> {
-  const unavailable: UnavailablePort[] = (await takeLostMeshPorts(context)).map(({ service, error }) => ({
+export async function reclaimLostPorts(context: CnmContext): Promise<readonly UnavailablePort[]> {
+  const unavailable: UnavailablePort[] = (await reclaimMeshPorts(context)).map(({ service, error }) => ({
     what: serviceOwner(service.id),
     error,
   }));

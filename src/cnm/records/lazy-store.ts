@@ -50,32 +50,32 @@ export class LazyStore implements Store {
 
   /** Like {@link Store.transact}, but also commits deferred writes. They are requeued on failure. */
   async transact<T>(work: (transaction: Transaction) => T): Promise<T> {
-    const isAlone = this.#pending.length === 0;
+    const noneDeferred = this.#pending.length === 0;
     try {
       return await this.#withDeferred(work);
     } catch (error) {
-      if (isAlone || !isWeftError(error, "DISK_FULL")) throw error;
+      if (noneDeferred || !isWeftError(error, "DISK_FULL")) throw error;
       // Deletions still work on a full disk, so don't let deferred inserts block them.
       return this.#store.transact(work);
     }
   }
 
   async #withDeferred<T>(work: (transaction: Transaction) => T): Promise<T> {
-    const taken = this.#pending;
+    const batch = this.#pending;
     this.#pending = [];
-    const faulty = new Map<Write, unknown>();
+    const failed = new Map<Write, unknown>();
     try {
       const result = await this.#store.transact((transaction) => {
-        writeAll(transaction, taken, faulty);
+        writeAll(transaction, batch, failed);
         return work(transaction);
       });
       this.#delayMs = delayMs;
       this.#failing = false;
       return result;
     } catch (error) {
-      this.#pending = [...taken.filter((write) => !faulty.has(write)), ...this.#pending];
-      for (const fault of faulty.values()) this.#onError(fault);
-      if (faulty.size > 0) return this.#withDeferred(work);
+      this.#pending = [...batch.filter((write) => !failed.has(write)), ...this.#pending];
+      for (const cause of failed.values()) this.#onError(cause);
+      if (failed.size > 0) return this.#withDeferred(work);
       this.#startTimer();
       throw error;
     }
@@ -135,15 +135,15 @@ export class LazyStore implements Store {
   }
 }
 
-/** Runs all writes, adding any that throw to `faulty`. If any did, throws to abort partial writes. */
-function writeAll(transaction: Transaction, writes: readonly Write[], faulty: Map<Write, unknown>): void {
+/** Runs all writes, adding any that throw to `failed`. If any did, throws to abort partial writes. */
+function writeAll(transaction: Transaction, writes: readonly Write[], failed: Map<Write, unknown>): void {
   for (const write of writes) {
     try {
       write(transaction);
     } catch (error) {
       if (isWeftError(error, "STORE")) throw error; // a store read error, not a bad write
-      faulty.set(write, error);
+      failed.set(write, error);
     }
   }
-  if (faulty.size > 0) throw new WeftError("INTERNAL", "a deferred write has failed");
+  if (failed.size > 0) throw new WeftError("INTERNAL", "a deferred write has failed");
 }

@@ -1,6 +1,6 @@
 import { WeftError } from "../../core/index.ts";
 import {
-  FolderStore,
+  DirStore,
   type StoreEntry,
   type StoreKey,
   type StoreReader,
@@ -15,8 +15,8 @@ import type { LazyStore } from "./lazy-store.ts";
  * controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
  * characters.
  */
-export class OwnRecords implements StoreReader {
-  readonly #records: FolderStore;
+export class AppRecords implements StoreReader {
+  readonly #records: DirStore;
   readonly #operations: Operations;
 
   /** Throws INVALID_NAME. */
@@ -27,7 +27,7 @@ export class OwnRecords implements StoreReader {
         `invalid name of records ${JSON.stringify(name)}: it should be 1 to 63 lower-case letters, digits and hyphens`,
       );
     }
-    this.#records = new FolderStore(store, `own/${name}/`);
+    this.#records = new DirStore(store, `own/${name}/`);
     this.#operations = operations;
   }
 

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { Backend, OpenMeshPort, VirtualService } from "../../balancer/index.ts";
-import { JoinAnswer, NetworkAnswer, RemoteEndpoint, TableEntry } from "../../drivers/index.ts";
+import { DriverState, JoinResult, RemoteEndpoint, TableEntry } from "../../drivers/index.ts";
 import { AllocatedPool, SubnetConfig } from "../../ipam/index.ts";
 import { LabelDigests, Policy } from "../../policy/index.ts";
 import { PortBinding, PortSpec } from "../../ports/index.ts";
@@ -60,7 +60,7 @@ export const NetworkRecord = recordOf({
   ipamOptions: mapOf(z.string()),
   pools: arrayOf(AllocatedPool),
   /** The result of the driver's createNetwork. Unset while an imperative driver call is pending. */
-  answer: NetworkAnswer.optional(),
+  answer: DriverState.optional(),
   /** This host's addresses on the network. Set while the routing mesh uses it or it is exposed. */
   meshAddresses: arrayOf(InterfaceAddressText).optional(),
   /** Set while the network's DNS names and VIPs are available to host processes. */
@@ -98,7 +98,7 @@ const JoinRecord = recordOf({
   /** Sandbox-private aliases for other containers on the network. */
   links: arrayOf(LinkRecord).optional(),
   /** The result of the driver's join. Unset while an imperative driver call is pending. */
-  answer: JoinAnswer.optional(),
+  answer: JoinResult.optional(),
   /** Set while the sandbox is a service backend. */
   backend: withoutLimits(Backend).optional(),
   /** Set while the endpoint is being disconnected. Its interface may still exist. */
@@ -183,7 +183,7 @@ export const PolicyRecord = recordOf({
   id: IdText,
   scope: z.enum(["local", "global"]),
   network: z.string(),
-  /** A per-host number that identifies the network in policy rules. See `PolicyScene`. */
+  /** A per-host number that identifies the network in policy rules. See `PolicyInput`. */
   number: z.number(),
   /** Sorted by name. */
   policies: arrayOf(withoutLimits(Policy)),

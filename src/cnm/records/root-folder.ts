@@ -35,7 +35,7 @@ export class RootPaths {
     return join(this.root, "run");
   }
 
-  get netnsFolder(): string {
+  get netnsDir(): string {
     return join(this.run, "netns");
   }
 
@@ -43,7 +43,7 @@ export class RootPaths {
    * Holds each sandbox's hosts, resolv.conf and hostname files. Kept on disk instead of in {@link run},
    * because containers can write to these files and could exhaust the host's memory.
    */
-  get fileFolder(): string {
+  get fileDir(): string {
     return join(this.root, "files");
   }
 
@@ -52,11 +52,11 @@ export class RootPaths {
    * (moby: daemon/libnetwork/osl/namespace_linux.go, GenerateKey).
    */
   netns(sandbox: Id): NetnsRef {
-    return join(this.netnsFolder, shortId(sandbox));
+    return join(this.netnsDir, shortId(sandbox));
   }
 
   file(sandbox: Id, name: "hosts" | "resolv.conf" | "hostname"): string {
-    return join(this.fileFolder, shortId(sandbox), name);
+    return join(this.fileDir, shortId(sandbox), name);
   }
 }
 

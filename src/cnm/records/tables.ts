@@ -49,7 +49,7 @@ class EndpointTable extends LifecycleTable<EndpointRecord> {
 
 /** Endpoints on other hosts, indexed by network, IP and MAC address. */
 class RemoteTable extends CachedTable<RemoteRecord> {
-  readonly #ofNetwork = new Map<Id, Map<IpAddress | MacAddress | Id, Id>>();
+  readonly #byNetwork = new Map<Id, Map<IpAddress | MacAddress | Id, Id>>();
 
   override set(record: RemoteRecord): void {
     this.remove(record.id);
@@ -59,30 +59,30 @@ class RemoteTable extends CachedTable<RemoteRecord> {
 
   override remove(id: Id): void {
     const record = this.get(id);
-    const index = record === undefined ? undefined : this.#ofNetwork.get(record.network);
+    const index = record === undefined ? undefined : this.#byNetwork.get(record.network);
     if (record === undefined || index === undefined) return;
     for (const key of [record.id, ...keysOf(record)]) if (index.get(key) === id) index.delete(key);
-    if (index.size === 0) this.#ofNetwork.delete(record.network);
+    if (index.size === 0) this.#byNetwork.delete(record.network);
     super.remove(id);
   }
 
   /** Returns a network's remote endpoints. */
   of(network: Id): readonly RemoteRecord[] {
-    const ids = new Set(this.#ofNetwork.get(network)?.values());
+    const ids = new Set(this.#byNetwork.get(network)?.values());
     return [...ids].flatMap((id) => this.get(id) ?? []);
   }
 
   /** Returns the network's remote endpoints that share an IP or MAC address with `endpoint`. */
   sharing(network: Id, endpoint: Pick<RemoteRecord, "addresses" | "macAddress">): readonly RemoteRecord[] {
-    const index = this.#ofNetwork.get(network);
+    const index = this.#byNetwork.get(network);
     if (index === undefined) return [];
     const ids = new Set(keysOf(endpoint).flatMap((key) => index.get(key) ?? []));
     return [...ids].flatMap((id) => this.get(id) ?? []);
   }
 
   #index(record: RemoteRecord): void {
-    const index = this.#ofNetwork.get(record.network) ?? new Map<IpAddress | MacAddress | Id, Id>();
-    this.#ofNetwork.set(record.network, index);
+    const index = this.#byNetwork.get(record.network) ?? new Map<IpAddress | MacAddress | Id, Id>();
+    this.#byNetwork.set(record.network, index);
     for (const key of [record.id, ...keysOf(record)]) index.set(key, record.id);
   }
 }
@@ -101,8 +101,8 @@ export class Tables {
   readonly policies = new CachedTable("policies", PolicyRecord);
   readonly #networkNames = new Map<string, Id>();
   readonly #containers = new Map<string, Id>();
-  readonly #ofNetwork = new Map<Id, Map<string, Id>>();
-  readonly #ofSandbox = new Map<Id, Set<Id>>();
+  readonly #byNetwork = new Map<Id, Map<string, Id>>();
+  readonly #bySandbox = new Map<Id, Set<Id>>();
 
   /** Increases whenever any in-memory record changes. */
   get revision(): number {
@@ -127,7 +127,7 @@ export class Tables {
 
   /** Reserves a name for a network. Throws NETWORK_EXISTS. */
   claimNetworkName(name: string, id: Id): void {
-    refuseTaken(this.#networkNames, name, "NETWORK_EXISTS", `network with name ${name} already exists`);
+    assertNameFree(this.#networkNames, name, "NETWORK_EXISTS", `network with name ${name} already exists`);
     this.#networkNames.set(name, id);
   }
 
@@ -137,8 +137,8 @@ export class Tables {
 
   /** Reserves a container ID for a sandbox. Throws SANDBOX_EXISTS. */
   claimContainer(containerId: string, id: Id): void {
-    const words = `a sandbox for container ${containerId} already exists`;
-    refuseTaken(this.#containers, containerId, "SANDBOX_EXISTS", words);
+    const message = `a sandbox for container ${containerId} already exists`;
+    assertNameFree(this.#containers, containerId, "SANDBOX_EXISTS", message);
     this.#containers.set(containerId, id);
   }
 
@@ -148,21 +148,21 @@ export class Tables {
 
   /** Reserves a name for an endpoint in its network. Throws ENDPOINT_EXISTS. */
   claimEndpointName(network: NetworkRecord, name: string, id: Id): void {
-    const words = `endpoint with name ${name} already exists in network ${network.name}`;
-    refuseTaken(this.endpointsOf(network.id), name, "ENDPOINT_EXISTS", words);
+    const message = `endpoint with name ${name} already exists in network ${network.name}`;
+    assertNameFree(this.endpointsOf(network.id), name, "ENDPOINT_EXISTS", message);
     this.#setEndpointName(network.id, name, id);
   }
 
   #setEndpointName(network: Id, name: string, id: Id): void {
-    const names = this.#ofNetwork.get(network);
-    if (names === undefined) this.#ofNetwork.set(network, new Map([[name, id]]));
+    const names = this.#byNetwork.get(network);
+    if (names === undefined) this.#byNetwork.set(network, new Map([[name, id]]));
     else names.set(name, id);
   }
 
   freeEndpointName(network: Id, name: string): void {
-    const names = this.#ofNetwork.get(network);
+    const names = this.#byNetwork.get(network);
     names?.delete(name);
-    if (names?.size === 0) this.#ofNetwork.delete(network);
+    if (names?.size === 0) this.#byNetwork.delete(network);
   }
 
   /** Updates an endpoint's in-memory record and the sandbox index. */
@@ -179,12 +179,12 @@ export class Tables {
 
   /** Returns a network's endpoint IDs keyed by name, excluding endpoints being deleted. */
   endpointsOf(network: Id): ReadonlyMap<string, Id> {
-    return this.#ofNetwork.get(network) ?? new Map();
+    return this.#byNetwork.get(network) ?? new Map();
   }
 
   /** Returns a sandbox's endpoints in join order, excluding those being disconnected. */
   endpointsIn(sandbox: Id): readonly EndpointRecord[] {
-    const ids = [...(this.#ofSandbox.get(sandbox) ?? [])];
+    const ids = [...(this.#bySandbox.get(sandbox) ?? [])];
     const records = ids.flatMap((id) => {
       const record = this.endpoints.get(id);
       return record === undefined || record.join?.leaving === true ? [] : [record];
@@ -256,22 +256,27 @@ export class Tables {
 
   #indexSandbox({ id, join }: EndpointRecord): void {
     if (join === undefined) return;
-    const ids = this.#ofSandbox.get(join.sandbox);
-    if (ids === undefined) this.#ofSandbox.set(join.sandbox, new Set([id]));
+    const ids = this.#bySandbox.get(join.sandbox);
+    if (ids === undefined) this.#bySandbox.set(join.sandbox, new Set([id]));
     else ids.add(id);
   }
 
   #unindexSandbox(id: Id): void {
     const sandbox = this.endpoints.get(id)?.join?.sandbox;
     if (sandbox === undefined) return;
-    const ids = this.#ofSandbox.get(sandbox);
+    const ids = this.#bySandbox.get(sandbox);
     ids?.delete(id);
-    if (ids?.size === 0) this.#ofSandbox.delete(sandbox);
+    if (ids?.size === 0) this.#bySandbox.delete(sandbox);
   }
 }
 
 /** Throws if `name` is already in `names`, ignoring case as DNS does. */
-function refuseTaken(names: ReadonlyMap<string, Id>, name: string, code: ErrorCode, words: string): void {
+function assertNameFree(
+  names: ReadonlyMap<string, Id>,
+  name: string,
+  code: ErrorCode,
+  message: string,
+): void {
   const taken = sameName(names.keys(), name);
-  if (taken !== undefined) throw new WeftError(code, taken === name ? words : `${words}, as ${taken}`);
+  if (taken !== undefined) throw new WeftError(code, taken === name ? message : `${message}, as ${taken}`);
 }

@@ -45,8 +45,8 @@ export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> |
   const driver = driverOf(context, network.driver);
   // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
   // parent link are refreshed whenever the host's links change.
-  const isComing = driver.capabilities.scope === "global" && !isOnHost(context, id);
-  if (!isComing && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
+  const isFirstJoin = driver.capabilities.scope === "global" && !isOnHost(context, id);
+  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
   return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
 }
 
@@ -99,7 +99,7 @@ function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
 /** Returns the network record with refreshed host facts, or undefined if they are unchanged. */
 function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkRecord | undefined {
   if (network.state === "deleting" || network.configOnly || network.answer === undefined) return undefined;
-  const answer = driverOf(context, network.driver).refreshAnswer?.(driverNetwork(network));
+  const answer = driverOf(context, network.driver).refreshState?.(driverNetwork(network));
   return answer === undefined ? undefined : { ...network, answer };
 }
 

@@ -1,11 +1,11 @@
 import { basename } from "node:path";
-import { alsoProvides, containersOf, hostNetns, type Identity, type LinkObject } from "../../kernel/index.ts";
+import { alsoProvides, hostNetns, type Identity, type LinkObject, parentsOf } from "../../kernel/index.ts";
 import type { PortBinding } from "../../ports/index.ts";
-import type { Drift, PlannedObject, Reconciler, Synced } from "../../reconciler/index.ts";
+import type { Drift, PlannedObject, Reconciler, SyncResult } from "../../reconciler/index.ts";
 import { type CnmContext, nameOfOwner, sandboxOwner, serviceOwner } from "../context.ts";
 
 /** A difference between the host's actual and desired state. */
-export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
+export type HostDrift = (Drift | MissingLinkDrift | TakenPortDrift) & {
   /** The object's owners, such as `network front` or `web on front`. Empty for host-wide objects. */
   readonly usedBy: readonly string[];
   /** IDs of the endpoints that use the object. */
@@ -13,7 +13,7 @@ export type HostDrift = (Drift | GoneLink | TakenPortDrift) & {
 };
 
 /** A missing parent interface. weft did not create it and cannot restore it. */
-export interface GoneLink {
+export interface MissingLinkDrift {
   readonly drift: "interface gone";
   /** The identity of the link, such as `link host eth0`. */
   readonly identity: Identity;
@@ -77,9 +77,9 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
   );
   const texts = drifts.flatMap((one) => {
     const object = one.drift === "left over" ? one.found : one.wanted;
-    if (containersOf(object).some((container) => missing.has(container))) return [];
-    const fate = one.drift !== "missing" ? one.drift : object.kind === "up" ? "set down" : "deleted";
-    return [`${describeObject(context, one.identity, object)} ${fate}`];
+    if (parentsOf(object).some((container) => missing.has(container))) return [];
+    const change = one.drift !== "missing" ? one.drift : object.kind === "up" ? "set down" : "deleted";
+    return [`${describeObject(context, one.identity, object)} ${change}`];
   });
   return [...new Set(texts)];
 }
@@ -114,15 +114,15 @@ export interface Unrepaired {
 
 /** Lists what a sync could not repair: failed steps first, then objects that were skipped. */
 export function listUnrepaired(
-  { failures, unrepaired }: Pick<Synced, "failures" | "unrepaired">,
+  { failures, unrepaired }: Pick<SyncResult, "failures" | "unrepaired">,
   { desired }: Pick<Reconciler, "desired">,
 ): readonly Unrepaired[] {
-  const refused = failures.map(({ step, error }): Unrepaired => ({ what: step.identity, error }));
-  const reported = new Set(refused.map(({ what }) => what));
-  const untried = unrepaired.filter((one) => !reported.has(one));
+  const failed = failures.map(({ step, error }): Unrepaired => ({ what: step.identity, error }));
+  const reported = new Set(failed.map(({ what }) => what));
+  const skipped = unrepaired.filter((one) => !reported.has(one));
   return [
-    ...refused,
-    ...untried.map((what): Unrepaired => {
+    ...failed,
+    ...skipped.map((what): Unrepaired => {
       const isWanted = desired.get(what) !== undefined;
       const why = isWanted
         ? "the object that it depends on is missing"

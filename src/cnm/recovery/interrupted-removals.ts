@@ -1,5 +1,5 @@
 import type { Id } from "../../core/index.ts";
-import type { Changes, Synced, SyncOptions, Wanted } from "../../reconciler/index.ts";
+import type { Changes, SyncOptions, SyncResult, Wanted } from "../../reconciler/index.ts";
 import {
   attachmentsOf,
   type CnmContext,
@@ -25,13 +25,13 @@ interface InterruptedRemoval {
   /** The plans that the owners had before the removal. */
   readonly wanted: Changes;
   /** Finishes the removal in the background once `removed` resolves. */
-  readonly end: (removed: Promise<void>) => void;
+  readonly finish: (removed: Promise<void>) => void;
 }
 
 /** The result of a host sync that also resumed interrupted removals. */
-export interface Resumed extends Synced {
+export interface Resumed extends SyncResult {
   /** Keys of the background jobs that are finishing the removals. */
-  readonly ending: readonly string[];
+  readonly pending: readonly string[];
 }
 
 /**
@@ -50,11 +50,11 @@ export async function resume(
   // A lost IPsec state must not be recreated with the same key, so the cluster has to rekey.
   if (synced.unrepaired.some((one) => context.reconciler.desired.get(one)?.object.kind === "ipsec-state"))
     context.events.emit({ event: "states-lost" });
-  for (const [i, { end }] of removals.entries()) {
-    const applied = synced.takenDown[i];
-    if (applied !== undefined) end(applied.removed);
+  for (const [i, { finish }] of removals.entries()) {
+    const applied = synced.tornDown[i];
+    if (applied !== undefined) finish(applied.removed);
   }
-  return { ...synced, ending: removals.flatMap(({ owners }) => owners) };
+  return { ...synced, pending: removals.flatMap(({ owners }) => owners) };
 }
 
 /** Lists interrupted removals in the order they must finish: endpoints before their network. */
@@ -83,13 +83,13 @@ function interruptedRemovals(context: CnmContext): readonly InterruptedRemoval[]
 function endpointRemoval(context: CnmContext, endpoint: EndpointRecord): InterruptedRemoval {
   const owner = endpointOwner(endpoint.id);
   const wanted = [
-    ...planOrNothing(() => endpointPlan(context, endpoint)),
-    ...planOrNothing(() => publishedBefore(context, endpoint)),
+    ...planOrEmpty(() => endpointPlan(context, endpoint)),
+    ...planOrEmpty(() => publishedBefore(context, endpoint)),
   ];
   return {
     owners: [owner],
     wanted: new Map([[owner, wanted]]),
-    end: (removed) => finishEndpointLater(context, endpoint.id, removed),
+    finish: (removed) => finishEndpointLater(context, endpoint.id, removed),
   };
 }
 
@@ -114,17 +114,17 @@ function sandboxRemoval(
   });
   const ids = endpoints.map(({ id }) => id);
   const wanted = new Map([
-    [sandboxOwner(sandbox.id), planOrNothing(() => sandboxPlan(context, sandbox, attachments))],
+    [sandboxOwner(sandbox.id), planOrEmpty(() => sandboxPlan(context, sandbox, attachments))],
   ]);
   for (const endpoint of endpoints)
     wanted.set(
       endpointOwner(endpoint.id),
-      planOrNothing(() => endpointPlan(context, endpoint)),
+      planOrEmpty(() => endpointPlan(context, endpoint)),
     );
   return {
     owners: [...wanted.keys()],
     wanted,
-    end: (removed) => finishSandboxLater(context, sandbox.id, ids, removed),
+    finish: (removed) => finishSandboxLater(context, sandbox.id, ids, removed),
   };
 }
 
@@ -132,13 +132,13 @@ function networkRemoval(context: CnmContext, network: NetworkRecord): Interrupte
   const owner = networkOwner(network.id);
   return {
     owners: [owner],
-    wanted: new Map([[owner, planOrNothing(() => networkPlan(context, network))]]),
-    end: (removed) => finishNetworkLater(context, network.id, removed),
+    wanted: new Map([[owner, planOrEmpty(() => networkPlan(context, network))]]),
+    finish: (removed) => finishNetworkLater(context, network.id, removed),
   };
 }
 
 /** Recomputes an old plan. If planning fails, it was never applied, so there is nothing to remove. */
-function planOrNothing(plan: () => readonly Wanted[]): readonly Wanted[] {
+function planOrEmpty(plan: () => readonly Wanted[]): readonly Wanted[] {
   try {
     return plan();
   } catch {

@@ -15,9 +15,11 @@ export function detectFirewalls(context: CnmContext): void {
   const { facts, otherFirewalls, keepBridgeNetfilter } = context;
   otherFirewalls.chains = facts.foreignForwardChains();
   otherFirewalls.uplinkBridges = uplinkBridgesOf(context);
-  const alone = otherFirewalls.chains.length === 0 && !facts.usesLegacyIptables();
+  const noOthers = otherFirewalls.chains.length === 0 && !facts.usesLegacyIptables();
   otherFirewalls.idleBridgeNetfilter =
-    alone && !keepBridgeNetfilter ? bridgeNetfilterKeys.filter((key) => facts.sysctl(key) !== undefined) : [];
+    noOthers && !keepBridgeNetfilter
+      ? bridgeNetfilterKeys.filter((key) => facts.sysctl(key) !== undefined)
+      : [];
 }
 
 /** Whether the host's uplink bridges changed since they were last detected. Throws KernelError. */
@@ -76,10 +78,10 @@ export async function applyFirewallChange(context: CnmContext): Promise<void> {
     if (deepEqual(wanted, reconciler.desired.wantedBy(owner))) continue;
     try {
       await reconciler.change(new Map([[owner, wanted]]));
-      otherFirewalls.refused.delete(owner);
+      otherFirewalls.failed.delete(owner);
     } catch (error) {
-      if (!otherFirewalls.refused.has(owner)) events.emit({ event: "follow-failed", what: owner, error });
-      otherFirewalls.refused.add(owner); // retried with the next change, but reported only once
+      if (!otherFirewalls.failed.has(owner)) events.emit({ event: "follow-failed", what: owner, error });
+      otherFirewalls.failed.add(owner); // retried with the next change, but reported only once
       otherFirewalls.owners.add(owner); // even with an empty plan: its objects weren't removed
     }
   }

@@ -1,5 +1,5 @@
 import { type CnmContext, nameOfOwner } from "../context.ts";
-import { takeLostPorts } from "../published-ports/port-recovery.ts";
+import { reclaimLostPorts } from "../published-ports/port-recovery.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { listUnrepaired, type Unrepaired } from "./drift.ts";
 import { hostLock, resume } from "./interrupted-removals.ts";
@@ -12,15 +12,15 @@ export async function repairHost(context: CnmContext): Promise<readonly Unrepair
     await stageChangedFacts(context);
     detectFirewalls(context);
     await applyFirewallChange(context);
-    return locks.run(hostLock, async () => [await takeLostPorts(context), await resume(context)] as const);
+    return locks.run(hostLock, async () => [await reclaimLostPorts(context), await resume(context)] as const);
   }, "repair");
-  const { removed, ending } = synced;
+  const { removed, pending } = synced;
   const leftovers = await removed.then(
     () => [],
     (error: unknown) => [{ what: "leftovers", error }],
   );
-  for (const key of ending) await background.settled(key);
-  const failedRemovals = ending.flatMap((what) => {
+  for (const key of pending) await background.settled(key);
+  const failedRemovals = pending.flatMap((what) => {
     const error = background.failureOf(what);
     return error === undefined ? [] : [{ what, error }];
   });

@@ -1,7 +1,7 @@
 import { WeftError } from "../../core/index.ts";
 import { type BuiltinAllocator, restoreLeases } from "../../ipam/index.ts";
 import { isKernelError } from "../../kernel/index.ts";
-import type { Step, Wanted } from "../../reconciler/index.ts";
+import type { ReconcileStep, Wanted } from "../../reconciler/index.ts";
 import { reserveMeshPorts } from "../balancing/mesh.ts";
 import { servicePlans } from "../balancing/service-plans.ts";
 import {
@@ -107,15 +107,15 @@ async function undoInterruptedCalls(context: CnmContext): Promise<void> {
   for (const endpoint of [...context.tables.endpoints.all()]) {
     const { join, state } = endpoint;
     // The crash may have happened before the sandbox was persisted.
-    const answered = join?.answer !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
-    const joining = join !== undefined && !answered && join.leaving !== true;
+    const joined = join?.answer !== undefined && context.tables.sandboxes.get(join.sandbox) !== undefined;
+    const joining = join !== undefined && !joined && join.leaving !== true;
     // An endpoint that existed before the interrupted join is kept.
-    const making = state === "creating" && join?.answer === undefined;
-    if (!joining && !making) continue;
-    if (making) context.tables.freeEndpointName(endpoint.network, endpoint.name);
+    const creating = state === "creating" && join?.answer === undefined;
+    if (!joining && !creating) continue;
+    if (creating) context.tables.freeEndpointName(endpoint.network, endpoint.name);
     await setEndpoint(context, {
       ...endpoint,
-      state: making ? "deleting" : state,
+      state: creating ? "deleting" : state,
       join: join === undefined ? undefined : { ...join, leaving: true },
     });
   }
@@ -237,13 +237,17 @@ function reportFailure(context: CnmContext, what: string, error: unknown): void 
 }
 
 /** How many alternative ports to try before leaving a sandbox without a resolver. */
-const attempts = 32;
+const maxAttempts = 32;
 
 /**
  * Returns the affected sandbox if the step failed because a process inside it took the resolver's port while
  * weft was down. Returns undefined for any other failure.
  */
-function sandboxWithoutPort(context: CnmContext, step: Step, error: unknown): SandboxRecord | undefined {
+function sandboxWithoutPort(
+  context: CnmContext,
+  step: ReconcileStep,
+  error: unknown,
+): SandboxRecord | undefined {
   const { object } = step;
   if (object.kind !== "held" || object.type !== listenerType || !isKernelError(error, "EADDRINUSE"))
     return undefined;
@@ -261,7 +265,7 @@ async function moveResolver(context: CnmContext, sandbox: SandboxRecord): Promis
       await applySandbox(context, moved);
       return;
     } catch (error) {
-      if (attempt === attempts || !isKernelError(error, "EADDRINUSE")) throw error;
+      if (attempt === maxAttempts || !isKernelError(error, "EADDRINUSE")) throw error;
     }
   }
 }

@@ -1,10 +1,10 @@
 import { type ErrorCode, isWeftError } from "../../core/index.ts";
 import type { HostChange } from "../../facts/index.ts";
 import { hostNetns, type Identity, linkIdentity } from "../../kernel/index.ts";
-import type { Drift, Synced } from "../../reconciler/index.ts";
+import type { Drift, SyncResult } from "../../reconciler/index.ts";
 import type { CnmContext, ControllerEvent } from "../context.ts";
 import { reopenAddresses } from "../policies/lookups.ts";
-import { takeLostPorts } from "../published-ports/port-recovery.ts";
+import { reclaimLostPorts } from "../published-ports/port-recovery.ts";
 import { takenPortsOf } from "../published-ports/taken-ports.ts";
 import { stageChangedFacts } from "./changed-facts.ts";
 import { describeDrifts, describeObject } from "./drift.ts";
@@ -24,7 +24,7 @@ const maxFullDiskDelayMs = 5000;
 /** Maximum polling interval for reclaiming a port. The kernel doesn't signal when a port is freed. */
 const maxPortsDelayMs = 2000;
 /** Minimum backoff as a multiple of the last repair's duration, which is seconds on large hosts. */
-const leastDelayPerRepair = 4;
+const minDelayFactor = 4;
 /** The backoff resets after this long without a repair. */
 const resetDelayAfterMs = 30_000;
 
@@ -67,11 +67,13 @@ export class SelfRepair {
     this.#context = context;
     const { signal } = this.#stopped;
     this.#rules = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#repairRules());
-    this.#uplinks = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#followUplinks());
+    this.#uplinks = new RepairLoop(context, signal, maxRulesDelayMs, () => this.#checkUplinks());
     this.#links = new RepairLoop(context, signal, maxLinksDelayMs, () => this.#repairLinks());
-    this.#removals = new RepairLoop(context, signal, maxRemovalsDelayMs, () => this.#endRemovals());
-    this.#removalsOnFullDisk = new RepairLoop(context, signal, maxFullDiskDelayMs, () => this.#endRemovals());
-    this.#ports = new RepairLoop(context, signal, maxPortsDelayMs, () => this.#takePorts());
+    this.#removals = new RepairLoop(context, signal, maxRemovalsDelayMs, () => this.#retryRemovals());
+    this.#removalsOnFullDisk = new RepairLoop(context, signal, maxFullDiskDelayMs, () =>
+      this.#retryRemovals(),
+    );
+    this.#ports = new RepairLoop(context, signal, maxPortsDelayMs, () => this.#reclaimPorts());
   }
 
   get counters(): RepairCounters {
@@ -148,7 +150,7 @@ export class SelfRepair {
   }
 
   /** Other engines' links change with every container, so do a cheap check before repairing rules. */
-  async #followUplinks(): Promise<boolean> {
+  async #checkUplinks(): Promise<boolean> {
     if (haveUplinksChanged(this.#context)) this.#rules.schedule();
     return false;
   }
@@ -166,25 +168,25 @@ export class SelfRepair {
   }
 
   /** Resumes interrupted removals. Returns true if any failed again. */
-  async #endRemovals(): Promise<boolean> {
+  async #retryRemovals(): Promise<boolean> {
     const { background, locks } = this.#context;
     await background.current(); // running removals cannot be resumed
-    const { ending } = await locks.run(hostLock, () => resume(this.#context));
-    for (const key of ending) await background.settled(key);
-    return ending.some((key) => background.failureOf(key) !== undefined);
+    const { pending } = await locks.run(hostLock, () => resume(this.#context));
+    for (const key of pending) await background.settled(key);
+    return pending.some((key) => background.failureOf(key) !== undefined);
   }
 
   /** Reclaims lost ports that have become free. Returns true if any are still taken. */
-  async #takePorts(): Promise<boolean> {
+  async #reclaimPorts(): Promise<boolean> {
     const { lostPorts, locks } = this.#context;
-    await locks.run(hostLock, () => takeLostPorts(this.#context));
-    const areSomeTaken = [...lostPorts.keys()].some((owner) => takenPortsOf(lostPorts, owner).length > 0);
-    if (areSomeTaken) this.#ports.schedule();
-    return areSomeTaken;
+    await locks.run(hostLock, () => reclaimLostPorts(this.#context));
+    const anyTaken = [...lostPorts.keys()].some((owner) => takenPortsOf(lostPorts, owner).length > 0);
+    if (anyTaken) this.#ports.schedule();
+    return anyTaken;
   }
 
   /** Reports a repair as events. Returns whether anything had to be repaired. */
-  #report(repaired: readonly Drift[], failures: Synced["failures"], by?: string): boolean {
+  #report(repaired: readonly Drift[], failures: SyncResult["failures"], by?: string): boolean {
     const { events } = this.#context;
     if (repaired.length > 0) {
       this.#repairs++;
@@ -246,8 +248,8 @@ class RepairLoop {
     try {
       await clock.sleep(this.#delayMs, this.#stopped);
       this.#scheduled = false;
-      const began = clock.monotonic();
-      if (await operations.run(this.#repair)) this.#increaseDelay(clock.monotonic() - began);
+      const start = clock.monotonic();
+      if (await operations.run(this.#repair)) this.#increaseDelay(clock.monotonic() - start);
     } catch (error) {
       // The controller was closed. The next one repairs the host.
       if (this.#stopped.aborted || isWeftError(error, "CONTROLLER_CLOSED")) return;
@@ -259,6 +261,6 @@ class RepairLoop {
 
   #increaseDelay(tookMs = 0): void {
     this.#lastRepair = this.#context.clock.monotonic();
-    this.#delayMs = Math.min(Math.max(this.#delayMs * 2, tookMs * leastDelayPerRepair), this.#maxDelayMs);
+    this.#delayMs = Math.min(Math.max(this.#delayMs * 2, tookMs * minDelayFactor), this.#maxDelayMs);
   }
 }

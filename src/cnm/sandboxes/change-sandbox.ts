@@ -26,9 +26,9 @@ export async function withAllLocks<T>(
       const unlocked = endpoints.some(({ network }) => !networks.includes(network));
       return unlocked ? undefined : { result: await work(endpoints) };
     });
-  const take = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
-    network === undefined ? inner() : context.locks.run(networkOwner(network), () => take(others));
-  const done = await take(networks);
+  const acquire = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
+    network === undefined ? inner() : context.locks.run(networkOwner(network), () => acquire(others));
+  const done = await acquire(networks);
   // If the sandbox joined another network while we waited, retry with that network's lock too.
   return done === undefined ? withAllLocks(context, id, work) : done.result;
 }
@@ -43,7 +43,7 @@ export async function changeSandbox(
   endpoints: readonly EndpointRecord[],
 ): Promise<void> {
   const { id } = sandbox;
-  const former = [sandboxOf(context, id), context.tables.endpointsIn(id)] as const;
+  const previous = [sandboxOf(context, id), context.tables.endpointsIn(id)] as const;
   await record(context, sandbox, endpoints);
   try {
     await context.reconciler.change(
@@ -54,7 +54,7 @@ export async function changeSandbox(
       ]),
     );
   } catch (error) {
-    await record(context, ...former);
+    await record(context, ...previous);
     throw error;
   }
 }

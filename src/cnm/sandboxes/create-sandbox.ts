@@ -1,6 +1,6 @@
 import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../core/index.ts";
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
-import { furtherAddresses } from "../../policy/index.ts";
+import { extraAddresses } from "../../policy/index.ts";
 import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
 import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
 import { connect } from "../endpoints/connect.ts";
@@ -12,11 +12,11 @@ import {
   type OtherJoin,
   withInterfaceName,
 } from "../endpoints/endpoint-options.ts";
-import { checkHostname, checkName, checkResolverWord } from "../names.ts";
+import { checkHostname, checkName, checkResolverToken } from "../names.ts";
 import { applySandbox } from "../plans.ts";
 import type { ContainerLabels, HostEntry, SandboxRecord } from "../records/records.ts";
 import { deleteSandbox } from "./sandbox.ts";
-import { handoverFacts, type NetnsOptions, netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
+import { handoverFacts, type NetnsOptions, netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 import { sandboxSysctls } from "./sysctl-options.ts";
 
 /** Options for creating a sandbox. */
@@ -68,7 +68,7 @@ export async function createSandbox(
   try {
     throwIfAborted(options.signal);
     checkName("container", containerId);
-    await waitForFormerSandboxes(context, options);
+    await waitForPreviousSandboxes(context, options);
     const draft = draftSandbox(context, containerId, options);
     const { id } = draft;
     tables.claimContainer(containerId, id);
@@ -112,7 +112,7 @@ async function undoCreation(context: CnmContext, { id, containerId }: SandboxRec
       tables.sandboxes.remove(id);
       return true;
     });
-    if (!isDone) await deleteSandbox(context, id, { isUndo: true });
+    if (!isDone) await deleteSandbox(context, id, { isRollback: true });
   } catch (error) {
     context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
   }
@@ -151,20 +151,20 @@ const resolverPort = 61053;
 function draftSandbox(context: CnmContext, containerId: string, options: SandboxOptions): SandboxRecord {
   const { id, hostname = "", domainName = "", hostNetns = false, netnsPath } = options;
   const { labels = { given: {}, ofImage: {} } } = options;
-  if (labels !== "unknown") furtherAddresses(labels.given);
-  const holder = id === undefined ? undefined : context.tables.sandboxes.get(id);
-  if (holder !== undefined && holder.state !== "deleting")
+  if (labels !== "unknown") extraAddresses(labels.given);
+  const existing = id === undefined ? undefined : context.tables.sandboxes.get(id);
+  if (existing !== undefined && existing.state !== "deleting")
     throw new WeftError(
       "SANDBOX_EXISTS",
-      `sandbox ${id} already exists, for container ${holder.containerId}`,
+      `sandbox ${id} already exists, for container ${existing.containerId}`,
     );
   checkHostname("hostname", hostname);
   checkHostname("domain name", domainName);
   checkNamespaces(options);
   const extraHosts = extraHostsOf(context, options.extraHosts ?? {});
   const sysctls = sandboxSysctls(options.sysctls ?? {}, { hostNetns, foreign: netnsPath !== undefined });
-  for (const domain of options.dnsSearch ?? []) checkResolverWord("search domain", domain);
-  for (const option of options.dnsOptions ?? []) checkResolverWord("resolver option", option);
+  for (const domain of options.dnsSearch ?? []) checkResolverToken("search domain", domain);
+  for (const option of options.dnsOptions ?? []) checkResolverToken("resolver option", option);
   return {
     id: id ?? newId(context.random),
     containerId,
@@ -250,19 +250,19 @@ function wantedPorts({
   exposedPorts = [],
   publishAll = false,
 }: SandboxOptions): readonly PortSpec[] {
-  const named = parsePortSpecs(ports);
+  const explicit = parsePortSpecs(ports);
   const count = exposedPorts
     .map(parseExposedRange)
     .reduce((sum, { first, last }) => sum + last - first + 1, 0);
-  if (!publishAll) return named;
+  if (!publishAll) return explicit;
   if (count > maxPublishAll)
     throw new WeftError(
       "INVALID_PORT",
       `cannot publish all ${count} exposed ports: the limit is ${maxPublishAll}. Publish the ones you need with -p`,
     );
   const exposed = exposedPorts.flatMap(parseExposed);
-  const open = new Set(named.map(({ protocol, port }) => `${port}/${protocol}`));
-  return [...named, ...exposed.filter(({ protocol, port }) => !open.has(`${port}/${protocol}`))];
+  const open = new Set(explicit.map(({ protocol, port }) => `${port}/${protocol}`));
+  return [...explicit, ...exposed.filter(({ protocol, port }) => !open.has(`${port}/${protocol}`))];
 }
 
 /**
@@ -271,8 +271,8 @@ function wantedPorts({
  */
 function explainKernelError(error: unknown, { sysctls = {}, netnsPath }: SandboxOptions): unknown {
   if (!isKernelError(error)) return error;
-  const words = explainSysctlError(error, sysctls) ?? explainNetnsError(error, netnsPath);
-  return words === undefined ? error : new WeftError("INVALID_OPTION", words, { cause: error });
+  const message = explainSysctlError(error, sysctls) ?? explainNetnsError(error, netnsPath);
+  return message === undefined ? error : new WeftError("INVALID_OPTION", message, { cause: error });
 }
 
 function explainSysctlError(

@@ -4,7 +4,7 @@ import type { SandboxLink } from "../../facts/index.ts";
 import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
 import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
-import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
+import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
 
 /**
  * Checks the container engine's progress after a handover and configures whatever is now possible: the
@@ -12,17 +12,17 @@ import { netnsFacts, waitForFormerSandboxes } from "./sandbox-netns.ts";
  * Returns true when all interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
  */
 export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
-  return withAllLocks(context, id, async (former) => {
+  return withAllLocks(context, id, async (previous) => {
     const sandbox = sandboxOf(context, id);
     const { externalNetns: netnsPath = "", sysctls } = sandbox;
     const links = context.facts.sandboxLinks(netnsPath);
     if (links === undefined) return false;
     const isNew = awaitsNetns(sandbox);
-    if (isNew) await waitForFormerSandboxes(context, { netnsPath });
+    if (isNew) await waitForPreviousSandboxes(context, { netnsPath });
     const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
     const found = { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) };
-    const endpoints = former.map((endpoint) => withInterface(endpoint, links));
-    if (!deepEqual([found, endpoints], [sandbox, former])) await changeSandbox(context, found, endpoints);
+    const endpoints = previous.map((endpoint) => withInterface(endpoint, links));
+    if (!deepEqual([found, endpoints], [sandbox, previous])) await changeSandbox(context, found, endpoints);
     return endpoints.every(({ join }) => join?.ifname !== "");
   });
 }
@@ -39,8 +39,8 @@ function gatewayPortOf(
 
 /** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */
 export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
-  return withAllLocks(context, id, (former) => {
-    const endpoints = former.map((one) =>
+  return withAllLocks(context, id, (previous) => {
+    const endpoints = previous.map((one) =>
       one.id === endpoint && one.join !== undefined ? { ...one, join: { ...one.join, ifname: "" } } : one,
     );
     return changeSandbox(context, sandboxOf(context, id), endpoints);

@@ -27,17 +27,17 @@ export interface NetnsOptions {
  * table would be mistaken for the new sandbox's. Throws SANDBOX_EXISTS if the removal fails, or KERNEL if the
  * namespace does not exist.
  */
-export async function waitForFormerSandboxes(
+export async function waitForPreviousSandboxes(
   { background, facts, tables }: CnmContext,
   { id, netnsPath, handover }: NetnsOptions & { readonly id?: Id },
 ): Promise<void> {
   const identity = netnsPath === undefined || handover === true ? undefined : facts.netnsIdentity(netnsPath);
-  const former = id === undefined ? undefined : tables.sandboxes.get(id);
+  const previous = id === undefined ? undefined : tables.sandboxes.get(id);
   const inNamespace =
     identity === undefined
       ? []
       : [...tables.sandboxes.all()].filter(({ externalIdentity }) => externalIdentity === identity);
-  for (const sandbox of former === undefined ? inNamespace : [former, ...inNamespace]) {
+  for (const sandbox of previous === undefined ? inNamespace : [previous, ...inNamespace]) {
     if (sandbox.state !== "deleting") continue; // draftSandbox() or claimContainer() reports this conflict
     await background.settled(sandboxOwner(sandbox.id));
     if (tables.sandboxes.get(sandbox.id) === undefined) continue;

@@ -1,7 +1,7 @@
 import { deepEqual, type Id, type IpAddress, isWeftError, parseAddress } from "../../core/index.ts";
 import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import { followBackends } from "../balancing/follow-backends.ts";
+import { syncBackends } from "../balancing/follow-backends.ts";
 import { asServing, clientPlans } from "../balancing/service-plans.ts";
 import {
   attachmentsOf,
@@ -38,12 +38,12 @@ export class Sandbox {
   /** The hosts, resolv.conf and hostname files. */
   readonly files: readonly SandboxFile[];
   readonly #context: CnmContext;
-  readonly #firstName: string;
+  readonly #initialName: string;
 
   constructor(context: CnmContext, { id, containerId, hostNetns }: SandboxRecord, hostNetnsPath: string) {
     this.#context = context;
     this.id = id;
-    this.#firstName = containerId;
+    this.#initialName = containerId;
     this.key = hostNetns ? hostNetnsPath : context.paths.netns(id);
     this.files = (["hosts", "resolv.conf", "hostname"] as const).map((name) => ({
       source: context.paths.file(id, name),
@@ -53,7 +53,7 @@ export class Sandbox {
 
   /** The name of the container. */
   get containerId(): string {
-    return this.#context.tables.sandboxes.get(this.id)?.containerId ?? this.#firstName;
+    return this.#context.tables.sandboxes.get(this.id)?.containerId ?? this.#initialName;
   }
 
   /** Returns the sandbox's record. Throws SANDBOX_NOT_FOUND. */
@@ -95,7 +95,7 @@ export class Sandbox {
   }
 
   /** Records the engine's `--dns` and `--add-host` addresses so that subnet allocation avoids them. */
-  async setMachines(machines: readonly IpAddress[]): Promise<void> {
+  async setConfiguredHosts(machines: readonly IpAddress[]): Promise<void> {
     if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
   }
 
@@ -107,11 +107,11 @@ export class Sandbox {
       engineNetworks = [],
     }: Pick<SandboxRecord, "engineBindings" | "engineNetworks"> = {},
   ): Promise<void> {
-    const former = this.info();
+    const previous = this.info();
     if (
       !deepEqual(
         [labels, engineBindings, engineNetworks],
-        [former.labels, former.engineBindings ?? [], former.engineNetworks ?? []],
+        [previous.labels, previous.engineBindings ?? [], previous.engineNetworks ?? []],
       )
     )
       await this.#change({ labels, engineBindings, engineNetworks });
@@ -169,7 +169,7 @@ export class Sandbox {
 
 export interface DeletionOptions {
   /** Set when rolling back a failed create. No caller would retry, so proceed even on a full disk. */
-  readonly isUndo?: boolean;
+  readonly isRollback?: boolean;
 }
 
 /**
@@ -182,8 +182,8 @@ export async function deleteSandbox(
   id: Id,
   options: DeletionOptions = {},
 ): Promise<void> {
-  const { followed } = await withAllLocks(context, id, async (endpoints) => {
-    const former = inGatewayOrder(attachmentsOf(context, id));
+  const { followed: synced } = await withAllLocks(context, id, async (endpoints) => {
+    const previous = inGatewayOrder(attachmentsOf(context, id));
     const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints, options);
     const networks = [...new Set(leaving.map(({ network }) => network))];
     const changes = new Map<string, readonly Wanted[]>([
@@ -195,16 +195,16 @@ export async function deleteSandbox(
     const takenDown = takeDown(context, changes);
     // Notify the drivers of the gateway change before calling their leave().
     const withdrawn = takenDown
-      .then(() => moveGateway(context, former, []))
+      .then(() => moveGateway(context, previous, []))
       .catch((error: unknown) => reportRemovalFailure(context, id, error));
     const ids = leaving.map((endpoint) => endpoint.id);
     // A task's address must not be reused while any sandbox still load balances to it.
-    const followed = followBackends(context, leaving.map(asServing));
-    finishSandboxLater(context, id, ids, removedAfter(Promise.all([withdrawn, followed]), takenDown));
+    const synced = syncBackends(context, leaving.map(asServing));
+    finishSandboxLater(context, id, ids, removedAfter(Promise.all([withdrawn, synced]), takenDown));
     await withdrawn;
-    return { followed };
+    return { followed: synced };
   });
-  await followed; // outside the locks, because it updates every sandbox on the networks
+  await synced; // outside the locks, because it updates every sandbox on the networks
 }
 
 /**
@@ -213,12 +213,12 @@ export async function deleteSandbox(
  */
 export async function recordDeletion(
   context: CnmContext,
-  { id, ...former }: SandboxRecord,
+  { id, ...previous }: SandboxRecord,
   endpoints: readonly EndpointRecord[],
-  { isUndo = false }: DeletionOptions = {},
+  { isRollback = false }: DeletionOptions = {},
 ): Promise<readonly EndpointRecord[]> {
   const { store, tables } = context;
-  const sandbox: SandboxRecord = { ...former, id, state: "deleting" };
+  const sandbox: SandboxRecord = { ...previous, id, state: "deleting" };
   const leaving = endpoints.map(
     (endpoint): EndpointRecord => ({
       ...endpoint,
@@ -232,7 +232,7 @@ export async function recordDeletion(
       for (const endpoint of leaving) tables.endpoints.put(transaction, endpoint);
     });
   } catch (error) {
-    if (!isUndo || !isWeftError(error, "DISK_FULL")) throw error;
+    if (!isRollback || !isWeftError(error, "DISK_FULL")) throw error;
     store.transactLater((transaction) => {
       tables.sandboxes.putDeleting(transaction, id);
       for (const endpoint of leaving) tables.endpoints.putDeleting(transaction, endpoint.id);

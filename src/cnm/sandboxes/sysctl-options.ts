@@ -19,16 +19,16 @@ export function sandboxSysctls(
     const parts = name.split(".");
     const [first, , group, link] = parts;
     if (first !== "net" || parts.length < 3 || !parts.every((one) => part.test(one)))
-      throw refusal(`sysctl ${quoted(name)} is not allowed: it should begin with net.`);
-    if (hostNetns) throw refusal(`sysctl ${quoted(name)} not allowed in host network namespace`);
-    if (foreign) throw refusal(`sysctl ${quoted(name)} not allowed in an existing network namespace`);
-    const ofLink = parts.length === 5 && (group === "conf" || group === "neigh");
-    if (ofLink && !["all", "default", "lo"].includes(link ?? "")) {
-      throw refusal(
+      throw invalid(`sysctl ${quoted(name)} is not allowed: it should begin with net.`);
+    if (hostNetns) throw invalid(`sysctl ${quoted(name)} not allowed in host network namespace`);
+    if (foreign) throw invalid(`sysctl ${quoted(name)} not allowed in an existing network namespace`);
+    const isPerLink = parts.length === 5 && (group === "conf" || group === "neigh");
+    if (isPerLink && !["all", "default", "lo"].includes(link ?? "")) {
+      throw invalid(
         `sysctl ${quoted(name)} is not allowed: set the sysctls of an interface by the option ${endpointOption.sysctls} of its endpoint`,
       );
     }
-    return [parts.join("/"), shownValue(name, value)] as const;
+    return [parts.join("/"), normalizeValue(name, value)] as const;
   });
   return Object.fromEntries(checked);
 }
@@ -60,36 +60,36 @@ export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
     const name = one.slice(0, at < 0 ? one.length : at).trim();
     const parts = name.split(".");
     const [net, family = "", , link] = parts;
-    const fits =
+    const isValid =
       at >= 0 &&
       parts.length === 5 &&
       net === "net" &&
       link === placeholder &&
       ["ipv4", "ipv6", "mpls"].includes(family) &&
       parts.every((piece) => part.test(piece));
-    if (!fits) {
-      throw refusal(
+    if (!isValid) {
+      throw invalid(
         `unrecognised network interface sysctl '${one}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'`,
       );
     }
     return {
       keyFor: (ifname) => parts.map((piece, i) => (i === 3 ? ifname : piece)).join("/"),
-      value: shownValue(name, one.slice(at + 1)),
+      value: normalizeValue(name, one.slice(at + 1)),
     };
   });
 }
 
 /** Normalizes a value to the kernel's output format, which separates fields with tabs. */
-function shownValue(name: string, value: string): string {
-  const shown = value.trim().replace(/\s+/g, "\t");
-  if (/^[\x21-\x7e\t]{1,255}$/.test(shown)) return shown;
-  throw refusal(`invalid value of sysctl ${name}: ${quoted(value)} should be 1 to 255 printable characters`);
+function normalizeValue(name: string, value: string): string {
+  const normalized = value.trim().replace(/\s+/g, "\t");
+  if (/^[\x21-\x7e\t]{1,255}$/.test(normalized)) return normalized;
+  throw invalid(`invalid value of sysctl ${name}: ${quoted(value)} should be 1 to 255 printable characters`);
 }
 
 function quoted(text: string): string {
   return JSON.stringify(text);
 }
 
-function refusal(words: string): WeftError {
-  return new WeftError("INVALID_OPTION", words);
+function invalid(message: string): WeftError {
+  return new WeftError("INVALID_OPTION", message);
 }

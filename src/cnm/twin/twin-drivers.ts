@@ -4,7 +4,7 @@ import type { IpamDriver } from "../../ipam/index.ts";
 import type { PluginDrivers } from "../plugin-drivers.ts";
 import { withOverrides } from "./with-overrides.ts";
 
-const nothing = async () => {};
+const noop = async () => {};
 
 /**
  * Wraps an imperative driver for dry runs. Planning works as usual, but calls that need a result from the
@@ -14,18 +14,18 @@ export function dryRunDriver(driver: Driver): Driver {
   const unknown = unplannable(`driver ${driver.name}`);
   const changes: Required<DriverChanges> = {
     allocateNetwork: unknown,
-    freeNetwork: nothing,
+    freeNetwork: noop,
     createNetwork: unknown,
     createEndpoint: unknown,
     join: unknown,
-    deleteNetwork: nothing,
-    deleteEndpoint: nothing,
-    leave: nothing,
-    programExternalConnectivity: nothing,
-    revokeExternalConnectivity: nothing,
-    discover: nothing,
+    deleteNetwork: noop,
+    deleteEndpoint: noop,
+    leave: noop,
+    programExternalConnectivity: noop,
+    revokeExternalConnectivity: noop,
+    discover: noop,
   };
-  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unknown, leaveMesh: nothing });
+  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unknown, leaveMesh: noop });
   return withOverrides(driver, { ...changes, cluster });
 }
 
@@ -35,8 +35,8 @@ export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
   return withOverrides(driver, {
     requestPool: unknown,
     requestAddress: unknown,
-    releasePool: nothing,
-    releaseAddress: nothing,
+    releasePool: noop,
+    releaseAddress: noop,
   });
 }
 
@@ -51,14 +51,14 @@ export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
 /** Wraps the overlay driver's cluster state for dry runs. Joining another cluster network throws. */
 export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
   const unknown = unplannable("the cluster");
-  return withOverrides(overlay, { joinNetwork: unknown, hearOf: unknown, leaveNetwork: nothing });
+  return withOverrides(overlay, { joinNetwork: unknown, subscribe: unknown, leaveNetwork: noop });
 }
 
-function unplannable(who: string): () => Promise<never> {
+function unplannable(target: string): () => Promise<never> {
   return async () => {
     throw new WeftError(
       "FEATURE_MISSING",
-      `a dry run cannot call ${who}, because the call could change something outside weft`,
+      `a dry run cannot call ${target}, because the call could change something outside weft`,
     );
   };
 }

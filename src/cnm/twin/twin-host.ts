@@ -1,7 +1,7 @@
 import type { Family } from "../../core/index.ts";
 import type { HostFacts, HostLink } from "../../facts/index.ts";
 import {
-  type Found,
+  type FoundObject,
   hostNetns,
   identityOf,
   type KernelObject,
@@ -11,7 +11,7 @@ import {
   MemoryKernel,
   noGuard,
   type Operation,
-  type Outcome,
+  type OpResult,
 } from "../../kernel/index.ts";
 import { withOverrides } from "./with-overrides.ts";
 
@@ -23,11 +23,11 @@ export class DryRunKernel extends MemoryKernel {
   constructor(facts: Pick<HostFacts, "linkKind" | "sysctl">, objects: readonly KernelObject[]) {
     super();
     this.#facts = facts;
-    this.begin(objects);
+    this.reset(objects);
   }
 
   /** Falls back to the real host for sysctls that aren't in memory. */
-  override async read(query: KernelQuery): Promise<readonly Found[]> {
+  override async read(query: KernelQuery): Promise<readonly FoundObject[]> {
     const found = await super.read(query);
     const known = new Set(this.all().map(({ object }) => identityOf(object)));
     return found.map((one) => {
@@ -39,7 +39,7 @@ export class DryRunKernel extends MemoryKernel {
   }
 
   /** Adopting a link succeeds if the link exists on the real host. */
-  override apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
+  override apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
     for (const { op, object } of operations) {
       const adopts = op === "create" && object.kind === "link" && object.spec.type === "adopted";
       if (adopts && this.#facts.linkKind(object.name) !== undefined) this.addForeign([object]);
@@ -53,24 +53,24 @@ export class DryRunKernel extends MemoryKernel {
  * disabled. `ownLinks` are weft's host links at the start of the dry run.
  */
 export function dryRunFacts(real: HostFacts, kernel: MemoryKernel, ownLinks: ReadonlySet<string>): HostFacts {
-  const changed = new ChangedHost(real, kernel, ownLinks);
+  const changed = new SimulatedHost(real, kernel, ownLinks);
   return withOverrides(real, {
     linkKind: (name) => changed.linkKind(name),
     link: (name) => changed.link(name),
     linksOn: (name) => changed.linksOn(name),
     sysctl: (key, netnsPath) => changed.sysctl(key, netnsPath),
     linksWith: (family, key) => changed.linksWith(family, key),
-    heldAddresses: async () => [],
+    addressesInUse: async () => [],
     guardAddresses: () => noGuard,
-    followResolvConf: () => () => {},
-    followHost: () => () => {},
+    watchResolvConf: () => () => {},
+    watchHost: () => () => {},
     features: () => [],
     close: () => {},
   });
 }
 
 /** The links and sysctls of the real host, as they would be after the dry run's changes. */
-class ChangedHost {
+class SimulatedHost {
   readonly #real: HostFacts;
   readonly #kernel: MemoryKernel;
   readonly #ownLinks: ReadonlySet<string>;
@@ -90,18 +90,18 @@ class ChangedHost {
   link(name: string): HostLink | undefined {
     const link = this.#hostObject(linkIdentity(hostNetns, name));
     const real = this.#real.link(name);
-    if (link?.kind === "link" && link.spec.type !== "adopted") return real ?? twinLink(link);
+    if (link?.kind === "link" && link.spec.type !== "adopted") return real ?? dryRunLink(link);
     return this.#ownLinks.has(name) && link === undefined ? undefined : real;
   }
 
   linksOn(name: string): readonly HostLink[] {
     const existing = this.#real.linksOn(name).flatMap((link) => this.link(link.name) ?? []);
-    const made = this.#kernel.all().flatMap(({ object }) => {
+    const created = this.#kernel.all().flatMap(({ object }) => {
       if (object.kind !== "link" || object.netns !== hostNetns) return [];
       const isOn = "parent" in object.spec && object.spec.parent === name;
-      return isOn && existing.every((link) => link.name !== object.name) ? [twinLink(object)] : [];
+      return isOn && existing.every((link) => link.name !== object.name) ? [dryRunLink(object)] : [];
     });
-    return [...existing, ...made];
+    return [...existing, ...created];
   }
 
   sysctl(key: string, netnsPath?: string): string | undefined {
@@ -128,9 +128,9 @@ class ChangedHost {
 }
 
 /** Converts a link that exists only in the dry run to a HostLink. */
-function twinLink({ name, spec, mtu = 1500, mac }: LinkObject): HostLink {
-  const made = { name, kind: spec.type, mtu, mac, loopback: false, up: true, running: true, ours: true };
-  if (spec.type !== "vlan") return made;
+function dryRunLink({ name, spec, mtu = 1500, mac }: LinkObject): HostLink {
+  const created = { name, kind: spec.type, mtu, mac, loopback: false, up: true, running: true, ours: true };
+  if (spec.type !== "vlan") return created;
   const { parent, id, protocol } = spec;
-  return { ...made, vlan: { parent, id, protocol } };
+  return { ...created, vlan: { parent, id, protocol } };
 }

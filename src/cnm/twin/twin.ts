@@ -9,41 +9,41 @@ import { ephemeralSettings, HostPorts, MemoryPortProxies, MemoryPortSockets } fr
 import type { HeldHandler } from "../../reconciler/index.ts";
 import { MemoryStore } from "../../store/index.ts";
 import type { CnmContext } from "../context.ts";
-import type { ControllerParts } from "../controller-options.ts";
+import type { ControllerDeps } from "../controller-options.ts";
 import { portHandler, portsType } from "../published-ports/port-holder.ts";
 import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./twin-drivers.ts";
 import { DryRunKernel, dryRunFacts } from "./twin-host.ts";
 
 /** A kernel change simulated by a dry run. */
-export interface TwinStep {
+export interface DryRunStep {
   readonly step: "create" | "change" | "delete";
   readonly identity: Identity;
   /** The object after the change, or before deletion. Objects deleted with their parent get no step. */
   readonly object: KernelObject;
   /** The previous value, for a `change` step. */
-  readonly former?: KernelObject;
+  readonly previous?: KernelObject;
 }
 
 /** Dependencies for a dry-run controller: in-memory copies of the store, kernel state and ports. */
-export interface TwinParts {
-  readonly parts: ControllerParts;
+export interface DryRunDeps {
+  readonly deps: ControllerDeps;
   /** Returns the kernel changes simulated since {@link begin}. */
-  steps(): readonly TwinStep[];
+  steps(): readonly DryRunStep[];
   /** Starts recording steps. */
   begin(): void;
 }
 
 /** Builds the dependencies for a dry run without modifying the original controller. */
-export async function twinParts(parts: ControllerParts, context: CnmContext): Promise<TwinParts> {
-  const objects = believedObjects(context);
+export async function dryRunDeps(deps: ControllerDeps, context: CnmContext): Promise<DryRunDeps> {
+  const objects = cachedObjects(context);
   const entries = [...context.store.range("")];
-  const kernel = new DryRunKernel(parts.facts, objects);
+  const kernel = new DryRunKernel(deps.facts, objects);
   const ownLinks = objects.flatMap((object) =>
     object.kind === "link" && object.netns === hostNetns && object.spec.type !== "adopted"
       ? [object.name]
       : [],
   );
-  const facts = dryRunFacts(parts.facts, kernel, new Set(ownLinks));
+  const facts = dryRunFacts(deps.facts, kernel, new Set(ownLinks));
   kernel.addForeignChains(
     context.otherFirewalls.chains.map(({ family, table, chain, acceptIn }) => ({
       netns: hostNetns,
@@ -56,31 +56,31 @@ export async function twinParts(parts: ControllerParts, context: CnmContext): Pr
   await store.transact((transaction) => {
     for (const { key, value } of entries) transaction.put(key, value);
   });
-  const sockets = parts.observePorts?.(parts.hostPorts.bindings) ?? new MemoryPortSockets();
+  const sockets = deps.observePorts?.(deps.hostPorts.bindings) ?? new MemoryPortSockets();
   const settings = () => ephemeralSettings((key) => facts.sysctl(key));
-  const hostPorts = new HostPorts({ sockets, settings, last: parts.hostPorts.last });
+  const hostPorts = new HostPorts({ sockets, settings, last: deps.hostPorts.last });
   let done = 0;
   return {
-    parts: {
-      ...parts,
+    deps: {
+      ...deps,
       store,
       kernel,
       facts,
-      held: parts.held.map((handler) =>
+      held: deps.held.map((handler) =>
         handler.type === portsType ? portHandler(hostPorts, new MemoryPortProxies()) : noopHandler(handler),
       ),
       hostPorts,
-      drivers: parts.drivers.map((one) =>
+      drivers: deps.drivers.map((one) =>
         typeof one === "string" || !one.capabilities.imperative ? one : dryRunDriver(one),
       ),
-      overlay: parts.overlay && dryRunOverlay(parts.overlay),
-      ipamDrivers: parts.ipamDrivers.map(dryRunIpamDriver),
-      plugins: parts.plugins && dryRunPlugins(parts.plugins),
+      overlay: deps.overlay && dryRunOverlay(deps.overlay),
+      ipamDrivers: deps.ipamDrivers.map(dryRunIpamDriver),
+      plugins: deps.plugins && dryRunPlugins(deps.plugins),
       selfRepair: false,
       onClose: [() => hostPorts.close(), () => store.close()],
       onPurge: [],
       threads: {},
-      hearLookups: undefined,
+      watchLookups: undefined,
       subscribe: () => {},
     },
     begin: () => {
@@ -90,20 +90,20 @@ export async function twinParts(parts: ControllerParts, context: CnmContext): Pr
   };
 }
 
-function believedObjects({ reconciler: { belief } }: CnmContext): readonly KernelObject[] {
-  return [...belief.identities()].flatMap((identity) => {
-    const object = belief.get(identity);
+function cachedObjects({ reconciler: { cache } }: CnmContext): readonly KernelObject[] {
+  return [...cache.identities()].flatMap((identity) => {
+    const object = cache.get(identity);
     return object === undefined || object.kind === "held" ? [] : [object];
   });
 }
 
 function noopHandler({ type, rank }: HeldHandler): HeldHandler {
-  const nothing = async () => {};
-  return { type, rank, acquire: nothing, change: nothing, release: nothing };
+  const noop = async () => {};
+  return { type, rank, acquire: noop, change: noop, release: noop };
 }
 
-function stepOf(operation: Operation): TwinStep {
+function stepOf(operation: Operation): DryRunStep {
   const { op, object } = operation;
   const step = { step: op, identity: identityOf(object), object };
-  return operation.op === "change" ? { ...step, former: operation.former } : step;
+  return operation.op === "change" ? { ...step, previous: operation.previous } : step;
 }

@@ -15,21 +15,21 @@ import type {
   Node,
   NodeUpdate,
 } from "../../api/index.ts";
-import { filterBy, hasLabel, identityKeys, NodeRole, NodeState, wordKey } from "../../api/index.ts";
+import { enumFilter, filterBy, hasLabel, identityKeys, NodeRole, NodeState } from "../../api/index.ts";
 import {
   advertisedAddressOf,
-  backupOf,
   type ClusterNode,
+  createBackup,
   findNode,
+  formatPeerPath,
   isContested,
   type ManagerAddress,
   managerPort,
   type NodeRecord,
-  narrowOverlays,
+  overlayMtuWarnings,
   parseWireguardSubnet,
   tablesWith,
   uniqueNameOf,
-  wayText,
 } from "../../cluster/index.ts";
 import { compact, KeyedLock, type Prefix, parseAddress, timeText, WeftError } from "../../core/index.ts";
 import {
@@ -42,7 +42,7 @@ import {
   wireguardFindings,
 } from "../../explain/index.ts";
 import { formatSocketAddress } from "../../ports/index.ts";
-import { refuseRemovalWithWriters } from "../../services/index.ts";
+import { assertNoWriters } from "../../services/index.ts";
 
 /** Implements the cluster API. As in Docker Swarm, most operations require a manager. */
 export class HostCluster implements ClusterOperations {
@@ -66,7 +66,7 @@ export class HostCluster implements ClusterOperations {
       certificateExpiry: CertificateExpiry && CertificateExpiry * 1000,
       pools: DefaultAddrPools.map(({ Base, Size }) => ({ base: Base, size: Size })),
     };
-    const membership = await this.#become(() => this.#node.create(options));
+    const membership = await this.#enterCluster(() => this.#node.create(options));
     if (Availability !== undefined) await this.updateNode("self", { Availability });
     return membership;
   }
@@ -86,11 +86,11 @@ export class HostCluster implements ClusterOperations {
       dataPath: DataPathAddr,
       wireguardPort: WireguardPort,
     };
-    const membership = await this.#become(() => this.#node.join(options));
+    const membership = await this.#enterCluster(() => this.#node.join(options));
     await this.#node.wireguard.untilConnected();
     await this.#prober?.probeNow();
-    const isOwn = ({ from, to }: Loss) => from === membership.NodeId || to === membership.NodeId;
-    const losses = lossFindings(this.#node.records, this.#prober?.losses().filter(isOwn) ?? []);
+    const isLocal = ({ from, to }: Loss) => from === membership.NodeId || to === membership.NodeId;
+    const losses = lossFindings(this.#node.records, this.#prober?.losses().filter(isLocal) ?? []);
     const problems = [
       ...wireguardFindings(this.#node.wireguard.statuses()).filter(({ Level }) => Level === "warning"),
       ...losses,
@@ -111,21 +111,21 @@ export class HostCluster implements ClusterOperations {
   async backupCluster(): Promise<AsyncIterable<Uint8Array>> {
     // Build the whole backup first, because errors can't be reported once streaming has started.
     const { store, features } = this.#node.manager;
-    return Readable.from(await backupOf(store, tablesWith(features)));
+    return Readable.from(await createBackup(store, tablesWith(features)));
   }
 
   async restoreCluster(request: ClusterRestore): Promise<ClusterMembership> {
-    const membership = await this.#become(() =>
+    const membership = await this.#enterCluster(() =>
       this.#node.restore(Buffer.from(request.Backup, "base64"), addressesOf(request)),
     );
     const { records } = this.#node;
-    const aboutRelays = records.nodes
+    const relayWarnings = records.nodes
       .filter(({ id, isRelay }) => isRelay && records.isRemoved(id))
       .map(
         ({ hostname }) =>
           `the former manager ${hostname} stays a relay, and can read what it passes on: if it is lost or stolen, run weft node rm --force ${hostname}`,
       );
-    return { ...membership, Warnings: [...(membership.Warnings ?? []), ...aboutRelays] };
+    return { ...membership, Warnings: [...(membership.Warnings ?? []), ...relayWarnings] };
   }
 
   async inspect(): Promise<Cluster> {
@@ -189,8 +189,8 @@ export class HostCluster implements ClusterOperations {
     const Token = ttl
       ? await manager.authority.issueToken(role, ttl * 1000)
       : manager.authority.joinToken(role);
-    const own = manager.nodes().find(({ id }) => id === member?.node);
-    const address = own && advertisedAddressOf(own);
+    const local = manager.nodes().find(({ id }) => id === member?.node);
+    const address = local && advertisedAddressOf(local);
     const host = address?.includes(":") ? `[${address}]` : address;
     return { Token, Manager: `${host}:${member?.manager.port ?? managerPort}` };
   }
@@ -208,27 +208,31 @@ export class HostCluster implements ClusterOperations {
   }
 
   rotateKeys(): Promise<void> {
-    return this.#node.manager.rotation.turnKeys(() => true, true);
+    return this.#node.manager.rotation.advanceKeys(() => true, true);
   }
 
   rotateCa(): Promise<void> {
-    return this.#node.manager.rotation.turnCa(true);
+    return this.#node.manager.rotation.advanceCa(true);
   }
 
   async nodes(filters: Filters): Promise<readonly Node[]> {
-    const passes = filterBy<NodeRecord & { readonly name: string }>(filters, {
+    const matches = filterBy<NodeRecord & { readonly name: string }>(filters, {
       ...identityKeys,
       label: ({ labels }, value) => hasLabel(labels, value),
       "node.label": ({ labels }, value) => hasLabel(labels, value),
-      role: wordKey("role", NodeRole.options, ({ role }) => role),
-      membership: wordKey("membership", ["accepted", "pending"], () => "accepted"), // a valid token needs no approval
-      availability: wordKey("availability", ["active", "pause", "drain"], ({ availability }) => availability),
-      status: wordKey("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
+      role: enumFilter("role", NodeRole.options, ({ role }) => role),
+      membership: enumFilter("membership", ["accepted", "pending"], () => "accepted"), // a valid token needs no approval
+      availability: enumFilter(
+        "availability",
+        ["active", "pause", "drain"],
+        ({ availability }) => availability,
+      ),
+      status: enumFilter("status", NodeState.options, ({ id }) => this.#node.manager.statusOf(id).state),
     });
     const losses = this.#prober?.losses() ?? [];
     return [...this.#node.manager.nodes()]
       .sort((a, b) => a.joined - b.joined)
-      .filter((node) => passes({ ...node, name: node.hostname }))
+      .filter((node) => matches({ ...node, name: node.hostname }))
       .map((node) => this.#view(node, losses));
   }
 
@@ -268,7 +272,7 @@ export class HostCluster implements ClusterOperations {
     if (id === this.#node.member?.node)
       throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
     const { state } = this.#node.manager.statusOf(id);
-    if (!force) refuseRemovalWithWriters(this.#node.manager.store, { id, hostname });
+    if (!force) assertNoWriters(this.#node.manager.store, { id, hostname });
     if (!force && state !== "down")
       throw new WeftError(
         "NODE_IN_USE",
@@ -278,12 +282,12 @@ export class HostCluster implements ClusterOperations {
   }
 
   /** Runs `work`, which creates, joins or restores a cluster, and returns the new membership. */
-  async #become(work: () => ReturnType<ClusterNode["join"]>): Promise<ClusterMembership> {
+  async #enterCluster(work: () => ReturnType<ClusterNode["join"]>): Promise<ClusterMembership> {
     const { cluster, node } = await this.#membership.run("", work);
     return {
       ClusterId: cluster,
       NodeId: node,
-      Warnings: [...narrowOverlays(this.#node.records), ...routerWarnings(this.#node.records.own)],
+      Warnings: [...overlayMtuWarnings(this.#node.records), ...routerWarnings(this.#node.records.own)],
     };
   }
 
@@ -295,7 +299,7 @@ export class HostCluster implements ClusterOperations {
   }
 
   /** Returns the most urgent status message for a node, or "" if there is none. */
-  #messageAbout({ id, isNamesake }: NodeRecord, losses: readonly Loss[]): string {
+  #statusMessage({ id, hasNameCollision }: NodeRecord, losses: readonly Loss[]): string {
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
       return "its status may be old, because this manager has no quorum: see weft doctor";
@@ -308,8 +312,8 @@ export class HostCluster implements ClusterOperations {
       return `${Found}: ${Advice}`;
     }
     const { state, reason } = manager.statusOf(id);
-    const way = this.#node.wireguard.statusOf(id);
-    if (state === "ready" && way?.isUp === false)
+    const tunnel = this.#node.wireguard.statusOf(id);
+    if (state === "ready" && tunnel?.isUp === false)
       return "this manager does not reach it by WireGuard: see weft doctor";
     // Attribute packet loss to the receiver, whose firewall is the usual cause. The exception is a node that
     // can't reach its manager.
@@ -318,7 +322,8 @@ export class HostCluster implements ClusterOperations {
     );
     const lost =
       loss && `${lossText(this.#node.records, loss)}${more.length > 0 ? ` (and ${more.length} more)` : ""}`;
-    if (reason !== "" || lost !== undefined || !isNamesake) return [reason, lost].filter(Boolean).join("; ");
+    if (reason !== "" || lost !== undefined || !hasNameCollision)
+      return [reason, lost].filter(Boolean).join("; ");
     return "another node had its name first, so node.hostname== skips it: see weft node update --hostname";
   }
 
@@ -327,14 +332,14 @@ export class HostCluster implements ClusterOperations {
     return {
       Id: id,
       Hostname: hostname,
-      ...(node.isNamesake && { UniqueName: uniqueNameOf(node) }),
+      ...(node.hasNameCollision && { UniqueName: uniqueNameOf(node) }),
       Version: version,
       Role: role,
       Availability: availability,
       Labels: { ...labels },
       Status: this.#node.manager.statusOf(id).state,
       StatusCode: this.#node.manager.statusOf(id).code,
-      Message: this.#messageAbout(node, losses),
+      Message: this.#statusMessage(node, losses),
       Address: address,
       DataAddress: vtep,
       ...compact({ Wireguard: this.#wireguardView(node) }),
@@ -349,22 +354,22 @@ export class HostCluster implements ClusterOperations {
   #wireguardView(node: NodeRecord): Node["Wireguard"] {
     if (node.wireguard === undefined) return undefined;
     const status = this.#node.wireguard.statusOf(node.id);
-    const { address = advertisedAddressOf(node), port = node.wireguard.port } = status?.heardFrom ?? {};
+    const { address = advertisedAddressOf(node), port = node.wireguard.port } = status?.activeEndpoint ?? {};
     return {
       PublicKey: node.wireguard.key,
       Endpoint: formatSocketAddress(address, port),
       Relay: this.#node.wireguard.relays.includes(node.number),
-      Path: status === undefined ? "" : wayText(status),
+      Path: status === undefined ? "" : formatPeerPath(status),
     };
   }
 }
 
 /** Warns about a non-local advertise address, which could be either NAT or a mistake. */
-function routerWarnings(own: NodeRecord | undefined): readonly string[] {
-  if (own?.wireguard === undefined || advertisedAddressOf(own) === own.wireguard.address) return [];
-  const ports = `${own.wireguard.port}/udp${own.role === "manager" ? " and the managers' TCP port" : ""}`;
+function routerWarnings(local: NodeRecord | undefined): readonly string[] {
+  if (local?.wireguard === undefined || advertisedAddressOf(local) === local.wireguard.address) return [];
+  const ports = `${local.wireguard.port}/udp${local.role === "manager" ? " and the managers' TCP port" : ""}`;
   return [
-    `${advertisedAddressOf(own)} is no address of this host: a router or the provider has to forward ${ports} from there`,
+    `${advertisedAddressOf(local)} is no address of this host: a router or the provider has to forward ${ports} from there`,
   ];
 }
 

@@ -25,9 +25,9 @@ import {
   filterBy,
   hasLabel,
   identityKeys,
+  parseEnum,
   parseFlag,
   parsePorts,
-  parseWord,
 } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, HostDrift } from "../../cnm/index.ts";
@@ -43,7 +43,7 @@ import {
 } from "../../containers/index.ts";
 import {
   type Clock,
-  type Folders,
+  type Dirs,
   type Id,
   isWeftError,
   type Jobs,
@@ -70,11 +70,11 @@ export interface HostInit {
   readonly facts: HostFacts;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
-  readonly folders: Folders;
+  readonly dirs: Dirs;
   readonly config: DaemonConfig;
   readonly clock: Clock;
   readonly version: string;
-  readonly launcher: Pick<Launcher, "exec" | "exitFile" | "folderOf" | "logPath" | "processes">;
+  readonly launcher: Pick<Launcher, "exec" | "exitFile" | "dirOf" | "logPath" | "processes">;
   readonly health: Pick<HealthWatch, "statusOf">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
   readonly metrics: () => Promise<string>;
@@ -102,14 +102,14 @@ export class Host implements HostOperations {
   }
 
   info(): Info {
-    const { controller, registry, folders, cluster } = this.#init;
+    const { controller, registry, dirs, cluster } = this.#init;
     let running = 0;
     for (const record of registry.all()) if (record.process !== undefined) running++;
     return {
       Name: this.#init.name(),
       Pid: process.pid,
-      RootDir: folders.root,
-      RunDir: folders.run,
+      RootDir: dirs.root,
+      RunDir: dirs.run,
       Networks: controller.networks().length,
       Containers: registry.size,
       ContainersRunning: running,
@@ -125,9 +125,9 @@ export class Host implements HostOperations {
 
   containers(filters: Filters, { all }: { readonly all: boolean }): readonly ContainerSummary[] {
     const { registry, clock } = this.#init;
-    const passes = filterBy(filters, this.#filterKeys);
+    const matches = filterBy(filters, this.#filterKeys);
     const wanted = all || Object.keys(filters).some((key) => /^(status|exited)!?$/.test(key));
-    const records = [...registry.all()].filter((record) => (wanted || isListed(record)) && passes(record));
+    const records = [...registry.all()].filter((record) => (wanted || isListed(record)) && matches(record));
     const now = clock.now();
     return records
       .sort((a, b) => b.created - a.created || (a.id < b.id ? -1 : 1))
@@ -174,11 +174,11 @@ export class Host implements HostOperations {
   async attachContainer(reference: string): Promise<ContainerConsole> {
     const { manager, launcher } = this.#init;
     const { id, config } = await manager.attach(reference);
-    const folder = launcher.folderOf(id);
+    const dir = launcher.dirOf(id);
     return {
       Id: id,
-      Socket: join(folder, "attach"),
-      Control: join(folder, "ctl"),
+      Socket: join(dir, "attach"),
+      Control: join(dir, "ctl"),
       ExitFile: launcher.exitFile(id),
       Tty: config.Command?.Tty === true,
       OpenStdin: config.Command?.OpenStdin === true,
@@ -200,15 +200,15 @@ export class Host implements HostOperations {
     const { controller } = this.#init;
     const before = await controller.drift();
     const failures = await controller.repair();
-    const left = new Set((await controller.drift()).map(({ identity }) => identity));
+    const remaining = new Set((await controller.drift()).map(({ identity }) => identity));
     return {
-      Repaired: before.map(({ identity }) => identity).filter((one) => !left.has(one)),
+      Repaired: before.map(({ identity }) => identity).filter((one) => !remaining.has(one)),
       Unrepaired: failures.map(({ what, error }) => ({ Resource: what, Error: messageOf(error) })),
     };
   }
 
   async doctor(): Promise<readonly Finding[]> {
-    const { controller, facts, folders, config, cluster } = this.#init;
+    const { controller, facts, dirs, config, cluster } = this.#init;
     const [health, engines, traffic, names] = await Promise.all([
       cluster.health(),
       this.#init.engines(),
@@ -218,7 +218,7 @@ export class Host implements HostOperations {
     return diagnose(facts, {
       controller,
       dns: config.dns,
-      root: folders.root,
+      root: dirs.root,
       cluster: health,
       traffic,
       names,
@@ -236,14 +236,14 @@ export class Host implements HostOperations {
   }
 
   async *backup(signal: AbortSignal): AsyncIterable<Uint8Array> {
-    const { controller, folders } = this.#init;
-    const folder = await mkdtemp(join(folders.run, "backup-"));
+    const { controller, dirs } = this.#init;
+    const dir = await mkdtemp(join(dirs.run, "backup-"));
     try {
-      const copy = join(folder, "store");
+      const copy = join(dir, "store");
       await controller.backup(copy);
       yield* createReadStream(copy, { signal });
     } finally {
-      await rm(folder, { recursive: true, force: true });
+      await rm(dir, { recursive: true, force: true });
     }
   }
 
@@ -252,7 +252,7 @@ export class Host implements HostOperations {
     label: ({ config }, value) => hasLabel(config.Labels, value),
     status: {
       read: (value) => {
-        const status = parseWord("status", value, dockerStates);
+        const status = parseEnum("status", value, dockerStates);
         return (record) => statusOf(record) === status;
       },
     },

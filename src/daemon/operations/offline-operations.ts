@@ -12,7 +12,7 @@ import {
 import { join } from "node:path";
 import { checkOf, type Finding } from "../../api/index.ts";
 import { checkRecords, restoreRecords } from "../../cnm/index.ts";
-import { type Folders, howToStart, isWeftError, WeftError } from "../../core/index.ts";
+import { type Dirs, howToStart, isWeftError, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../explain/index.ts";
 import { LinuxFacts } from "../../facts/index.ts";
 import { isMountPoint } from "../../kernel/index.ts";
@@ -32,14 +32,14 @@ const ownEntries =
   /^(store|etcd|containers|images|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|gossip\.sock|backup-.*|probe-.*)$/;
 
 /** Created by ext4 at the root of each file system. */
-const diskFolder = "lost+found";
+const lostAndFound = "lost+found";
 
 /** Throws DIRECTORY_NOT_OWNED if a directory contains unrelated files, which a purge would delete. */
-export function refuseOtherFiles({ root, run }: Folders): void {
-  for (const folder of [root, run]) {
-    const other = foreignEntry(folder);
+export function assertNoForeignFiles({ root, run }: Dirs): void {
+  for (const dir of [root, run]) {
+    const other = foreignEntry(dir);
     if (other === undefined) continue;
-    throw new WeftError("DIRECTORY_NOT_OWNED", `${folder} is not a directory of weft: it contains ${other}`);
+    throw new WeftError("DIRECTORY_NOT_OWNED", `${dir} is not a directory of weft: it contains ${other}`);
   }
 }
 
@@ -47,31 +47,31 @@ export function refuseOtherFiles({ root, run }: Folders): void {
  * Restricts the state directory to root, even if it already existed. A directory that also holds the API
  * socket or unrelated files is left alone; weft's subdirectories are always private.
  */
-export function makeStatePrivate({ root, run }: Folders): void {
+export function makeStatePrivate({ root, run }: Dirs): void {
   if (!existsSync(root) || `${run}/`.startsWith(`${root}/`) || foreignEntry(root) !== undefined) return;
   chownSync(root, 0, 0);
   chmodSync(root, 0o700);
 }
 
-function foreignEntry(folder: string): string | undefined {
-  return entriesOf(folder).find((name) => !ownEntries.test(name) && name !== diskFolder);
+function foreignEntry(dir: string): string | undefined {
+  return entriesOf(dir).find((name) => !ownEntries.test(name) && name !== lostAndFound);
 }
 
 /** Removes a daemon directory, except for the entry `keep`. A mount point or symlink is emptied. */
-export async function removeFolder(folder: string, keep?: string): Promise<void> {
-  const names = entriesOf(folder);
-  const unwanted = names.filter((name) => name !== diskFolder && name !== keep);
+export async function removeDir(dir: string, keep?: string): Promise<void> {
+  const names = entriesOf(dir);
+  const unwanted = names.filter((name) => name !== lostAndFound && name !== keep);
   const isKept =
     names.some((name) => name === keep) ||
-    isMountPoint(folder) ||
-    lstatSync(folder, { throwIfNoEntry: false })?.isSymbolicLink();
-  const paths = isKept ? unwanted.map((name) => join(folder, name)) : [folder];
+    isMountPoint(dir) ||
+    lstatSync(dir, { throwIfNoEntry: false })?.isSymbolicLink();
+  const paths = isKept ? unwanted.map((name) => join(dir, name)) : [dir];
   for (const path of paths) await removeTree(path);
 }
 
 /** Lists a directory, treating a missing one as empty. */
-export function entriesOf(folder: string): readonly string[] {
-  return existsSync(folder) ? readdirSync(folder) : [];
+export function entriesOf(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
 }
 
 /** Validates a config file. Throws INVALID_CONFIG. */
@@ -96,7 +96,7 @@ export async function examineHost(socket: string): Promise<readonly Finding[]> {
  * Replaces the store with a backup, and keeps the old store next to it. Throws CONTROLLER_RUNNING, and STORE
  * if the data is not a backup.
  */
-export async function restoreStore({ root, run }: Folders, backup: Uint8Array): Promise<void> {
+export async function restoreStore({ root, run }: Dirs, backup: Uint8Array): Promise<void> {
   // LMDB can only check a file. The run directory is normally a tmpfs, which keeps this plaintext copy off
   // the disk.
   mkdirSync(run, { recursive: true, mode: 0o755 });
@@ -117,7 +117,7 @@ export async function restoreStore({ root, run }: Folders, backup: Uint8Array): 
 }
 
 /** Validates the whole store, even while a daemon runs. Throws STORE with advice if it is corrupt. */
-export async function checkStore({ root }: Folders): Promise<StoreReport> {
+export async function checkStore({ root }: Dirs): Promise<StoreReport> {
   const { schema, revision, entries } = await checkRecords({ root });
   return { schemaVersion: schema, revision, entries };
 }

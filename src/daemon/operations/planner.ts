@@ -1,6 +1,6 @@
 import { hostApplication, type Plan, type PlanRequest } from "../../api/index.ts";
 import type { Controller } from "../../cnm/index.ts";
-import type { CommandRunner } from "../../containers/index.ts";
+import type { ContainerRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
 import type { Images } from "../../images/index.ts";
@@ -26,11 +26,11 @@ export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "pl
  * kernel only records changes. The real host is not modified, and no container is started or signaled.
  */
 export async function planRequest(init: PlannerInit, request: PlanRequest): Promise<Plan> {
-  const twin = await init.controller.twin();
+  const dryRun = await init.controller.dryRun();
   try {
-    const runner = new PlannedRunner();
+    const runner = new DryRunRunner();
     const { clock, random, config } = init;
-    const { controller } = twin;
+    const { controller } = dryRun;
     const registry = new ContainerRegistry(controller.own("containers"));
     const manager = new ContainerManager({
       controller,
@@ -50,7 +50,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       controller,
       registry,
       manager,
-      cluster: unplannedNetworks,
+      cluster: dryRunCluster,
       clock,
       emit: () => {},
     });
@@ -61,12 +61,12 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       manager,
       plan: () => Promise.reject(new RangeError("a plan cannot contain a plan")),
     });
-    const before = { kernel: twin.steps().length, commands: runner.steps.length };
+    const before = { kernel: dryRun.steps().length, commands: runner.steps.length };
     const service = { host, networks, containers: manager };
     const { Status, Response } = await hostApplication.dispatch(service, request);
     await controller.idle();
     await manager.close();
-    const kernel = twin.steps().slice(before.kernel);
+    const kernel = dryRun.steps().slice(before.kernel);
     return {
       Status,
       Response,
@@ -77,11 +77,11 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       ],
     };
   } finally {
-    await twin.close();
+    await dryRun.close();
   }
 }
 
-function refuse(): never {
+function unsupported(): never {
   throw new WeftError(
     "FEATURE_MISSING",
     "a dry run cannot change the cluster, because other hosts take part in it",
@@ -89,12 +89,12 @@ function refuse(): never {
 }
 
 /** Network API routes support dry runs, but calls that would reach the cluster must be rejected. */
-const unplannedNetworks: HostNetworksInit["cluster"] = {
+const dryRunCluster: HostNetworksInit["cluster"] = {
   isJoined: false,
-  create: refuse,
-  remove: refuse,
-  catchUp: refuse,
-  endpoints: refuse,
+  create: unsupported,
+  remove: unsupported,
+  catchUp: unsupported,
+  endpoints: unsupported,
   record: () => undefined,
   absent: () => [],
 };
@@ -110,16 +110,16 @@ function withoutTimers(clock: Clock): Clock {
 }
 
 /** Placeholder for a container with no ID. Never read. */
-const nothing = "" as Id;
+const noId = "" as Id;
 /** Placeholder for a process that was never started. */
-const nobody: ProcessIdentity = { pid: 0, startTicks: 0, bootId: "" };
+const noProcess: ProcessIdentity = { pid: 0, startTicks: 0, bootId: "" };
 
 /** Records container starts and signals for a dry run instead of performing them. */
-class PlannedRunner implements CommandRunner {
+class DryRunRunner implements ContainerRunner {
   readonly steps: Plan["Steps"][number][] = [];
 
   async create({ id, sandbox, command }: ContainerInit): Promise<Container> {
-    const container = this.#container(id ?? nothing, nobody);
+    const container = this.#container(id ?? noId, noProcess);
     const { containerId } = sandbox.info();
     return {
       ...container,
@@ -158,7 +158,7 @@ class PlannedRunner implements CommandRunner {
       exited,
       start: async () => {},
       kill: async (name) => signal(name),
-      end: async ({ signal: name = "SIGTERM" }) => {
+      stop: async ({ signal: name = "SIGTERM" }) => {
         signal(name);
         end(0);
         return 0;

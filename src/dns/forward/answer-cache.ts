@@ -11,8 +11,8 @@ export interface CacheLimits {
 export const defaultCacheLimits: CacheLimits = { entries: 20_000, bytes: 16 << 20 };
 
 /** Maximum TTLs for positive answers, and for negative answers and failures. */
-const longestLifeSeconds = 3600;
-const longestNegativeLifeSeconds = 300;
+const maxTtlSeconds = 3600;
+const maxNegativeTtlSeconds = 300;
 /** Estimated size of an entry without its message, TTL offsets and key. */
 const overheadBytes = 500;
 const ttlOffsetBytes = 8;
@@ -53,8 +53,8 @@ export class AnswerCache<Owner> {
     this.#limits = limits;
   }
 
-  /** Returns the unexpired result for `key`, if any. An orphaned entry is reassigned to `asker`. */
-  get(key: string, now: number, asker: Owner): CachedResult | undefined {
+  /** Returns the unexpired result for `key`, if any. An orphaned entry is reassigned to `caller`. */
+  get(key: string, now: number, caller: Owner): CachedResult | undefined {
     const share = this.#index.get(key);
     const entry = share?.entries.get(key);
     if (share === undefined || entry === undefined) return undefined;
@@ -64,7 +64,7 @@ export class AnswerCache<Owner> {
     }
     if (this.#ownerless.has(share)) {
       this.#drop(key);
-      this.#add(key, entry, asker);
+      this.#add(key, entry, caller);
     } else {
       share.entries.delete(key);
       share.entries.set(key, entry);
@@ -74,12 +74,12 @@ export class AnswerCache<Owner> {
 
   /** Stores `result` for `owner`, unless it is uncacheable or larger than the whole cache. */
   put(key: string, result: LookupResult, now: number, owner: Owner): void {
-    const lifeMs = lifeSecondsOf(result) * 1000;
+    const ttlMs = ttlOf(result) * 1000;
     const bytes = bytesOf(key, result);
-    if (lifeMs <= 0 || bytes > this.#limits.bytes) return;
+    if (ttlMs <= 0 || bytes > this.#limits.bytes) return;
     this.#drop(key);
-    this.#add(key, { result, storedAt: now, expiresAt: now + lifeMs, bytes }, owner);
-    while (this.#bytes > this.#limits.bytes || this.#index.size > this.#limits.entries) this.#dropOne();
+    this.#add(key, { result, storedAt: now, expiresAt: now + ttlMs, bytes }, owner);
+    while (this.#bytes > this.#limits.bytes || this.#index.size > this.#limits.entries) this.#evictOne();
   }
 
   /** Removes `owner`. Its entries stay until they expire or are evicted. */
@@ -122,7 +122,7 @@ export class AnswerCache<Owner> {
     if (share.entries.size === 0) this.#ownerless.delete(share);
   }
 
-  #dropOne(): void {
+  #evictOne(): void {
     const [ownerless] = this.#ownerless;
     const [oldest] = (ownerless ?? this.#largest())?.entries.keys() ?? [];
     if (oldest !== undefined) this.#drop(oldest);
@@ -133,22 +133,22 @@ export class AnswerCache<Owner> {
     const tooManyBytes = this.#bytes > this.#limits.bytes;
     let largest: Share | undefined;
     for (const share of this.#shares.values()) {
-      const more =
+      const isLarger =
         largest === undefined ||
         (tooManyBytes ? share.bytes > largest.bytes : share.entries.size > largest.entries.size);
-      if (more) largest = share;
+      if (isLarger) largest = share;
     }
     return largest;
   }
 }
 
 function bytesOf(key: string, result: LookupResult): number {
-  const own =
+  const payload =
     result.kind === "answer" ? result.message.length + ttlOffsetBytes * result.ttlOffsets.length : 0;
-  return overheadBytes + key.length + own;
+  return overheadBytes + key.length + payload;
 }
 
-function lifeSecondsOf(result: LookupResult): number {
+function ttlOf(result: LookupResult): number {
   const positive = result.kind === "answer" && isPositive(result);
-  return Math.min(result.lifeSeconds, positive ? longestLifeSeconds : longestNegativeLifeSeconds);
+  return Math.min(result.ttlSeconds, positive ? maxTtlSeconds : maxNegativeTtlSeconds);
 }

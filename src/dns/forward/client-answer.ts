@@ -46,21 +46,21 @@ export function encodeClientAnswer(
 function responseFlags({ flags, edns }: Query, answer: UpstreamAnswer, truncated: boolean): number {
   const wantsAd = (flags & flag.AD) !== 0 || edns?.dnssecOk === true;
   const authentic = answer.authentic && wantsAd ? flag.AD : 0;
-  const cut = truncated ? flag.TC : 0;
-  return flag.QR | flag.RA | (flags & (flag.RD | flag.CD)) | authentic | cut | answer.rcode;
+  const tc = truncated ? flag.TC : 0;
+  return flag.QR | flag.RA | (flags & (flag.RD | flag.CD)) | authentic | tc | answer.rcode;
 }
 
-function partThatFits(answer: UpstreamAnswer, room: number): Part {
+function partThatFits(answer: UpstreamAnswer, maxBytes: number): Part {
   const { message, counts, truncated } = answer;
-  if (message.length <= room) return { end: message.length, counts, truncated };
+  if (message.length <= maxBytes) return { end: message.length, counts, truncated };
   const [answers, authorities] = counts;
   const withoutAdditional = endOfRecords(answer, answers + authorities);
-  if (withoutAdditional <= room) {
+  if (withoutAdditional <= maxBytes) {
     return { end: withoutAdditional, counts: [answers, authorities, 0], truncated };
   }
   for (let fitting = answers; fitting >= 0; fitting--) {
     const end = endOfRecords(answer, fitting);
-    if (end > room) continue;
+    if (end > maxBytes) continue;
     // With no answer records, the authority section is essential, so dropping it counts as truncation.
     return { end, counts: [fitting, 0, 0], truncated: truncated || fitting < answers || answers === 0 };
   }

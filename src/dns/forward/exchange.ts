@@ -1,7 +1,7 @@
 import type { Random } from "../../core/index.ts";
 import type { DnsCounters } from "../counters.ts";
 import { rcode } from "../protocol.ts";
-import type { ServerPlaces } from "./socket-places.ts";
+import type { ServerSlots } from "./socket-places.ts";
 import type { Upstream } from "./upstream.ts";
 import { readUpstreamReply, type UpstreamAnswer, type UpstreamReply } from "./upstream-answer.ts";
 import { encodeUpstreamQuery, type UpstreamQuestion } from "./upstream-question.ts";
@@ -32,7 +32,7 @@ export interface UpstreamSockets {
 }
 
 /** The result of querying one upstream server. */
-export type Outcome =
+export type ExchangeResult =
   | UpstreamAnswer
   /** The server answered with an error code other than NXDOMAIN. */
   | { readonly kind: "refusal"; readonly rcode: number }
@@ -43,7 +43,7 @@ export type Outcome =
   /** The query was not sent, because the sandbox has too many open sockets. */
   | { readonly kind: "no-socket" };
 
-export interface ExchangeTools {
+export interface ExchangeDeps {
   readonly sockets: UpstreamSockets;
   /** Generates query IDs. Must be unpredictable: only the ID and source port prevent spoofing. */
   readonly random: Random;
@@ -51,7 +51,7 @@ export interface ExchangeTools {
   readonly now: () => number;
   readonly counters: DnsCounters;
   /** Limits the number of open sockets, per server and per sandbox. */
-  readonly places: ServerPlaces<Upstream>;
+  readonly slots: ServerSlots<Upstream>;
 }
 
 /**
@@ -62,14 +62,14 @@ const maxStrayMessages = 16;
 
 /**
  * Sends one query to one server over UDP, falling back to TCP if the answer is truncated. Calls `done`
- * exactly once, possibly synchronously from {@link begin}, unless {@link close} is called first. There is no
+ * exactly once, possibly synchronously from {@link start}, unless {@link close} is called first. There is no
  * timeout, so callers must close it.
  */
 export class Exchange {
   readonly #upstream: Upstream;
   readonly #question: UpstreamQuestion;
-  readonly #tools: ExchangeTools;
-  readonly #done: (outcome: Outcome) => void;
+  readonly #deps: ExchangeDeps;
+  readonly #done: (result: ExchangeResult) => void;
   readonly #startedAt: number;
   #edns: boolean;
   #id = 0;
@@ -87,25 +87,25 @@ export class Exchange {
     upstream: Upstream,
     question: UpstreamQuestion,
     isRetry: boolean,
-    tools: ExchangeTools,
-    done: (outcome: Outcome) => void,
+    deps: ExchangeDeps,
+    done: (result: ExchangeResult) => void,
   ) {
     this.#upstream = upstream;
     this.#question = question;
-    this.#tools = tools;
+    this.#deps = deps;
     this.#done = done;
-    this.#startedAt = tools.now();
+    this.#startedAt = deps.now();
     this.#edns = upstream.wantsEdns(this.#startedAt, isRetry);
     this.#avoidsEdns = isRetry && !this.#edns;
   }
 
-  begin(): void {
-    if (this.#tools.places.take(this.#upstream)) {
+  start(): void {
+    if (this.#deps.slots.take(this.#upstream)) {
       this.#open = true;
       this.#send("udp");
       return;
     }
-    this.#tools.counters.limited++;
+    this.#deps.counters.limited++;
     this.#done({ kind: "no-socket" });
   }
 
@@ -114,12 +114,12 @@ export class Exchange {
     if (!this.#open) return;
     this.#open = false;
     this.#socket?.close();
-    this.#tools.places.release(this.#upstream);
+    this.#deps.slots.release(this.#upstream);
   }
 
   /** Sends the query from a new socket with a new ID. */
   #send(transport: "udp" | "tcp"): void {
-    const { sockets, counters, random } = this.#tools;
+    const { sockets, counters, random } = this.#deps;
     this.#socket?.close();
     this.#socket = undefined;
     this.#transport = transport;
@@ -133,10 +133,10 @@ export class Exchange {
       });
     } catch {
       // The namespace is gone, there is no route, or we're out of descriptors. The client gets SERVFAIL.
-      this.#end(this.#truncated ?? { kind: "not-sent" });
+      this.#finish(this.#truncated ?? { kind: "not-sent" });
       return;
     }
-    this.#upstream.noteAsked();
+    this.#upstream.recordQuery();
     counters.upstreamQueries++;
     if (transport === "tcp") counters.upstreamOverTcp++;
   }
@@ -150,23 +150,23 @@ export class Exchange {
         this.#fail();
         break;
       case "refusal":
-        this.#handleRefusal(reply.rcode);
+        this.#handleError(reply.rcode);
         break;
       case "truncated":
-        this.#noteAnswer();
+        this.#recordAnswer();
         this.#truncated = reply.answer;
         if (this.#transport === "udp") this.#send("tcp");
-        else this.#end(reply.answer);
+        else this.#finish(reply.answer);
         break;
       case "answer":
-        this.#noteAnswer();
-        this.#end(reply);
+        this.#recordAnswer();
+        this.#finish(reply);
         break;
     }
   }
 
   #handleStray(): void {
-    this.#tools.counters.strayAnswers++;
+    this.#deps.counters.strayAnswers++;
     if (++this.#strays < maxStrayMessages) return;
     this.#strays = 0;
     if (this.#transport === "udp") this.#send("tcp");
@@ -177,7 +177,7 @@ export class Exchange {
    * Handles an error response, retrying without EDNS if that may be the cause. The error may be specific to
    * this name, so it doesn't count against the server's health.
    */
-  #handleRefusal(code: number): void {
+  #handleError(code: number): void {
     const notUnderstood = code === rcode.FORMERR || code === rcode.NOTIMP;
     if (this.#edns && notUnderstood) {
       this.#edns = false; // no EDNS support (RFC 6891 §7)
@@ -185,27 +185,31 @@ export class Exchange {
       this.#send(this.#transport);
       return;
     }
-    this.#end({ kind: "refusal", rcode: code });
+    this.#finish({ kind: "refusal", rcode: code });
   }
 
   #fail(): void {
     if (this.#truncated !== undefined) {
-      this.#end(this.#truncated); // the server works, but not over TCP
+      this.#finish(this.#truncated); // the server works, but not over TCP
       return;
     }
-    this.#upstream.noteFailure();
-    this.#end({ kind: "failed" });
+    this.#upstream.recordFailure();
+    this.#finish({ kind: "failed" });
   }
 
-  #noteAnswer(): void {
+  #recordAnswer(): void {
     if (this.#truncated !== undefined) return; // the truncated answer was counted
-    const now = this.#tools.now();
-    if (this.#avoidsEdns) this.#upstream.noteWithoutEdns(now);
-    this.#upstream.noteAnswer(now, this.#transport === "udp" ? now - this.#startedAt : undefined, this.#edns);
+    const now = this.#deps.now();
+    if (this.#avoidsEdns) this.#upstream.disableEdns(now);
+    this.#upstream.recordAnswer(
+      now,
+      this.#transport === "udp" ? now - this.#startedAt : undefined,
+      this.#edns,
+    );
   }
 
-  #end(outcome: Outcome): void {
+  #finish(result: ExchangeResult): void {
     this.close();
-    this.#done(outcome);
+    this.#done(result);
   }
 }

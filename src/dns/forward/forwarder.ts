@@ -3,19 +3,19 @@ import { FairShare } from "../fair-share.ts";
 import { rcode, recordType } from "../protocol.ts";
 import { copyQuery, type Query } from "../query.ts";
 import type { Forward, ForwardRequest, Reply } from "../responder.ts";
-import { answerLimit, encodeRefusal } from "../response.ts";
+import { answerLimit, encodeErrorReply } from "../response.ts";
 import { AnswerCache, type CacheLimits, defaultCacheLimits } from "./answer-cache.ts";
 import { encodeClientAnswer } from "./client-answer.ts";
-import { Lookup, type LookupResult, type LookupTools } from "./lookup.ts";
+import { Lookup, type LookupDeps, type LookupResult } from "./lookup.ts";
 import { Probes } from "./probes.ts";
 import { withSearch } from "./search.ts";
-import { SocketPlaces } from "./socket-places.ts";
+import { SocketSlots } from "./socket-places.ts";
 import type { Upstream, UpstreamStatus } from "./upstream.ts";
 import { type UpstreamQuestion, upstreamQuestion } from "./upstream-question.ts";
 import { type Forwarding, usableServers } from "./upstream-server.ts";
 import { type UpstreamSet, UpstreamSets } from "./upstream-sets.ts";
 
-/** Forwarding limits, each shared fairly among its users. See `FairShare` and `SocketPlaces`. */
+/** Forwarding limits, each shared fairly among its users. See `FairShare` and `SocketSlots`. */
 export interface ForwardLimits {
   /** Maximum concurrent lookups across all sandboxes. */
   readonly lookups: number;
@@ -38,7 +38,7 @@ export const defaultForwardLimits: ForwardLimits = {
   cache: defaultCacheLimits,
 };
 
-export interface ForwarderInit extends Omit<LookupTools, "places"> {
+export interface ForwarderInit extends Omit<LookupDeps, "slots"> {
   readonly limits: ForwardLimits;
 }
 
@@ -55,7 +55,7 @@ interface SandboxForwarding {
   readonly sandbox: Id;
   readonly set: UpstreamSet;
   /** Includes the sandbox's share of the sockets. */
-  readonly tools: LookupTools;
+  readonly deps: LookupDeps;
   readonly forward: Forward;
 }
 
@@ -81,23 +81,23 @@ interface PendingLookup {
  */
 export class Forwarder {
   readonly #init: ForwarderInit;
-  readonly #sockets: SocketPlaces<Upstream, Id | undefined>;
+  readonly #sockets: SocketSlots<Upstream, Id | undefined>;
   readonly #cache: AnswerCache<Id>;
   readonly #probes: Probes;
   readonly #sets: UpstreamSets;
   readonly #sandboxes = new Map<Id, SandboxForwarding>();
   readonly #lookups = new Map<string, PendingLookup>();
-  readonly #lookupPlaces: FairShare<Id>;
-  readonly #waitingPlaces: FairShare<Id>;
+  readonly #lookupSlots: FairShare<Id>;
+  readonly #waitingSlots: FairShare<Id>;
 
   constructor(init: ForwarderInit) {
     this.#init = init;
-    this.#sockets = new SocketPlaces(init.limits.sockets);
+    this.#sockets = new SocketSlots(init.limits.sockets);
     this.#cache = new AnswerCache(init.limits.cache);
-    this.#probes = new Probes({ ...init, places: this.#sockets.of(undefined) });
-    this.#sets = new UpstreamSets((upstream) => this.#probes.end(upstream));
-    this.#lookupPlaces = new FairShare(init.limits.lookups);
-    this.#waitingPlaces = new FairShare(init.limits.waiting);
+    this.#probes = new Probes({ ...init, slots: this.#sockets.of(undefined) });
+    this.#sets = new UpstreamSets((upstream) => this.#probes.cancel(upstream));
+    this.#lookupSlots = new FairShare(init.limits.lookups);
+    this.#waitingSlots = new FairShare(init.limits.waiting);
   }
 
   /** Sets a sandbox's upstream servers. In-flight lookups continue with the old ones. */
@@ -106,16 +106,16 @@ export class Forwarder {
     const servers = usableServers(forwarding);
     if (servers.length === 0) this.#sandboxes.delete(sandbox);
     else {
-      const own: SandboxForwarding = {
+      const entry: SandboxForwarding = {
         sandbox,
         set: this.#sets.acquire(servers),
-        tools: { ...this.#init, places: this.#sockets.of(sandbox) },
+        deps: { ...this.#init, slots: this.#sockets.of(sandbox) },
         forward: withSearch((request) => {
           const current = this.#sandboxes.get(sandbox); // the config may change between the queries of a search
           return current === undefined ? undefined : this.#forward(current, request);
         }, forwarding.search ?? []),
       };
-      this.#sandboxes.set(sandbox, own);
+      this.#sandboxes.set(sandbox, entry);
     }
     if (before !== undefined) this.#sets.release(before.set);
   }
@@ -165,11 +165,11 @@ export class Forwarder {
     this.#probes.close();
   }
 
-  #forward(own: SandboxForwarding, { query, transport }: ForwardRequest): Reply | Promise<Reply> {
-    const { sandbox, set } = own;
+  #forward(entry: SandboxForwarding, { query, transport }: ForwardRequest): Reply | Promise<Reply> {
+    const { sandbox, set } = entry;
     const { counters, now } = this.#init;
     counters.forwarded++;
-    if (isRefusedType(query.question.type)) return encodeRefusal(query, rcode.REFUSED);
+    if (isRefusedType(query.question.type)) return encodeErrorReply(query, rcode.REFUSED);
     const question = upstreamQuestion(query);
     const key = `${set.id} ${question.key}`;
     const limit = answerLimit(query, transport);
@@ -179,14 +179,14 @@ export class Forwarder {
       counters.cacheHits++;
       return encodeResult(query, cached.result, Math.floor((time - cached.storedAt) / 1000), limit);
     }
-    if (!this.#mayWait(sandbox, key)) {
+    if (!this.#tryAcquire(sandbox, key)) {
       counters.limited++;
-      return encodeRefusal(query, rcode.SERVFAIL); // fail fast instead of letting the client time out
+      return encodeErrorReply(query, rcode.SERVFAIL); // fail fast instead of letting the client time out
     }
     return new Promise((resolve) => {
       const waiter = { sandbox, query: copyQuery(query), limit, resolve };
       const pending = this.#lookups.get(key);
-      if (pending === undefined) this.#begin(key, own, question, waiter);
+      if (pending === undefined) this.#start(key, entry, question, waiter);
       else {
         counters.deduplicated++;
         pending.waiters.push(waiter);
@@ -195,29 +195,29 @@ export class Forwarder {
   }
 
   /** Acquires the slots that a new query needs. Returns false if a limit has been reached. */
-  #mayWait(sandbox: Id, key: string): boolean {
-    if (!this.#waitingPlaces.take(sandbox)) return false;
-    if (this.#lookups.has(key) || this.#lookupPlaces.take(sandbox)) return true;
-    this.#waitingPlaces.release(sandbox);
+  #tryAcquire(sandbox: Id, key: string): boolean {
+    if (!this.#waitingSlots.take(sandbox)) return false;
+    if (this.#lookups.has(key) || this.#lookupSlots.take(sandbox)) return true;
+    this.#waitingSlots.release(sandbox);
     return false;
   }
 
-  #begin(
+  #start(
     key: string,
-    { sandbox, set, tools }: SandboxForwarding,
+    { sandbox, set, deps }: SandboxForwarding,
     question: UpstreamQuestion,
     waiter: Waiter,
   ): void {
-    const lookup = new Lookup(set.upstreams, question, tools, (result) => {
-      this.#end(key, result);
-      this.#probes.begin(set.upstreams); // the lookup may have marked a server as suspect
+    const lookup = new Lookup(set.upstreams, question, deps, (result) => {
+      this.#finish(key, result);
+      this.#probes.start(set.upstreams); // the lookup may have marked a server as suspect
     });
     this.#lookups.set(key, { lookup, owner: sandbox, waiters: [waiter] });
-    this.#probes.begin(set.upstreams, question);
-    lookup.begin();
+    this.#probes.start(set.upstreams, question);
+    lookup.start();
   }
 
-  #end(key: string, result: LookupResult): void {
+  #finish(key: string, result: LookupResult): void {
     const pending = this.#lookups.get(key);
     if (pending === undefined) return; // unreachable
     this.#forget(key, pending);
@@ -235,17 +235,17 @@ export class Forwarder {
 
   #forget(key: string, { owner }: PendingLookup): void {
     this.#lookups.delete(key);
-    this.#lookupPlaces.release(owner);
+    this.#lookupSlots.release(owner);
   }
 
   #answer({ sandbox, resolve }: Waiter, reply: Reply): void {
-    this.#waitingPlaces.release(sandbox);
+    this.#waitingSlots.release(sandbox);
     resolve(reply);
   }
 }
 
 function encodeResult(query: Query, result: LookupResult, ageSeconds: number, limit: number): Buffer {
-  if (result.kind === "failure") return encodeRefusal(query, result.rcode);
+  if (result.kind === "failure") return encodeErrorReply(query, result.rcode);
   return encodeClientAnswer(query, result, ageSeconds, limit);
 }
 

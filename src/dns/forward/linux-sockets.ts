@@ -1,25 +1,25 @@
 import { createSocket } from "node:dgram";
 import { Socket } from "node:net";
 import { compact, type Family, familyOf } from "../../core/index.ts";
-import { openTcpTo, openUdpTo, type Peer, sendDatagram, sys } from "../../kernel/index.ts";
+import { openTcpTo, openUdpTo, type SocketPeer, sendDatagram, sys } from "../../kernel/index.ts";
 import { discardFd } from "../fd.ts";
 import { Framer } from "../framing.ts";
-import { largestTcpBytes } from "../protocol.ts";
+import { maxTcpBytes } from "../protocol.ts";
 import type { UpstreamSocket, UpstreamSocketEvents, UpstreamSockets } from "./exchange.ts";
 import { portOf, type UpstreamServer } from "./upstream-server.ts";
 
 /** Minimum and maximum polling intervals. The minimum is short because the server is on-link. */
-const firstPollMs = 1;
-const longestPollMs = 50;
+const minPollMs = 1;
+const maxPollMs = 50;
 /** The polling interval, as a fraction of the time since the query was sent. */
-const pollShare = 1 / 4;
+const pollFactor = 1 / 4;
 /** Maximum UDP message size in bytes. */
-const largestDatagram = 65_535;
+const maxDatagramBytes = 65_535;
 
 /** Opens real sockets in the network namespace of each server. */
 export const linuxSockets: UpstreamSockets = { udp: openUdp, tcp: openTcp };
 
-function peerOf(server: UpstreamServer): Peer {
+function peerOf(server: UpstreamServer): SocketPeer {
   const { address, zone, source } = server;
   return { address, port: portOf(server), ...compact({ zone, source }) };
 }
@@ -76,11 +76,11 @@ function pollSocket(fd: number, events: UpstreamSocketEvents): UpstreamSocket {
     sys.close(fd);
   };
   const pollLater = () => {
-    const delay = Math.min(longestPollMs, Math.max(firstPollMs, (performance.now() - sent) * pollShare));
+    const delay = Math.min(maxPollMs, Math.max(minPollMs, (performance.now() - sent) * pollFactor));
     timer = setTimeout(poll, delay);
   };
   const poll = () => {
-    const message = received(fd);
+    const message = tryReceive(fd);
     if (message === undefined) pollLater();
     else if (message === "failed") events.failed();
     else {
@@ -92,10 +92,10 @@ function pollSocket(fd: number, events: UpstreamSocketEvents): UpstreamSocket {
   return { close };
 }
 
-const buffer = Buffer.allocUnsafeSlow(largestDatagram);
+const buffer = Buffer.allocUnsafeSlow(maxDatagramBytes);
 
 /** Returns the next datagram, or undefined if none has arrived. */
-function received(fd: number): Uint8Array | "failed" | undefined {
+function tryReceive(fd: number): Uint8Array | "failed" | undefined {
   try {
     const length = sys.recvNow(fd, buffer, `fd ${fd}`);
     return length === undefined ? undefined : Uint8Array.prototype.slice.call(buffer, 0, length);
@@ -107,7 +107,7 @@ function received(fd: number): Uint8Array | "failed" | undefined {
 function openTcp(server: UpstreamServer, query: Uint8Array, events: UpstreamSocketEvents): UpstreamSocket {
   // Connect the socket ourselves: Node 26 can't reach link-local addresses in another network namespace.
   const socket = new Socket({ fd: openTcpTo(server.netns, peerOf(server)), readable: true, writable: true });
-  const framer = new Framer(largestTcpBytes);
+  const framer = new Framer(maxTcpBytes);
   let open = true;
   const close = () => {
     open = false;

@@ -1,11 +1,11 @@
 import { rcode } from "../protocol.ts";
 import type { StartTimer, Timer } from "../timers.ts";
-import { Exchange, type ExchangeTools, type Outcome } from "./exchange.ts";
-import { askingOrder, type Upstream } from "./upstream.ts";
+import { Exchange, type ExchangeDeps, type ExchangeResult } from "./exchange.ts";
+import { queryOrder, type Upstream } from "./upstream.ts";
 import { isPositive, type UpstreamAnswer } from "./upstream-answer.ts";
 import type { UpstreamQuestion } from "./upstream-question.ts";
 
-export interface LookupTools extends ExchangeTools {
+export interface LookupDeps extends ExchangeDeps {
   readonly startTimer: StartTimer;
 }
 
@@ -17,24 +17,24 @@ export type LookupResult =
       /** The RCODE of the last error response, or SERVFAIL if there was none. */
       readonly rcode: number;
       /** How long the result may be cached, in seconds. */
-      readonly lifeSeconds: number;
+      readonly ttlSeconds: number;
     };
 
 /**
  * How long failures are cached. Clients retry immediately, and each retry would wait on every server again.
  * RFC 9520 §3.2 requires at least 1 s; any longer would delay recovery.
  */
-const failureLifeSeconds = 1;
+const failureTtlSeconds = 1;
 
 /** The result when a local problem prevented sending any query. Never cached. */
-const notSent: LookupResult = { kind: "failure", rcode: rcode.SERVFAIL, lifeSeconds: 0 };
+const notSent: LookupResult = { kind: "failure", rcode: rcode.SERVFAIL, ttlSeconds: 0 };
 
 /** Per-attempt timeout, after which a server is considered unresponsive and the query is resent. */
-export const silenceMs = 1500;
+export const attemptTimeoutMs = 1500;
 /** Overall lookup timeout. libc resolvers give up after 5 s. */
-const lookupMs = 4500;
+const lookupTimeoutMs = 4500;
 /** Maximum retries per lookup, on top of one query per server. */
-const maxRepeats = 4;
+const maxRetries = 4;
 
 /** One query to one server. */
 interface Attempt {
@@ -61,23 +61,23 @@ interface NegativeAnswer {
  * or timed out, because the first may be a corporate server with names that the others don't have.
  *
  * Timed-out queries are resent from a new socket, and the old sockets stay open for late answers. `done` is
- * called exactly once, possibly synchronously from {@link begin}, unless {@link cancel} is called first.
+ * called exactly once, possibly synchronously from {@link start}, unless {@link cancel} is called first.
  */
 export class Lookup {
   readonly #question: UpstreamQuestion;
-  readonly #tools: LookupTools;
+  readonly #deps: LookupDeps;
   readonly #done: (result: LookupResult) => void;
   readonly #attempts: Attempt[] = [];
   readonly #order: readonly Upstream[];
   /** This round's servers and how many have been queried. Later rounds retry unresponsive servers. */
   #round: readonly Upstream[];
-  #askedInRound = 0;
+  #sentInRound = 0;
   #step: Timer | undefined;
   #deadline: Timer | undefined;
-  #over = false;
+  #finished = false;
   #negative: NegativeAnswer | undefined;
   #truncated: UpstreamAnswer | undefined;
-  #refusal: number | undefined;
+  #errorRcode: number | undefined;
   #reached = false;
   /** The rank of the first server skipped because the sandbox hit its socket limit. */
   #firstSkippedRank = Number.POSITIVE_INFINITY;
@@ -85,35 +85,35 @@ export class Lookup {
   constructor(
     upstreams: readonly Upstream[],
     question: UpstreamQuestion,
-    tools: LookupTools,
+    deps: LookupDeps,
     done: (result: LookupResult) => void,
   ) {
-    this.#order = askingOrder(upstreams);
+    this.#order = queryOrder(upstreams);
     this.#round = this.#order;
     this.#question = question;
-    this.#tools = tools;
+    this.#deps = deps;
     this.#done = done;
   }
 
   /** Queries the first server. */
-  begin(): void {
-    this.#deadline = this.#tools.startTimer(lookupMs, () => this.#finishWithBest());
-    this.#askNext();
+  start(): void {
+    this.#deadline = this.#deps.startTimer(lookupTimeoutMs, () => this.#finishWithBest());
+    this.#queryNext();
   }
 
   /** Cancels the lookup without calling `done`. */
   cancel(): void {
-    this.#over = true;
+    this.#finished = true;
     this.#step?.stop();
     this.#deadline?.stop();
     for (const attempt of this.#attempts) closeAttempt(attempt);
   }
 
-  #askNext(): void {
+  #queryNext(): void {
     this.#step?.stop();
-    const upstream = this.#round[this.#askedInRound++];
+    const upstream = this.#round[this.#sentInRound++];
     if (upstream === undefined) return; // unreachable: callers check first
-    const { startTimer, now } = this.#tools;
+    const { startTimer, now } = this.#deps;
     const isRetry = this.#attempts.some((attempt) => attempt.upstream === upstream);
     const attempt: Attempt = {
       upstream,
@@ -124,41 +124,41 @@ export class Lookup {
       timer: undefined,
     };
     this.#attempts.push(attempt);
-    attempt.timer = startTimer(silenceMs, () => this.#handleSilence(attempt));
-    const isLast = this.#askedInRound === this.#round.length;
-    this.#step = startTimer(isLast ? silenceMs : upstream.fallbackDelayMs, () => this.#continue());
-    attempt.exchange = new Exchange(upstream, this.#question, isRetry, this.#tools, (outcome) =>
+    attempt.timer = startTimer(attemptTimeoutMs, () => this.#handleTimeout(attempt));
+    const isLast = this.#sentInRound === this.#round.length;
+    this.#step = startTimer(isLast ? attemptTimeoutMs : upstream.fallbackDelayMs, () => this.#continue());
+    attempt.exchange = new Exchange(upstream, this.#question, isRetry, this.#deps, (outcome) =>
       this.#handleOutcome(attempt, outcome),
     );
-    attempt.exchange.begin();
+    attempt.exchange.start();
   }
 
   /** Queries the next server, or starts a new round with those that have not answered. */
   #continue(): void {
-    if (this.#askedInRound === this.#round.length) {
+    if (this.#sentInRound === this.#round.length) {
       const open = this.#order.filter((upstream) =>
         this.#attempts.some((attempt) => attempt.upstream === upstream && attempt.state !== "over"),
       );
-      if (this.#attempts.length + open.length > this.#order.length + maxRepeats) return;
+      if (this.#attempts.length + open.length > this.#order.length + maxRetries) return;
       this.#round = open;
-      this.#askedInRound = 0;
+      this.#sentInRound = 0;
     }
-    if (this.#round.length > 0) this.#askNext();
+    if (this.#round.length > 0) this.#queryNext();
   }
 
-  #handleSilence(attempt: Attempt): void {
+  #handleTimeout(attempt: Attempt): void {
     attempt.state = "silent";
-    this.#tools.counters.upstreamTimeouts++;
-    attempt.upstream.noteSilence(attempt.startedAt);
+    this.#deps.counters.upstreamTimeouts++;
+    attempt.upstream.recordTimeout(attempt.startedAt);
     this.#reached = true;
     this.#finishIfNegative();
   }
 
-  #handleOutcome(attempt: Attempt, outcome: Outcome): void {
+  #handleOutcome(attempt: Attempt, outcome: ExchangeResult): void {
     closeAttempt(attempt);
     if (outcome.kind === "no-socket") this.#firstSkippedRank = Math.min(this.#firstSkippedRank, attempt.rank);
     else if (outcome.kind !== "not-sent") this.#reached = true;
-    if (outcome.kind === "refusal") this.#refusal = outcome.rcode;
+    if (outcome.kind === "refusal") this.#errorRcode = outcome.rcode;
     if (outcome.kind === "answer") {
       if (outcome.truncated) this.#truncated = outcome;
       else if (isPositive(outcome)) {
@@ -173,7 +173,7 @@ export class Lookup {
   #proceed(): void {
     if (this.#finishIfNegative()) return;
     if (this.#negative !== undefined) return; // only earlier servers can still change the result
-    if (this.#askedInRound < this.#round.length) this.#askNext();
+    if (this.#sentInRound < this.#round.length) this.#queryNext();
     else if (this.#attempts.every(({ state }) => state === "over")) this.#finishWithBest();
   }
 
@@ -185,7 +185,7 @@ export class Lookup {
   /** Finishes with the negative answer unless an earlier server may still reply. True if finished. */
   #finishIfNegative(): boolean {
     const negative = this.#negative;
-    if (negative === undefined || this.#over) return this.#over;
+    if (negative === undefined || this.#finished) return this.#finished;
     if (this.#attempts.some(({ rank, state }) => rank < negative.rank && state === "waiting")) return false;
     this.#finish(this.#resultOf(negative), negative.rank);
     return true;
@@ -203,7 +203,7 @@ export class Lookup {
   /** Finishes with the best result so far, once the deadline passes or all attempts are done. */
   #finishWithBest(): void {
     const failure: LookupResult = this.#reached
-      ? { kind: "failure", rcode: this.#refusal ?? rcode.SERVFAIL, lifeSeconds: failureLifeSeconds }
+      ? { kind: "failure", rcode: this.#errorRcode ?? rcode.SERVFAIL, ttlSeconds: failureTtlSeconds }
       : notSent;
     const negative = this.#negative === undefined ? undefined : this.#resultOf(this.#negative);
     this.#finish(negative ?? this.#truncated ?? failure, undefined);
@@ -211,12 +211,12 @@ export class Lookup {
 
   /** Finishes with the result from server `rank`, recording a timeout for overdue earlier servers. */
   #finish(result: LookupResult, rank: number | undefined): void {
-    if (this.#over) return;
-    const now = this.#tools.now();
+    if (this.#finished) return;
+    const now = this.#deps.now();
     for (const attempt of this.#attempts) {
-      const wasPassed = rank !== undefined && attempt.rank < rank && attempt.state === "waiting";
-      if (wasPassed && now - attempt.startedAt >= attempt.upstream.fallbackDelayMs) {
-        attempt.upstream.noteSilence(attempt.startedAt);
+      const wasOvertaken = rank !== undefined && attempt.rank < rank && attempt.state === "waiting";
+      if (wasOvertaken && now - attempt.startedAt >= attempt.upstream.fallbackDelayMs) {
+        attempt.upstream.recordTimeout(attempt.startedAt);
       }
     }
     this.cancel();

@@ -1,7 +1,7 @@
 import { flag } from "../protocol.ts";
 import type { Timer } from "../timers.ts";
-import { Exchange, type Outcome } from "./exchange.ts";
-import { type LookupTools, silenceMs } from "./lookup.ts";
+import { Exchange, type ExchangeResult } from "./exchange.ts";
+import { attemptTimeoutMs, type LookupDeps } from "./lookup.ts";
 import type { Upstream } from "./upstream.ts";
 import type { UpstreamQuestion } from "./upstream-question.ts";
 
@@ -31,19 +31,19 @@ interface Probe {
  * marked down only if it is unreachable or ignores two root NS queries.
  */
 export class Probes {
-  readonly #tools: LookupTools;
+  readonly #deps: LookupDeps;
   readonly #running = new Map<Upstream, Probe>();
 
-  constructor(tools: LookupTools) {
-    this.#tools = tools;
+  constructor(deps: LookupDeps) {
+    this.#deps = deps;
   }
 
   /**
    * Probes the `upstreams` that are suspect, or down and due for a retry. Down servers are also sent the
    * `current` lookup's question, because some servers don't answer root queries.
    */
-  begin(upstreams: readonly Upstream[], current?: UpstreamQuestion): void {
-    const now = this.#tools.now();
+  start(upstreams: readonly Upstream[], current?: UpstreamQuestion): void {
+    const now = this.#deps.now();
     for (const upstream of upstreams) {
       if (this.#running.has(upstream)) continue;
       if (upstream.isSuspect) this.#probe(upstream, undefined);
@@ -55,7 +55,7 @@ export class Probes {
   }
 
   /** Cancels a server's probe, if one is running. */
-  end(upstream: Upstream): void {
+  cancel(upstream: Upstream): void {
     const probe = this.#running.get(upstream);
     this.#running.delete(upstream);
     probe?.timer?.stop();
@@ -64,44 +64,49 @@ export class Probes {
 
   /** Cancels all probes. */
   close(): void {
-    for (const upstream of [...this.#running.keys()]) this.end(upstream);
+    for (const upstream of [...this.#running.keys()]) this.cancel(upstream);
   }
 
   #probe(upstream: Upstream, current: UpstreamQuestion | undefined): void {
-    const { now, startTimer, counters } = this.#tools;
+    const { now, startTimer, counters } = this.#deps;
     const probe: Probe = { exchanges: [], startedAt: now(), timer: undefined };
     this.#running.set(upstream, probe);
-    probe.timer = startTimer(silenceMs / 2, () => {
-      probe.timer = startTimer(silenceMs / 2, () => {
+    probe.timer = startTimer(attemptTimeoutMs / 2, () => {
+      probe.timer = startTimer(attemptTimeoutMs / 2, () => {
         counters.upstreamTimeouts++;
         this.#failed(upstream, probe);
       });
-      this.#ask(upstream, probe, rootServers, true); // the first query may be lost, or EDNS unsupported
+      this.#query(upstream, probe, rootServers, true); // the first query may be lost, or EDNS unsupported
     });
-    if (current !== undefined) this.#ask(upstream, probe, current, false);
-    this.#ask(upstream, probe, rootServers, false);
+    if (current !== undefined) this.#query(upstream, probe, current, false);
+    this.#query(upstream, probe, rootServers, false);
   }
 
-  #ask(upstream: Upstream, probe: Probe, question: UpstreamQuestion, isRetry: boolean): void {
+  #query(upstream: Upstream, probe: Probe, question: UpstreamQuestion, isRetry: boolean): void {
     if (!this.#isRunning(upstream, probe)) return; // an earlier query already finished the probe
-    const exchange = new Exchange(upstream, question, isRetry, this.#tools, (outcome) => {
+    const exchange = new Exchange(upstream, question, isRetry, this.#deps, (outcome) => {
       if (this.#isRunning(upstream, probe)) this.#handleOutcome(upstream, probe, question, outcome);
     });
     probe.exchanges.push(exchange);
-    exchange.begin();
+    exchange.start();
   }
 
-  #handleOutcome(upstream: Upstream, probe: Probe, question: UpstreamQuestion, outcome: Outcome): void {
-    if (outcome.kind === "refusal") upstream.noteAlive(this.#tools.now());
+  #handleOutcome(
+    upstream: Upstream,
+    probe: Probe,
+    question: UpstreamQuestion,
+    outcome: ExchangeResult,
+  ): void {
+    if (outcome.kind === "refusal") upstream.markAlive(this.#deps.now());
     const hasAnswered = outcome.kind === "answer" || outcome.kind === "refusal";
     if (!hasAnswered && question !== rootServers) return;
     if (outcome.kind === "failed") this.#failed(upstream, probe);
-    else this.end(upstream);
+    else this.cancel(upstream);
   }
 
   #failed(upstream: Upstream, probe: Probe): void {
-    if (upstream.noteProbeFailed(probe.startedAt, this.#tools.now())) this.#tools.counters.serversDown++;
-    this.end(upstream);
+    if (upstream.recordProbeFailure(probe.startedAt, this.#deps.now())) this.#deps.counters.serversDown++;
+    this.cancel(upstream);
   }
 
   #isRunning(upstream: Upstream, probe: Probe): boolean {

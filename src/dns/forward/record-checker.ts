@@ -1,5 +1,5 @@
-const largestName = 255;
-const largestLabel = 63;
+const maxNameBytes = 255;
+const maxLabelBytes = 63;
 
 /** An RDATA layout: leading bytes, the number of domain names, and trailing bytes (or "any"). */
 type Layout = readonly [before: number, names: number, after: number | "any"];
@@ -65,9 +65,9 @@ export class RecordChecker {
     let at = start;
     for (;;) {
       const size = this.#message[at];
-      if (size === undefined || at - start >= largestName) return undefined;
-      if (size === 0) return this.#note(start, at, 1) ? at + 1 : undefined;
-      if (size > largestLabel) break;
+      if (size === undefined || at - start >= maxNameBytes) return undefined;
+      if (size === 0) return this.#markLabels(start, at, 1) ? at + 1 : undefined;
+      if (size > maxLabelBytes) break;
       at += size + 1;
     }
     const [high = 0, low] = [this.#message[at], this.#message[at + 1]];
@@ -75,7 +75,7 @@ export class RecordChecker {
     const target = ((high & 0x3f) << 8) | low;
     // Entries past the end of this message may be left over from an earlier, longer message.
     const rest = target < at ? (lengths[target] ?? 0) : 0;
-    return rest > 0 && this.#note(start, at, rest) ? at + 2 : undefined;
+    return rest > 0 && this.#markLabels(start, at, rest) ? at + 2 : undefined;
   }
 
   /**
@@ -83,7 +83,7 @@ export class RecordChecker {
    * clients treat them as opaque and follow no pointers in them.
    */
   hasValidData(type: number, start: number, end: number): boolean {
-    if (type === typeNaptr) return this.endOfName(this.#endOfNaptrTexts(start)) === end;
+    if (type === typeNaptr) return this.endOfName(this.#skipNaptrStrings(start)) === end;
     const layout = layouts.get(type);
     if (layout === undefined) return true;
     const [before, names, after] = layout;
@@ -96,7 +96,7 @@ export class RecordChecker {
   }
 
   /** Skips a NAPTR record's order, preference and three length-prefixed strings (RFC 3403 §4.1). */
-  #endOfNaptrTexts(start: number): number {
+  #skipNaptrStrings(start: number): number {
     let at = start + 4;
     for (let i = 0; i < 3; i++) at += 1 + (this.#message[at] ?? 0);
     return at;
@@ -106,8 +106,8 @@ export class RecordChecker {
    * Marks the labels from `start` to `last` as valid pointer targets. `rest` is the length of the remainder
    * of the name. Returns false if the name is too long.
    */
-  #note(start: number, last: number, rest: number): boolean {
-    if (last - start + rest > largestName) return false;
+  #markLabels(start: number, last: number, rest: number): boolean {
+    if (last - start + rest > maxNameBytes) return false;
     for (let at = start; at < last; at += (this.#message[at] ?? 0) + 1) lengths[at] = last - at + rest;
     return true;
   }

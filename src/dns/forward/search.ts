@@ -1,8 +1,8 @@
 import { answerRecords } from "../answer-records.ts";
-import { belowWeftDomain, encodeName, readName } from "../name.ts";
+import { encodeName, readName, stripWeftDomain } from "../name.ts";
 import { rcode } from "../protocol.ts";
 import { copyQuery } from "../query.ts";
-import { asksForBareName } from "../resolver.ts";
+import { isBareNameQuery } from "../resolver.ts";
 import type { Forward, ForwardRequest, Reply } from "../responder.ts";
 import { answerLimit, encodeAnswer } from "../response.ts";
 
@@ -20,28 +20,28 @@ export function withSearch(forward: Forward, search: readonly string[]): Forward
   const domains = search.flatMap((domain) => encodeName(domain) ?? []);
   if (domains.length === 0) return forward;
   return (request) =>
-    asksForBareName(request.query.question) ? searched(forward, request, domains) : forward(request);
+    isBareNameQuery(request.query.question) ? searchDomains(forward, request, domains) : forward(request);
 }
 
 /**
  * Queries the bare name, then the name in each search domain, until one has an answer. NODATA in a search
  * domain counts as an answer; otherwise musl would treat a missing AAAA record as NXDOMAIN.
  */
-async function searched(
+async function searchDomains(
   forward: Forward,
   request: ForwardRequest,
   domains: readonly Uint8Array[],
 ): Promise<Reply> {
   const query = copyQuery(request.query);
-  const { type, bytes: asked } = query.question;
+  const { type, bytes: original } = query.question;
   const reply = await forward({ ...request, query });
   if (reply === undefined || recordsOf(reply, type).length > 0) return reply;
-  const [label, fixed] = [asked.subarray(0, -fixedBytes - 1), asked.subarray(-fixedBytes)];
+  const [label, fixed] = [original.subarray(0, -fixedBytes - 1), original.subarray(-fixedBytes)];
   for (const domain of domains) {
     const bytes = Buffer.concat([label, domain, fixed]);
     const name = readName(bytes, 0);
     if (name === undefined) continue; // too long
-    if (belowWeftDomain(name.key) !== undefined) continue; // the host's DNS could reveal names on other networks
+    if (stripWeftDomain(name.key) !== undefined) continue; // the host's DNS could reveal names on other networks
     const question = { name: name.key, type, bytes };
     const found = await forward({ query: { ...query, question }, transport: "tcp" }); // so that it is not truncated
     if (found === undefined) return undefined;

@@ -1,7 +1,7 @@
 import { FairShare } from "../fair-share.ts";
 
 /** One user's handle for acquiring socket slots. */
-export interface ServerPlaces<Server> {
+export interface ServerSlots<Server> {
   /** Acquires a slot for a socket to `server`. Returns false if this user is at its limit. */
   take(server: Server): boolean;
   release(server: Server): void;
@@ -12,12 +12,12 @@ export interface ServerPlaces<Server> {
  * unresponsive server nor a user whose queries go unanswered can exhaust them. One user gets at most a third
  * of all slots for a given server, leaving room for new servers and users.
  */
-export class SocketPlaces<Server, User> {
+export class SocketSlots<Server, User> {
   readonly #servers: FairShare<Server>;
   readonly #users = new Map<Server, Map<User, number>>();
 
-  constructor(places: number) {
-    this.#servers = new FairShare(places);
+  constructor(slots: number) {
+    this.#servers = new FairShare(slots);
   }
 
   /** The number of slots in use. */
@@ -26,27 +26,27 @@ export class SocketPlaces<Server, User> {
   }
 
   /** Returns a handle that acquires slots on behalf of `user`. */
-  of(user: User): ServerPlaces<Server> {
+  of(user: User): ServerSlots<Server> {
     return { take: (server) => this.#take(server, user), release: (server) => this.#release(server, user) };
   }
 
   #take(server: Server, user: User): boolean {
     const users = this.#users.get(server) ?? new Map<User, number>();
-    const own = users.get(user) ?? 0;
+    const held = users.get(user) ?? 0;
     // Apply the FairShare rule within the server's quota: a user may hold only as many slots as remain.
-    if (own >= this.#servers.left - this.#servers.takenBy(server)) return false;
+    if (held >= this.#servers.free - this.#servers.takenBy(server)) return false;
     this.#servers.take(server);
-    users.set(user, own + 1);
+    users.set(user, held + 1);
     this.#users.set(server, users);
     return true;
   }
 
   #release(server: Server, user: User): void {
     const users = this.#users.get(server);
-    const own = users?.get(user);
-    if (users === undefined || own === undefined) return;
+    const held = users?.get(user);
+    if (users === undefined || held === undefined) return;
     this.#servers.release(server);
-    if (own > 1) users.set(user, own - 1);
+    if (held > 1) users.set(user, held - 1);
     else users.delete(user);
     if (users.size === 0) this.#users.delete(server);
   }

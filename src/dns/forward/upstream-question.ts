@@ -1,4 +1,4 @@
-import { flag, headerBytes, ourUdpBytes, readUint16, recordType } from "../protocol.ts";
+import { ednsUdpBytes, flag, headerBytes, readUint16, recordType } from "../protocol.ts";
 import type { Query } from "../query.ts";
 import { optBytes } from "../response.ts";
 
@@ -72,7 +72,7 @@ export function encodeUpstreamQuery(question: UpstreamQuestion, id: number, edns
   const opt = headerBytes + question.bytes.length;
   message.writeUInt16BE(1, 10);
   message.writeUInt16BE(recordType.OPT, opt + 1);
-  message.writeUInt16BE(ourUdpBytes, opt + 3);
+  message.writeUInt16BE(ednsUdpBytes, opt + 3);
   message.writeUInt16BE(question.dnssecOk ? 0x8000 : 0, opt + 7);
   return message;
 }

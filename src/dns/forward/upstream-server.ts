@@ -31,7 +31,7 @@ export interface Forwarding {
 }
 
 /** Source address for queries to Docker's embedded resolver, which shares our resolver's IP. */
-export const askingAddress = "127.0.0.12";
+export const querySourceAddress = "127.0.0.12";
 
 const dnsPort = 53;
 
@@ -48,7 +48,7 @@ export function serverKey(server: UpstreamServer): string {
 export function usableServers({ servers, ownNetns }: Forwarding): readonly UpstreamServer[] {
   const usable = servers.filter(
     ({ address, netns, source }) =>
-      address !== resolverAddress || netns !== ownNetns || source === askingAddress,
+      address !== resolverAddress || netns !== ownNetns || source === querySourceAddress,
   );
   return [...new Map(usable.map((server) => [serverKey(server), server])).values()];
 }

@@ -8,21 +8,21 @@ export interface UpstreamSet {
   readonly upstreams: readonly Upstream[];
 }
 
-interface Shared<T> {
+interface RefCounted<T> {
   readonly value: T;
-  users: number;
+  refs: number;
 }
 
 /** Reference-counted upstream sets. A server's state is shared by every set that contains it. */
 export class UpstreamSets {
-  readonly #sets = new Map<string, Shared<UpstreamSet>>();
-  readonly #upstreams = new Map<string, Shared<Upstream>>();
-  readonly #unused: (upstream: Upstream) => void;
+  readonly #sets = new Map<string, RefCounted<UpstreamSet>>();
+  readonly #upstreams = new Map<string, RefCounted<Upstream>>();
+  readonly #onUnused: (upstream: Upstream) => void;
   #lastId = 0;
 
-  /** `unused` is called for each server that is no longer in any set. */
-  constructor(unused: (upstream: Upstream) => void) {
-    this.#unused = unused;
+  /** `onUnused` is called for each server that is no longer in any set. */
+  constructor(onUnused: (upstream: Upstream) => void) {
+    this.#onUnused = onUnused;
   }
 
   /** Takes a reference to the set for `servers`. Pair with {@link UpstreamSets.release}. */
@@ -30,11 +30,11 @@ export class UpstreamSets {
     const key = servers.map(serverKey).join("\n");
     const known = this.#sets.get(key);
     if (known !== undefined) {
-      known.users++;
+      known.refs++;
       return known.value;
     }
     const value = { id: ++this.#lastId, upstreams: servers.map((server) => this.#upstream(server)) };
-    this.#sets.set(key, { value, users: 1 });
+    this.#sets.set(key, { value, refs: 1 });
     return value;
   }
 
@@ -42,7 +42,7 @@ export class UpstreamSets {
   release(set: UpstreamSet): void {
     const key = set.upstreams.map(({ server }) => serverKey(server)).join("\n");
     const shared = this.#sets.get(key);
-    if (shared === undefined || --shared.users > 0) return;
+    if (shared === undefined || --shared.refs > 0) return;
     this.#sets.delete(key);
     for (const upstream of set.upstreams) this.#releaseUpstream(upstream);
   }
@@ -54,17 +54,17 @@ export class UpstreamSets {
 
   #upstream(server: UpstreamServer): Upstream {
     const key = serverKey(server);
-    const shared = this.#upstreams.get(key) ?? { value: new Upstream(server), users: 0 };
+    const shared = this.#upstreams.get(key) ?? { value: new Upstream(server), refs: 0 };
     this.#upstreams.set(key, shared);
-    shared.users++;
+    shared.refs++;
     return shared.value;
   }
 
   #releaseUpstream(upstream: Upstream): void {
     const key = serverKey(upstream.server);
     const shared = this.#upstreams.get(key);
-    if (shared === undefined || --shared.users > 0) return;
+    if (shared === undefined || --shared.refs > 0) return;
     this.#upstreams.delete(key);
-    this.#unused(upstream);
+    this.#onUnused(upstream);
   }
 }

@@ -15,7 +15,7 @@ import {
 } from "../../core/index.ts";
 import { defaultGatewayName } from "../../ipam/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import type { JoinAnswer } from "../answers.ts";
+import type { JoinResult } from "../answers.ts";
 import type {
   AddressingNeeds,
   DriverBridging,
@@ -27,18 +27,18 @@ import type {
   DriverUnderlay,
 } from "../contract.ts";
 import { bridgePublishing, planBridgePorts } from "../firewall/published-ports.ts";
-import { lacksIpv6, refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
+import { belowIpv6Mtu, checkIpv6Support } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
-import { refuseMultipleSubnets } from "../options.ts";
-import { type ParentAnswer, refreshParent, refuseSmallMtu, tooSmallForIpv6 } from "../parent/index.ts";
+import { rejectMultipleSubnets } from "../options.ts";
+import { checkIpv6Mtu, ipv6MtuError, type ParentState, refreshParent } from "../parent/index.ts";
 import { findBridgeParent, foreignPorts } from "./bridge-parent.ts";
-import { type BridgeAnswer, type BridgeFacts, bridgeAnswerOf, readForwarding } from "./facts.ts";
+import { type BridgeFacts, type BridgeState, bridgeStateOf, readForwarding } from "./facts.ts";
 import { lanAdvice } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption, defaultBridgeName, parseBridgeOptions } from "./options.ts";
 import {
   bridgeAddresses,
   bridgeHasIpv6,
-  givenMtu,
+  bridgeMtu,
   hostLinkName,
   mtuOf,
   planBridgeEndpoint,
@@ -50,7 +50,7 @@ const defaultMtu = 1500;
 
 const bridgeUnderlay: DriverUnderlay = {
   of(network) {
-    const answer = bridgeAnswerOf(network);
+    const answer = bridgeStateOf(network);
     const { bridge, parent, underlayPorts = [] } = answer;
     const port = parent?.link ?? underlayPorts[0];
     if (network.internal || port === undefined) return undefined;
@@ -58,12 +58,12 @@ const bridgeUnderlay: DriverUnderlay = {
     return { link: bridge, port, mtu, promiscuous: "always" };
   },
   parentUse(network) {
-    const { parent } = bridgeAnswerOf(network);
+    const { parent } = bridgeStateOf(network);
     return parent === undefined ? undefined : { use: "bridge port", parent };
   },
   /** Skips adopted bridges, which may already have their addresses and so can't be probed. */
   hostAddresses(network) {
-    const { adopted, parent } = bridgeAnswerOf(network);
+    const { adopted, parent } = bridgeStateOf(network);
     if (adopted || parent === undefined) return undefined;
     const addresses = bridgeAddresses(network, parseBridgeOptions(network));
     return { link: parent.link, addresses: addresses.map((address) => addressPart(address)) };
@@ -73,7 +73,7 @@ const bridgeUnderlay: DriverUnderlay = {
 const bridgePorts: DriverPorts = {
   publishing: (network) => bridgePublishing(network, parseBridgeOptions(network)),
   plan: (network, publication) =>
-    planBridgePorts(bridgeAnswerOf(network).bridge, parseBridgeOptions(network), publication),
+    planBridgePorts(bridgeStateOf(network).bridge, parseBridgeOptions(network), publication),
 };
 
 /**
@@ -94,7 +94,7 @@ export class BridgeDriver extends NativeDriver {
   readonly underlay = bridgeUnderlay;
   readonly ports = bridgePorts;
   readonly bridging: DriverBridging = {
-    bridgeOf: (network) => ({ name: bridgeAnswerOf(network).bridge }),
+    bridgeOf: (network) => ({ name: bridgeStateOf(network).bridge }),
     portOf: hostLinkName,
   };
   readonly #facts: BridgeFacts;
@@ -116,21 +116,21 @@ export class BridgeDriver extends NativeDriver {
   override async createNetwork(
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
-  ): Promise<BridgeAnswer> {
+  ): Promise<BridgeState> {
     const options = parseBridgeOptions(network);
-    refuseWithoutIpv6(network, this.#facts.ipv6Available());
-    refuseMultipleSubnets(this.name, network);
+    checkIpv6Support(network, this.#facts.ipv6Available());
+    rejectMultipleSubnets(this.name, network);
     const bridge = options.bridgeName ?? defaultBridgeName(network.id);
-    refuseConflict(network, bridge, others);
-    refuseLinkLocalGateway(network, options);
-    const adopted = this.#mayAdopt(bridge, options.bridgeName !== undefined);
-    if (adopted) refuseSmallBridge(network, options, bridge, this.#facts);
+    checkConflicts(network, bridge, others);
+    checkLinkLocalGateway(network, options);
+    const adopted = this.#shouldAdopt(bridge, options.bridgeName !== undefined);
+    if (adopted) checkBridgeMtu(network, options, bridge, this.#facts);
     const parent = findBridgeParent(
       { ...options, ipv6: network.ipv6, name: network.name, pools: network.pools },
       bridge,
       this.#facts,
     );
-    const answer: BridgeAnswer = {
+    const answer: BridgeState = {
       bridge,
       adopted,
       underlayPorts: withParent(adopted ? foreignPorts(bridge, this.#facts) : [], parent),
@@ -139,15 +139,15 @@ export class BridgeDriver extends NativeDriver {
       ...readForwarding(network, this.#facts),
       guardedBridges: this.#guardedBridges(others),
     };
-    if (answer.underlayPorts?.length === 0) this.refuseHostSubnets(network, bridge);
+    if (answer.underlayPorts?.length === 0) this.checkHostSubnets(network, bridge);
     // Look up only the links this network refers to, since a host can have thousands.
-    return withSmallLinks(answer, options, (link) => lacksIpv6(this.#facts.parents.link(link)?.mtu));
+    return withSmallLinks(answer, options, (link) => belowIpv6Mtu(this.#facts.parents.link(link)?.mtu));
   }
 
   /** Throws INVALID_OPTION if the parent's MTU has become too small. */
-  override async join(network: DriverNetwork, { addresses }: DriverEndpoint): Promise<JoinAnswer> {
-    const { parent } = bridgeAnswerOf(network);
-    if (parent !== undefined) refuseSmallMtu(network, parent);
+  override async join(network: DriverNetwork, { addresses }: DriverEndpoint): Promise<JoinResult> {
+    const { parent } = bridgeStateOf(network);
+    if (parent !== undefined) checkIpv6Mtu(network, parent);
     const own = addresses.map((address) => addressPart(address));
     // As in Docker, the DefaultGatewayIPv4/IPv6 auxiliary address overrides the sandboxes' gateway. A sandbox
     // that owns that address falls back to the network's gateway.
@@ -161,11 +161,11 @@ export class BridgeDriver extends NativeDriver {
   }
 
   /** Picks up changes made outside weft: added or removed bridge ports, and link MTUs. */
-  refreshAnswer(network: DriverNetwork): BridgeAnswer | undefined {
-    const answer = bridgeAnswerOf(network);
+  refreshState(network: DriverNetwork): BridgeState | undefined {
+    const answer = bridgeStateOf(network);
     const parent = answer.parent && refreshParent(answer.parent, { use: "bridge port" }, this.#facts.parents);
     const underlayPorts = withParent(foreignPorts(answer.bridge, this.#facts), parent);
-    const now = withSmallLinks(
+    const updated = withSmallLinks(
       { ...answer, underlayPorts, ...(parent === undefined ? {} : { parent }) },
       parseBridgeOptions(network),
       (link) => this.#facts.smallLinks().includes(link),
@@ -173,8 +173,8 @@ export class BridgeDriver extends NativeDriver {
     const same =
       parent === answer.parent &&
       deepEqual(underlayPorts, answer.underlayPorts ?? []) &&
-      deepEqual(now.smallLinks ?? [], answer.smallLinks ?? []);
-    return same ? undefined : now;
+      deepEqual(updated.smallLinks ?? [], answer.smallLinks ?? []);
+    return same ? undefined : updated;
   }
 
   override async endpointInfo(
@@ -182,18 +182,18 @@ export class BridgeDriver extends NativeDriver {
     endpoint: DriverEndpoint,
   ): Promise<Readonly<Record<string, unknown>>> {
     return {
-      bridge: bridgeAnswerOf(network).bridge,
+      bridge: bridgeStateOf(network).bridge,
       hostInterface: hostLinkName(endpoint.id),
       families: endpoint.addresses.map((address) => familyOf(address)),
     };
   }
 
   planNetwork(network: DriverNetwork): readonly Wanted[] {
-    return planBridgeNetwork(network, parseBridgeOptions(network), bridgeAnswerOf(network));
+    return planBridgeNetwork(network, parseBridgeOptions(network), bridgeStateOf(network));
   }
 
   planEndpoint(network: DriverNetwork, endpoint: DriverEndpoint, join: DriverJoin): readonly Wanted[] {
-    return planBridgeEndpoint(network, endpoint, join, parseBridgeOptions(network), bridgeAnswerOf(network));
+    return planBridgeEndpoint(network, endpoint, join, parseBridgeOptions(network), bridgeStateOf(network));
   }
 
   /**
@@ -202,11 +202,7 @@ export class BridgeDriver extends NativeDriver {
    * Shadowing part of a VPN route is allowed, because VPNs often claim all private ranges.
    * `weft.allow_overlap` disables the check.
    */
-  refuseHostSubnets(
-    network: Omit<DriverNetwork, "answer">,
-    bridge: string,
-    { isOverlay = false } = {},
-  ): void {
+  checkHostSubnets(network: Omit<DriverNetwork, "answer">, bridge: string, { isOverlay = false } = {}): void {
     const options = parseBridgeOptions(network);
     if (options.allowOverlap) return;
     const own = bridgeAddresses(network, options).map((address) => networkOf(address));
@@ -218,8 +214,8 @@ export class BridgeDriver extends NativeDriver {
         ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
         : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
       const mayMeanLan = !isDefault && !network.internal && conflict === subnet && !isOverlay;
-      const toLan = mayMeanLan ? lanAdvice(network, link, this.#facts) : undefined;
-      const advice = toLan === undefined ? remedy : `${remedy}. ${toLan}`;
+      const lanHint = mayMeanLan ? lanAdvice(network, link, this.#facts) : undefined;
+      const advice = lanHint === undefined ? remedy : `${remedy}. ${lanHint}`;
       throw new WeftError(
         "POOL_OVERLAP",
         `cannot create network ${network.name} (${conflict}): the host has ${subnet} on its link ${link} and could no longer reach it: ${advice}`,
@@ -233,14 +229,14 @@ export class BridgeDriver extends NativeDriver {
    */
   #guardedBridges(others: readonly DriverNetwork[]): readonly string[] {
     const known = others.find(({ internal, answer }) => !internal && answer.guardedBridges !== undefined);
-    return known === undefined ? this.#facts.bridgesInUse() : bridgeAnswerOf(known).guardedBridges;
+    return known === undefined ? this.#facts.bridgesInUse() : bridgeStateOf(known).guardedBridges;
   }
 
   /**
    * Whether the network adopts an existing bridge, which the user must name explicitly. Throws INVALID_OPTION
    * if the name is otherwise taken.
    */
-  #mayAdopt(bridge: string, named: boolean): boolean {
+  #shouldAdopt(bridge: string, named: boolean): boolean {
     const kind = this.#facts.linkKind(bridge);
     if (kind === undefined) return false;
     if (named && kind === "bridge") return true;
@@ -252,7 +248,7 @@ export class BridgeDriver extends NativeDriver {
 }
 
 /** Adds the parent to the port list, even if the link doesn't currently exist. */
-function withParent(ports: readonly string[], parent: ParentAnswer | undefined): readonly string[] {
+function withParent(ports: readonly string[], parent: ParentState | undefined): readonly string[] {
   return parent === undefined ? ports : [...new Set([...ports, parent.link])].sort();
 }
 
@@ -277,7 +273,7 @@ function footprintOf(network: DriverNetwork): Footprint {
  * Throws BRIDGE_NAME_IN_USE or POOL_OVERLAP if the network conflicts with another. IPAM alone doesn't catch
  * this: an IPAM driver allows several ranges of one subnet, and can't see other IPAM drivers' pools.
  */
-function refuseConflict(
+function checkConflicts(
   network: Pick<DriverNetwork, "name" | "pools">,
   bridge: string,
   others: readonly DriverNetwork[],
@@ -305,7 +301,7 @@ function refuseConflict(
  * Throws INVALID_IPAM_CONFIG for a link-local gateway outside the subnet, which would leave the host unable
  * to reach its sandboxes.
  */
-function refuseLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: BridgeOptions): void {
+function checkLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: BridgeOptions): void {
   const address = bridgeAddresses(network, options)
     .map((one) => addressPart(one))
     .find((one) => isLinkLocal(one) && !network.pools.some(({ pool }) => contains(pool, one)));
@@ -321,25 +317,25 @@ function refuseLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: 
  * Linux has no IPv6 sysctls for these links, so plans skip them until the MTU is raised.
  */
 function withSmallLinks(
-  { smallLinks: _former, ...answer }: BridgeAnswer,
+  { smallLinks: _former, ...answer }: BridgeState,
   options: Pick<BridgeOptions, "mtu">,
   isSmall: (link: string) => boolean,
-): BridgeAnswer {
+): BridgeState {
   const { bridge, advertisedLinks, forwardingLinks } = answer;
   const others = [...advertisedLinks, ...(forwardingLinks?.[6] ?? [])];
-  const candidates = new Set(givenMtu(options, answer) === undefined ? [bridge, ...others] : others);
+  const candidates = new Set(bridgeMtu(options, answer) === undefined ? [bridge, ...others] : others);
   const smallLinks = [...candidates].filter(isSmall).sort();
   return smallLinks.length === 0 ? answer : { ...answer, smallLinks };
 }
 
 /** Throws INVALID_OPTION if the host needs IPv6 on an adopted bridge whose MTU is too small for it. */
-function refuseSmallBridge(
+function checkBridgeMtu(
   network: Pick<DriverNetwork, "ipv6">,
   options: Pick<BridgeOptions, "gatewayMode">,
   bridge: string,
   { parents }: Pick<BridgeFacts, "parents">,
 ): void {
   const mtu = parents.link(bridge)?.mtu;
-  if (mtu !== undefined && lacksIpv6(mtu) && bridgeHasIpv6(network, options))
-    throw tooSmallForIpv6(`bridge ${bridge}`, mtu);
+  if (mtu !== undefined && belowIpv6Mtu(mtu) && bridgeHasIpv6(network, options))
+    throw ipv6MtuError(`bridge ${bridge}`, mtu);
 }

@@ -3,15 +3,15 @@ import { hostNetns, type KernelObject } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import type { DriverNetwork } from "../contract.ts";
 import {
+  checkNoAddresses,
+  checkParentMtu,
   findParent,
-  type ParentAnswer,
+  type ParentState,
   planParent,
-  refuseHostAddresses,
-  refuseMissing,
-  refuseMtu,
+  requireFeature,
 } from "../parent/index.ts";
-import type { BridgeAnswer, BridgeFacts } from "./facts.ts";
-import { type AskedNetwork, lanAdvice } from "./lan-advice.ts";
+import type { BridgeFacts, BridgeState } from "./facts.ts";
+import { lanAdvice, type RequestedNetwork } from "./lan-advice.ts";
 import { type BridgeOptions, bridgeOption } from "./options.ts";
 
 /**
@@ -27,7 +27,7 @@ export function foreignPorts(
 }
 
 /** The network settings that a parent interface must be compatible with. */
-type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6"> & AskedNetwork;
+type ParentOptions = Pick<BridgeOptions, "parent" | "mtu"> & Pick<DriverNetwork, "ipv6"> & RequestedNetwork;
 
 /**
  * Returns the link to attach to the network's bridge, or undefined if the network has no parent. Throws
@@ -37,18 +37,18 @@ export function findBridgeParent(
   { parent, mtu, ipv6, name, pools }: ParentOptions,
   bridge: string,
   facts: BridgeFacts,
-): ParentAnswer | undefined {
+): ParentState | undefined {
   if (parent === undefined) return undefined;
-  refuseBridges(parent, bridge, facts);
-  refuseMissing("nftables bridge", "a bridge network with a parent", facts.parents);
+  checkNotBridged(parent, bridge, facts);
+  requireFeature("nftables bridge", "a bridge network with a parent", facts.parents);
   const answer = findParent({ driver: "bridge", parent, use: "bridge port" }, facts.parents);
-  const toLan = lanAdvice({ name, pools }, parent, facts);
-  refuseHostAddresses(
+  const lanHint = lanAdvice({ name, pools }, parent, facts);
+  checkNoAddresses(
     parent,
-    `let the host have an address as the network's gateway${toLan === undefined ? "" : `. ${toLan}`}`,
+    `let the host have an address as the network's gateway${lanHint === undefined ? "" : `. ${lanHint}`}`,
     facts.parents,
   );
-  refuseMtu({ ipv6 }, { mtu }, answer);
+  checkParentMtu({ ipv6 }, { mtu }, answer);
   return answer;
 }
 
@@ -56,7 +56,7 @@ export function findBridgeParent(
  * Plans the ports that connect a bridge to the underlay. Includes ports that weft didn't create, because the
  * host watcher only reports changes to links in the desired state.
  */
-export function planUnderlayPorts({ bridge, parent, underlayPorts = [] }: BridgeAnswer): readonly Wanted[] {
+export function planUnderlayPorts({ bridge, parent, underlayPorts = [] }: BridgeState): readonly Wanted[] {
   const others = underlayPorts.filter((link) => link !== parent?.link);
   const links = others.map((name): Wanted => {
     return { object: { kind: "link", netns: hostNetns, name, spec: { type: "adopted" } } };
@@ -68,7 +68,7 @@ export function planUnderlayPorts({ bridge, parent, underlayPorts = [] }: Bridge
  * Plans the parent link, attached to the bridge and up. If weft didn't create the link, its previous master
  * and state are restored once no network uses it.
  */
-function planParentPort(parent: ParentAnswer, bridge: string): readonly Wanted[] {
+function planParentPort(parent: ParentState, bridge: string): readonly Wanted[] {
   const { link } = parent;
   const port: KernelObject = {
     kind: "port",
@@ -84,7 +84,7 @@ function planParentPort(parent: ParentAnswer, bridge: string): readonly Wanted[]
 }
 
 /** Throws INVALID_OPTION if the parent is a bridge, or PARENT_IN_USE if it is already a bridge port. */
-function refuseBridges(parent: string, bridge: string, { parents }: Pick<BridgeFacts, "parents">): void {
+function checkNotBridged(parent: string, bridge: string, { parents }: Pick<BridgeFacts, "parents">): void {
   const link = parents.link(parent);
   if (link?.kind === "bridge" && !link.ours) {
     throw new WeftError(

@@ -2,10 +2,10 @@ import { z } from "zod";
 import type { Family, IpAddress } from "../../core/index.ts";
 import type { HostSubnet } from "../../facts/index.ts";
 import { arrayOf, MacText, recordOf } from "../../store/index.ts";
-import { answerReader } from "../answers.ts";
+import { stateReader } from "../answers.ts";
 import type { DriverNetwork } from "../contract.ts";
-import { ForwardingAnswer } from "../firewall/forwarding.ts";
-import { ParentAnswer, type ParentFacts } from "../parent/index.ts";
+import { ForwardingState } from "../firewall/forwarding.ts";
+import { type ParentFacts, ParentState } from "../parent/index.ts";
 
 /** Host facts that the bridge driver needs to plan a network. */
 export interface BridgeFacts {
@@ -50,7 +50,7 @@ export interface BridgeFacts {
 export function readForwarding(
   { internal, ipv4, ipv6 }: Pick<DriverNetwork, "internal" | "ipv4" | "ipv6">,
   facts: BridgeFacts,
-): Omit<ForwardingAnswer, "guardedBridges" | "smallLinks"> {
+): Omit<ForwardingState, "guardedBridges" | "smallLinks"> {
   const forwardedBefore = { 4: facts.forwardedBefore(4), 6: facts.forwardedBefore(6) };
   if (internal) return { forwardedBefore, advertisedLinks: [] };
   const forwardingLinks = {
@@ -68,8 +68,8 @@ export function readForwarding(
 }
 
 /** The host facts that a bridge network's plans depend on, stored in the network record. */
-export const BridgeAnswer = recordOf({
-  ...ForwardingAnswer.unwrap().shape,
+export const BridgeState = recordOf({
+  ...ForwardingState.unwrap().shape,
   bridge: z.string(),
   /** The bridge's MAC address. Derived from the network ID by default. */
   mac: MacText.optional(),
@@ -79,9 +79,9 @@ export const BridgeAnswer = recordOf({
   /** Sorted ports that connect the bridge to the underlay, including those added outside weft. */
   underlayPorts: arrayOf(z.string()).optional(),
   /** The underlay port that weft manages. */
-  parent: ParentAnswer.optional(),
+  parent: ParentState.optional(),
 });
-export type BridgeAnswer = z.infer<typeof BridgeAnswer>;
+export type BridgeState = z.infer<typeof BridgeState>;
 
 /** Returns a bridge network's stored driver state. */
-export const bridgeAnswerOf = answerReader(BridgeAnswer);
+export const bridgeStateOf = stateReader(BridgeState);

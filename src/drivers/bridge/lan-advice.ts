@@ -14,7 +14,7 @@ import type { DriverNetwork } from "../contract.ts";
 import type { BridgeFacts } from "./facts.ts";
 import { bridgeOption } from "./options.ts";
 
-export interface AskedNetwork {
+export interface RequestedNetwork {
   readonly name: string;
   readonly pools: readonly Pick<DriverNetwork["pools"][number], "pool">[];
 }
@@ -29,7 +29,7 @@ const newBridge = "br-lan";
  * isn't on a LAN, such as a VPN or another container engine's bridge.
  */
 export function lanAdvice(
-  { name: network, pools }: AskedNetwork,
+  { name: network, pools }: RequestedNetwork,
   name: string,
   facts: Facts,
 ): string | undefined {
@@ -50,8 +50,8 @@ export function lanAdvice(
   const range = "Add an --ip-range that no DHCP server uses";
 
   if (link.kind === "bridge") {
-    const isOnWire = facts.underlayPorts(name).some((port) => facts.parents.link(port)?.kind !== "veth");
-    return isOnWire ? `For containers on that LAN, run \`${onBridge(name)}\`. ${range}` : undefined;
+    const hasUplink = facts.underlayPorts(name).some((port) => facts.parents.link(port)?.kind !== "veth");
+    return hasUplink ? `For containers on that LAN, run \`${onBridge(name)}\`. ${range}` : undefined;
   }
   const macvlan = createCommand(network, lans, [`-d macvlan -o parent=${name}`], ({ router }) =>
     router === undefined ? [] : [`--gateway ${router}`],
@@ -76,12 +76,12 @@ export function lanAdvice(
 /** Picks one address per family whose subnet can fit containers, preferring a requested subnet. */
 function chooseAddresses(
   addresses: readonly InterfaceAddress[],
-  pools: AskedNetwork["pools"],
+  pools: RequestedNetwork["pools"],
 ): readonly InterfaceAddress[] {
-  const roomy = addresses.filter((address) => sizeOf(networkOf(address)) > 2n);
-  const asked = roomy.filter((address) => pools.some(({ pool }) => pool === networkOf(address)));
+  const usable = addresses.filter((address) => sizeOf(networkOf(address)) > 2n);
+  const requested = usable.filter((address) => pools.some(({ pool }) => pool === networkOf(address)));
   return [4, 6].flatMap(
-    (family) => [...asked, ...roomy].find((address) => familyOf(address) === family) ?? [],
+    (family) => [...requested, ...usable].find((address) => familyOf(address) === family) ?? [],
   );
 }
 

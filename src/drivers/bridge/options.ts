@@ -8,7 +8,7 @@ import {
   interfaceNameOption,
   interfacePrefixOption,
   mtuOption,
-  refuseUnknownOptions,
+  rejectUnknownOptions,
 } from "../options.ts";
 
 /**
@@ -56,7 +56,7 @@ export function parseBridgeOptions({
   ipv6,
   internal,
 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): BridgeOptions {
-  refuseUnknownOptions("bridge", options, Object.values(bridgeOption));
+  rejectUnknownOptions("bridge", options, Object.values(bridgeOption));
   booleanOption(options, bridgeOption.defaultBridge, false); // just a marker; src/cnm controls which network gets it
   if (!ipv4 && !ipv6) throw new WeftError("INVALID_OPTION", "IPv4 or IPv6 must be enabled");
   return {

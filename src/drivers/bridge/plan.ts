@@ -12,9 +12,9 @@ import type { DriverEndpoint, DriverJoin, DriverNetwork } from "../contract.ts";
 import { hostForwarding, isSmallLink } from "../firewall/forwarding.ts";
 import { networkElements } from "../firewall/network-elements.ts";
 import { hostTable, sandboxTable } from "../firewall/table.ts";
-import { enabledSysctl, ipv6Sysctls, lacksIpv6 } from "../ipv6-sysctls.ts";
+import { belowIpv6Mtu, enableIpv6Sysctl, ipv6Sysctls } from "../ipv6-sysctls.ts";
 import { planUnderlayPorts } from "./bridge-parent.ts";
-import type { BridgeAnswer } from "./facts.ts";
+import type { BridgeState } from "./facts.ts";
 import type { BridgeOptions } from "./options.ts";
 
 /** Returns the host-side veth name: `veth` plus 11 digits of the endpoint ID, 15 bytes in total. */
@@ -26,7 +26,7 @@ export function hostLinkName(endpoint: Id): string {
 export function planBridgeNetwork(
   network: DriverNetwork,
   options: BridgeOptions,
-  answer: BridgeAnswer,
+  answer: BridgeState,
 ): readonly Wanted[] {
   const objects = [
     ...bridgeLink(network, options, answer),
@@ -45,25 +45,25 @@ export function planBridgeNetwork(
 /** Returns the configured MTU, capped at the parent's. Undefined means the kernel default. */
 export function mtuOf(
   { mtu }: Pick<BridgeOptions, "mtu">,
-  { parent }: Pick<BridgeAnswer, "parent">,
+  { parent }: Pick<BridgeState, "parent">,
 ): number | undefined {
   return parent === undefined ? mtu : Math.min(mtu ?? parent.mtu, parent.mtu);
 }
 
 /** Returns the MTU to set on the bridge, or undefined if it is adopted or inherits its ports' MTU. */
-export function givenMtu(
+export function bridgeMtu(
   options: Pick<BridgeOptions, "mtu">,
-  answer: Pick<BridgeAnswer, "adopted" | "parent">,
+  answer: Pick<BridgeState, "adopted" | "parent">,
 ): number | undefined {
   return answer.adopted ? undefined : mtuOf(options, answer);
 }
 
 /** Whether the bridge has an underlay port, and so shares a segment with other machines. */
-function hasUplink({ internal }: DriverNetwork, { underlayPorts = [] }: BridgeAnswer): boolean {
+function hasUplink({ internal }: DriverNetwork, { underlayPorts = [] }: BridgeState): boolean {
   return !internal && underlayPorts.length > 0;
 }
 
-function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: BridgeAnswer): KernelObject[] {
+function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: BridgeState): KernelObject[] {
   const { bridge, adopted } = answer;
   const link: KernelObject = adopted
     ? { kind: "link", netns: hostNetns, name: bridge, spec: { type: "adopted" } }
@@ -86,31 +86,31 @@ function bridgeLink(network: DriverNetwork, options: BridgeOptions, answer: Brid
   ];
 }
 
-function bridgeSysctls(network: DriverNetwork, options: BridgeOptions, answer: BridgeAnswer): KernelObject[] {
-  return [...forwardingSysctl(network, answer), ...ipv6SysctlsOfBridge(network, options, answer)];
+function bridgeSysctls(network: DriverNetwork, options: BridgeOptions, answer: BridgeState): KernelObject[] {
+  return [...forwardingSysctl(network, answer), ...bridgeIpv6Sysctls(network, options, answer)];
 }
 
 /** Linux forwards an IPv4 packet only if forwarding is enabled on the ingress interface. */
-function forwardingSysctl({ internal, ipv4 }: DriverNetwork, { bridge }: BridgeAnswer): KernelObject[] {
+function forwardingSysctl({ internal, ipv4 }: DriverNetwork, { bridge }: BridgeState): KernelObject[] {
   if (internal || !ipv4) return [];
   const key = `net/ipv4/conf/${bridge}/forwarding`;
   return [{ kind: "sysctl", netns: hostNetns, key, value: "1", link: bridge, opensTraffic: true }];
 }
 
-function ipv6SysctlsOfBridge(
+function bridgeIpv6Sysctls(
   network: DriverNetwork,
   options: BridgeOptions,
-  answer: BridgeAnswer,
+  answer: BridgeState,
 ): KernelObject[] {
   const { bridge, adopted, ipv6Available, advertisedLinks } = answer;
   if (!ipv6Available) return [];
   const ipv6 = bridgeHasIpv6(network, options);
-  if (!ipv6 && isSmall(options, answer)) return [];
+  if (!ipv6 && isMtuTooSmall(options, answer)) return [];
   // An adopted bridge may carry the host's own traffic. The usual IPv6 sysctls would remove the host's
   // addresses or default route.
-  const isHosts = adopted && (hasUplink(network, answer) || advertisedLinks.includes(bridge));
-  if (!isHosts) return ipv6Sysctls(hostNetns, bridge, ipv6, undefined);
-  return ipv6 ? [enabledSysctl(hostNetns, bridge)] : [];
+  const usedByHost = adopted && (hasUplink(network, answer) || advertisedLinks.includes(bridge));
+  if (!usedByHost) return ipv6Sysctls(hostNetns, bridge, ipv6, undefined);
+  return ipv6 ? [enableIpv6Sysctl(hostNetns, bridge)] : [];
 }
 
 /** Whether the host has IPv6 enabled on the network's bridge. */
@@ -122,9 +122,9 @@ export function bridgeHasIpv6(
 }
 
 /** Whether the bridge's MTU (as configured, or else as observed) is too small for IPv6. */
-function isSmall(options: BridgeOptions, answer: BridgeAnswer): boolean {
-  const given = givenMtu(options, answer);
-  return given === undefined ? isSmallLink(answer, answer.bridge) : lacksIpv6(given);
+function isMtuTooSmall(options: BridgeOptions, answer: BridgeState): boolean {
+  const mtu = bridgeMtu(options, answer);
+  return mtu === undefined ? isSmallLink(answer, answer.bridge) : belowIpv6Mtu(mtu);
 }
 
 /**
@@ -152,7 +152,7 @@ export function planBridgeEndpoint(
   endpoint: DriverEndpoint,
   { netns, ifname, publishes }: DriverJoin,
   options: BridgeOptions,
-  answer: BridgeAnswer,
+  answer: BridgeState,
 ): readonly Wanted[] {
   const name = hostLinkName(endpoint.id);
   const mac = endpoint.macAddress;
@@ -177,7 +177,7 @@ export function planBridgeEndpoint(
           },
         ];
   return [
-    { object: link, effectsWhenGone: endpoint.addresses.flatMap(forgetFlowsOf) },
+    { object: link, effectsWhenGone: endpoint.addresses.flatMap(flushFlowsOf) },
     ...(answer.ipv6Available ? ipv6Sysctls(netns, ifname, network.ipv6, mtu) : []).map((object) => ({
       object,
     })),
@@ -205,12 +205,12 @@ export function planBridgeEndpoint(
  * sandbox to get the address. The second effect covers outbound connections, which the remote end could keep
  * alive indefinitely.
  */
-function forgetFlowsOf(address: InterfaceAddress): Effect[] {
-  const own = addressPart(address);
-  const flows = { effect: "delete-flows", netns: hostNetns, family: familyOf(own) } as const;
+function flushFlowsOf(address: InterfaceAddress): Effect[] {
+  const ip = addressPart(address);
+  const flows = { effect: "delete-flows", netns: hostNetns, family: familyOf(ip) } as const;
   return [
-    { ...flows, replySource: own },
-    { ...flows, originalSource: own },
+    { ...flows, replySource: ip },
+    { ...flows, originalSource: ip },
   ];
 }
 

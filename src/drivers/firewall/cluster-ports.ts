@@ -4,7 +4,7 @@ import { sandboxMark } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { isSpoofed } from "./filter.ts";
 
-const { accept, ct, drop, fib, goBack, goTo, masked, match, meta, payload, rules, set } = nftables;
+const { accept, ct, drop, fib, ret, goTo, masked, match, meta, payload, rules, set } = nftables;
 
 /** The nftables sets used by the cluster port rules. */
 export const clusterPortSets = {
@@ -26,19 +26,19 @@ export const toEtcd = [
   match(ct("state"), "has", "new"),
   match(payload("tcp dport"), "in", set("etcd")),
 ] as const;
-const passManagers = [
+const acceptManagers = [
   [match(payload("ip saddr"), "in", set("managers4")), accept],
   [match(payload("ip6 saddr"), "in", set("managers6")), accept],
 ] as const;
 
 /** Filters new etcd connections. A bogus certificate can take etcd half a second to reject. */
 export const etcdChains: Readonly<Record<string, nftables.ChainDefinition>> = {
-  "to-own-etcd": { rules: rules("inet", [...passManagers, [drop]]) },
+  "to-own-etcd": { rules: rules("inet", [...acceptManagers, [drop]]) },
   // Filter outbound too: local users and containers would reach etcd from a trusted manager address.
   "to-other-etcd": {
     rules: rules("inet", [
       [match(meta("skuid"), "==", 0), accept],
-      ...passManagers,
+      ...acceptManagers,
       [match(payload("ip daddr"), "in", set("managers4")), drop],
       [match(payload("ip6 daddr"), "in", set("managers6")), drop],
     ]),
@@ -70,16 +70,16 @@ export const controlChains: Readonly<Record<string, nftables.ChainDefinition>> =
   },
   "to-control": {
     rules: rules("inet", [
-      [match(ct("direction"), "==", "reply"), goBack],
+      [match(ct("direction"), "==", "reply"), ret],
       [match(masked(meta("mark"), sandboxMark), "!=", 0), drop],
-      [match(meta("iifname"), "in", set("uplinks")), goBack],
-      ...machineBridges.map((name) => [match(meta("iifname"), "==", name), goBack]),
+      [match(meta("iifname"), "in", set("uplinks")), ret],
+      ...machineBridges.map((name) => [match(meta("iifname"), "==", name), ret]),
       [isSpoofed, drop],
-      [match(payload("ip saddr"), "in", set("hosts4")), goBack],
-      [match(payload("ip6 saddr"), "in", set("hosts6")), goBack],
+      [match(payload("ip saddr"), "in", set("hosts4")), ret],
+      [match(payload("ip6 saddr"), "in", set("hosts6")), ret],
       // New nodes join over the bridge that has this node's address, such as a VM bridge.
-      [toHost4, toIncomingLink, goBack],
-      [toHost6, toIncomingLink, goBack],
+      [toHost4, toIncomingLink, ret],
+      [toHost6, toIncomingLink, ret],
       [drop],
     ]),
   },

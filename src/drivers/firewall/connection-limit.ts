@@ -20,14 +20,14 @@ const prerouting = filterChain("prerouting", priorities.dstnat - 1, [
 const definition = { family: "inet", table: limitTableName, sets, chains: { prerouting } } as const;
 
 /** A container or network that opens connections, with a name such as `container web`. */
-export interface Source {
+export interface TrafficSource {
   readonly name: string;
   readonly addresses?: readonly IpAddress[];
   readonly subnets?: readonly Prefix[];
 }
 
 /** Plans the table that drops new connections from `blocked`. No table is created if it is empty. */
-export function connectionLimitObjects(blocked: readonly Source[]): readonly KernelObject[] {
+export function connectionLimitObjects(blocked: readonly TrafficSource[]): readonly KernelObject[] {
   const subnets = blocked.flatMap(({ subnets = [] }) => subnets);
   const addresses = blocked
     .flatMap(({ addresses = [] }) => addresses)

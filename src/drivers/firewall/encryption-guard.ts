@@ -9,7 +9,7 @@ import {
 } from "../../kernel/index.ts";
 import { nftables } from "../../kernel/netlink/index.ts";
 import { beforeIp } from "./filter.ts";
-import { hasProbeVni, isFromProgram, isMarked } from "./overlay-guard.ts";
+import { hasProbeVni, isFromHostProcess, isMarked } from "./overlay-guard.ts";
 
 const {
   accept,
@@ -46,20 +46,20 @@ const isEcho = (bytes: number) =>
   ] as const;
 
 function portTable(port: number): KernelObject {
-  const isSecret = match(payload("udp dport"), "==", port);
+  const toIpsecPort = match(payload("udp dport"), "==", port);
   const encrypt = setMeta("mark", withBits(meta("mark"), encryptedMark));
   const chains = {
     input: {
       hook: { type: "filter", hook: "input", priority: priorities.filter - 1, policy: "accept" },
-      rules: rules("inet", [[isSecret, match(meta("secpath"), "==", "missing"), drop]]),
+      rules: rules("inet", [[toIpsecPort, match(meta("secpath"), "==", "missing"), drop]]),
     },
     // IPsec policies match on this mark. Setting it makes the kernel reroute the packet.
     output: {
       hook: { type: "route", hook: "output", priority: priorities.mangle, policy: "accept" },
       rules: rules("inet", [
-        [isSecret, isMarked, encrypt],
-        [isSecret, ...isEcho(84), encrypt],
-        [isSecret, match(meta("nfproto"), "==", "ipv6"), ...isEcho(104), encrypt],
+        [toIpsecPort, isMarked, encrypt],
+        [toIpsecPort, ...isEcho(84), encrypt],
+        [toIpsecPort, match(meta("nfproto"), "==", "ipv6"), ...isEcho(104), encrypt],
       ]),
     },
     clear: {
@@ -67,9 +67,9 @@ function portTable(port: number): KernelObject {
       rules: rules("inet", [
         // Local processes may use this port on hosts outside the cluster. The overlay guard filters their
         // packets.
-        [...isFromProgram, accept],
+        [...isFromHostProcess, accept],
         // Never send cleartext: a newly discovered peer may not have an IPsec policy yet.
-        [isSecret, ...hasNoIpsec, drop],
+        [toIpsecPort, ...hasNoIpsec, drop],
       ]),
     },
   } as const;

@@ -8,7 +8,7 @@ const {
   drop,
   expressionClause,
   fib,
-  goBack,
+  ret,
   goTo,
   jump,
   masked,
@@ -35,8 +35,8 @@ export const dockerGatewayBridge = "docker_gwbridge";
 const iifname = meta("iifname");
 const oifname = meta("oifname");
 // "Ours" means one of weft's bridges (the `ifs` set), and "others" means any other interface.
-export const outOfOurs = match(oifname, "in", set("ifs"));
-export const outOfOthers = match(oifname, "!=", set("ifs"));
+export const toOurs = match(oifname, "in", set("ifs"));
+export const toOthers = match(oifname, "!=", set("ifs"));
 const fromOurs = match(iifname, "in", set("ifs"));
 const fromOthers = match(iifname, "!=", set("ifs"));
 const toOpenDockerBridge = match(oifname, "in", set("dockers"));
@@ -80,8 +80,8 @@ const forward: nftables.ChainDefinition = {
   hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
   rules: rules("inet", [
     [jump(userChain)],
-    [fromOthers, outOfOthers, goTo("not-ours")],
-    [...fromUnderlay, outOfOthers, jump("neighbours")],
+    [fromOthers, toOthers, goTo("not-ours")],
+    [...fromUnderlay, toOthers, jump("neighbours")],
     [setMeta("mark", withBits(meta("mark"), acceptMark))],
     [match(concat(iifname, oifname), "in", set("icc")), accept],
     [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
@@ -105,7 +105,7 @@ const forward: nftables.ChainDefinition = {
       match(concat(oifname, meta("nfproto")), "in", set("routed")),
       accept,
     ],
-    [outOfOurs, drop],
+    [toOurs, drop],
     // All that remains is new connections from a sandbox to a non-weft link, not via a published port.
     [match(oifname, "==", dockerGatewayBridge), drop],
     [toOpenDockerBridge, drop],
@@ -231,15 +231,15 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
   // If weft hadn't enabled forwarding, Docker would have, and its default policy would drop these packets.
   "to-docker": {
     rules: rules("inet", [
-      [isEstablished, goBack],
-      [isRelated, goBack],
-      [isNat, goBack],
+      [isEstablished, ret],
+      [isRelated, ret],
+      [isNat, ret],
       [verdictMap(meta("nfproto"), "foreign")],
     ]),
   },
   // Underlay machines can't use the host as a router either, but their replies to sandboxes are allowed.
-  neighbours: { rules: rules("inet", [[isEstablished, goBack], [goTo("to-others")]]) },
-  spoofed: { rules: rules("inet", [[...fromUnderlay, goBack], [drop]]) },
+  neighbours: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
+  spoofed: { rules: rules("inet", [[...fromUnderlay, ret], [drop]]) },
 };
 
 /**

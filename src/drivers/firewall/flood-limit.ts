@@ -16,13 +16,13 @@ const { accept, concat, drop, goTo, insert, match, meta, payload, rules, set } =
 /** Flooded traffic allowed per sender per second. */
 export const floodLimit = { frames: 1000, bytes: 1_000_000 } as const;
 /** How long the kernel keeps a sender's rate-limit state after its last frame. */
-export const floodMemoryMinutes = 10;
+export const floodTtlMinutes = 10;
 
-const ofSenders = {
+const perSender = {
   key: ["ifname"],
   dynamic: true,
   size: 65_536,
-  timeoutMs: floodMemoryMinutes * 60_000,
+  timeoutMs: floodTtlMinutes * 60_000,
 } as const;
 
 const sets = {
@@ -31,9 +31,9 @@ const sets = {
   /** Known unicast MAC addresses per tunnel. Frames to these go to a single host. */
   unicast: { key: ["ifname", "ether_addr"] },
   /** Per-sender rate-limit state and drop counters. */
-  frames: ofSenders,
-  bytes: ofSenders,
-  dropped: ofSenders,
+  frames: perSender,
+  bytes: perSender,
+  dropped: perSender,
 } as const satisfies Readonly<Record<string, nftables.SetType>>;
 
 const element = elementOf(lanTableName, sets, "bridge");
@@ -43,10 +43,10 @@ const isFlooded = [
   match(concat(meta("oifname"), payload("ether daddr")), "!=", set("unicast")),
 ] as const;
 
-function hookChain(hook: "forward" | "output", limiting: string): nftables.ChainDefinition {
+function hookChain(hook: "forward" | "output", target: string): nftables.ChainDefinition {
   return {
     hook: { type: "filter", hook, priority: beforeIp, policy: "accept" },
-    rules: rules("bridge", [[...isFlooded, goTo(limiting)]]),
+    rules: rules("bridge", [[...isFlooded, goTo(target)]]),
   };
 }
 

@@ -6,7 +6,7 @@ import type { DriverNetwork } from "../contract.ts";
 import { element, protocolOf } from "./table.ts";
 
 /** The host's forwarding settings before weft enabled forwarding, stored in network records. */
-export const ForwardingAnswer = recordOf({
+export const ForwardingState = recordOf({
   forwardedBefore: recordOf({ 4: z.boolean(), 6: z.boolean() }),
   /** Links that had `forwarding` enabled, including the `default` entry. Omitted if empty. */
   forwardingLinks: recordOf({ 4: arrayOf(z.string()), 6: arrayOf(z.string()) }).optional(),
@@ -23,13 +23,10 @@ export const ForwardingAnswer = recordOf({
   /** Sorted links whose MTU is too small for IPv6, so they have no IPv6 sysctls. Omitted if empty. */
   smallLinks: arrayOf(z.string()).optional(),
 });
-export type ForwardingAnswer = z.infer<typeof ForwardingAnswer>;
+export type ForwardingState = z.infer<typeof ForwardingState>;
 
 /** Whether the link's MTU is too small for IPv6, in which case it has no IPv6 sysctls. */
-export function isSmallLink(
-  { smallLinks = [] }: Pick<ForwardingAnswer, "smallLinks">,
-  link: string,
-): boolean {
+export function isSmallLink({ smallLinks = [] }: Pick<ForwardingState, "smallLinks">, link: string): boolean {
   return smallLinks.includes(link);
 }
 
@@ -42,7 +39,7 @@ const forwardingKey: Readonly<Record<Family, string>> = {
  * Plans IP forwarding for a non-internal network. If forwarding was off before weft, also blocks forwarding
  * of unrelated traffic.
  */
-export function hostForwarding(network: DriverNetwork, answer: ForwardingAnswer): KernelObject[] {
+export function hostForwarding(network: DriverNetwork, answer: ForwardingState): KernelObject[] {
   if (network.internal) return [];
   const objects: KernelObject[] = [];
   // Once forwarding is enabled, Linux ignores router advertisements and deletes the default routes learned
@@ -87,7 +84,7 @@ export function hostForwarding(network: DriverNetwork, answer: ForwardingAnswer)
  * Toggling the global setting overwrites every link's value, so the plan includes the per-link sysctls and
  * weft restores them after the global one.
  */
-function forwardingByLink(family: Family, answer: ForwardingAnswer): KernelObject[] {
+function forwardingByLink(family: Family, answer: ForwardingState): KernelObject[] {
   const { forwardingLinks, forcedLinks = [] } = answer;
   const kept = (forwardingLinks?.[family] ?? []).filter((one) => family === 4 || !isSmallLink(answer, one));
   const routers = family === 4 ? kept.filter((name) => name !== "default") : forcedLinks;

@@ -1,12 +1,12 @@
 import { nftables } from "../../kernel/netlink/index.ts";
-import { fromUnderlay, isNat, outOfOthers, outOfOurs } from "./filter.ts";
+import { fromUnderlay, isNat, toOthers, toOurs } from "./filter.ts";
 
 const {
   accept,
   concat,
   dnat,
   fib,
-  goBack,
+  ret,
   jump,
   map,
   masquerade,
@@ -32,9 +32,9 @@ const onAddress = (family: "ip" | "ip6") =>
 const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   published: {
     rules: rules("inet", [
-      [match(payload("ip6 daddr"), "==", "::1"), goBack],
-      [match(payload("ip6 saddr"), "==", "fe80::/10"), goBack],
-      [match(concat(meta("iifname"), meta("l4proto"), payload("th dport")), "in", set("proxied")), goBack],
+      [match(payload("ip6 daddr"), "==", "::1"), ret],
+      [match(payload("ip6 saddr"), "==", "fe80::/10"), ret],
+      [match(concat(meta("iifname"), meta("l4proto"), payload("th dport")), "in", set("proxied")), ret],
       [dnat("ip", map(onAddress("ip"), "ports4"))],
       [match(meta("nfproto"), "==", "ipv4"), dnat("ip", map(port, "any4"))],
       [dnat("ip6", map(onAddress("ip6"), "ports6"))],
@@ -55,18 +55,18 @@ const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
 const postrouting: nftables.ChainDefinition = {
   hook: { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" },
   rules: rules("inet", [
-    [outOfOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
+    [toOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
     [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
     [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
     // The target may also be on the client's network, and without SNAT it would reply directly.
-    [isNat, outOfOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
-    [isNat, outOfOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
+    [isNat, toOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
+    [isNat, toOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
     // Forward packets from underlay machines without NAT.
-    [...fromUnderlay, outOfOthers, accept],
-    [outOfOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
-    [outOfOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
-    [match(payload("ip saddr"), "in", set("masq4")), outOfOthers, masquerade()],
-    [match(payload("ip6 saddr"), "in", set("masq6")), outOfOthers, masquerade()],
+    [...fromUnderlay, toOthers, accept],
+    [toOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
+    [toOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
+    [match(payload("ip saddr"), "in", set("masq4")), toOthers, masquerade()],
+    [match(payload("ip6 saddr"), "in", set("masq6")), toOthers, masquerade()],
   ]),
 };
 

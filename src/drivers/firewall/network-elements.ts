@@ -22,7 +22,7 @@ export type GatewayMode = (typeof gatewayModes)[number];
 
 export const gatewayModes = ["nat", "nat-unprotected", "routed", "isolated"] as const;
 
-export function translates(mode: GatewayMode): boolean {
+export function usesNat(mode: GatewayMode): boolean {
   return mode === "nat" || mode === "nat-unprotected";
 }
 
@@ -65,11 +65,11 @@ export function networkElements(
     elements.push(element(poolSets[familyOf(host)].bridges, [host]));
   }
   if (network.internal) return elements;
-  return [...elements, ...network.pools.flatMap((pool) => wayOutElements(pool, options, bridge))];
+  return [...elements, ...network.pools.flatMap((pool) => egressElements(pool, options, bridge))];
 }
 
 /** Returns the set elements that give one address pool external connectivity. */
-function wayOutElements(
+function egressElements(
   { family, pool }: DriverPool,
   options: HostRuleOptions,
   bridge: string,
@@ -79,7 +79,7 @@ function wayOutElements(
   const elements: KernelObject[] = [element(names.pools, [pool])];
   if (mode === "nat-unprotected") elements.push(element("unprotected", [bridge, protocolOf[family]]));
   if (mode === "routed") elements.push(element("routed", [bridge, protocolOf[family]]));
-  if (!translates(mode) || !options.masquerade) return elements;
+  if (!usesNat(mode) || !options.masquerade) return elements;
   const source = options.hostAddress[family];
   elements.push(
     source === undefined ? element(names.masq, [pool]) : element(names.snat, [pool], { data: [source] }),

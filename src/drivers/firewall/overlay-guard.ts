@@ -71,7 +71,7 @@ const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
  * Matches packets sent directly by a host process. An encapsulated packet keeps the inner packet's socket, so
  * it is excluded by its mark. Sandbox sockets are in other namespaces and have no owner here.
  */
-export const isFromProgram = [
+export const isFromHostProcess = [
   match(meta("skuid"), ">=", 0),
   match(masked(meta("mark"), tunnelMark), "==", 0),
 ] as const;
@@ -117,7 +117,7 @@ const probesPerSecond = 2000;
 export const beforeReassembly = -401;
 
 /** Chains that filter packets sent to the tunnel ports. Other traffic skips them. */
-const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   arriving: {
     rules: rules("inet", [
       [match(payload("ip saddr"), "in", set("nodes4")), goTo("from-node")],
@@ -166,7 +166,7 @@ const judgingChains: Readonly<Record<string, nftables.ChainDefinition>> = {
  * overwritten. Matches on raw offsets because Next Header itself can change. Offsets are in bits (RFC 8200 §3
  * and §4.5, RFC 7348 §5).
  */
-function nearlyTunnelChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
+function nearVxlanChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
   const afterHeader = (offset: number, length: number) => payloadBits("network", 320 + offset, length);
   const ports = { from: clear, to: encrypted };
   return {
@@ -268,11 +268,11 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
     // traffic between other nodes is still forwarded.
     postrouting: filterChain("postrouting", priorities.srcnat - 1, [
       [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
-      [...isFromProgram, toTunnel, goTo("no-tunnel")],
+      [...isFromHostProcess, toTunnel, goTo("no-tunnel")],
       [...toEtcd, goTo("to-other-etcd")],
     ]),
-    "nearly-tunnel": nearlyTunnelChain({ clear, encrypted }),
-    ...judgingChains,
+    "nearly-tunnel": nearVxlanChain({ clear, encrypted }),
+    ...tunnelChains,
     ...etcdChains,
     ...controlChains,
   };
@@ -284,7 +284,7 @@ function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
 }
 
 /** Marks the host's own tunneled traffic so that {@link guardTable} doesn't treat it as forged. */
-const ownMarkTable: NftTableObject = {
+const hostMarkTable: NftTableObject = {
   kind: "nft-table",
   netns: hostNetns,
   definition: {
@@ -353,17 +353,22 @@ export interface GuardedNetwork {
 
 /** Plans an overlay network's guard entries. Includes the table, so no tunnel is ever unprotected. */
 export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
-  return [guardTable(tunnelPorts(port)), ownMarkTable, element("overlays", [bridge]), element("macs", [mac])];
+  return [
+    guardTable(tunnelPorts(port)),
+    hostMarkTable,
+    element("overlays", [bridge]),
+    element("macs", [mac]),
+  ];
 }
 
 /** Returns the set element that blocks an internal overlay's containers from connecting to the host. */
-export const closedHost = (bridge: string): KernelObject => element("internal", [bridge]);
+export const blockHostAccess = (bridge: string): KernelObject => element("internal", [bridge]);
 
 /**
  * Returns the set element that accepts overlay traffic from the node at `vtep`. Nodes that haven't announced
  * an endpoint don't get one: they may have been offline since this host joined, in which case their own guard
  * doesn't cover it.
  */
-export function guardException(vtep: IpAddress): KernelObject {
+export function allowedPeer(vtep: IpAddress): KernelObject {
   return element(`peers${familyOf(vtep)}`, [vtep]);
 }

@@ -2,8 +2,8 @@ import { type Family, familyOf, type IpAddress, protocolNumbers } from "../../co
 import { type Effect, hostNetns, type KernelObject } from "../../kernel/index.ts";
 import { isUnspecified, type PublishedPort } from "../../ports/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import type { DriverNetwork, OpenPort, Publication, Publishing } from "../contract.ts";
-import { type HostRuleOptions, translates } from "./network-elements.ts";
+import type { DriverNetwork, EndpointPorts, OpenPort, Publishing } from "../contract.ts";
+import { type HostRuleOptions, usesNat } from "./network-elements.ts";
 import { element } from "./table.ts";
 
 /** Returns how a bridge network publishes ports. An internal network publishes none. */
@@ -14,7 +14,7 @@ export function bridgePublishing(
   const enabled = { 4: ipv4, 6: ipv6 };
   const mode = (family: Family) => {
     if (internal || !enabled[family]) return "none";
-    return translates(options.gatewayMode[family]) ? "nat" : "routed";
+    return usesNat(options.gatewayMode[family]) ? "nat" : "routed";
   };
   return { mode: { 4: mode(4), 6: mode(6) }, hostAddress: options.hostBindingIpv4 };
 }
@@ -23,14 +23,14 @@ export function bridgePublishing(
 export function planBridgePorts(
   bridge: string,
   options: HostRuleOptions,
-  { translated, open }: Publication,
+  { translated, open }: EndpointPorts,
 ): readonly Wanted[] {
   const wanted = portsOf(translated);
   if (!options.icc) wanted.push(...translated.flatMap((port) => proxiedPort(bridge, port)));
   // Connections to 127.0.0.1 need `route_localnet` on the bridge to reach a sandbox. The `raw` chain stops
   // other machines from exploiting it.
   if (translated.some((port) => familyOf(port.hostAddress) === 4 && isTranslated(port)))
-    wanted.push({ object: localRoutes(bridge) });
+    wanted.push({ object: routeLocalnet(bridge) });
   return [...wanted, ...open.flatMap((port) => directPort(options, port))];
 }
 
@@ -40,9 +40,9 @@ function portsOf(translated: readonly PublishedPort[]): Wanted[] {
   for (const published of translated) {
     const { protocol, hostPort } = published;
     if (isTranslated(published)) {
-      const object = redirection(published);
+      const object = dnatElement(published);
       // Flush conntrack, or a UDP client would keep hitting its stale entry for as long as it keeps sending.
-      const effects = protocol === "udp" ? [forgetFlows(published)] : noEffects;
+      const effects = protocol === "udp" ? [flushFlows(published)] : noEffects;
       wanted.push({ object, effects, effectsWhenGone: effects });
     }
     // A port published on several addresses needs only one set element.
@@ -70,7 +70,7 @@ function isTranslated({ hostAddress, target }: PublishedPort): boolean {
 }
 
 /** Returns the map element that redirects a published port. */
-function redirection({ protocol, hostAddress, hostPort, target, port }: PublishedPort): KernelObject {
+function dnatElement({ protocol, hostAddress, hostPort, target, port }: PublishedPort): KernelObject {
   const isIpv4 = familyOf(hostAddress) === 4;
   const data = [target, port];
   return isUnspecified(hostAddress)
@@ -88,7 +88,7 @@ function proxiedPort(bridge: string, port: PublishedPort): Wanted[] {
   return [{ object: element("proxied", [bridge, port.protocol, port.hostPort]) }];
 }
 
-function forgetFlows({ hostAddress, hostPort }: PublishedPort): Effect {
+function flushFlows({ hostAddress, hostPort }: PublishedPort): Effect {
   return {
     effect: "delete-flows",
     netns: hostNetns,
@@ -99,7 +99,7 @@ function forgetFlows({ hostAddress, hostPort }: PublishedPort): Effect {
   };
 }
 
-function forgetDirectFlows(target: IpAddress, port: number): Effect {
+function flushDirectFlows(target: IpAddress, port: number): Effect {
   return {
     effect: "delete-flows",
     netns: hostNetns,
@@ -111,7 +111,7 @@ function forgetDirectFlows(target: IpAddress, port: number): Effect {
 }
 
 /** Returns the sysctl that lets connections to 127.0.0.1 reach the sandboxes on a bridge. */
-export function localRoutes(bridge: string): KernelObject {
+export function routeLocalnet(bridge: string): KernelObject {
   return {
     kind: "sysctl",
     netns: hostNetns,
@@ -128,12 +128,12 @@ function directPort(
   { address, protocol, port }: OpenPort,
 ): Wanted[] {
   const family = familyOf(address);
-  const effectsWhenGone: Effect[] = protocol === "udp" ? [forgetDirectFlows(address, port)] : [];
+  const effectsWhenGone: Effect[] = protocol === "udp" ? [flushDirectFlows(address, port)] : [];
   if (gatewayMode[family] === "routed") {
     const open = element(family === 4 ? "open4" : "open6", [address, protocol, port]);
     return [{ object: open, effectsWhenGone }];
   }
-  if (!translates(gatewayMode[family])) return [];
+  if (!usesNat(gatewayMode[family])) return [];
   const trusted = family === 4 ? "trusted4" : "trusted6";
   return trustedInterfaces.map((name) => ({
     object: element(trusted, [name, address, protocol, port]),

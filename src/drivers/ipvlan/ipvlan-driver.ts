@@ -24,22 +24,22 @@ export class IpvlanDriver extends ParentDriver {
     const mode = choice(modes, options[ipvlanOption.mode], "mode");
     const flag = choice(flags, options[ipvlanOption.flag], "flag");
     const spec = (parent: string): IpvlanSpec => ({ type: "ipvlan", parent, mode, flag });
-    return { use: "ipvlan", spec, ownMac: false, onWire: mode === "l2" };
+    return { use: "ipvlan", spec, ownMac: false, layer2: mode === "l2" };
   }
 }
 
-/** Parses an enum option, defaulting to the first of `words`. Throws INVALID_OPTION. */
-function choice<const Words extends readonly string[]>(
-  words: Words,
+/** Parses an enum option, defaulting to the first of `values`. Throws INVALID_OPTION. */
+function choice<const Values extends readonly string[]>(
+  values: Values,
   text: string | undefined,
   what: "mode" | "flag",
-): Words[number] {
-  const [fallback = ""] = words;
+): Values[number] {
+  const [fallback = ""] = values;
   if (text === undefined || text === "") return fallback;
-  const word = words.find((one) => one === text);
-  if (word !== undefined) return word;
+  const value = values.find((one) => one === text);
+  if (value !== undefined) return value;
   throw new WeftError(
     "INVALID_OPTION",
-    `requested ipvlan ${what} '${text}' is not valid, '${fallback}' ${what} is the ipvlan driver default: there are ${words.join(", ")}`,
+    `requested ipvlan ${what} '${text}' is not valid, '${fallback}' ${what} is the ipvlan driver default: there are ${values.join(", ")}`,
   );
 }

@@ -20,8 +20,8 @@ export class MacvlanDriver extends ParentDriver {
     const mode = modeOf(options[macvlanOption.mode] ?? "");
     const spec = (parent: string): MacvlanSpec => ({ type: "macvlan", parent, mode });
     // In passthru mode, the sandbox takes the parent's MAC address and receives all of its frames.
-    if (mode === "passthru") return { use: "macvlan passthru", spec, ownMac: false, onWire: true, limit: 1 };
-    return { use: "macvlan", spec, ownMac: true, onWire: true };
+    if (mode === "passthru") return { use: "macvlan passthru", spec, ownMac: false, layer2: true, limit: 1 };
+    return { use: "macvlan", spec, ownMac: true, layer2: true };
   }
 }
 

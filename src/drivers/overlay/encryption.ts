@@ -15,7 +15,7 @@ export interface EncryptingHost {
 }
 
 /** This host's IPsec configuration for encrypted overlay networks. */
-export interface Encryption {
+export interface EncryptionConfig {
   readonly own: EncryptingHost;
   /** The cluster's data path port. */
   readonly port: number;
@@ -34,38 +34,38 @@ const firstSpi = 256;
  * Plans the IPsec states and policies for each peer. There is an inbound state per secret, so no packets are
  * lost during key rotation. Outbound traffic uses the first secret.
  */
-export function planEncryption({ own, port, secrets, peers }: Encryption): readonly KernelObject[] {
+export function planEncryption({ own, port, secrets, peers }: EncryptionConfig): readonly KernelObject[] {
   const [sending] = secrets;
   if (sending === undefined) return [];
   return peers.flatMap((peer): readonly KernelObject[] => {
-    const [here, there] = [own.vtep, peer.vtep];
-    const sent = derived(sending, own, peer);
+    const [local, remote] = [own.vtep, peer.vtep];
+    const outbound = deriveKey(sending, own, peer);
     return [
       ...secrets.map(
         (secret): KernelObject => ({
           kind: "ipsec-state",
           netns: hostNetns,
-          source: there,
-          destination: here,
-          ...derived(secret, peer, own),
+          source: remote,
+          destination: local,
+          ...deriveKey(secret, peer, own),
         }),
       ),
-      { kind: "ipsec-state", netns: hostNetns, source: here, destination: there, sends: true, ...sent },
+      { kind: "ipsec-state", netns: hostNetns, source: local, destination: remote, sends: true, ...outbound },
       {
         kind: "ipsec-policy",
         netns: hostNetns,
-        source: here,
-        destination: there,
+        source: local,
+        destination: remote,
         port: tunnelPorts(port).encrypted,
         mark: encryptedMark,
-        spi: sent.spi,
+        spi: outbound.spi,
       },
     ];
   });
 }
 
 /** Derives a key and SPI from a cluster secret with HKDF (RFC 5869). Both ends get the same result. */
-function derived(secret: string, from: EncryptingHost, to: EncryptingHost) {
+function deriveKey(secret: string, from: EncryptingHost, to: EncryptingHost) {
   const info = Buffer.concat([
     Buffer.from(`weft esp ${from.epoch} ${to.epoch} `),
     addressToBytes(from.vtep),

@@ -1,12 +1,12 @@
 import { z } from "zod";
 import type { Id, InterfaceAddress } from "../../core/index.ts";
 import { AddressText, recordOf } from "../../store/index.ts";
-import { answerReader } from "../answers.ts";
-import { BridgeAnswer } from "../bridge/facts.ts";
+import { stateReader } from "../answers.ts";
+import { BridgeState } from "../bridge/facts.ts";
 import type { DriverNetwork } from "../contract.ts";
 import type { TunnelEnds } from "../firewall/overlay-guard.ts";
-import type { Encryption } from "./encryption.ts";
-import type { Wireguard } from "./wireguard.ts";
+import type { EncryptionConfig } from "./encryption.ts";
+import type { WireguardConfig } from "./wireguard.ts";
 
 /** This host's overlay identity and settings. */
 const OverlayNode = recordOf({
@@ -28,16 +28,16 @@ export interface OverlayFacts {
   /** Returns the current VTEPs of all hosts, or undefined if this host isn't in a cluster. */
   tunnelEnds(): TunnelEnds | undefined;
   /** Returns the current IPsec configuration, or undefined if this host has no encrypted networks. */
-  encryption(): Encryption | undefined;
+  encryption(): EncryptionConfig | undefined;
   /** Returns the desired WireGuard configuration, or undefined if the cluster doesn't use WireGuard. */
-  wireguard(): Wireguard | undefined;
+  wireguard(): WireguardConfig | undefined;
   /**
    * Called before an endpoint joins. Returns this host's unique addresses on the network, one per subnet.
    * Resolves once the network's remote endpoints have been received.
    */
   joinNetwork(network: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]>;
   /** Like {@link joinNetwork}, but for other drivers' networks, where the host needs no address. */
-  hearOf(network: Id, endpoint: Id): Promise<void>;
+  subscribe(network: Id, endpoint: Id): Promise<void>;
   /** Returns why a cluster network (by name or ID) is missing here, or undefined if it doesn't exist. */
   whyAbsent(network: string): unknown;
   /** Called after an endpoint leaves or fails to join. */
@@ -45,14 +45,14 @@ export interface OverlayFacts {
 }
 
 /** The host facts that an overlay network's plans depend on, stored in the network record. */
-const OverlayAnswer = recordOf({
-  ...BridgeAnswer.unwrap().shape,
+const OverlayState = recordOf({
+  ...BridgeState.unwrap().shape,
   node: OverlayNode,
 });
-export type OverlayAnswer = z.infer<typeof OverlayAnswer>;
+export type OverlayState = z.infer<typeof OverlayState>;
 
 /** Returns an overlay network's stored driver state. */
-export const overlayAnswerOf = answerReader(OverlayAnswer);
+export const overlayStateOf = stateReader(OverlayState);
 
 /**
  * Returns a pseudo endpoint ID for a host's address on a network. It is stable across restarts and won't

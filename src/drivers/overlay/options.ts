@@ -1,8 +1,8 @@
-import { isIpv4, leastMtu, WeftError } from "../../core/index.ts";
+import { isIpv4, minMtu, WeftError } from "../../core/index.ts";
 import { bridgeOption, parseBridgeOptions } from "../bridge/options.ts";
 import type { DriverNetwork, DriverOptions } from "../contract.ts";
 import { probeVni } from "../firewall/overlay-guard.ts";
-import { booleanOption, mtuOption, refuseUnknownOptions } from "../options.ts";
+import { booleanOption, mtuOption, rejectUnknownOptions } from "../options.ts";
 import type { OverlayNode } from "./facts.ts";
 
 /** Overlay-specific options. All except `lan` have the same names in Docker. */
@@ -36,10 +36,10 @@ export function checkOverlayOptions(
   node: Underlay,
 ): void {
   const { options } = network;
-  refuseUnknownOptions("overlay", options, Object.values(overlayOption));
+  rejectUnknownOptions("overlay", options, Object.values(overlayOption));
   vniOf(options);
-  const [isApart, floods] = [isClosed(network), isLan(network)];
-  if (isApart && floods)
+  const [isolated, floods] = [isClosed(network), isLan(network)];
+  if (isolated && floods)
     throw new WeftError(
       "INVALID_OPTION",
       `conflicting options: with ${overlayOption.icc}=false, no frame reaches another container, so ${overlayOption.lan} has no effect: leave one of them out`,
@@ -83,12 +83,12 @@ const vxlanBytes = 8 + 8 + 14;
  * ESP overhead in transport mode with AES-GCM (RFC 4303 §2, RFC 4106): a header (SPI, sequence number, IV), a
  * trailer (pad length, next header), and the integrity check value.
  */
-const espBytes = { before: 8 + 8, after: 2, check: 16 } as const;
+const espBytes = { header: 8 + 8, trailer: 2, icv: 16 } as const;
 
 /** Returns the largest UDP packet that fits in an ESP packet of `bytes`, given 4-byte padding. */
 function withoutEsp(bytes: number): number {
-  const filled = bytes - espBytes.before - espBytes.check;
-  return filled - (filled % 4) - espBytes.after;
+  const padded = bytes - espBytes.header - espBytes.icv;
+  return padded - (padded % 4) - espBytes.trailer;
 }
 
 /**
@@ -96,8 +96,8 @@ function withoutEsp(bytes: number): number {
  * See {@link checkOverlayMtu}.
  */
 export function overlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay): number {
-  const { fitting, least } = sizesOf(network, node);
-  return Math.max(fitting, least);
+  const { available, min } = sizesOf(network, node);
+  return Math.max(available, min);
 }
 
 /** Returns an error message if the underlay MTU is too small for the network. */
@@ -105,9 +105,9 @@ export function mtuProblem(
   network: Pick<DriverNetwork, "options" | "ipv6">,
   node: Underlay,
 ): string | undefined {
-  const { between, fitting, least } = sizesOf(network, node);
-  if (fitting >= least) return undefined;
-  const needs = `needs an MTU of at least ${between + least - fitting} between the hosts, not ${between}`;
+  const { underlay, available, min } = sizesOf(network, node);
+  if (available >= min) return undefined;
+  const needs = `needs an MTU of at least ${underlay + min - available} between the hosts, not ${underlay}`;
   return network.ipv6
     ? `an overlay network with IPv6 ${needs}: raise the MTU, or use a network without IPv6`
     : `an overlay network ${needs}`;
@@ -122,10 +122,10 @@ export function checkOverlayMtu(network: Pick<DriverNetwork, "options" | "ipv6">
 /** Returns the underlay MTU, the MTU left after encapsulation, and the network's minimum MTU. */
 function sizesOf(network: Pick<DriverNetwork, "options" | "ipv6">, node: Underlay) {
   const { options, ipv6 } = network;
-  const between = Math.min(mtuOption(options, overlayOption.mtu, ipv6) ?? node.mtu, node.mtu);
-  const udpBytes = between - (isIpv4(node.vtep) ? 20 : 40);
-  const fitting = (isEncrypted(network) ? withoutEsp(udpBytes) : udpBytes) - vxlanBytes;
-  return { between, fitting, least: ipv6 ? leastMtu.ipv6 : leastMtu.ipv4 };
+  const underlay = Math.min(mtuOption(options, overlayOption.mtu, ipv6) ?? node.mtu, node.mtu);
+  const udpBytes = underlay - (isIpv4(node.vtep) ? 20 : 40);
+  const available = (isEncrypted(network) ? withoutEsp(udpBytes) : udpBytes) - vxlanBytes;
+  return { underlay, available, min: ipv6 ? minMtu.ipv6 : minMtu.ipv4 };
 }
 
 /** Translates overlay options into options for the network's local bridge. Throws INVALID_OPTION. */

@@ -16,7 +16,7 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
-import type { JoinAnswer } from "../answers.ts";
+import type { JoinResult } from "../answers.ts";
 import { BridgeDriver } from "../bridge/bridge-driver.ts";
 import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
 import { hostLinkName } from "../bridge/plan.ts";
@@ -29,17 +29,17 @@ import type {
   DriverJoin,
   DriverNetwork,
   DriverPorts,
-  EndpointAnswer,
+  EndpointResult,
   HostPart,
 } from "../contract.ts";
 import { closedPort } from "../firewall/closed-overlays.ts";
 import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
-import { localRoutes } from "../firewall/published-ports.ts";
+import { routeLocalnet } from "../firewall/published-ports.ts";
 import { NativeDriver } from "../native-driver.ts";
-import { refuseMultipleSubnets } from "../options.ts";
-import { refuseMissing } from "../parent/index.ts";
+import { rejectMultipleSubnets } from "../options.ts";
+import { requireFeature } from "../parent/index.ts";
 import { planEncryption } from "./encryption.ts";
-import { type OverlayAnswer, type OverlayFacts, overlayAnswerOf } from "./facts.ts";
+import { type OverlayFacts, type OverlayState, overlayStateOf } from "./facts.ts";
 import { checkOverlayOptions, isClosed, isEncrypted } from "./options.ts";
 import { asBridgeNetwork, planRemote, planTunnel } from "./plan.ts";
 import { planPortHolders } from "./port-holders.ts";
@@ -70,7 +70,7 @@ export class OverlayDriver extends NativeDriver {
   };
   readonly bridging: DriverBridging = {
     bridgeOf: (network) => {
-      const { bridge, node } = overlayAnswerOf(network);
+      const { bridge, node } = overlayStateOf(network);
       return { name: bridge, nodeMac: nodeMac(node.number) };
     },
     portOf: hostLinkName,
@@ -81,8 +81,8 @@ export class OverlayDriver extends NativeDriver {
     enterMesh: (network) => this.#joinHost(network, network.id),
     leaveMesh: (network) => this.#facts.leaveNetwork(network, network.id),
     planMesh: (network, hostAddresses) => [
-      ...this.#hostPart(network, hostAddresses),
-      { object: localRoutes(overlayAnswerOf(network).bridge) },
+      ...this.#sharedPlan(network, hostAddresses),
+      { object: routeLocalnet(overlayStateOf(network).bridge) },
     ],
     planHost: (part) => this.#planHost(part),
   };
@@ -90,7 +90,7 @@ export class OverlayDriver extends NativeDriver {
   readonly #host: BridgeFacts;
   readonly #facts: OverlayFacts;
   /** Cached bridge and tunnel plans, keyed by network and then by this host's addresses on it. */
-  readonly #hostParts = new WeakMap<DriverNetwork, Map<string, readonly Wanted[]>>();
+  readonly #sharedPlans = new WeakMap<DriverNetwork, Map<string, readonly Wanted[]>>();
 
   constructor(host: BridgeFacts, facts: OverlayFacts) {
     super();
@@ -108,31 +108,31 @@ export class OverlayDriver extends NativeDriver {
   override async createNetwork(
     network: Omit<DriverNetwork, "answer">,
     others: readonly DriverNetwork[],
-  ): Promise<OverlayAnswer> {
-    refuseMultipleSubnets(this.name, network);
+  ): Promise<OverlayState> {
+    rejectMultipleSubnets(this.name, network);
     for (const feature of ["vxlan", "nftables bridge"] as const)
-      refuseMissing(feature, "an overlay network", this.#host.parents);
-    if (isEncrypted(network)) refuseMissing("ESP", "an encrypted network", this.#host.parents);
+      requireFeature(feature, "an overlay network", this.#host.parents);
+    if (isEncrypted(network)) requireFeature("ESP", "an encrypted network", this.#host.parents);
     const node = this.#facts.node();
     const answer = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
     return { ...answer, mac: nodeMac(node.number), node };
   }
 
   /** Refreshes the node info, and also the host's forwarding settings until the bridge is created. */
-  refreshAnswer(network: DriverNetwork): OverlayAnswer | undefined {
-    const former = overlayAnswerOf(network);
+  refreshState(network: DriverNetwork): OverlayState | undefined {
+    const previous = overlayStateOf(network);
     const node = this.#facts.node();
-    const isHere = this.#host.linkKind(former.bridge) !== undefined;
-    const forwarding = isHere ? former : this.#withForwardingNow(network, former);
+    const hasBridge = this.#host.linkKind(previous.bridge) !== undefined;
+    const forwarding = hasBridge ? previous : this.#refreshForwarding(network, previous);
     const own = { mac: nodeMac(node.number), node };
     const answer = { ...forwarding, ...own };
-    const refreshed = this.#bridge.refreshAnswer(asBridgeNetwork({ ...network, answer }, node));
-    const now = { ...(refreshed ?? answer), ...own };
-    return deepEqual(now, former) ? undefined : now;
+    const refreshed = this.#bridge.refreshState(asBridgeNetwork({ ...network, answer }, node));
+    const current = { ...(refreshed ?? answer), ...own };
+    return deepEqual(current, previous) ? undefined : current;
   }
 
   /** See {@link createEndpoint}. */
-  decidesMac(): boolean {
+  assignsMac(): boolean {
     return true;
   }
 
@@ -143,15 +143,15 @@ export class OverlayDriver extends NativeDriver {
   override async createEndpoint(
     network: DriverNetwork,
     { addresses, macAddress }: DriverEndpoint,
-  ): Promise<EndpointAnswer> {
+  ): Promise<EndpointResult> {
     const [first] = addresses.map(addressPart).sort((a, b) => familyOf(a) - familyOf(b));
-    if (macAddress !== undefined) refuseReservedMac(macAddress, network, first);
+    if (macAddress !== undefined) rejectReservedMac(macAddress, network, first);
     if (macAddress !== undefined || first === undefined) return {};
     return { macAddress: isIpv4(first) ? macFromIpv4(first) : macFromIpv6(first) };
   }
 
   /** For the first local endpoint, throws POOL_OVERLAP if the network would shadow a host subnet. */
-  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
+  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
     const hostAddresses = await this.#joinHost(network, endpoint.id);
     return { ...(await this.#bridge.join(bridged(network, hostAddresses), endpoint)), hostAddresses };
   }
@@ -172,14 +172,14 @@ export class OverlayDriver extends NativeDriver {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     join: DriverJoin,
-    { hostAddresses = [] }: JoinAnswer,
+    { hostAddresses = [] }: JoinResult,
   ): readonly Wanted[] {
-    const closing = isClosed(network)
+    const isolation = isClosed(network)
       ? closedPort(hostLinkName(endpoint.id), endpoint.addresses.map(addressPart))
       : [];
     return [
-      ...this.#hostPart(network, hostAddresses),
-      ...closing.map((object) => ({ object })),
+      ...this.#sharedPlan(network, hostAddresses),
+      ...isolation.map((object) => ({ object })),
       ...this.#bridge.planEndpoint(bridged(network), endpoint, join),
     ];
   }
@@ -204,9 +204,9 @@ export class OverlayDriver extends NativeDriver {
   /** Returns this host's addresses on a network. `user` is the endpoint or network ID that needs them. */
   async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
     const hostAddresses = await this.#facts.joinNetwork(network, user);
-    const { bridge } = overlayAnswerOf(network);
+    const { bridge } = overlayStateOf(network);
     if (this.#host.linkKind(bridge) === undefined)
-      this.#bridge.refuseHostSubnets(bridged(network, hostAddresses), bridge, { isOverlay: true });
+      this.#bridge.checkHostSubnets(bridged(network, hostAddresses), bridge, { isOverlay: true });
     return hostAddresses;
   }
 
@@ -214,23 +214,23 @@ export class OverlayDriver extends NativeDriver {
    * Merges in the host's current forwarding settings. Previously recorded settings are kept, because early in
    * boot the host may not have enabled forwarding or received a router advertisement yet.
    */
-  #withForwardingNow(network: DriverNetwork, former: OverlayAnswer): OverlayAnswer {
-    const { forwardingLinks: _links, forcedLinks: _forced, ...rest } = former;
-    const { forwardedBefore: now, advertisedLinks, ...links } = readForwarding(network, this.#host);
-    const before = former.forwardedBefore;
-    const stillThere = former.advertisedLinks.filter((link) => this.#host.linkKind(link) !== undefined);
+  #refreshForwarding(network: DriverNetwork, previous: OverlayState): OverlayState {
+    const { forwardingLinks: _links, forcedLinks: _forced, ...rest } = previous;
+    const { forwardedBefore: current, advertisedLinks, ...links } = readForwarding(network, this.#host);
+    const before = previous.forwardedBefore;
+    const remaining = previous.advertisedLinks.filter((link) => this.#host.linkKind(link) !== undefined);
     return {
       ...rest,
       ...links,
-      forwardedBefore: { 4: before[4] || now[4], 6: before[6] || now[6] },
-      advertisedLinks: [...new Set([...stillThere, ...advertisedLinks])],
+      forwardedBefore: { 4: before[4] || current[4], 6: before[6] || current[6] },
+      advertisedLinks: [...new Set([...remaining, ...advertisedLinks])],
     };
   }
 
   /** Returns the bridge and tunnel objects shared by the network's local endpoints. Memoized. */
-  #hostPart(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
-    const parts = this.#hostParts.get(network) ?? new Map<string, readonly Wanted[]>();
-    this.#hostParts.set(network, parts);
+  #sharedPlan(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
+    const parts = this.#sharedPlans.get(network) ?? new Map<string, readonly Wanted[]>();
+    this.#sharedPlans.set(network, parts);
     const key = hostAddresses.join(" ");
     const part = parts.get(key) ?? [
       ...this.#bridge.planNetwork(bridged(network, hostAddresses)),
@@ -242,16 +242,17 @@ export class OverlayDriver extends NativeDriver {
 }
 
 /** Rejects a MAC reserved for a node or another endpoint, since other hosts would ignore it. */
-function refuseReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAddress | undefined): void {
+function rejectReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAddress | undefined): void {
   const origin = ipv4FromMac(mac);
-  const isOthers = origin !== undefined && origin !== own && pools.some(({ pool }) => contains(pool, origin));
-  if (!isNodeMac(mac) && !isOthers) return;
+  const isDerived =
+    origin !== undefined && origin !== own && pools.some(({ pool }) => contains(pool, origin));
+  if (!isNodeMac(mac) && !isDerived) return;
   throw new WeftError(
     "INVALID_MAC",
-    `invalid MAC address ${mac}: this overlay network keeps it for ${isOthers ? `the container with the address ${origin}` : "a node"}: choose another one`,
+    `invalid MAC address ${mac}: this overlay network keeps it for ${isDerived ? `the container with the address ${origin}` : "a node"}: choose another one`,
   );
 }
 
 function bridged(network: DriverNetwork, hostAddresses?: readonly InterfaceAddress[]): DriverNetwork {
-  return asBridgeNetwork(network, overlayAnswerOf(network).node, hostAddresses);
+  return asBridgeNetwork(network, overlayStateOf(network).node, hostAddresses);
 }

@@ -16,8 +16,8 @@ import type { DriverNetwork } from "../contract.ts";
 import { closedNetworkObjects } from "../firewall/closed-overlays.ts";
 import { encryptionObjects } from "../firewall/encryption-guard.ts";
 import { floodLimitObjects, unicastAddress } from "../firewall/flood-limit.ts";
-import { closedHost, guardException, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
-import { hostEndpointId, type OverlayNode, overlayAnswerOf } from "./facts.ts";
+import { allowedPeer, blockHostAccess, networkGuardObjects, tunnelPorts } from "../firewall/overlay-guard.ts";
+import { hostEndpointId, type OverlayNode, overlayStateOf } from "./facts.ts";
 import { asBridgeOptions, isClosed, isEncrypted, isLan, overlayMtu, vniOf } from "./options.ts";
 
 /** Returns the name of an overlay network's VXLAN link. */
@@ -49,7 +49,7 @@ export function planTunnel(
   network: DriverNetwork,
   hostAddresses: readonly InterfaceAddress[],
 ): readonly Wanted[] {
-  const { bridge, node } = overlayAnswerOf(network);
+  const { bridge, node } = overlayStateOf(network);
   const { clear, encrypted } = tunnelPorts(node.port);
   const port = isEncrypted(network) ? encrypted : clear;
   const vni = vniOf(network.options);
@@ -75,7 +75,7 @@ export function planTunnel(
     },
     { kind: "up", netns: hostNetns, link },
     ...networkGuardObjects({ bridge, mac: nodeMac(node.number), port: node.port }),
-    ...(network.internal ? [closedHost(bridge)] : []),
+    ...(network.internal ? [blockHostAccess(bridge)] : []),
     ...(isEncrypted(network) ? encryptionObjects({ link, port }) : []),
     ...(isClosed(network) ? closedNetworkObjects(bridge, link) : []),
     ...(isLan(network) ? floodLimitObjects(link) : []),
@@ -99,14 +99,14 @@ export function planRemote(
   { addresses, macAddress: mac, vtep }: RemoteEndpoint,
 ): readonly Wanted[] {
   const link = tunnelName(network.id);
-  const { bridge } = overlayAnswerOf(network);
+  const { bridge } = overlayStateOf(network);
   const objects: readonly KernelObject[] = [
     { kind: "fdb", netns: hostNetns, link, mac, destination: vtep },
     { kind: "fdb", netns: hostNetns, link, mac },
     ...addresses.map(
       (address): KernelObject => ({ kind: "neighbour", netns: hostNetns, link: bridge, address, mac }),
     ),
-    guardException(vtep),
+    allowedPeer(vtep),
     ...(isLan(network) ? planFlooding(link, mac, vtep) : []),
   ];
   return objects.map((object) => ({ object }));

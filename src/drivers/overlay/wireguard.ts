@@ -20,7 +20,7 @@ import { closedUplink, relayObjects, wireguardGuard } from "../firewall/wireguar
 const blockLength = 20;
 const blockSize = 2 ** (32 - blockLength);
 /** The highest node number. The last address of the last block is the subnet's broadcast address. */
-export const mostWireguardNodes = blockSize - 2;
+export const maxWireguardNodes = blockSize - 2;
 
 /** The block of primary node addresses, used by gossip, tunnels and etcd. */
 export const nodeBlock = 0;
@@ -29,10 +29,10 @@ const directBlock = 1;
 /** The remaining address blocks, one per relay. */
 export const relayBlocks: readonly number[] = Array.from({ length: 14 }, (_, index) => 2 + index);
 
-/** A path between two nodes: {@link directWay}, or a relay's node number. */
-export type Way = number;
+/** A path between two nodes: {@link directPath}, or a relay's node number. */
+export type PeerPath = number;
 /** 0 is never a valid node number. */
-export const directWay: Way = 0;
+export const directPath: PeerPath = 0;
 
 /** A node that relays traffic between other nodes. */
 export interface Relay {
@@ -42,9 +42,9 @@ export interface Relay {
 }
 
 /** Maps each path that this node probes to its address block. */
-export function probeBlocks({ number: own, relays }: Wireguard): ReadonlyMap<Way, number> {
+export function probeBlocks({ number: own, relays }: WireguardConfig): ReadonlyMap<PeerPath, number> {
   const others = relays.filter(({ number }) => number !== own);
-  return new Map([[directWay, directBlock], ...others.map(({ number, block }) => [number, block] as const)]);
+  return new Map([[directPath, directBlock], ...others.map(({ number, block }) => [number, block] as const)]);
 }
 
 /** Returns a node's address within a block. */
@@ -56,11 +56,11 @@ export function tunnelAddress(subnet: Prefix, block: number, node: number): IpAd
 interface WireguardNode extends Pick<WireguardPeerObject, "publicKey" | "search"> {
   readonly number: number;
   /** The path currently used to reach this peer. */
-  readonly way: Way;
+  readonly path: PeerPath;
 }
 
 /** The desired configuration of a node's WireGuard link. */
-export interface Wireguard {
+export interface WireguardConfig {
   readonly subnet: Prefix;
   /** This node's number, its UDP port, and its keys. */
   readonly number: number;
@@ -79,10 +79,10 @@ export interface Wireguard {
 const onLink = { netns: hostNetns, link: wireguardLink } as const;
 
 /** Plans the WireGuard link with its addresses, peers and firewall rules. */
-export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
+export function planWireguard(wireguard: WireguardConfig): readonly KernelObject[] {
   const { subnet, number, port, publicKey, privateKey, mtu, uplinkBridges, relays, peers } = wireguard;
   const own = tunnelAddress(subnet, nodeBlock, number);
-  const forProbes = Array.from(probeBlocks(wireguard).values(), (block) =>
+  const probeAddresses = Array.from(probeBlocks(wireguard).values(), (block) =>
     interfaceAddress(tunnelAddress(subnet, block, number), 32),
   );
   return [
@@ -91,7 +91,7 @@ export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
     // WireGuard sets this when the link comes up (wg_open() in drivers/net/wireguard/device.c). Include it in
     // the plan so that the original value is restored later.
     { kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/send_redirects", value: "0" },
-    ...[interfaceAddress(own, 16), ...forProbes].map(
+    ...[interfaceAddress(own, 16), ...probeAddresses].map(
       (address) => ({ kind: "address", ...onLink, address }) as const,
     ),
     { kind: "up", ...onLink },
@@ -103,7 +103,7 @@ export function planWireguard(wireguard: Wireguard): readonly KernelObject[] {
 }
 
 function planPeer(
-  { subnet, number: own, relays, peers }: Wireguard,
+  { subnet, number: own, relays, peers }: WireguardConfig,
   node: WireguardNode,
 ): readonly KernelObject[] {
   const { number, publicKey, search } = node;
@@ -111,7 +111,7 @@ function planPeer(
     const prefix = prefixOf(tunnelAddress(subnet, block, number), length);
     return { kind: "wireguard-route", ...onLink, prefix, peer };
   };
-  const relay = peers.find((one) => one.number === node.way);
+  const relay = peers.find((one) => one.number === node.path);
   return [
     { kind: "wireguard-peer", ...onLink, publicKey, search },
     route(nodeBlock, 32, relay?.publicKey ?? publicKey),

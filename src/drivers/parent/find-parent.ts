@@ -4,41 +4,41 @@ import { checkInterfaceName } from "../options.ts";
 import {
   adoptedParent,
   type DummyParent,
-  type MadeParent,
-  type ParentAnswer,
   type ParentFacts,
   type ParentRequest,
+  type ParentState,
   type ParentUse,
+  type VlanParent,
 } from "./parent.ts";
-import { refuseParentInUse } from "./parent-checks.ts";
-import { refuseUnusableReplacement } from "./refresh-parent.ts";
+import { checkParentFree } from "./parent-checks.ts";
+import { checkIfReplaced } from "./refresh-parent.ts";
 
 /** How error messages refer to the `parent` option. */
-const what = "parent interface";
+const optionLabel = "parent interface";
 
 /**
  * Resolves a network's parent interface. An existing link is used as is. A missing link with a name like
  * `eth0.10` becomes a VLAN subinterface for weft to create. Throws INVALID_OPTION, PARENT_MISSING,
  * PARENT_DOWN, PARENT_IN_USE or FEATURE_MISSING.
  */
-export function findParent(request: ParentRequest, facts: ParentFacts): ParentAnswer {
+export function findParent(request: ParentRequest, facts: ParentFacts): ParentState {
   const { driver, parent, use } = request;
-  checkInterfaceName(parent, what);
+  checkInterfaceName(parent, optionLabel);
   const link = facts.link(parent);
-  if (link !== undefined) refuseLoopback(link, driver);
+  if (link !== undefined) rejectLoopback(link, driver);
   // Reuse a VLAN subinterface that weft has created, or is about to create, for another network.
   const shared = facts
     .users()
     .map((user) => user.parent)
-    .find((one): one is MadeParent => one.link === parent && one.origin === "created");
+    .find((one): one is VlanParent => one.link === parent && one.origin === "created");
   if (shared !== undefined) {
-    refuseParentInUse(parent, request, facts);
-    refuseUnusableReplacement(shared, request, facts);
+    checkParentFree(parent, request, facts);
+    checkIfReplaced(shared, request, facts);
     return shared;
   }
   const vlan = link === undefined || isOwnVlan(link) ? parseVlanName(parent) : undefined;
   if (vlan !== undefined) {
-    refuseMissingForeignParent(parent, facts);
+    checkNotAdopted(parent, facts);
     return newVlan(request, vlan, facts);
   }
   if (link === undefined) {
@@ -47,8 +47,8 @@ export function findParent(request: ParentRequest, facts: ParentFacts): ParentAn
       `invalid subinterface vlan name ${parent}, example formatting is eth0.10: the host has no interface ${parent}`,
     );
   }
-  refuseUnusable(link, use);
-  refuseParentInUse(link, request, facts);
+  checkUsable(link, use);
+  checkParentFree(link, request, facts);
   return adoptedParent(link);
 }
 
@@ -62,7 +62,7 @@ export function dummyParent(
   mtu: number | undefined,
   facts: ParentFacts,
 ): DummyParent {
-  refuseMissing("dummy", "a network without a parent", facts);
+  requireFeature("dummy", "a network without a parent", facts);
   return {
     origin: "dummy",
     link: `${prefix}-${shortId(network)}`,
@@ -75,16 +75,16 @@ export function dummyParent(
 const defaultMtu = 1500;
 
 /** Throws FEATURE_MISSING, naming the module to load, if the kernel doesn't support `feature`. */
-export function refuseMissing(
+export function requireFeature(
   feature: Parameters<ParentFacts["missingModule"]>[0],
-  who: string,
+  neededBy: string,
   facts: Pick<ParentFacts, "missingModule">,
 ): void {
   const module = facts.missingModule(feature);
   if (module === undefined) return;
   throw new WeftError(
     "FEATURE_MISSING",
-    `this kernel lacks ${feature}, which ${who} needs: load the module ${module}, or use a kernel that has it`,
+    `this kernel lacks ${feature}, which ${neededBy} needs: load the module ${module}, or use a kernel that has it`,
   );
 }
 
@@ -97,7 +97,7 @@ function isOwnVlan({ ours, kind }: HostLink): boolean {
  * Throws PARENT_MISSING if another network still depends on an externally created link with this name, in
  * which case weft can't create its own.
  */
-function refuseMissingForeignParent(name: string, facts: ParentFacts): void {
+function checkNotAdopted(name: string, facts: ParentFacts): void {
   const waiting = facts.users().filter(({ parent }) => parent.link === name && parent.origin === "adopted");
   if (waiting.length === 0) return;
   const networks = waiting.map(({ network }) => network).join(", ");
@@ -109,39 +109,39 @@ function refuseMissingForeignParent(name: string, facts: ParentFacts): void {
 }
 
 /** Describes a new VLAN subinterface for weft to create. */
-function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts: ParentFacts): MadeParent {
-  const below = facts.link(vlan.parent);
-  if (below === undefined) {
+function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts: ParentFacts): VlanParent {
+  const lower = facts.link(vlan.parent);
+  if (lower === undefined) {
     throw new WeftError(
       "PARENT_MISSING",
       `parent interface ${name} cannot be created: the host has no interface ${vlan.parent}`,
     );
   }
-  refuseLoopback(below, driver);
-  if (below.ours) throw ownLink(below);
-  if (!below.up) {
+  rejectLoopback(lower, driver);
+  if (lower.ours) throw ownLinkError(lower);
+  if (!lower.up) {
     throw new WeftError(
       "PARENT_DOWN",
-      `interface ${below.name} is down, so its VLAN sub-interface ${name} cannot be up: bring it up first (ip link set ${below.name} up)`,
+      `interface ${lower.name} is down, so its VLAN sub-interface ${name} cannot be up: bring it up first (ip link set ${lower.name} up)`,
     );
   }
   // Use the link's primary name. The user may have given an altname, which host facts don't use.
-  const own = { parent: below.name, id: vlan.id };
-  refuseSameVlan(name, own, facts);
-  refuseMissing("802.1Q", `VLAN sub-interface ${name}`, facts);
-  return { origin: "created", link: name, mtu: below.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
+  const own = { parent: lower.name, id: vlan.id };
+  rejectDuplicateVlan(name, own, facts);
+  requireFeature("802.1Q", `VLAN sub-interface ${name}`, facts);
+  return { origin: "created", link: name, mtu: lower.mtu, vlan: own, ipv6Available: facts.ipv6Available() };
 }
 
 /** Throws PARENT_IN_USE if the link already has, or will have, this VLAN ID under another name. */
-function refuseSameVlan(name: string, { parent, id }: VlanName, facts: ParentFacts): void {
-  const there = facts
+function rejectDuplicateVlan(name: string, { parent, id }: VlanName, facts: ParentFacts): void {
+  const existing = facts
     .linksOn(parent)
     .flatMap((link) => (link.vlan?.id === id && link.vlan.protocol === "802.1Q" ? [link.name] : []));
   const wanted = facts.users().flatMap(({ parent: { link, ...one } }) => {
     const isSame = one.origin === "created" && one.vlan.parent === parent && one.vlan.id === id;
     return isSame ? [link] : [];
   });
-  const other = [...there, ...wanted].find((link) => link !== name);
+  const other = [...existing, ...wanted].find((link) => link !== name);
   if (other === undefined) return;
   throw new WeftError(
     "PARENT_IN_USE",
@@ -149,25 +149,25 @@ function refuseSameVlan(name: string, { parent, id }: VlanName, facts: ParentFac
   );
 }
 
-function refuseLoopback({ loopback }: HostLink, driver: string): void {
+function rejectLoopback({ loopback }: HostLink, driver: string): void {
   if (loopback)
     throw new WeftError("INVALID_OPTION", `loopback interface is not a valid ${driver} parent link`);
 }
 
 /** Throws INVALID_OPTION if `link` can't be a parent for `use`. */
-function refuseUnusable(link: HostLink, use: ParentUse): void {
-  if (link.ours) throw ownLink(link);
+function checkUsable(link: HostLink, use: ParentUse): void {
+  if (link.ours) throw ownLinkError(link);
   if (link.mac === undefined && use !== "ipvlan")
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid ${what} ${link.name}: it is not an Ethernet link: its kind is ${link.kind}`,
+      `invalid ${optionLabel} ${link.name}: it is not an Ethernet link: its kind is ${link.kind}`,
     );
   // Linux would attach the new link to this link's own parent instead. An ipvlan link also accepts only one
   // MAC.
   if (!["macvlan", "macvtap", "ipvlan", "ipvtap"].includes(link.kind) || use === "bridge port") return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${link.name}: its kind is ${link.kind}: use the link that it is built on`,
+    `invalid ${optionLabel} ${link.name}: its kind is ${link.kind}: use the link that it is built on`,
   );
 }
 
@@ -192,9 +192,9 @@ export function parseVlanName(name: string): VlanName | undefined {
   return { parent, id };
 }
 
-function ownLink({ name, kind }: HostLink): WeftError {
+function ownLinkError({ name, kind }: HostLink): WeftError {
   return new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${name}: weft created it (${kind}) and will remove it again: use another link of the host`,
+    `invalid ${optionLabel} ${name}: weft created it (${kind}) and will remove it again: use another link of the host`,
   );
 }

@@ -1,8 +1,8 @@
-import { leastMtu, WeftError } from "../../core/index.ts";
+import { minMtu, WeftError } from "../../core/index.ts";
 import type { HostLink } from "../../facts/index.ts";
 import type { DriverNetwork } from "../contract.ts";
-import { lacksIpv6 } from "../ipv6-sysctls.ts";
-import type { ParentAnswer, ParentFacts, ParentRequest, ParentUse, ParentUser } from "./parent.ts";
+import { belowIpv6Mtu } from "../ipv6-sysctls.ts";
+import type { ParentFacts, ParentRequest, ParentState, ParentUse, ParentUser } from "./parent.ts";
 
 /** Maps each link kind that receives its parent's frames to the driver that implements it. */
 const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
@@ -19,7 +19,7 @@ const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
  * ipvlans or a bridge, but not a mix. A passthru macvlan takes all frames. All ipvlans on a link share one
  * mode and flag (drivers/net/ipvlan/ipvlan_main.c), so adding a different one would change the rest.
  */
-export function refuseParentInUse(
+export function checkParentFree(
   link: HostLink | string,
   { use, spec }: Pick<ParentRequest, "use" | "spec">,
   facts: ParentFacts,
@@ -29,16 +29,16 @@ export function refuseParentInUse(
   if (user !== undefined)
     throw new WeftError(
       "PARENT_IN_USE",
-      `network ${user.network} is already using parent interface ${name}${reasonNotToShare(user, use)}`,
+      `network ${user.network} is already using parent interface ${name}${conflictReason(user, use)}`,
     );
-  if (typeof link !== "string") refuseForeignUse(link, { use, spec }, facts);
+  if (typeof link !== "string") checkForeignUse(link, { use, spec }, facts);
 }
 
 function canShareParent(existing: ParentUse, requested: ParentUse): boolean {
   return existing === "macvlan" && requested === "macvlan";
 }
 
-function reasonNotToShare({ use }: ParentUser, requested: ParentUse): string {
+function conflictReason({ use }: ParentUser, requested: ParentUse): string {
   if (use === requested) return `: an interface can serve only one ${requested} network`;
   if (requested === "macvlan passthru") return ": mode passthru needs the interface for itself";
   if (use === "macvlan passthru") return " in mode passthru, which excludes other networks";
@@ -46,7 +46,7 @@ function reasonNotToShare({ use }: ParentUser, requested: ParentUse): string {
 }
 
 /** Throws PARENT_IN_USE on a conflict with a non-weft link. Only checks the host namespace. */
-export function refuseForeignUse(
+export function checkForeignUse(
   link: HostLink,
   { use, spec }: Pick<ParentRequest, "use" | "spec">,
   facts: Pick<ParentFacts, "link" | "linksOn">,
@@ -95,7 +95,7 @@ function conflictWith(
  * Throws PARENT_HAS_ADDRESSES if the host has addresses on a link that a network would take over, since they
  * would become unreachable. `alternative` completes the message "remove them first and …".
  */
-export function refuseHostAddresses(
+export function checkNoAddresses(
   parent: string,
   alternative: string,
   facts: Pick<ParentFacts, "addressesOn">,
@@ -110,19 +110,19 @@ export function refuseHostAddresses(
 }
 
 /** Throws INVALID_OPTION if `mtu` exceeds the parent's, or the parent's is too small for IPv6. */
-export function refuseMtu(
+export function checkParentMtu(
   network: Pick<DriverNetwork, "ipv6">,
   { mtu }: { readonly mtu: number | undefined },
-  parent: Pick<ParentAnswer, "link" | "mtu">,
+  parent: Pick<ParentState, "link" | "mtu">,
 ): void {
-  const { link, mtu: most } = parent;
-  if (mtu !== undefined && mtu > most) {
+  const { link, mtu: max } = parent;
+  if (mtu !== undefined && mtu > max) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid MTU number: ${mtu}: parent interface ${link} has ${most}, and a link on it cannot have more`,
+      `invalid MTU number: ${mtu}: parent interface ${link} has ${max}, and a link on it cannot have more`,
     );
   }
-  refuseSmallMtu(network, parent);
+  checkIpv6Mtu(network, parent);
 }
 
 /**
@@ -130,17 +130,14 @@ export function refuseMtu(
  * join, because the parent's MTU may have been lowered since. A join doesn't recheck the configured MTU,
  * which is simply capped at the parent's.
  */
-export function refuseSmallMtu(
+export function checkIpv6Mtu(
   { ipv6 }: Pick<DriverNetwork, "ipv6">,
-  { link, mtu }: Pick<ParentAnswer, "link" | "mtu">,
+  { link, mtu }: Pick<ParentState, "link" | "mtu">,
 ): void {
-  if (ipv6 && lacksIpv6(mtu)) throw tooSmallForIpv6(`parent interface ${link}`, mtu);
+  if (ipv6 && belowIpv6Mtu(mtu)) throw ipv6MtuError(`parent interface ${link}`, mtu);
 }
 
 /** Builds the INVALID_OPTION error for an MTU too small for IPv6. `link` is e.g. "bridge br0". */
-export function tooSmallForIpv6(link: string, mtu: number): WeftError {
-  return new WeftError(
-    "INVALID_OPTION",
-    `${link} has an MTU of ${mtu}: IPv6 needs at least ${leastMtu.ipv6}`,
-  );
+export function ipv6MtuError(link: string, mtu: number): WeftError {
+  return new WeftError("INVALID_OPTION", `${link} has an MTU of ${mtu}: IPv6 needs at least ${minMtu.ipv6}`);
 }

@@ -3,8 +3,8 @@ import { addressPart, contains, familyOf, type IpAddress, isWeftError, WeftError
 import { isKernelError, type KernelError } from "../../kernel/index.ts";
 import type { Wanted } from "../../reconciler/index.ts";
 import { recordOf } from "../../store/index.ts";
-import type { JoinAnswer } from "../answers.ts";
-import { answerReader } from "../answers.ts";
+import type { JoinResult } from "../answers.ts";
+import { stateReader } from "../answers.ts";
 import type {
   AddressingNeeds,
   DriverCapabilities,
@@ -12,29 +12,29 @@ import type {
   DriverJoin,
   DriverNetwork,
   DriverUnderlay,
-  EndpointAnswer,
+  EndpointResult,
   Underlay,
 } from "../contract.ts";
-import { refuseWithoutIpv6 } from "../ipv6-sysctls.ts";
+import { checkIpv6Support } from "../ipv6-sysctls.ts";
 import { NativeDriver } from "../native-driver.ts";
-import { dummyParent, findParent, refuseMissing } from "./find-parent.ts";
-import { ParentAnswer, type ParentFacts, type ParentRequest, type ParentUse } from "./parent.ts";
-import { refuseForeignUse, refuseHostAddresses, refuseMtu, refuseSmallMtu } from "./parent-checks.ts";
+import { dummyParent, findParent, requireFeature } from "./find-parent.ts";
+import { type ParentFacts, type ParentRequest, ParentState, type ParentUse } from "./parent.ts";
+import { checkForeignUse, checkIpv6Mtu, checkNoAddresses, checkParentMtu } from "./parent-checks.ts";
 import { type EndpointKind, type ParentOptions, parseParentOptions } from "./parent-options.ts";
 import { acceptsRouterAdvertisements, planEndpointOnParent, planParent } from "./plan.ts";
-import { refreshParent, refuseUnusableReplacement } from "./refresh-parent.ts";
+import { checkIfReplaced, refreshParent } from "./refresh-parent.ts";
 
 /** The host facts that a macvlan or ipvlan network's plans depend on, stored in the network record. */
-const ParentNetworkAnswer = recordOf({
-  parent: ParentAnswer,
+const ParentNetworkState = recordOf({
+  parent: ParentState,
   /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
-  /** See {@link ParentFacts.ranksAdvertisedRoutes}. */
-  ranksAdvertisedRoutes: z.boolean(),
+  /** See {@link ParentFacts.hasRaMetric}. */
+  hasRaMetric: z.boolean(),
 });
-export type ParentNetworkAnswer = z.infer<typeof ParentNetworkAnswer>;
+export type ParentNetworkState = z.infer<typeof ParentNetworkState>;
 
-const answerOf = answerReader(ParentNetworkAnswer);
+const stateOf = stateReader(ParentNetworkState);
 
 /**
  * Base class for drivers whose endpoints are children of a host interface, the parent. Endpoints sit directly
@@ -52,7 +52,7 @@ export abstract class ParentDriver extends NativeDriver {
   };
   readonly underlay: DriverUnderlay = {
     of: (network) => this.#underlayOf(network),
-    parentUse: (network) => ({ use: this.endpointKind(network).use, parent: answerOf(network).parent }),
+    parentUse: (network) => ({ use: this.endpointKind(network).use, parent: stateOf(network).parent }),
   };
   /** The kernel feature that this driver requires. */
   protected abstract readonly feature: "macvlan" | "ipvlan";
@@ -81,41 +81,41 @@ export abstract class ParentDriver extends NativeDriver {
    * Throws PARENT_MISSING, PARENT_DOWN, PARENT_IN_USE, PARENT_HAS_ADDRESSES, INVALID_OPTION and
    * FEATURE_MISSING.
    */
-  override async createNetwork(network: Omit<DriverNetwork, "answer">): Promise<ParentNetworkAnswer> {
+  override async createNetwork(network: Omit<DriverNetwork, "answer">): Promise<ParentNetworkState> {
     const facts = this.#facts;
     const options = this.#options(network);
     const { use, spec } = this.endpointKind(network);
-    refuseWithoutIpv6(network, facts.ipv6Available());
-    refuseMissing(this.feature, `a network of driver ${this.name}`, facts);
+    checkIpv6Support(network, facts.ipv6Available());
+    requireFeature(this.feature, `a network of driver ${this.name}`, facts);
     const { parent: requested, mtu } = options;
     const parent =
       requested === undefined
         ? dummyParent(this.dummyPrefix, network.id, mtu, facts)
         : findParent({ driver: this.name, parent: requested, use, spec: spec(requested) }, facts);
-    this.#refuseAddressesInPassthru(use, parent);
-    refuseMtu(network, options, parent);
+    this.#checkPassthruParent(use, parent);
+    checkParentMtu(network, options, parent);
     return {
       parent,
       ipv6Available: facts.ipv6Available(),
-      ranksAdvertisedRoutes: facts.ranksAdvertisedRoutes(),
+      hasRaMetric: facts.hasRaMetric(),
     };
   }
 
-  refreshAnswer(network: DriverNetwork): ParentNetworkAnswer | undefined {
-    const answer = answerOf(network);
+  refreshState(network: DriverNetwork): ParentNetworkState | undefined {
+    const answer = stateOf(network);
     const parent = refreshParent(answer.parent, this.#parentRequest(network), this.#facts);
     return parent === answer.parent ? undefined : { ...answer, parent };
   }
 
   /** A network on a dummy link has no underlay. */
   #underlayOf(network: DriverNetwork): Underlay | undefined {
-    const { use, ownMac, onWire } = this.endpointKind(network);
-    const { origin, link } = answerOf(network).parent;
+    const { use, ownMac, layer2 } = this.endpointKind(network);
+    const { origin, link } = stateOf(network).parent;
     if (origin === "dummy") return undefined;
     return {
       link,
       mtu: this.#mtu(network),
-      ...(onWire ? {} : { routed: true }),
+      ...(layer2 ? {} : { routed: true }),
       ...(ownMac ? {} : { sharesMac: true }),
       ...(use === "macvlan passthru" ? { promiscuous: "while joined" } : {}),
     };
@@ -125,12 +125,12 @@ export abstract class ParentDriver extends NativeDriver {
     return this.endpointKind(network).limit;
   }
 
-  decidesMac(network: DriverNetwork): boolean {
+  assignsMac(network: DriverNetwork): boolean {
     return !this.endpointKind(network).ownMac;
   }
 
   /** Throws INVALID_OPTION if a MAC address was requested but endpoints share the parent's. */
-  override async createEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<EndpointAnswer> {
+  override async createEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<EndpointResult> {
     const { use, ownMac } = this.endpointKind(network);
     if (ownMac || endpoint.macAddress === undefined) return {};
     const who = use === "ipvlan" ? "ipvlan interfaces do" : "macvlan interfaces in mode passthru do";
@@ -141,18 +141,17 @@ export abstract class ParentDriver extends NativeDriver {
    * Throws PARENT_MISSING if the parent is gone, PARENT_IN_USE if other software has claimed it,
    * PARENT_HAS_ADDRESSES if the host depends on it, or INVALID_OPTION if its MTU is now too small.
    */
-  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinAnswer> {
-    const { parent } = answerOf(network);
+  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
+    const { parent } = stateOf(network);
     const { link } = parent;
     if (this.#facts.link(link) === undefined) {
       throw new WeftError("PARENT_MISSING", `parent interface ${link} of network ${network.name} is gone`);
     }
-    if (parent.origin === "created")
-      refuseUnusableReplacement(parent, this.#parentRequest(network), this.#facts);
+    if (parent.origin === "created") checkIfReplaced(parent, this.#parentRequest(network), this.#facts);
     const { interfacePrefix } = this.#options(network);
-    const { use, onWire } = this.endpointKind(network);
-    this.#refuseAddressesInPassthru(use, parent);
-    refuseSmallMtu(network, parent);
+    const { use, layer2 } = this.endpointKind(network);
+    this.#checkPassthruParent(use, parent);
+    checkIpv6Mtu(network, parent);
     const answer = {
       interfacePrefix,
       gateways: [],
@@ -160,45 +159,45 @@ export abstract class ParentDriver extends NativeDriver {
       disableGatewayService: network.internal,
     };
     if (network.internal) return answer;
-    if (onWire)
+    if (layer2)
       return {
         ...answer,
         gateways: gatewaysFor(network, endpoint),
-        ...(acceptsRouterAdvertisements(network, { onWire }) ? { advertised: [6] } : {}),
+        ...(acceptsRouterAdvertisements(network, { layer2 }) ? { advertised: [6] } : {}),
       };
     return { ...answer, defaultOnLink: endpoint.addresses.map((address) => familyOf(addressPart(address))) };
   }
 
   /** After a kernel error, checks for a duplicate MAC or a parent claimed by other software. */
-  explainRefusal(
+  explainError(
     network: DriverNetwork,
     { macAddress }: DriverEndpoint,
-    refusal: KernelError,
+    error: KernelError,
   ): WeftError | undefined {
-    const { parent } = answerOf(network);
-    if (isKernelError(refusal, "EADDRINUSE") && macAddress !== undefined)
+    const { parent } = stateOf(network);
+    if (isKernelError(error, "EADDRINUSE") && macAddress !== undefined)
       return new WeftError(
         "ADDRESS_IN_USE",
         `MAC address ${macAddress} is already in use by another interface on ${parent.link}`,
-        { cause: refusal },
+        { cause: error },
       );
     const link = this.#facts.link(parent.link);
-    if (!isKernelError(refusal, "EBUSY", "EINVAL") || link === undefined) return undefined;
-    return errorOf(() => refuseForeignUse(link, this.#parentRequest(network), this.#facts));
+    if (!isKernelError(error, "EBUSY", "EINVAL") || link === undefined) return undefined;
+    return errorOf(() => checkForeignUse(link, this.#parentRequest(network), this.#facts));
   }
 
   override async endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint) {
-    const { parent } = answerOf(network);
+    const { parent } = stateOf(network);
     const families = endpoint.addresses.map((address) => familyOf(addressPart(address)));
     return { parent: parent.link, mtu: this.#mtu(network), families };
   }
 
   planNetwork(network: DriverNetwork): readonly Wanted[] {
-    return planParent(answerOf(network).parent);
+    return planParent(stateOf(network).parent);
   }
 
   planEndpoint(network: DriverNetwork, endpoint: DriverEndpoint, join: DriverJoin): readonly Wanted[] {
-    const answer = answerOf(network);
+    const answer = stateOf(network);
     const kind = this.endpointKind(network);
     return planEndpointOnParent(network, endpoint, join, { ...answer, kind, mtu: this.#mtu(network) });
   }
@@ -206,26 +205,22 @@ export abstract class ParentDriver extends NativeDriver {
   /** Returns how the network uses its parent. */
   #parentRequest(network: DriverNetwork): Pick<ParentRequest, "use" | "spec"> {
     const { use, spec } = this.endpointKind(network);
-    return { use, spec: spec(answerOf(network).parent.link) };
+    return { use, spec: spec(stateOf(network).parent.link) };
   }
 
   /**
    * Throws PARENT_HAS_ADDRESSES if a passthru parent has host addresses, because the sandbox would receive
    * all of their traffic. Parents created by weft never have addresses.
    */
-  #refuseAddressesInPassthru(use: ParentUse, { origin, link }: ParentAnswer): void {
+  #checkPassthruParent(use: ParentUse, { origin, link }: ParentState): void {
     if (use !== "macvlan passthru" || origin !== "adopted") return;
-    refuseHostAddresses(
-      link,
-      "reach the host by another interface, or use another macvlan_mode",
-      this.#facts,
-    );
+    checkNoAddresses(link, "reach the host by another interface, or use another macvlan_mode", this.#facts);
   }
 
   /** Returns the network's MTU, capped at the parent's as Linux does for child links. */
   #mtu(network: DriverNetwork): number {
-    const most = answerOf(network).parent.mtu;
-    return Math.min(this.#options(network).mtu ?? most, most);
+    const max = stateOf(network).parent.mtu;
+    return Math.min(this.#options(network).mtu ?? max, max);
   }
 
   #options(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">): ParentOptions {

@@ -1,7 +1,7 @@
 import { WeftError } from "../../core/index.ts";
 import type { IpvlanSpec, MacvlanSpec } from "../../kernel/index.ts";
 import type { DriverNetwork } from "../contract.ts";
-import { interfacePrefixOption, mtuOption, refuseUnknownOptions } from "../options.ts";
+import { interfacePrefixOption, mtuOption, rejectUnknownOptions } from "../options.ts";
 import type { ParentUse } from "./parent.ts";
 
 /** Options shared by macvlan and ipvlan networks, with the same names as in Docker. */
@@ -29,7 +29,7 @@ export interface EndpointKind {
   /** True if endpoints have their own MAC addresses instead of sharing the parent's. */
   readonly ownMac: boolean;
   /** True if endpoints use ARP and NDP on the segment, false if the parent routes to them. */
-  readonly onWire: boolean;
+  readonly layer2: boolean;
   /** Maximum number of endpoints. Unlimited by default. */
   readonly limit?: number | undefined;
 }
@@ -40,7 +40,7 @@ export function parseParentOptions(
   { options, ipv4, ipv6 }: Pick<DriverNetwork, "options" | "ipv4" | "ipv6">,
   own: readonly string[],
 ): ParentOptions {
-  refuseUnknownOptions(driver, options, [...Object.values(parentOption), ...own]);
+  rejectUnknownOptions(driver, options, [...Object.values(parentOption), ...own]);
   if (!ipv4 && !ipv6) throw new WeftError("INVALID_OPTION", "IPv4 or IPv6 must be enabled");
   const parent = options[parentOption.parent] ?? "";
   return {

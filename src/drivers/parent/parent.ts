@@ -19,7 +19,7 @@ export interface ParentRequest {
 export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
 
 /** A VLAN subinterface that weft creates for its first network and deletes with its last. */
-const MadeParent = recordOf({
+const VlanParent = recordOf({
   origin: z.literal("created"),
   link: z.string(),
   /** Inherited from the underlying link. */
@@ -28,7 +28,7 @@ const MadeParent = recordOf({
   /** False if IPv6 is disabled in the kernel. */
   ipv6Available: z.boolean(),
 });
-export type MadeParent = z.infer<typeof MadeParent>;
+export type VlanParent = z.infer<typeof VlanParent>;
 
 /** A link that weft did not create. weft uses it, but never changes or deletes it. */
 const AdoptedParent = recordOf({
@@ -54,15 +54,15 @@ const DummyParent = recordOf({
 export type DummyParent = z.infer<typeof DummyParent>;
 
 /** A network's parent interface, as stored in its record. `mtu` caps the MTU of child links. */
-export const ParentAnswer = z.discriminatedUnion("origin", [MadeParent, AdoptedParent, DummyParent]);
-export type ParentAnswer = z.infer<typeof ParentAnswer>;
+export const ParentState = z.discriminatedUnion("origin", [VlanParent, AdoptedParent, DummyParent]);
+export type ParentState = z.infer<typeof ParentState>;
 
 /** A network that uses a parent interface, including one that is being deleted. */
 export interface ParentUser {
   /** The network name. */
   readonly network: string;
   readonly use: ParentUse;
-  readonly parent: ParentAnswer;
+  readonly parent: ParentState;
 }
 
 /** Host facts used to decide whether a link can be a network's parent. */
@@ -80,7 +80,7 @@ export interface ParentFacts {
   /** Whether the kernel has IPv6 enabled. */
   ipv6Available(): boolean;
   /** Whether the kernel has ra_defrtr_metric (Linux 5.12), the metric for advertised default routes. */
-  ranksAdvertisedRoutes(): boolean;
+  hasRaMetric(): boolean;
   /** Returns all networks that use a parent interface, across all drivers. */
   users(): readonly ParentUser[];
 }

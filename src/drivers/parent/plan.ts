@@ -3,25 +3,25 @@ import { type Effect, hostNetns, type KernelObject } from "../../kernel/index.ts
 import type { Wanted } from "../../reconciler/index.ts";
 import type { DriverEndpoint, DriverJoin, DriverNetwork } from "../contract.ts";
 import { advertisedSysctls, ipv6Sysctls } from "../ipv6-sysctls.ts";
-import type { DummyParent, MadeParent, ParentAnswer } from "./parent.ts";
+import type { DummyParent, ParentState, VlanParent } from "./parent.ts";
 import type { EndpointKind } from "./parent-options.ts";
 
 /** Plans a network's parent, link first. All networks on the same parent share these objects. */
-export function planParent(parent: ParentAnswer): readonly Wanted[] {
+export function planParent(parent: ParentState): readonly Wanted[] {
   return parentObjects(parent).map((object) => ({ object }));
 }
 
-function parentObjects(parent: ParentAnswer): readonly KernelObject[] {
+function parentObjects(parent: ParentState): readonly KernelObject[] {
   switch (parent.origin) {
     case "adopted":
       return [adoptedLink(parent.link)];
     case "dummy":
       return [{ ...ownLink(parent), spec: { type: "dummy" } }, ...upWithoutIpv6(parent)];
     case "created": {
-      const { parent: below, id } = parent.vlan;
-      const alias = `weft VLAN ${id} of ${below}`;
-      const spec = { type: "vlan", parent: below, id, protocol: "802.1Q" } as const;
-      return [{ ...ownLink(parent), spec, alias }, ...upWithoutIpv6(parent), adoptedLink(below)];
+      const { parent: lower, id } = parent.vlan;
+      const alias = `weft VLAN ${id} of ${lower}`;
+      const spec = { type: "vlan", parent: lower, id, protocol: "802.1Q" } as const;
+      return [{ ...ownLink(parent), spec, alias }, ...upWithoutIpv6(parent), adoptedLink(lower)];
     }
   }
 }
@@ -30,12 +30,12 @@ function adoptedLink(name: string): KernelObject {
   return { kind: "link", netns: hostNetns, name, spec: { type: "adopted" } };
 }
 
-function ownLink({ link: name, mtu }: MadeParent | DummyParent) {
+function ownLink({ link: name, mtu }: VlanParent | DummyParent) {
   return { kind: "link", netns: hostNetns, name, mtu } as const;
 }
 
 /** Disables IPv6 so that the host doesn't pick up addresses and routes from routers on the link. */
-function upWithoutIpv6({ link, mtu, ipv6Available }: MadeParent | DummyParent): readonly KernelObject[] {
+function upWithoutIpv6({ link, mtu, ipv6Available }: VlanParent | DummyParent): readonly KernelObject[] {
   return [
     ...(ipv6Available ? ipv6Sysctls(hostNetns, link, false, mtu) : []),
     { kind: "up", netns: hostNetns, link },
@@ -44,9 +44,9 @@ function upWithoutIpv6({ link, mtu, ipv6Available }: MadeParent | DummyParent): 
 
 /** Planning inputs shared by all of a network's endpoints. */
 export interface EndpointPlanInit {
-  readonly parent: ParentAnswer;
+  readonly parent: ParentState;
   readonly ipv6Available: boolean;
-  readonly ranksAdvertisedRoutes: boolean;
+  readonly hasRaMetric: boolean;
   readonly kind: EndpointKind;
   readonly mtu: number;
 }
@@ -75,7 +75,7 @@ export function planEndpointOnParent(
       object: { kind: "address", netns, link: ifname, address } satisfies KernelObject,
     })),
     // Announce the addresses once the link is up and they are reachable.
-    { object: { kind: "up", netns, link: ifname }, effects: kind.onWire ? [announce] : [] },
+    { object: { kind: "up", netns, link: ifname }, effects: kind.layer2 ? [announce] : [] },
   ];
 }
 
@@ -83,19 +83,19 @@ function endpointSysctls(
   network: DriverNetwork,
   netns: string,
   ifname: string,
-  { ipv6Available, ranksAdvertisedRoutes, kind, mtu }: EndpointPlanInit,
+  { ipv6Available, hasRaMetric, kind, mtu }: EndpointPlanInit,
 ): readonly KernelObject[] {
   if (!ipv6Available) return [];
   return acceptsRouterAdvertisements(network, kind)
-    ? advertisedSysctls(netns, ifname, ranksAdvertisedRoutes)
+    ? advertisedSysctls(netns, ifname, hasRaMetric)
     : ipv6Sysctls(netns, ifname, network.ipv6, mtu);
 }
 
 /** Whether sandboxes get their IPv6 default route from RAs. A configured IPv6 gateway disables this. */
 export function acceptsRouterAdvertisements(
   { ipv6, internal, pools }: DriverNetwork,
-  { onWire }: Pick<EndpointKind, "onWire">,
+  { layer2 }: Pick<EndpointKind, "layer2">,
 ): boolean {
   const hasGateway = pools.some(({ family, gateway }) => family === 6 && gateway !== undefined);
-  return ipv6 && onWire && !internal && !hasGateway;
+  return ipv6 && layer2 && !internal && !hasGateway;
 }

@@ -2,12 +2,12 @@ import { deepEqual, isWeftError, WeftError } from "../../core/index.ts";
 import type { HostLink } from "../../facts/index.ts";
 import {
   adoptedParent,
-  type MadeParent,
-  type ParentAnswer,
   type ParentFacts,
   type ParentRequest,
+  type ParentState,
+  type VlanParent,
 } from "./parent.ts";
-import { refuseForeignUse, refuseHostAddresses } from "./parent-checks.ts";
+import { checkForeignUse, checkNoAddresses } from "./parent-checks.ts";
 
 type LinkFacts = Pick<ParentFacts, "link" | "linksOn" | "addressesOn">;
 type Request = Pick<ParentRequest, "use" | "spec">;
@@ -16,35 +16,35 @@ type Request = Pick<ParentRequest, "use" | "spec">;
  * Re-reads a parent's state: its MTU may have changed, or other software may have replaced weft's VLAN
  * subinterface. Returns the same object if nothing changed or the link is missing.
  */
-export function refreshParent(parent: ParentAnswer, request: Request, facts: LinkFacts): ParentAnswer {
+export function refreshParent(parent: ParentState, request: Request, facts: LinkFacts): ParentState {
   switch (parent.origin) {
     case "dummy":
       return parent;
     case "created": {
-      const now = withLinkBelow(parent, facts.link(parent.vlan.parent));
-      const replacement = usableReplacement(now, request, facts);
+      const current = withLowerLink(parent, facts.link(parent.vlan.parent));
+      const replacement = usableReplacement(current, request, facts);
       if (replacement !== undefined) return adoptedParent(replacement);
-      return deepEqual(now, parent) ? parent : now;
+      return deepEqual(current, parent) ? parent : current;
     }
     case "adopted": {
       const link = facts.link(parent.link);
-      const now = link === undefined ? parent : adoptedParent(link);
-      return deepEqual(now, parent) ? parent : now;
+      const current = link === undefined ? parent : adoptedParent(link);
+      return deepEqual(current, parent) ? parent : current;
     }
   }
 }
 
 /** Copies the underlying link's MTU and primary name, since the record may hold an altname. */
-function withLinkBelow(parent: MadeParent, below: HostLink | undefined): MadeParent {
-  if (below === undefined) return parent;
-  return { ...parent, mtu: below.mtu, vlan: { ...parent.vlan, parent: below.name } };
+function withLowerLink(parent: VlanParent, lower: HostLink | undefined): VlanParent {
+  if (lower === undefined) return parent;
+  return { ...parent, mtu: lower.mtu, vlan: { ...parent.vlan, parent: lower.name } };
 }
 
 /**
  * Returns a usable, externally created replacement for weft's VLAN subinterface, if any. The host's network
  * configuration may have created one while weft was stopped.
  */
-function usableReplacement(parent: MadeParent, request: Request, facts: LinkFacts): HostLink | undefined {
+function usableReplacement(parent: VlanParent, request: Request, facts: LinkFacts): HostLink | undefined {
   const link = replacementOf(parent, facts);
   if (link === undefined) return undefined;
   try {
@@ -60,19 +60,19 @@ function usableReplacement(parent: MadeParent, request: Request, facts: LinkFact
  * Throws PARENT_MISSING, PARENT_IN_USE or PARENT_HAS_ADDRESSES if an unsuitable link has taken the name of
  * weft's VLAN subinterface. Using it would put endpoints on the wrong segment or disrupt its other users.
  */
-export function refuseUnusableReplacement(parent: MadeParent, request: Request, facts: LinkFacts): void {
+export function checkIfReplaced(parent: VlanParent, request: Request, facts: LinkFacts): void {
   const link = replacementOf(parent, facts);
   if (link !== undefined) checkReplacement(link, parent, request, facts);
 }
 
-function replacementOf({ link: name }: MadeParent, facts: LinkFacts): HostLink | undefined {
+function replacementOf({ link: name }: VlanParent, facts: LinkFacts): HostLink | undefined {
   const link = facts.link(name);
   return link?.ours === false ? link : undefined;
 }
 
 function checkReplacement(
   link: HostLink,
-  { link: name, vlan: { parent, id } }: MadeParent,
+  { link: name, vlan: { parent, id } }: VlanParent,
   request: Request,
   facts: LinkFacts,
 ): void {
@@ -83,9 +83,9 @@ function checkReplacement(
       `parent interface ${name} is gone: another program's interface has its name, and is not VLAN ${id} of ` +
         `${parent}: remove or rename that interface, and weft creates its own again`,
     );
-  refuseForeignUse(link, request, facts);
+  checkForeignUse(link, request, facts);
   if (request.use !== "bridge port" && request.use !== "macvlan passthru") return;
   const alternative =
     "weft uses the interface as it is, or remove the interface, and weft creates its own again";
-  refuseHostAddresses(link.name, alternative, facts);
+  checkNoAddresses(link.name, alternative, facts);
 }

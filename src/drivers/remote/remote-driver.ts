@@ -10,8 +10,8 @@ import {
   WeftError,
 } from "../../core/index.ts";
 import type { KernelError } from "../../kernel/index.ts";
-import type { Plugin, PluginAnswer } from "../../plugins/index.ts";
-import type { JoinAnswer, NetworkAnswer } from "../answers.ts";
+import type { Plugin, PluginResponse } from "../../plugins/index.ts";
+import type { DriverState, JoinResult } from "../answers.ts";
 import type {
   AddressingNeeds,
   ClusterHost,
@@ -20,7 +20,7 @@ import type {
   DriverNetwork,
   DriverOptions,
   DriverPool,
-  EndpointAnswer,
+  EndpointResult,
 } from "../contract.ts";
 import { ImperativeDriver } from "../imperative-driver.ts";
 
@@ -46,7 +46,7 @@ export class RemoteDriver extends ImperativeDriver {
     return this.#plugin.activate("NetworkDriver");
   }
 
-  async askScope(): Promise<"local" | "global"> {
+  async queryScope(): Promise<"local" | "global"> {
     const { Scope } = await this.#call("GetCapabilities", {});
     return Scope === "global" ? "global" : "local";
   }
@@ -55,7 +55,7 @@ export class RemoteDriver extends ImperativeDriver {
   async allocateNetwork(network: Omit<DriverNetwork, "answer">): Promise<DriverOptions> {
     const message = { NetworkID: network.id, Options: network.options, ...poolsOf(network) };
     const { Options } = await this.#call("AllocateNetwork", message);
-    return memberOf(Options) as DriverOptions; // leader validates them
+    return fieldsOf(Options) as DriverOptions; // leader validates them
   }
 
   freeNetwork(network: Id): Promise<void> {
@@ -76,7 +76,7 @@ export class RemoteDriver extends ImperativeDriver {
   }
 
   /** A plugin can only assign a MAC address if the request doesn't include one. */
-  decidesMac(): boolean {
+  assignsMac(): boolean {
     return true;
   }
 
@@ -84,7 +84,7 @@ export class RemoteDriver extends ImperativeDriver {
     network: Omit<DriverNetwork, "answer">,
     _others: readonly DriverNetwork[],
     signal?: AbortSignal,
-  ): Promise<NetworkAnswer> {
+  ): Promise<DriverState> {
     const message = { NetworkID: network.id, Options: networkOptions(network), ...poolsOf(network) };
     await this.#call("CreateNetwork", message, signal);
     return {};
@@ -98,7 +98,7 @@ export class RemoteDriver extends ImperativeDriver {
     network: DriverNetwork,
     endpoint: DriverEndpoint,
     signal?: AbortSignal,
-  ): Promise<EndpointAnswer> {
+  ): Promise<EndpointResult> {
     const { addresses, macAddress = "" } = endpoint;
     const addressOf = (family: Family) => addresses.find((one) => familyOf(one) === family) ?? "";
     const message = {
@@ -107,11 +107,11 @@ export class RemoteDriver extends ImperativeDriver {
       Options: endpointOptions(endpoint),
     };
     const { Interface } = await this.#call("CreateEndpoint", message, signal);
-    const { Address, AddressIPv6, MacAddress } = memberOf(Interface);
-    const chosen = [Address, AddressIPv6].filter(isGiven);
+    const { Address, AddressIPv6, MacAddress } = fieldsOf(Interface);
+    const chosen = [Address, AddressIPv6].filter(isSet);
     return {
       addresses: chosen as InterfaceAddress[], // see checkedEndpointAnswer()
-      ...(isGiven(MacAddress) ? { macAddress: MacAddress as MacAddress } : {}), // likewise
+      ...(isSet(MacAddress) ? { macAddress: MacAddress as MacAddress } : {}), // likewise
     };
   }
 
@@ -124,19 +124,19 @@ export class RemoteDriver extends ImperativeDriver {
     endpoint: DriverEndpoint,
     { netns }: Pick<DriverJoin, "netns">,
     signal?: AbortSignal,
-  ): Promise<JoinAnswer> {
+  ): Promise<JoinResult> {
     const message = { ...idsOf(network, endpoint), SandboxKey: netns, Options: endpointOptions(endpoint) };
-    const answer = await this.#call("Join", message, signal);
-    const { SrcName, DstPrefix } = memberOf(answer.InterfaceName);
-    const routes = answer.StaticRoutes ?? [];
+    const response = await this.#call("Join", message, signal);
+    const { SrcName, DstPrefix } = fieldsOf(response.InterfaceName);
+    const routes = response.StaticRoutes ?? [];
     const joined = {
       link: SrcName,
-      interfacePrefix: isGiven(DstPrefix) ? DstPrefix : undefined,
-      gateways: [answer.Gateway, answer.GatewayIPv6].filter(isGiven),
+      interfacePrefix: isSet(DstPrefix) ? DstPrefix : undefined,
+      gateways: [response.Gateway, response.GatewayIPv6].filter(isSet),
       staticRoutes: Array.isArray(routes) ? routes.map(staticRoute) : routes,
-      disableGatewayService: answer.DisableGatewayService ?? false,
+      disableGatewayService: response.DisableGatewayService ?? false,
     };
-    return joined as unknown as JoinAnswer; // see checkedJoinAnswer()
+    return joined as unknown as JoinResult; // see checkedJoinAnswer()
   }
 
   leave(network: DriverNetwork, endpoint: DriverEndpoint): Promise<void> {
@@ -156,21 +156,21 @@ export class RemoteDriver extends ImperativeDriver {
     return this.#plugin.undo("NetworkDriver.RevokeExternalConnectivity", message, { optional: true });
   }
 
-  override async endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<PluginAnswer> {
+  override async endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint): Promise<PluginResponse> {
     const { Value } = await this.#call("EndpointOperInfo", idsOf(network, endpoint));
-    return memberOf(Value);
+    return fieldsOf(Value);
   }
 
   /** Notifies a multi-host plugin of hosts that have joined or left. */
   async discover(hosts: readonly ClusterHost[]): Promise<void> {
     if (this.#spansHosts === undefined) {
       const { Scope, ConnectivityScope } = await this.#call("GetCapabilities", {});
-      this.#spansHosts = (isGiven(ConnectivityScope) ? ConnectivityScope : Scope) === "global";
+      this.#spansHosts = (isSet(ConnectivityScope) ? ConnectivityScope : Scope) === "global";
     }
     if (!this.#spansHosts) return;
-    const now = new Map(hosts.map((host) => [host.address, host]));
+    const current = new Map(hosts.map((host) => [host.address, host]));
     for (const address of [...this.#hosts.keys()])
-      if (!now.has(address)) {
+      if (!current.has(address)) {
         await this.#plugin.undo("NetworkDriver.DiscoverDelete", hostMessage({ address, isSelf: false }));
         this.#hosts.delete(address);
       }
@@ -182,15 +182,15 @@ export class RemoteDriver extends ImperativeDriver {
   }
 
   /** Attributes kernel errors to the plugin, since weft only applies its Join response. */
-  explainRefusal(_network: DriverNetwork, endpoint: DriverEndpoint, refusal: KernelError): WeftError {
+  explainError(_network: DriverNetwork, endpoint: DriverEndpoint, cause: KernelError): WeftError {
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `cannot connect ${endpoint.name} as plugin ${this.name} answered to NetworkDriver.Join: ${refusal.message}`,
-      { cause: refusal },
+      `cannot connect ${endpoint.name} as plugin ${this.name} answered to NetworkDriver.Join: ${cause.message}`,
+      { cause },
     );
   }
 
-  async #call(method: string, message: object, signal?: AbortSignal): Promise<PluginAnswer> {
+  async #call(method: string, message: object, signal?: AbortSignal): Promise<PluginResponse> {
     try {
       return await this.#plugin.call(`NetworkDriver.${method}`, message, { signal });
     } catch (error) {
@@ -259,16 +259,16 @@ function endpointOptions({ options, ports = [] }: DriverEndpoint) {
 
 /** RouteType 0 has a next hop, and RouteType 1 is directly connected. */
 function staticRoute(route: unknown) {
-  const { Destination, RouteType, NextHop } = memberOf(route);
-  return { destination: Destination, gateway: RouteType === 1 || !isGiven(NextHop) ? undefined : NextHop };
+  const { Destination, RouteType, NextHop } = fieldsOf(route);
+  return { destination: Destination, gateway: RouteType === 1 || !isSet(NextHop) ? undefined : NextHop };
 }
 
 /** Returns the fields of `value`, or an empty object if it isn't an object. */
-function memberOf(value: unknown): PluginAnswer {
+function fieldsOf(value: unknown): PluginResponse {
   return typeof value === "object" && value !== null ? { ...value } : {};
 }
 
 /** Whether a response field is set. Go plugins send empty strings for unset fields. */
-function isGiven(value: unknown): boolean {
+function isSet(value: unknown): boolean {
   return value !== undefined && value !== null && value !== "";
 }

@@ -12,7 +12,7 @@ export const cniCodes = {
   invalidConfig: 7,
   tryAgainLater: 11,
   notReady: 50,
-  refused: 100,
+  failed: 100,
 } as const;
 
 /** An error with a CNI error code to return to the engine. */
@@ -27,7 +27,7 @@ export class CniError extends Error {
 }
 
 /** The subset of the CNI network configuration that weft reads. */
-export interface NetworkConfig {
+export interface CniConfig {
   readonly cniVersion: string;
   /** The name of the weft network. */
   readonly name: string;
@@ -90,8 +90,8 @@ export interface CniAttachment extends Attachment {
 const supportedVersion = /^(0\.3\.1|0\.4\.0|1\.[01]\.0)$/;
 
 /** Parses a network configuration. Throws CniError. */
-export function readConfig(text: string): NetworkConfig {
-  let config: NetworkConfig;
+export function readConfig(text: string): CniConfig {
+  let config: CniConfig;
   try {
     config = JSON.parse(text);
   } catch {

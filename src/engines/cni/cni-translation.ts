@@ -1,11 +1,11 @@
 import type { ContainerEndpoint, EndpointConfig } from "../../api/index.ts";
 import { resolverAddress } from "../../core/index.ts";
-import { addressesOf, type ContainerConfig, chosenAddresses, publishedPort } from "../attach-client.ts";
-import type { CniAttachment, CniResult, NetworkConfig, PortMapping } from "./cni-protocol.ts";
+import { addressesOf, type ContainerConfig, publishedPort, staticAddresses } from "../attach-client.ts";
+import type { CniAttachment, CniConfig, CniResult, PortMapping } from "./cni-protocol.ts";
 
 /** Extracts the container's settings from a CNI request. */
 export function containerConfig(
-  { runtimeConfig = {}, args: given }: NetworkConfig,
+  { runtimeConfig = {}, args: given }: CniConfig,
   { container, args }: CniAttachment,
 ): ContainerConfig {
   const { portMappings = [], dns: { servers = [], searches = [], options = [] } = {} } = runtimeConfig;
@@ -23,7 +23,7 @@ export function containerConfig(
       }),
     },
     Ports: portMappings
-      .map(withSmallInitials)
+      .map(camelCaseKeys)
       .filter(({ hostPort }) => hostPort !== 0) // Kubernetes lists unpublished ports too
       .map(({ hostIP = "", hostPort, containerPort, protocol = "tcp" }) =>
         publishedPort(hostIP, hostPort, containerPort, protocol),
@@ -35,7 +35,7 @@ export function containerConfig(
 }
 
 /** containerd sends `HostPort` for `hostPort`, relying on Go's case-insensitive JSON decoding. */
-function withSmallInitials(mapping: PortMapping): PortMapping {
+function camelCaseKeys(mapping: PortMapping): PortMapping {
   const entries = Object.entries(mapping).map(([key, value]) => [
     key.replace(/^./, (first) => first.toLowerCase()),
     value,
@@ -45,20 +45,20 @@ function withSmallInitials(mapping: PortMapping): PortMapping {
 
 /** Builds the endpoint configuration for a CNI request. */
 export function endpointRequest(
-  { name, runtimeConfig = {} }: NetworkConfig,
+  { name, runtimeConfig = {} }: CniConfig,
   { args }: CniAttachment,
 ): EndpointConfig {
   const addresses = [...(runtimeConfig.ips ?? []), ...(args.IP?.split(",") ?? [])];
   return {
     Network: name,
     Aliases: runtimeConfig.aliases?.[name] ?? [],
-    ...chosenAddresses(addresses, runtimeConfig.mac ?? args.MAC),
+    ...staticAddresses(addresses, runtimeConfig.mac ?? args.MAC),
   };
 }
 
 /** Builds the ADD result by appending the endpoint to the previous plugins' result. */
 export function resultOf(
-  { cniVersion, prevResult = {}, runtimeConfig }: NetworkConfig,
+  { cniVersion, prevResult = {}, runtimeConfig }: CniConfig,
   { ifname, netns }: CniAttachment,
   endpoint: ContainerEndpoint,
 ): CniResult {

@@ -6,10 +6,10 @@ import { addressesOf, attachRequest } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
 import {
   type CniAttachment,
+  type CniConfig,
   CniError,
   type CniResult,
   cniCodes,
-  type NetworkConfig,
   readAttachment,
   readConfig,
 } from "./cni-protocol.ts";
@@ -24,18 +24,18 @@ export async function cni(plugin: PluginProcess): Promise<number> {
   try {
     const config = readConfig(await text(plugin.environment.stdin));
     cniVersion = config.cniVersion;
-    const result = await perform(config, plugin);
+    const result = await dispatch(config, plugin);
     if (result !== undefined) await plugin.print(`${JSON.stringify(result)}\n`);
     return 0;
   } catch (error) {
-    const answer = { cniVersion, code: codeOf(error), msg: `weft: ${messageOf(error)}` };
-    await plugin.print(`${JSON.stringify(answer)}\n`);
+    const response = { cniVersion, code: codeOf(error), msg: `weft: ${messageOf(error)}` };
+    await plugin.print(`${JSON.stringify(response)}\n`);
     return 1;
   }
 }
 
-async function perform(
-  config: NetworkConfig,
+async function dispatch(
+  config: CniConfig,
   { client, environment: { env } }: PluginProcess,
 ): Promise<CniResult | undefined> {
   switch (env.CNI_COMMAND) {
@@ -60,7 +60,7 @@ async function perform(
   }
 }
 
-async function add(config: NetworkConfig, attachment: CniAttachment, client: WeftClient): Promise<CniResult> {
+async function add(config: CniConfig, attachment: CniAttachment, client: WeftClient): Promise<CniResult> {
   if (attachment.netns === "") throw new CniError(cniCodes.invalidEnvironment, "CNI_NETNS is not set");
   const container = containerConfig(config, attachment);
   const endpoint = await client.createAttachment(
@@ -71,7 +71,7 @@ async function add(config: NetworkConfig, attachment: CniAttachment, client: Wef
 
 /** Throws CniError if the attachment doesn't match the ADD result, or its kernel state has drifted. */
 async function check(
-  { prevResult }: NetworkConfig,
+  { prevResult }: CniConfig,
   { container, ifname }: CniAttachment,
   client: WeftClient,
 ): Promise<undefined> {
@@ -84,19 +84,18 @@ async function check(
   const { Name, Networks } = await client.container(found.Id);
   const endpoint = Object.values(Networks).find(({ Interface }) => Interface === ifname);
   if (endpoint === undefined)
-    throw new CniError(cniCodes.refused, `container ${Name} has no interface ${ifname}`);
+    throw new CniError(cniCodes.failed, `container ${Name} has no interface ${ifname}`);
   const expected = prevResult?.ips?.map(({ address }) => address) ?? [];
   for (const { address } of addressesOf(endpoint))
     if (!expected.includes(address))
-      throw new CniError(
-        cniCodes.refused,
-        `${ifname} has the address ${address}, which is not in prevResult`,
-      );
-  const lost = (await client.drift()).find(({ EndpointIDs }) => EndpointIDs?.includes(endpoint.EndpointID));
-  if (lost !== undefined)
+      throw new CniError(cniCodes.failed, `${ifname} has the address ${address}, which is not in prevResult`);
+  const drifted = (await client.drift()).find(({ EndpointIDs }) =>
+    EndpointIDs?.includes(endpoint.EndpointID),
+  );
+  if (drifted !== undefined)
     throw new CniError(
-      cniCodes.refused,
-      `${lost.Object} is ${lost.Drift}: repair it with \`weft drift --repair\``,
+      cniCodes.failed,
+      `${drifted.Object} is ${drifted.Drift}: repair it with \`weft drift --repair\``,
     );
 }
 
@@ -104,7 +103,7 @@ async function check(
  * Detaches containers that the engine doesn't list and whose namespace is gone. An unlisted container with a
  * live namespace may belong to another engine on the same network.
  */
-async function collectGarbage(config: NetworkConfig, client: WeftClient): Promise<undefined> {
+async function collectGarbage(config: CniConfig, client: WeftClient): Promise<undefined> {
   const valid = config["cni.dev/valid-attachments"] ?? [];
   const filters = { label: [containerLabel], network: [config.name] };
   for (const { Id } of await client.containers({ all: true, filters })) {
@@ -119,7 +118,7 @@ async function collectGarbage(config: NetworkConfig, client: WeftClient): Promis
 }
 
 /** Throws CniError if the daemon is unreachable or the network doesn't exist. */
-async function status({ name }: NetworkConfig, client: WeftClient): Promise<undefined> {
+async function status({ name }: CniConfig, client: WeftClient): Promise<undefined> {
   try {
     await client.network(name);
   } catch (error) {
@@ -129,5 +128,5 @@ async function status({ name }: NetworkConfig, client: WeftClient): Promise<unde
 
 function codeOf(error: unknown): number {
   if (error instanceof CniError) return error.code;
-  return isWeftError(error) && error.kind === "Unavailable" ? cniCodes.tryAgainLater : cniCodes.refused;
+  return isWeftError(error) && error.kind === "Unavailable" ? cniCodes.tryAgainLater : cniCodes.failed;
 }

@@ -1,18 +1,18 @@
 import { z } from "zod";
 import { isName } from "../../cnm/index.ts";
-import { machinesIn } from "../../containers/index.ts";
+import { configuredIps } from "../../containers/index.ts";
 import { parseAddress } from "../../core/index.ts";
 import { type PortBinding, parseExposedRange } from "../../ports/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { EngineApi } from "../engine-api.ts";
-import { imageLabelsOf, LabelledConfig } from "../image-labels.ts";
+import { imageLabelsOf, LabeledConfig } from "../image-labels.ts";
 import { containerOf } from "./docker-endpoints.ts";
 
 const Names = z.array(z.string()).nullish();
 const Inspected = z.object({
   Name: z.string(),
   Image: z.string().default(""),
-  Config: LabelledConfig,
+  Config: LabeledConfig,
   HostConfig: z.object({ Dns: Names, ExtraHosts: Names }).optional(),
   NetworkSettings: z.object({
     SandboxKey: z.string(),
@@ -48,7 +48,7 @@ export async function describeContainer(api: EngineApi, attachments: Attachments
     imageLabels: await imageLabelsOf(api, inspected.Image, labels),
     networks: Object.keys(Networks ?? {}),
     engineBindings: bindingsOf(Ports),
-    machines: machinesIn(inspected.HostConfig ?? {}),
+    machines: configuredIps(inspected.HostConfig ?? {}),
     aliases: Object.fromEntries(aliases),
   });
 }

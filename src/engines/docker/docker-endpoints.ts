@@ -16,12 +16,12 @@ import {
 import type { Attachments } from "../attachments.ts";
 import type { DockerIpam } from "./docker-ipam.ts";
 import type { DockerNetworks } from "./docker-networks.ts";
-import { joinAnswer, prefixFor, publisherOf, refuseTwoPublishers } from "./join-answer.ts";
-import { type EndpointRequest, type JoinRequest, portText, withoutLength } from "./messages.ts";
+import { checkOnePublisher, joinResponse, prefixFor, publisherOf } from "./join-answer.ts";
+import { type EndpointRequest, formatPort, type JoinRequest, withoutLength } from "./messages.ts";
 
 /** Poll interval for a container's interfaces. Docker 27 and earlier don't signal when they're ready. */
-const interfaceLookMs = 5;
-const interfaceLimitMs = 120_000;
+const interfacePollMs = 5;
+const interfaceTimeoutMs = 120_000;
 
 /** An endpoint between CreateEndpoint and Join. Not persisted, since Join follows immediately. */
 interface CreatedEndpoint {
@@ -68,7 +68,7 @@ export class DockerEndpoints {
    * Registers an endpoint and returns its MAC address. Throws NETWORK_NOT_FOUND, INVALID_OPTION or
    * ADDRESS_IN_USE.
    */
-  async create({ NetworkID, EndpointID, Interface, Options: { ifname, ...wishes } }: EndpointRequest) {
+  async create({ NetworkID, EndpointID, Interface, Options: { ifname, ...options } }: EndpointRequest) {
     const { networks, ipam } = this.#init;
     const network = await networks.network(NetworkID);
     const prefix = ifname === undefined ? undefined : prefixFor(ifname);
@@ -82,7 +82,7 @@ export class DockerEndpoints {
       const reservation = await ipam.reserve(network, familyOf(address), address);
       macAddress ??= reservation.macAddress;
     }
-    this.#created.set(EndpointID, { network, addresses, macAddress, prefix, ...wishes });
+    this.#created.set(EndpointID, { network, addresses, macAddress, prefix, ...options });
     // Docker rejects a response that includes a MAC address if the request already had one.
     return { Interface: chosen === undefined ? { MacAddress: macAddress } : {} };
   }
@@ -104,18 +104,18 @@ export class DockerEndpoints {
       Name: created.name ?? Container,
       Netns: SandboxKey,
       Endpoint: endpointConfig(created),
-      Ports: publisher === "weft" ? Options.published.map(portText) : [],
+      Ports: publisher === "weft" ? Options.published.map(formatPort) : [],
     });
-    refuseTwoPublishers(network, publisher, attachments.portsOf(Container));
+    checkOnePublisher(network, publisher, attachments.portsOf(Container));
     const handover = { ipv6Route: publisher === "docker" };
-    const endpoint = await attachments.attach(request, { id, handover, onlyNamedAddresses: true });
+    const endpoint = await attachments.attach(request, { id, handover, onlyStaticAddresses: true });
     this.#created.delete(id);
     for (const address of addresses) await ipam.release(network, address);
     const sandbox = this.#sandboxWith(id);
     // On Docker 28 the namespace already exists. An error here makes Docker delete the endpoint and fail the
     // start.
-    if (sandbox !== undefined && !(await sandbox.followEngine())) void this.#follow(sandbox);
-    return joinAnswer(endpoint.record(), publisher, created.prefix);
+    if (sandbox !== undefined && !(await sandbox.followEngine())) void this.#awaitInterfaces(sandbox);
+    return joinResponse(endpoint.record(), publisher, created.prefix);
   }
 
   /** Docker 28 calls this after interface setup, and waits for it before starting the container. */
@@ -157,17 +157,17 @@ export class DockerEndpoints {
   resume(): void {
     for (const sandbox of this.#sandboxes())
       if (sandbox.endpoints().some((endpoint) => endpoint.record().join?.ifname === ""))
-        void this.#follow(sandbox);
+        void this.#awaitInterfaces(sandbox);
   }
 
   /** Polls a sandbox until all of its interfaces appear. Never rejects. */
-  async #follow(sandbox: Sandbox): Promise<void> {
+  async #awaitInterfaces(sandbox: Sandbox): Promise<void> {
     const { clock, signal, onError } = this.#init;
-    const end = clock.monotonic() + interfaceLimitMs;
+    const deadline = clock.monotonic() + interfaceTimeoutMs;
     try {
       do {
-        await clock.sleep(interfaceLookMs, signal);
-        if (clock.monotonic() > end)
+        await clock.sleep(interfacePollMs, signal);
+        if (clock.monotonic() > deadline)
           throw new WeftError(
             "ENGINE",
             `Docker has not moved the links of ${sandbox.containerId} into its namespace`,

@@ -1,4 +1,4 @@
-import type { Controller, OwnRecords } from "../../cnm/index.ts";
+import type { AppRecords, Controller } from "../../cnm/index.ts";
 import type { DaemonLog } from "../../core/index.ts";
 import {
   type Clock,
@@ -24,7 +24,7 @@ export interface DockerEngineInit {
   readonly controller: Controller;
   readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
   readonly attachments: Attachments;
-  readonly records: OwnRecords;
+  readonly records: AppRecords;
   readonly clock: Clock;
   readonly jobs: Jobs;
   readonly log: DaemonLog;
@@ -35,7 +35,7 @@ export interface DockerEngineInit {
 /** Delay before reconnecting to an unreachable Docker Engine. */
 const reconnectMs = 1000;
 /** Poll interval for changes to weft's networks, which other cluster nodes can also add or remove. */
-const networksLookMs = 1000;
+const networksPollMs = 1000;
 
 /**
  * Integration with the local Docker Engine. Serves weft's network and IPAM plugins and watches Docker events,
@@ -76,12 +76,12 @@ export class DockerEngine {
     );
     this.#endpoints.resume();
     const events = this.#jobs.add("events");
-    void events.repeat({ pauseMs: reconnectMs, longestPauseMs: 2 * reconnectMs }, () =>
-      this.#followEvents(events),
+    void events.repeat({ delayMs: reconnectMs, maxDelayMs: 2 * reconnectMs }, () =>
+      this.#watchEvents(events),
     );
     void this.#jobs
       .add("networks", { cause: events })
-      .repeat({ pauseMs: networksLookMs }, () => this.#followNetworks());
+      .repeat({ delayMs: networksPollMs }, () => this.#pollNetworks());
   }
 
   /** An error message for each network that failed in the last sync. */
@@ -135,23 +135,23 @@ export class DockerEngine {
   }
 
   /** Watches Docker events, catching up on missed changes after each reconnect. */
-  async #followEvents(job: Job): Promise<void> {
+  async #watchEvents(job: Job): Promise<void> {
     const { signal } = this.#stop;
-    const turn = new AbortController();
-    const endTurn = () => turn.abort();
-    signal.addEventListener("abort", endTurn);
+    const attempt = new AbortController();
+    const cancel = () => attempt.abort();
+    signal.addEventListener("abort", cancel);
     try {
       // Subscribe before listing, so that no event is missed.
       const events = await this.api.events(
         ["start", "rename", "connect", "disconnect", "create", "destroy"],
-        turn.signal,
+        attempt.signal,
       );
       await this.#catchUp();
       job.succeed();
       for await (const event of events) this.#handle(event).catch((error: unknown) => this.#report(error));
     } finally {
-      signal.removeEventListener("abort", endTurn);
-      endTurn(); // otherwise each failure would leak a stream
+      signal.removeEventListener("abort", cancel);
+      cancel(); // otherwise each failure would leak a stream
     }
   }
 
@@ -169,13 +169,14 @@ export class DockerEngine {
   }
 
   async #handle({ Type, Action, Actor: { ID, Attributes } }: EngineEvent): Promise<void> {
-    const isWefts = Attributes.type === driverName;
+    const isWeftNetwork = Attributes.type === driverName;
     if (Type === "container" && (Action === "start" || Action === "rename")) await this.#describe(ID);
     // Non-weft networks matter too: they can attach the container to Docker's gateway bridge or detach it.
     if (Type === "network" && (Action === "connect" || Action === "disconnect"))
       await this.#describe(Attributes.container ?? "");
     // Removing any network may free a name that a weft network needs.
-    if (Type === "network" && (Action === "destroy" || (Action === "create" && isWefts))) await this.sync();
+    if (Type === "network" && (Action === "destroy" || (Action === "create" && isWeftNetwork)))
+      await this.sync();
   }
 
   /** Serialized per container, so that a stale response can't overwrite a newer one. */
@@ -184,7 +185,7 @@ export class DockerEngine {
   }
 
   /** Syncs with Docker when weft networks are added or removed. */
-  async #followNetworks(): Promise<void> {
+  async #pollNetworks(): Promise<void> {
     if (this.#synced !== undefined && !deepEqual(this.#networkIds(), this.#synced)) await this.sync(); // #catchUp() does the first sync
   }
 

@@ -17,8 +17,8 @@ export class DockerImages implements LocalDocker {
 
   async find(name: string) {
     if (!existsSync(this.#socket())) return undefined;
-    const asked = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
-    const image = await asked.catch(() => undefined); // a stopped Docker leaves its socket behind
+    const request = new EngineApi(this.#socket()).find(`/images/${name}/json`, InspectedImage);
+    const image = await request.catch(() => undefined); // a stopped Docker leaves its socket behind
     return image && { id: image.Id, digests: image.RepoDigests ?? [] };
   }
 

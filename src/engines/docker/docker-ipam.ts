@@ -16,12 +16,12 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
-import { isAnyOfSize } from "../../ipam/index.ts";
+import { isSizeOnly } from "../../ipam/index.ts";
 import { type DockerNetworks, networkOption } from "./docker-networks.ts";
 import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 
 /** Unclaimed reservations expire, because Docker leaks addresses if it crashes during a start. */
-const reservedForMs = 60_000;
+const reservationTtlMs = 60_000;
 /** Number of free subnets to scan ahead. The default pools contain 31. */
 const subnetsAhead = 32;
 
@@ -40,7 +40,7 @@ export class DockerIpam {
   readonly #init: DockerIpamInit;
   readonly #lock = new KeyedLock();
   /** Subnets offered to Docker for new networks. weft's IPAM allocates them once the name is known. */
-  readonly #promised = new Set<Prefix>();
+  readonly #offered = new Set<Prefix>();
   /** Keyed by network ID and address. */
   readonly #reservations = new Map<string, Reservation>();
 
@@ -54,8 +54,8 @@ export class DockerIpam {
     if (network !== undefined && Pool === "")
       throw new WeftError("INVALID_IPAM_CONFIG", "a network without IPv4 needs Docker 28 or later");
     const wanted = Pool === "" ? defaultPrefix(V6 ? 6 : 4) : parsePrefix(Pool);
-    const subnet = lengthOf(wanted) === 0 || isAnyOfSize(wanted) ? await this.#promiseAny(wanted) : wanted;
-    if (network === undefined) this.#promised.add(subnet);
+    const subnet = lengthOf(wanted) === 0 || isSizeOnly(wanted) ? await this.#offerSubnet(wanted) : wanted;
+    if (network === undefined) this.#offered.add(subnet);
     const id: PoolId = { subnet, network };
     return { PoolID: JSON.stringify(id), Pool: subnet, Data: {} };
   }
@@ -65,46 +65,46 @@ export class DockerIpam {
    * and takes the first subnet not yet on the host, so picking the first would race when Compose creates both
    * kinds of network concurrently.
    */
-  #promiseAny(wanted: Prefix): Promise<Prefix> {
-    const next = (passed: readonly Prefix[]) =>
+  #offerSubnet(wanted: Prefix): Promise<Prefix> {
+    const next = (skipped: readonly Prefix[]) =>
       this.#init.controller.freeSubnet(familyOf(wanted), {
-        except: [...this.#promised, ...passed],
-        mayShareRoute: passed.length === 0,
-        ...(isAnyOfSize(wanted) && { pool: wanted }),
+        except: [...this.#offered, ...skipped],
+        mayShareRoute: skipped.length === 0,
+        ...(isSizeOnly(wanted) && { pool: wanted }),
       });
     return this.#lock.run("subnets", async () => {
       let subnet = await next([]);
       try {
-        for (const passed = [subnet]; passed.length < subnetsAhead; passed.push(subnet))
-          subnet = await next(passed);
+        for (const skipped = [subnet]; skipped.length < subnetsAhead; skipped.push(subnet))
+          subnet = await next(skipped);
       } catch (error) {
         if (!isWeftError(error, "POOLS_EXHAUSTED")) throw error;
       }
-      this.#promised.add(subnet);
+      this.#offered.add(subnet);
       return subnet;
     });
   }
 
   releasePool({ subnet }: PoolId): void {
-    this.#promised.delete(parsePrefix(subnet));
+    this.#offered.delete(parsePrefix(subnet));
   }
 
   /** Throws NETWORK_NOT_FOUND or any {@link reserve} error. */
   async requestAddress({ PoolID: pool, Address, Options }: AddressRequest) {
     const subnet = parsePrefix(pool.subnet);
-    const answer = (address: string) => ({ Address: `${address}/${lengthOf(subnet)}`, Data: {} });
+    const reply = (address: string) => ({ Address: `${address}/${lengthOf(subnet)}`, Data: {} });
     if (Options.RequestAddressType === "com.docker.network.gateway")
-      return answer(Address === "" ? addToAddress(firstAddress(subnet), 1) : Address);
+      return reply(Address === "" ? addToAddress(firstAddress(subnet), 1) : Address);
     const network = await this.#networkOf(pool);
     // Docker requests a network's auxiliary addresses before creating the network.
-    if (network === undefined && Address !== "") return answer(Address);
+    if (network === undefined && Address !== "") return reply(Address);
     if (network === undefined)
       throw new WeftError(
         "NETWORK_NOT_FOUND",
         `weft has no network with the subnet ${subnet}: remove Docker's, and create it again`,
       );
-    const named = Address === "" ? undefined : parseAddress(Address);
-    return { Address: (await this.reserve(network, familyOf(subnet), named)).address, Data: {} };
+    const requested = Address === "" ? undefined : parseAddress(Address);
+    return { Address: (await this.reserve(network, familyOf(subnet), requested)).address, Data: {} };
   }
 
   /** Releases an unclaimed address. Addresses in use are released along with their endpoint. */
@@ -113,17 +113,19 @@ export class DockerIpam {
     if (network !== undefined) await this.release(network, parseAddress(Address));
   }
 
-  /** Reserves an address, reusing any reservation for `named`. Throws as `Network.reserveAddress` does. */
-  async reserve(network: Network, family: Family, named: IpAddress | undefined): Promise<Reservation> {
+  /**
+   * Reserves an address, reusing any reservation for `requested`. Throws as `Network.reserveAddress` does.
+   */
+  async reserve(network: Network, family: Family, requested: IpAddress | undefined): Promise<Reservation> {
     const { clock, signal, onError } = this.#init;
-    const earlier = this.#reservations.get(`${network.id} ${named}`);
-    if (earlier !== undefined) return earlier;
-    const reservation = await network.reserveAddress(family, named);
+    const existing = this.#reservations.get(`${network.id} ${requested}`);
+    if (existing !== undefined) return existing;
+    const reservation = await network.reserveAddress(family, requested);
     const address = addressPart(reservation.address);
     const key = `${network.id} ${address}`;
     this.#reservations.set(key, reservation);
     const expire = async () => {
-      await clock.sleep(reservedForMs, signal).catch(() => {}); // shutdown also expires the reservation
+      await clock.sleep(reservationTtlMs, signal).catch(() => {}); // shutdown also expires the reservation
       if (this.#reservations.get(key) === reservation) await this.release(network, address);
     };
     expire().catch(onError);

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { IpamConfig, NetworkCreate } from "../../api/index.ts";
-import type { Controller, Network, OwnRecords } from "../../cnm/index.ts";
+import type { AppRecords, Controller, Network } from "../../cnm/index.ts";
 import { type Clock, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
 import { type HostNetworks, networkOptions } from "../../networks/index.ts";
 import { recordOf, Table } from "../../store/index.ts";
@@ -11,8 +11,8 @@ export const networkOption = "weft.network";
 /** Driver option that selects the underlying weft driver. Defaults to bridge. */
 const driverOption = "driver";
 /** Timeout and poll interval when a container needs a network that weft is still creating. */
-const creationLimitMs = 10_000;
-const creationLookMs = 10;
+const creationTimeoutMs = 10_000;
+const creationPollMs = 10;
 
 /** weft's record of a Docker network. `request` is set only if it was created through Docker. */
 const DockerNetworkRecord = recordOf({
@@ -38,9 +38,9 @@ export const EngineNetwork = z.object({
 export type EngineNetwork = z.infer<typeof EngineNetwork>;
 
 export interface DockerNetworksInit {
-  readonly controller: Pick<Controller, "network" | "twin">;
+  readonly controller: Pick<Controller, "network" | "dryRun">;
   readonly hostNetworks: Pick<HostNetworks, "createNetwork" | "removeNetwork">;
-  readonly records: OwnRecords;
+  readonly records: AppRecords;
   readonly clock: Clock;
 }
 
@@ -65,10 +65,10 @@ export class DockerNetworks {
     const request = requestOf(message);
     // Only a manager can validate an overlay network.
     if (request.Driver !== "overlay") {
-      const twin = await this.#init.controller.twin();
-      await twin.controller
+      const dryRun = await this.#init.controller.dryRun();
+      await dryRun.controller
         .createNetwork(request.Driver, request.Name, networkOptions(request))
-        .finally(() => twin.close());
+        .finally(() => dryRun.close());
     }
     // Clean up any unfinished creation with the same subnet, left behind by a Docker crash.
     for (const [id, earlier] of (request.IPAM?.Config ?? []).flatMap(({ Subnet }) =>
@@ -110,13 +110,13 @@ export class DockerNetworks {
   /** Looks up a network by Docker ID, waiting for {@link complete} if needed. Throws NETWORK_NOT_FOUND. */
   async network(id: string): Promise<Network> {
     const { controller, clock } = this.#init;
-    const end = clock.monotonic() + creationLimitMs;
+    const deadline = clock.monotonic() + creationTimeoutMs;
     for (let record = this.#record(id); record !== undefined; record = this.#record(id)) {
       if (record.network !== undefined) return controller.network(record.network);
       const failure = this.#failures.get(id);
       if (failure !== undefined) throw new WeftError("NETWORK_NOT_FOUND", failure);
-      if (clock.monotonic() >= end) break;
-      await clock.sleep(creationLookMs);
+      if (clock.monotonic() >= deadline) break;
+      await clock.sleep(creationPollMs);
     }
     throw new WeftError(
       "NETWORK_NOT_FOUND",
@@ -150,7 +150,7 @@ export class DockerNetworks {
   }
 
   /** Ensures that the weft network survives removal of its Docker counterpart. */
-  async keep(id: string): Promise<void> {
+  async retain(id: string): Promise<void> {
     const network = this.weftId(id);
     if (network !== undefined) await this.#put(id, { network });
   }

@@ -16,7 +16,7 @@ import { method, type PluginMethod } from "./plugin-server.ts";
 import { driverName } from "./sync-networks.ts";
 
 /** A plugin method that always returns the same response. */
-const answers = (answer: object) => method(z.unknown(), () => answer);
+const constant = (response: object) => method(z.unknown(), () => response);
 
 /**
  * Returns the Docker plugin's handlers. They must never call the Docker API, because Docker also invokes them
@@ -28,10 +28,10 @@ export function pluginMethods(
   endpoints: DockerEndpoints,
 ): Readonly<Record<string, PluginMethod>> {
   return {
-    "Plugin.Activate": answers({ Implements: ["NetworkDriver", "IpamDriver"] }),
+    "Plugin.Activate": constant({ Implements: ["NetworkDriver", "IpamDriver"] }),
 
-    "IpamDriver.GetCapabilities": answers({ RequiresMACAddress: false }),
-    "IpamDriver.GetDefaultAddressSpaces": answers({
+    "IpamDriver.GetCapabilities": constant({ RequiresMACAddress: false }),
+    "IpamDriver.GetDefaultAddressSpaces": constant({
       LocalDefaultAddressSpace: driverName,
       GlobalDefaultAddressSpace: driverName,
     }),
@@ -40,7 +40,7 @@ export function pluginMethods(
     "IpamDriver.RequestAddress": method(AddressRequest, (request) => ipam.requestAddress(request)),
     "IpamDriver.ReleaseAddress": method(AddressRequest, (request) => ipam.releaseAddress(request)),
 
-    "NetworkDriver.GetCapabilities": answers({ Scope: "local", ConnectivityScope: "local" }),
+    "NetworkDriver.GetCapabilities": constant({ Scope: "local", ConnectivityScope: "local" }),
     "NetworkDriver.CreateNetwork": method(NetworkRequest, (request) => networks.create(request)),
     "NetworkDriver.DeleteNetwork": method(NetworkMessage, ({ NetworkID }) => networks.remove(NetworkID)),
     "NetworkDriver.CreateEndpoint": method(EndpointRequest, (request) => endpoints.create(request)),
@@ -50,9 +50,9 @@ export function pluginMethods(
     "NetworkDriver.DeleteEndpoint": method(EndpointMessage, ({ EndpointID }) => endpoints.delete(EndpointID)),
 
     // No-ops for weft.
-    "NetworkDriver.ProgramExternalConnectivity": answers({}),
-    "NetworkDriver.RevokeExternalConnectivity": answers({}),
-    "NetworkDriver.DiscoverNew": answers({}),
-    "NetworkDriver.DiscoverDelete": answers({}),
+    "NetworkDriver.ProgramExternalConnectivity": constant({}),
+    "NetworkDriver.RevokeExternalConnectivity": constant({}),
+    "NetworkDriver.DiscoverNew": constant({}),
+    "NetworkDriver.DiscoverDelete": constant({}),
   };
 }

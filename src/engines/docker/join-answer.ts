@@ -1,6 +1,6 @@
 import { type EndpointRecord, handedOverLink, type Network } from "../../cnm/index.ts";
 import { isIpv4, isIpv6, WeftError } from "../../core/index.ts";
-import { type JoinRequest, portText } from "./messages.ts";
+import { formatPort, type JoinRequest } from "./messages.ts";
 
 /** Network label that makes Docker list exposed but unpublished ports, which Traefik relies on. */
 const exposedPortsLabel = "weft.docker.list-exposed-ports";
@@ -26,27 +26,28 @@ export function publisherOf(
   const isRouted = Object.values(mode ?? {}).includes("routed");
   if (weftPublishes || isRouted) return published.length > 0 ? "weft" : "nobody";
   if (!network.publishesPorts) return "nobody";
-  const everywhere = published.find(({ HostIP }) => HostIP === "");
-  if (hostAddress !== undefined && hostAddress !== "0.0.0.0" && everywhere !== undefined)
+  const wildcard = published.find(({ HostIP }) => HostIP === "");
+  if (hostAddress !== undefined && hostAddress !== "0.0.0.0" && wildcard !== undefined)
     throw new WeftError(
       "INVALID_PORT",
-      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would use all addresses: use -p ${portText({ ...everywhere, HostIP: hostAddress })}`,
+      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would use all addresses: use -p ${formatPort({ ...wildcard, HostIP: hostAddress })}`,
     );
   const listsExposed = exposes && network.info().labels[exposedPortsLabel] === "true";
   return published.length > 0 || listsExposed ? "docker" : "nobody";
 }
 
 /**
- * Throws INVALID_PORT if the container's other networks use a different publisher. `wefts` lists the ports
- * that weft publishes on them, or is undefined if none can publish. The result doesn't depend on the order in
- * which Docker connects networks, which is random.
+ * Throws INVALID_PORT if the container's other networks use a different publisher. `weftPorts` lists the
+ * ports that weft publishes on them, or is undefined if none can publish. The result doesn't depend on the
+ * order in which Docker connects networks, which is random.
  */
-export function refuseTwoPublishers(
+export function checkOnePublisher(
   { name }: Pick<Network, "name">,
   publisher: Publisher,
-  wefts: readonly string[] | undefined,
+  weftPorts: readonly string[] | undefined,
 ): void {
-  if (wefts === undefined || publisher === "nobody" || (publisher === "weft") === wefts.length > 0) return;
+  if (weftPorts === undefined || publisher === "nobody" || (publisher === "weft") === weftPorts.length > 0)
+    return;
   throw new WeftError(
     "INVALID_PORT",
     `cannot publish ports both on network ${name} and on the container's other networks, because one of them is routed: leave one out, or the ports`,
@@ -70,7 +71,7 @@ export function prefixFor(ifname: string): string {
 const connectedRoute = 1;
 
 /** Builds the Join response for an endpoint. `prefix` is the user's interface name prefix. */
-export function joinAnswer(endpoint: EndpointRecord, publisher: Publisher, prefix: string | undefined) {
+export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, prefix: string | undefined) {
   const { interfacePrefix = "eth", gateways = [], defaultOnLink = [] } = endpoint.join?.answer ?? {};
   const InterfaceName = { SrcName: handedOverLink(endpoint), DstPrefix: prefix ?? interfacePrefix };
   // Omit all gateways: even an IPv6 one stops Docker 28 from publishing ports.

@@ -113,7 +113,7 @@ const protocols = new Map<number, string>(
 );
 
 /** Formats a port mapping for `weft run --publish`. Host port 0 means any free port. */
-export function portText({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
+export function formatPort({ Proto, Port, HostIP, HostPort, HostPortEnd }: PortMapping): string {
   const host = HostIP.includes(":") ? `[${HostIP}]:` : HostIP === "" ? "" : `${HostIP}:`;
   const range =
     HostPortEnd > HostPort ? `${HostPort}-${HostPortEnd}` : HostPort === 0 ? "" : String(HostPort);

@@ -8,21 +8,21 @@ import { messageOf } from "../../core/index.ts";
 /** A Docker plugin method: its request schema and handler. */
 export interface PluginMethod {
   readonly schema: ZodType;
-  readonly answer: (message: never) => unknown;
+  readonly handle: (message: never) => unknown;
 }
 
 /** Pairs a request schema with a matching typed handler. */
-export function method<T>(schema: ZodType<T>, answer: (message: T) => unknown): PluginMethod {
-  return { schema, answer: answer as PluginMethod["answer"] }; // only ever called with the schema's output
+export function method<T>(schema: ZodType<T>, handle: (message: T) => unknown): PluginMethod {
+  return { schema, handle: handle as PluginMethod["handle"] }; // only ever called with the schema's output
 }
 
 /** Maximum request size. Docker's requests are a few kilobytes. */
-const largestMessage = 1_000_000;
+const maxRequestBytes = 1_000_000;
 /** Restrict the socket to root, which Docker runs as. */
 const access = { mode: 0o600, group: "", groupFile: "/dev/null" } as const;
 const backlog = 511;
 /** SD_LISTEN_FDS_START from systemd/sd-daemon.h. */
-const firstInherited = 3;
+const listenFdsStart = 3;
 /** The name of the socket in systemd/weft-docker.socket. */
 const socketName = "docker";
 const mediaType = "application/vnd.docker.plugins.v1.2+json";
@@ -35,11 +35,11 @@ export async function servePlugin(
   socketPath: string,
   methods: Readonly<Record<string, PluginMethod>>,
 ): Promise<() => Promise<void>> {
-  const answers = new Map<IncomingMessage, Promise<void>>();
+  const inFlight = new Map<IncomingMessage, Promise<void>>();
   const server = createServer((request, response) => {
-    answers.set(
+    inFlight.set(
       request,
-      answer(methods, request, response).finally(() => answers.delete(request)),
+      handle(methods, request, response).finally(() => inFlight.delete(request)),
     );
   });
   const inherited = inheritedSocket(socketName);
@@ -51,7 +51,7 @@ export async function servePlugin(
   } else await listening(server, () => server.listen({ fd: inherited }));
   return () => {
     removeFile();
-    return closed(server, answers);
+    return closeServer(server, inFlight);
   };
 }
 
@@ -60,19 +60,22 @@ function inheritedSocket(name: string): number | undefined {
   const { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES = "" } = process.env;
   if (Number(LISTEN_PID) !== process.pid) return undefined;
   const index = LISTEN_FDNAMES.split(":").indexOf(name);
-  return index >= 0 && index < Number(LISTEN_FDS) ? firstInherited + index : undefined;
+  return index >= 0 && index < Number(LISTEN_FDS) ? listenFdsStart + index : undefined;
 }
 
 /** Waits only for fully received requests, so that a stalled client can't block shutdown. */
-async function closed(server: Server, answers: ReadonlyMap<IncomingMessage, Promise<void>>): Promise<void> {
+async function closeServer(
+  server: Server,
+  inFlight: ReadonlyMap<IncomingMessage, Promise<void>>,
+): Promise<void> {
   const ended = new Promise((resolve) => server.close(resolve));
-  for (const [request, answered] of answers) if (request.complete) await answered;
+  for (const [request, done] of inFlight) if (request.complete) await done;
   server.closeAllConnections();
   await ended;
 }
 
 /** Docker shows errors to the user. It reads `Err` from network plugins and `Error` from IPAM plugins. */
-async function answer(
+async function handle(
   methods: Readonly<Record<string, PluginMethod>>,
   request: IncomingMessage,
   response: ServerResponse,
@@ -88,7 +91,7 @@ async function answer(
   }
   let content: unknown;
   try {
-    content = (await found.answer((await read(request, found.schema)) as never)) ?? {}; // validated
+    content = (await found.handle((await read(request, found.schema)) as never)) ?? {}; // validated
   } catch (error) {
     const text =
       error instanceof z.ZodError ? `invalid message: ${z.prettifyError(error)}` : messageOf(error);
@@ -102,7 +105,7 @@ async function read(request: IncomingMessage, schema: ZodType): Promise<unknown>
   let size = 0;
   for await (const chunk of request) {
     size += (chunk as Buffer).length; // no encoding is set, so chunks are Buffers
-    if (size > largestMessage) throw new Error(`the message is larger than ${largestMessage} bytes`);
+    if (size > maxRequestBytes) throw new Error(`the message is larger than ${maxRequestBytes} bytes`);
     chunks.push(chunk as Buffer); // as above
   }
   return schema.parse(size === 0 ? {} : JSON.parse(Buffer.concat(chunks).toString()));

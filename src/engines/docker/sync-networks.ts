@@ -12,7 +12,7 @@ const gwbridge = "docker_gwbridge";
 /** Marks a `docker_gwbridge` network as created by weft. */
 const gwbridgeLabel = "weft.created";
 
-export interface SyncParts {
+export interface SyncDeps {
   readonly controller: Pick<Controller, "networks">;
   readonly networks: DockerNetworks;
   readonly api: EngineApi;
@@ -26,7 +26,7 @@ export async function syncNetworks({
   controller,
   networks,
   api,
-}: SyncParts): Promise<ReadonlyMap<string, string>> {
+}: SyncDeps): Promise<ReadonlyMap<string, string>> {
   const problems = new Map<string, string>();
   const all = await api.get("/networks", z.array(EngineNetwork));
   const inDocker = all.filter(({ Driver }) => Driver === driverName);
@@ -69,7 +69,7 @@ export async function syncNetworks({
 }
 
 /** A container's endpoint on a network, as reported by the Docker API. */
-export interface Member {
+export interface NetworkMember {
   readonly container: string;
   readonly name: string;
   readonly endpoint: string;
@@ -80,8 +80,8 @@ const Members = z.object({
 });
 
 /** Lists Docker containers on weft networks, with one entry per endpoint. Throws ENGINE. */
-export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
-  const members: Member[] = [];
+export async function listMembers(api: EngineApi): Promise<readonly NetworkMember[]> {
+  const members: NetworkMember[] = [];
   for (const { Id, Driver } of await api.get("/networks", z.array(EngineNetwork))) {
     const network = Driver === driverName ? await api.find(`/networks/${Id}`, Members) : undefined;
     for (const [container, { Name, EndpointID }] of Object.entries(network?.Containers ?? {}))
@@ -97,7 +97,7 @@ export async function listMembers(api: EngineApi): Promise<readonly Member[]> {
 export async function removeNetworks({
   api,
   networks,
-}: Omit<SyncParts, "controller">): Promise<readonly string[]> {
+}: Omit<SyncDeps, "controller">): Promise<readonly string[]> {
   const users = new Set((await listMembers(api)).map(({ name }) => name));
   if (users.size > 0)
     throw new WeftError(
@@ -107,7 +107,7 @@ export async function removeNetworks({
   const all = await api.get("/networks", z.array(EngineNetwork));
   const own = all.filter(({ Driver }) => Driver === driverName);
   for (const { Id } of own) {
-    await networks.keep(Id);
+    await networks.retain(Id);
     await api.delete(`/networks/${Id}`);
   }
   const bridge = all.find(({ Name, Labels }) => Name === gwbridge && Labels?.[gwbridgeLabel] !== undefined);
@@ -184,7 +184,7 @@ const Containers = z.array(
   }),
 );
 /** A container's per-network settings, which weft passes back to Docker unchanged. */
-const Choices = z.object({
+const EndpointSettings = z.object({
   NetworkSettings: z.object({
     Networks: z.record(
       z.string(),
@@ -204,13 +204,13 @@ const Choices = z.object({
 /** Reattaches stopped containers, which can't start once `docker network prune` removes their network. */
 async function reconnectStopped(api: EngineApi, name: string): Promise<void> {
   const containers = await api.get("/containers/json?all=1", Containers);
-  const now = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
+  const current = await api.get(`/networks/${encodeURIComponent(name)}`, EngineNetwork);
   for (const { Id, State, NetworkSettings } of containers) {
-    const former = NetworkSettings.Networks?.[name];
-    if (State === "running" || former === undefined) continue;
-    if (["", now.Id].includes(former.NetworkID)) continue; // never-started containers refer to the network by name
-    const { Networks } = (await api.get(`/containers/${Id}/json`, Choices)).NetworkSettings;
-    await api.post(`/networks/${now.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // stale
-    await api.post(`/networks/${now.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
+    const previous = NetworkSettings.Networks?.[name];
+    if (State === "running" || previous === undefined) continue;
+    if (["", current.Id].includes(previous.NetworkID)) continue; // never-started containers refer to the network by name
+    const { Networks } = (await api.get(`/containers/${Id}/json`, EndpointSettings)).NetworkSettings;
+    await api.post(`/networks/${current.Id}/disconnect`, { Container: Id, Force: true }).catch(() => {}); // stale
+    await api.post(`/networks/${current.Id}/connect`, { Container: Id, EndpointConfig: Networks[name] });
   }
 }

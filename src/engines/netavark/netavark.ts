@@ -2,7 +2,7 @@ import { text } from "node:stream/consumers";
 import { isWeftError, type WeftClient } from "../../api/client/index.ts";
 import type { ContainerEndpoint } from "../../api/index.ts";
 import { messageOf, resolverAddress, WeftError } from "../../core/index.ts";
-import { addressesOf, attachRequest, chosenAddresses, publishedPort } from "../attach-client.ts";
+import { addressesOf, attachRequest, publishedPort, staticAddresses } from "../attach-client.ts";
 import type { PluginProcess } from "../plugin-process.ts";
 
 /** A Podman network definition (https://github.com/containers/netavark/blob/main/plugin-API.md). */
@@ -51,7 +51,7 @@ interface Setup {
  */
 export async function netavark(plugin: PluginProcess, args: readonly string[]): Promise<number> {
   try {
-    const result = await perform(args, JSON.parse(await text(plugin.environment.stdin)), plugin.client);
+    const result = await dispatch(args, JSON.parse(await text(plugin.environment.stdin)), plugin.client);
     if (result !== undefined) await plugin.print(`${JSON.stringify(result)}\n`);
     return 0;
   } catch (error) {
@@ -60,7 +60,7 @@ export async function netavark(plugin: PluginProcess, args: readonly string[]): 
   }
 }
 
-async function perform(
+async function dispatch(
   [command = "", netns = ""]: readonly string[],
   message: unknown,
   client: WeftClient,
@@ -87,7 +87,7 @@ async function perform(
 
 /** Handles `podman network create`. Returns the network definition for Podman to store. */
 async function create(network: PodmanNetwork, client: WeftClient): Promise<object> {
-  refuseOtherSettings(network);
+  rejectUnsupported(network);
   const { name, internal = false, ipv6_enabled = false } = network;
   const subnets = (network.subnets ?? []).map(({ subnet, gateway }) => ({
     Subnet: subnet,
@@ -116,7 +116,7 @@ async function create(network: PodmanNetwork, client: WeftClient): Promise<objec
 }
 
 /** Throws INVALID_OPTION for `podman network create` settings that weft would ignore. */
-function refuseOtherSettings({ subnets, ...network }: PodmanNetwork): void {
+function rejectUnsupported({ subnets, ...network }: PodmanNetwork): void {
   const known = /^(name|id|driver|created|internal|ipv6_enabled|options|labels|subnet|gateway)$/;
   const settings = [network, ...(subnets ?? [])].flatMap((part) => Object.entries(part));
   const [other] =
@@ -146,7 +146,7 @@ async function setup(message: Setup, netns: string, client: WeftClient): Promise
     {
       Network: network.name,
       Aliases: aliases ?? [],
-      ...chosenAddresses(static_ips ?? [], static_mac ?? undefined),
+      ...staticAddresses(static_ips ?? [], static_mac ?? undefined),
     },
   );
   const endpoint = await client.createAttachment(request);

@@ -5,7 +5,7 @@ import { type CapturedPacket, PacketCapture } from "../../kernel/index.ts";
 import { dropsBlock, fileHeader, packetBlock } from "./pcapng.ts";
 
 /** Maximum packets and bytes to read before yielding to the event loop. */
-const turn = { packets: 500, bytes: 2 * 1024 * 1024 } as const;
+const maxBatch = { packets: 500, bytes: 2 * 1024 * 1024 } as const;
 /** Poll interval while no packets are queued. */
 const idleMs = 20;
 const dnsPort = 53;
@@ -26,7 +26,7 @@ export async function* capture(
     yield fileHeader(sandbox.containerId);
     for (let drops = 0; !signal.aborted; ) {
       const hasEnded = !controller.sandboxes().some(({ id }) => id === sandbox.id);
-      const blocks = readTurn(socket, resolverPort);
+      const blocks = readBatch(socket, resolverPort);
       const newDrops = socket.drops();
       drops += newDrops;
       if (newDrops > 0) blocks.push(dropsBlock(1000 * clock.now(), drops));
@@ -39,9 +39,9 @@ export async function* capture(
   }
 }
 
-function readTurn(socket: PacketCapture, resolverPort: number): Buffer[] {
+function readBatch(socket: PacketCapture, resolverPort: number): Buffer[] {
   const blocks: Buffer[] = [];
-  for (let [packets, bytes] = [0, 0]; packets < turn.packets && bytes < turn.bytes; packets++) {
+  for (let [packets, bytes] = [0, 0]; packets < maxBatch.packets && bytes < maxBatch.bytes; packets++) {
     const packet = socket.next();
     if (packet === undefined) break;
     bytes += packet.data.length;

@@ -6,13 +6,13 @@ import type { HostFacts } from "../../facts/index.ts";
 
 /** Checks for exhausted address pools and address conflicts. */
 export async function addressFindings(
-  facts: Pick<HostFacts, "heldAddresses" | "link">,
-  controller: Pick<Controller, "networks" | "twin">,
+  facts: Pick<HostFacts, "addressesInUse" | "link">,
+  controller: Pick<Controller, "networks" | "dryRun">,
 ): Promise<readonly Finding[]> {
   const networks = controller.networks();
   return [
     ...networks.flatMap(fullPoolFindings),
-    ...(await Promise.all(networks.map((network) => heldAddressFindings(facts, network)))).flat(),
+    ...(await Promise.all(networks.map((network) => conflictFindings(facts, network)))).flat(),
     ...(await newNetworkFindings(controller)),
   ];
 }
@@ -31,8 +31,8 @@ function fullPoolFindings(network: Network): readonly Finding[] {
 const windowMs = 300;
 
 /** Probes the physical network for other machines that use a container's address. */
-async function heldAddressFindings(
-  facts: Pick<HostFacts, "heldAddresses" | "link">,
+async function conflictFindings(
+  facts: Pick<HostFacts, "addressesInUse" | "link">,
   network: Network,
 ): Promise<readonly Finding[]> {
   const underlay = network.underlay();
@@ -42,7 +42,7 @@ async function heldAddressFindings(
     .endpoints()
     .map((endpoint) => endpoint.record())
     .filter(({ join }) => join !== undefined);
-  const held = await facts.heldAddresses(underlay.link, {
+  const held = await facts.addressesInUse(underlay.link, {
     addresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
     ours: [...endpoints.map(({ macAddress }) => macAddress), facts.link(underlay.link)?.mac].filter(
       (mac) => mac !== undefined,
@@ -59,10 +59,10 @@ async function heldAddressFindings(
 }
 
 /** Uses a dry run to check that a subnet is still available for a new network. */
-async function newNetworkFindings(controller: Pick<Controller, "twin">): Promise<readonly Finding[]> {
-  const twin = await controller.twin();
+async function newNetworkFindings(controller: Pick<Controller, "dryRun">): Promise<readonly Finding[]> {
+  const dryRun = await controller.dryRun();
   try {
-    await twin.controller.createNetwork("bridge", "one-more");
+    await dryRun.controller.createNetwork("bridge", "one-more");
     return [];
   } catch (error) {
     if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
@@ -76,6 +76,6 @@ async function newNetworkFindings(controller: Pick<Controller, "twin">): Promise
       },
     ];
   } finally {
-    await twin.close();
+    await dryRun.close();
   }
 }

@@ -12,7 +12,7 @@ export function clusterFindings({
   paths,
   quorum,
   unready,
-  unequipped,
+  needingSetup,
   awaitedByCa,
   droppedEntries,
   wireguard,
@@ -23,7 +23,7 @@ export function clusterFindings({
   const others = [
     quorumFinding(quorum),
     ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
-    ...unequipped.map(
+    ...needingSetup.map(
       ({ network, reason }): Finding => ({
         ...checkOf("cluster-network", network.name),
         Level: "warning",

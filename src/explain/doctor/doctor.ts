@@ -7,25 +7,25 @@ import type { Feature, HostFacts } from "../../facts/index.ts";
 import {
   appArmorState,
   cgroupProblem,
-  findProgram,
-  findPrograms,
-  type Programs,
+  findBinaries,
+  findBinary,
+  type RuntimeBinaries,
 } from "../../runtime/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
 import { floodFindings } from "./flood-findings.ts";
-import { hiddenNameFindings } from "./name-findings.ts";
+import { shadowedNameFindings } from "./name-findings.ts";
 import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import {
+  egressFindings,
   linkForwardingFindings,
   nameserverFindings,
   tableFindings,
-  wayOutFindings,
 } from "./reach-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
-import { arpFindings, wayInFindings } from "./way-in-findings.ts";
+import { arpFindings, bridgeRouteFindings } from "./way-in-findings.ts";
 
 /** The daemon state that {@link diagnose} checks. */
 export interface DaemonState {
@@ -52,7 +52,7 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
     ...facts.features().map(featureFinding),
     ...runtimeFindings(),
     imageFinding(),
-    ...wayOutFindings(facts),
+    ...egressFindings(facts),
     ...(await nameserverFindings(
       facts,
       daemon?.dns ?? [],
@@ -80,9 +80,9 @@ async function daemonFindings(
     ...jobs.map(jobFinding),
     ...(await addressFindings(facts, controller)),
     ...overlapFindings(facts, subnets, dns, cluster?.usedByOthers ?? []),
-    ...wayInFindings(facts, subnets),
+    ...bridgeRouteFindings(facts, subnets),
     ...arpFindings(facts, subnets),
-    ...hiddenNameFindings(controller),
+    ...shadowedNameFindings(controller),
     ...names,
     ...floodFindings(facts, controller),
     ...controller.connectionLimit.offenders().map(offenderFinding),
@@ -128,9 +128,9 @@ function featureFinding({ name, available, module, neededFor }: Feature): Findin
 /** Checks for the binaries that `weft run` needs. External namespaces work without them. */
 function runtimeFindings(): readonly Finding[] {
   const check = checkOf("runtime");
-  let programs: Programs;
+  let programs: RuntimeBinaries;
   try {
-    programs = findPrograms();
+    programs = findBinaries();
   } catch (error) {
     if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
     const Found = "commands cannot run, but networks for existing namespaces work";
@@ -154,7 +154,7 @@ function appArmorFindings(): readonly Finding[] {
 }
 
 function imageFinding(): Finding {
-  const Found = findProgram("skopeo");
+  const Found = findBinary("skopeo");
   if (Found !== undefined) return { ...checkOf("images"), Level: "ok", Found, Advice: "" };
   return {
     ...checkOf("images"),
@@ -169,15 +169,15 @@ function forwardingFindings(
   forwards: boolean,
 ): readonly Finding[] {
   const isOn = (key: string) => (facts.sysctl(key) ?? "0") !== "0";
-  const four = isOn("net/ipv4/ip_forward");
+  const ipv4 = isOn("net/ipv4/ip_forward");
   const routes = facts.linksWithAdvertisedRoute();
   const findings: Finding[] = [
     {
       ...checkOf("forwarding", "IPv4"),
-      Level: four || !forwards ? "ok" : "problem",
-      Found: four ? "on" : "off",
+      Level: ipv4 || !forwards ? "ok" : "problem",
+      Found: ipv4 ? "on" : "off",
       Advice:
-        four || !forwards ? "" : "another program turned it off: `weft drift --repair` turns it on again",
+        ipv4 || !forwards ? "" : "another program turned it off: `weft drift --repair` turns it on again",
     },
   ];
   if (routes.length === 0) return findings;
@@ -237,11 +237,11 @@ function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
 }
 
 /** Free disk space below which weft may soon start rejecting changes. */
-const littleRoom = 64 * 1024 * 1024;
+const minFreeBytes = 64 * 1024 * 1024;
 
 function diskFindings(root: string): readonly Finding[] {
   const free = freeBytes(root);
-  if (free >= littleRoom) return [];
+  if (free >= minFreeBytes) return [];
   return [
     {
       ...checkOf("disk"),

@@ -1,31 +1,27 @@
 import { checkOf, type Finding } from "../../api/index.ts";
 import type { Controller } from "../../cnm/index.ts";
-import {
-  droppedFloods,
-  floodLimit,
-  floodMemoryMinutes,
-  hostLinkName,
-  tunnelName,
-} from "../../drivers/index.ts";
+import { droppedFloods, floodLimit, floodTtlMinutes, hostLinkName, tunnelName } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 
-const toContainer = `send at most ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB a second to broadcast, multicast and unknown MAC addresses, or use a macvlan network`;
-const toHost =
+const containerAdvice = `send at most ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB a second to broadcast, multicast and unknown MAC addresses, or use a macvlan network`;
+const hostAdvice =
   "find the program that floods on this host, or the container that makes the host answer to a MAC address that weft has not given out";
 
 /** Reports containers, and this host, that exceeded the flood rate limit on a `lan` network. */
 export function floodFindings(
-  facts: Pick<HostFacts, "elementsBeside">,
+  facts: Pick<HostFacts, "elementsInSet">,
   controller: Pick<Controller, "networks">,
 ): readonly Finding[] {
   const dropped = new Map(
-    facts.elementsBeside(droppedFloods).map(({ key: [port], packets }) => [port, packets]),
+    facts.elementsInSet(droppedFloods).map(({ key: [port], packets }) => [port, packets]),
   );
   if (dropped.size === 0) return [];
   return controller.networks().flatMap((network) => {
     const senders = [
-      ...network.endpoints().map(({ id, name }) => ({ name, port: hostLinkName(id), advice: toContainer })),
-      { name: "this host", port: tunnelName(network.id), advice: toHost },
+      ...network
+        .endpoints()
+        .map(({ id, name }) => ({ name, port: hostLinkName(id), advice: containerAdvice })),
+      { name: "this host", port: tunnelName(network.id), advice: hostAdvice },
     ];
     return senders.flatMap(({ name, port, advice }): Finding[] => {
       const frames = dropped.get(port);
@@ -34,7 +30,7 @@ export function floodFindings(
         {
           ...checkOf("floods", network.name),
           Level: "warning",
-          Found: `${frames} frames of ${name} did not reach the other nodes, the last one within ${floodMemoryMinutes} minutes`,
+          Found: `${frames} frames of ${name} did not reach the other nodes, the last one within ${floodTtlMinutes} minutes`,
           Advice: advice,
         },
       ];

@@ -6,7 +6,7 @@ import { type Controller, sameName } from "../../cnm/index.ts";
  * regardless of creation order. Only the container's host can detect this, because managers don't track
  * containers.
  */
-export function hiddenNameFindings(
+export function shadowedNameFindings(
   controller: Pick<Controller, "services" | "sandboxes" | "network">,
 ): readonly Finding[] {
   const services = controller.services();
@@ -14,17 +14,17 @@ export function hiddenNameFindings(
     sandbox.endpoints().flatMap((endpoint) => {
       const { network, aliases, join } = endpoint.record();
       if (join?.backend !== undefined) return []; // skip tasks: clients want the service, even if an engine adds the hostname as an alias
-      const near = services.filter((service) => service.network === network);
+      const onNetwork = services.filter((service) => service.network === network);
       return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
-        const holder = near.find(
+        const owner = onNetwork.find(
           (service) => sameName([service.name, ...service.aliases], name) !== undefined,
         );
-        if (holder === undefined) return [];
+        if (owner === undefined) return [];
         return [
           {
             ...checkOf("name-collision", name),
             Level: "warning",
-            Found: `on network ${controller.network(network).name}, it leads to service ${holder.name} and not to container ${sandbox.containerId}`,
+            Found: `on network ${controller.network(network).name}, it leads to service ${owner.name} and not to container ${sandbox.containerId}`,
             Advice: "give the container or the service another name or alias",
           },
         ];

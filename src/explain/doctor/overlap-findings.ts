@@ -28,12 +28,12 @@ export function routedSubnets(networks: readonly Network[]): readonly RoutedSubn
 }
 
 /** Reports unresponsive name servers whose address falls inside a network's subnet. */
-export function hiddenServerFindings(
+export function shadowedDnsFindings(
   subnets: readonly RoutedSubnet[],
-  silent: readonly string[],
+  unresponsive: readonly string[],
 ): readonly Finding[] {
   return subnets.flatMap((routed) =>
-    silent
+    unresponsive
       .filter((server) => isIP(server) !== 0 && contains(routed.subnet, parseAddress(server)))
       .map((server) => ({
         ...checkOf("addresses", routed.network.name),
@@ -56,7 +56,7 @@ function adviceToMove({ network, subnet }: RoutedSubnet): string {
 
 /**
  * Reports networks whose subnet now overlaps something that this host or another node uses, such as a new LAN
- * or VPN. Name servers that are already shadowed are reported by {@link hiddenServerFindings}.
+ * or VPN. Name servers that are already shadowed are reported by {@link shadowedDnsFindings}.
  */
 export function overlapFindings(
   facts: Pick<HostFacts, "hostRoutes" | "hostAddresses" | "resolvConf">,
@@ -123,11 +123,11 @@ function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRout
     .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))
     .toSorted((a, b) => Number(a.table === localTable) - Number(b.table === localTable));
   // Longest prefix match only applies within a single routing table.
-  const rival = overlapping.find(
+  const conflict = overlapping.find(
     ({ destination, table }) => table !== mainTable || containsPrefix(subnet, destination),
   );
-  if (rival !== undefined)
-    return [warning(`the host also has ${describe(rival)}, so it reaches only one of both`)];
+  if (conflict !== undefined)
+    return [warning(`the host also has ${describe(conflict)}, so it reaches only one of both`)];
   const [broader] = overlapping.toSorted((a, b) => lengthOf(b.destination) - lengthOf(a.destination));
   if (broader === undefined) return [];
   return [
@@ -140,8 +140,8 @@ function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRout
 
 function describe({ destination, table, link, gateways }: HostRoute): string {
   if (table === localTable) return `the address ${destination} on ${link}`;
-  const by = gateways[0] ?? link;
-  return `a route to ${destination}${by === undefined ? "" : ` by ${by}`}${table === mainTable ? "" : ` in table ${table}`}`;
+  const via = gateways[0] ?? link;
+  return `a route to ${destination}${via === undefined ? "" : ` by ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
 }
 
 /** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
@@ -152,13 +152,13 @@ function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readon
     return prefix === undefined ? [] : [{ hostname, prefix }];
   });
   if (first === undefined) return [];
-  const further =
+  const suffix =
     more.length === 0
       ? ""
       : `, and what ${more.length} more ${more.length === 1 ? "node uses" : "nodes use"}`;
   return [
     warning(
-      `${subnet} overlaps ${first.prefix}, which node ${first.hostname} uses${further}: weft doctor says more there`,
+      `${subnet} overlaps ${first.prefix}, which node ${first.hostname} uses${suffix}: weft doctor says more there`,
     ),
   ];
 }

@@ -9,11 +9,11 @@ export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
     const [path] = same;
     if (path === undefined) return [];
     const nodes = same.map(({ node }) => node.hostname).join(", ");
-    return mtu === undefined ? silent(nodes) : narrow(nodes, mtu, path.linkMtu);
+    return mtu === undefined ? unknownMtu(nodes) : lowMtu(nodes, mtu, path.linkMtu);
   });
 }
 
-function silent(nodes: string): Finding {
+function unknownMtu(nodes: string): Finding {
   return {
     ...checkOf("path-mtu", nodes),
     Level: "note",
@@ -22,7 +22,7 @@ function silent(nodes: string): Finding {
   };
 }
 
-function narrow(nodes: string, mtu: number, linkMtu: number): Finding {
+function lowMtu(nodes: string, mtu: number, linkMtu: number): Finding {
   return {
     ...checkOf("path-mtu", nodes),
     Level: "warning",

@@ -31,14 +31,14 @@ function addressFindings(
     for (const { hostAddress } of bindings)
       publishers.set(hostAddress, (publishers.get(hostAddress) ?? new Set()).add(containerId));
   const own = facts.hostAddresses();
-  const lacks = (one: IpAddress) =>
+  const isMissing = (one: IpAddress) =>
     !isUnspecified(one) && !isLoopback(one) && own.every(({ address }) => address !== one);
   const isPublished = (address: IpAddress) =>
     publishers.has(address) ||
     [...publishers.keys()].some((one) => isUnspecified(one) && familyOf(one) === familyOf(address));
   return [
     ...[...publishers]
-      .filter(([address]) => lacks(address))
+      .filter(([address]) => isMissing(address))
       .map(([address, names]) =>
         warning(
           address,

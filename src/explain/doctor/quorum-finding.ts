@@ -3,12 +3,12 @@ import type { Quorum } from "../../cluster/index.ts";
 
 /** Reports how many manager failures the cluster can tolerate, with advice if quorum is at risk. */
 export function quorumFinding({ voters, needed, silent, joining, leadership }: Quorum): Finding {
-  const answering = voters - silent.length;
-  const count = `${answering} of ${voters} managers ${answering === 1 ? "answers" : "answer"}`;
+  const reachable = voters - silent.length;
+  const count = `${reachable} of ${voters} managers ${reachable === 1 ? "answers" : "answer"}`;
   const finding = (
     Level: Finding["Level"],
     Advice: string,
-    state = `${answering - needed} may be lost`,
+    state = `${reachable - needed} may be lost`,
   ): Finding => ({
     ...checkOf("cluster-quorum"),
     Level,
@@ -18,13 +18,13 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
   const names = silent.join(", ");
   // A worker can't distinguish lost quorum from a partition, and restoring while managers are up causes split
   // brain.
-  if (answering < needed && leadership === undefined)
+  if (reachable < needed && leadership === undefined)
     return finding(
       "problem",
       `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp; if a manager has a new address, run weft cluster join ADDRESS here`,
       "this node reaches too few, so it may get no changes",
     );
-  if (answering < needed)
+  if (reachable < needed)
     return finding(
       "problem",
       `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/guides/managers.md)`,

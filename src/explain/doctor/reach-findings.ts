@@ -1,15 +1,15 @@
 import { Resolver } from "node:dns/promises";
 import { checkOf, type Finding } from "../../api/index.ts";
 import { type Family, isLinkLocal } from "../../core/index.ts";
-import { type HostFacts, isForwarding, parseResolvConf, type WayOut } from "../../facts/index.ts";
-import { hiddenServerFindings, type RoutedSubnet } from "./overlap-findings.ts";
+import { type EgressRoute, type HostFacts, isForwarding, parseResolvConf } from "../../facts/index.ts";
+import { type RoutedSubnet, shadowedDnsFindings } from "./overlap-findings.ts";
 
 /** Checks the host's route to the Internet, which its containers depend on. */
-export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): readonly Finding[] {
+export function egressFindings(facts: Pick<HostFacts, "egressRoute" | "downLinks">): readonly Finding[] {
   const families = [4, 6] as const;
   const findings = families.flatMap((family) => {
-    const way = facts.wayOut(family);
-    return way === undefined ? [] : [wayOutFinding(family, way)];
+    const route = facts.egressRoute(family);
+    return route === undefined ? [] : [egressFinding(family, route)];
   });
   if (findings.length > 0) return findings;
   const check = checkOf("default-route");
@@ -33,7 +33,7 @@ export function wayOutFindings(facts: Pick<HostFacts, "wayOut" | "downLinks">): 
   ];
 }
 
-function wayOutFinding(family: Family, { link, gateway, source }: WayOut): Finding {
+function egressFinding(family: Family, { link, gateway, source }: EgressRoute): Finding {
   const check = checkOf("egress", `IPv${family}`);
   const problem = (Found: string, Advice: string): Finding => ({ ...check, Level: "problem", Found, Advice });
   const { name, kind, ours, running } = link;
@@ -98,10 +98,10 @@ export async function nameserverFindings(
   subnets: readonly RoutedSubnet[],
 ): Promise<readonly Finding[]> {
   const check = checkOf("upstream-dns");
-  const hosts = parseResolvConf(facts.resolvConf()).nameservers.map(({ address, zone }) =>
+  const hostServers = parseResolvConf(facts.resolvConf()).nameservers.map(({ address, zone }) =>
     zone === undefined ? address : `${address}%${zone}`,
   );
-  const servers = dns.length > 0 ? dns : hosts;
+  const servers = dns.length > 0 ? dns : hostServers;
   if (servers.length === 0)
     return [
       {
@@ -112,21 +112,21 @@ export async function nameserverFindings(
       },
     ];
   // Node's resolver ignores zone IDs, so it can't query link-local servers.
-  const asked = servers.filter((server) => !server.includes("%"));
-  if (asked.length === 0)
+  const queried = servers.filter((server) => !server.includes("%"));
+  if (queried.length === 0)
     return [{ ...check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
-  const answers = await Promise.all(asked.map(doesAnswer));
-  const silent = asked.filter((_, index) => answers[index] === false);
+  const answers = await Promise.all(queried.map(responds));
+  const silent = queried.filter((_, index) => answers[index] === false);
   if (silent.length === 0)
     return [
       {
         ...check,
         Level: "ok",
-        Found: `${asked.join(", ")} answer${asked.length === 1 ? "s" : ""}`,
+        Found: `${queried.join(", ")} answer${queried.length === 1 ? "s" : ""}`,
         Advice: "",
       },
     ];
-  const hidden = hiddenServerFindings(subnets, silent);
+  const hidden = shadowedDnsFindings(subnets, silent);
   if (hidden.length > 0) return hidden;
   return [
     {
@@ -139,7 +139,7 @@ export async function nameserverFindings(
 }
 
 /** Whether a name server responds at all. Resolving localhost needs no recursion (RFC 6761 §6.3). */
-async function doesAnswer(server: string): Promise<boolean> {
+async function responds(server: string): Promise<boolean> {
   const resolver = new Resolver({ timeout: 500, tries: 3 }); // timeout doubles on each retry
   try {
     resolver.setServers([server]);

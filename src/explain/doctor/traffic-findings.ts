@@ -1,7 +1,7 @@
 import { checkOf, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller, Sandbox } from "../../cnm/index.ts";
-import { type ContainerRegistry, deafness, listenersIn } from "../../containers/index.ts";
+import { type ContainerRegistry, listenersIn, listenProblem } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";
 import { Services } from "../../services/index.ts";
 import { lossFindings } from "../probes/losses.ts";
@@ -40,7 +40,7 @@ export async function checkTraffic({
 /** Reports standalone containers that aren't listening on their published ports. */
 function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
   return sandboxes.flatMap((sandbox) => {
-    const { why, isSilent, isReady } = deafness(
+    const { why, noListeners, isReady } = listenProblem(
       sandbox.ports(),
       sandbox.endpoints(),
       listenersIn(sandbox.key),
@@ -50,7 +50,7 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
       ? []
       : {
           ...checkOf("container", sandbox.containerId),
-          Level: isSilent || isReady ? "warning" : "problem",
+          Level: noListeners || isReady ? "warning" : "problem",
           Found: `it ${why}`,
           Advice: listenAdvice,
         };

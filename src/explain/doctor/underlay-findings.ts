@@ -53,7 +53,7 @@ function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined)
             ...checkOf("underlay", "machine"),
             Level: "note",
             Found: `${platform}: ${platformRules[platform].macs}`,
-            Advice: `before you create a macvlan network: ${platformRules[platform].forMacs}`,
+            Advice: `before you create a macvlan network: ${platformRules[platform].macAdvice}`,
           } satisfies Finding,
         ]),
   ];
@@ -143,10 +143,10 @@ function wirelessCheck(link: WireLink, { sharesMac }: Underlay): readonly Check[
 interface PlatformRules {
   /** How the platform treats frames from MAC addresses it didn't assign. */
   readonly macs: string;
-  readonly forMacs: string;
+  readonly macAdvice: string;
   /** How the platform treats packets from IP addresses it didn't assign. Unset if it allows them. */
   readonly addresses?: string;
-  readonly forAddresses?: string;
+  readonly ipAdvice?: string;
 }
 
 const dropsMacs = "its network drops frames from MAC addresses that it did not assign";
@@ -156,81 +156,82 @@ const dropsAddresses = "its network drops packets from addresses that it did not
 const platformRules: Readonly<Record<Platform, PlatformRules>> = {
   "Amazon EC2": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3 or l2, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in mode l3 or l2, with addresses that are assigned to the interface",
     addresses: dropsAddresses,
-    forAddresses:
+    ipAdvice:
       "assign the sandboxes' addresses to the interface, as secondary addresses or as a prefix; or use mode l3, turn the source/destination check off and add routes to this instance",
   },
   "Google Compute Engine": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, with addresses of an alias IP range",
+    macAdvice: "use ipvlan in mode l3, with addresses of an alias IP range",
     addresses: dropsAddresses,
-    forAddresses:
+    ipAdvice:
       "give the instance an alias IP range for the sandboxes; or turn IP forwarding on and add routes to this instance",
   },
   "Microsoft Azure": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the interface",
     addresses: dropsAddresses,
-    forAddresses:
+    ipAdvice:
       "add the sandboxes' addresses to the interface's IP configurations; or turn IP forwarding on and add a route table",
   },
   "Hyper-V": {
     macs: "its switch drops frames from MAC addresses other than the adapter's own",
-    forMacs:
+    macAdvice:
       "turn MAC address spoofing on for the adapter (Set-VMNetworkAdapter -MacAddressSpoofing On), or use ipvlan",
   },
   DigitalOcean: {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, and routes; bridges and macvlan networks cannot reach other machines",
+    macAdvice: "use ipvlan in mode l3, and routes; bridges and macvlan networks cannot reach other machines",
     addresses: dropsAddresses,
-    forAddresses: "use a bridge network with published ports, so that packets have the host's own addresses",
+    ipAdvice: "use a bridge network with published ports, so that packets have the host's own addresses",
   },
   OpenStack: {
     macs: "port security drops frames from MAC addresses other than the port's own",
-    forMacs:
+    macAdvice:
       "add the sandboxes' MAC and IP addresses to the port's allowed address pairs, or turn its port security off",
     addresses: "port security drops packets from addresses other than the port's own",
-    forAddresses: "add the sandboxes' addresses to the port's allowed address pairs",
+    ipAdvice: "add the sandboxes' addresses to the port's allowed address pairs",
   },
   "Oracle Cloud": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, with addresses that are assigned to the VNIC",
+    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the VNIC",
     addresses: dropsAddresses,
-    forAddresses:
+    ipAdvice:
       "assign the sandboxes' addresses to the VNIC as secondary addresses; or turn on 'skip source/destination check' and add routes",
   },
   "Alibaba Cloud": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the interface",
     addresses: dropsAddresses,
-    forAddresses:
+    ipAdvice:
       "assign the sandboxes' addresses to the interface as secondary addresses, or add routes to this instance",
   },
   "Hetzner Cloud": {
     macs: dropsMacs,
-    forMacs: "use ipvlan in mode l3, and add routes of the private network to this server",
+    macAdvice: "use ipvlan in mode l3, and add routes of the private network to this server",
     addresses: "its private networks forward packets only by their own routes",
-    forAddresses: "add a route for the sandboxes' subnet to the private network, with this server as gateway",
+    ipAdvice: "add a route for the sandboxes' subnet to the private network, with this server as gateway",
   },
   VMware: {
     macs: "its switch drops frames from MAC addresses other than the adapter's own, unless its port group allows them",
-    forMacs:
+    macAdvice:
       "let the port group accept forged transmits, and promiscuous mode if it has no MAC learning; or use ipvlan",
   },
   VirtualBox: {
     macs: "its bridged adapter drops frames for other MAC addresses, unless promiscuous mode is allowed",
-    forMacs: "set the adapter's promiscuous mode to allow all, or use ipvlan",
+    macAdvice: "set the adapter's promiscuous mode to allow all, or use ipvlan",
   },
 };
 
 function platformCheck(platform: Platform | undefined, { sharesMac }: Underlay): readonly Check[] {
   if (platform === undefined) return [];
-  const { macs, forMacs, addresses, forAddresses = "" } = platformRules[platform];
+  const { macs, macAdvice, addresses, ipAdvice = "" } = platformRules[platform];
   const what = "machine";
-  if (sharesMac !== true) return [{ what, Level: "warning", Found: `${platform}: ${macs}`, Advice: forMacs }];
+  if (sharesMac !== true)
+    return [{ what, Level: "warning", Found: `${platform}: ${macs}`, Advice: macAdvice }];
   if (addresses === undefined) return [];
-  return [{ what, Level: "note", Found: `${platform}: ${addresses}`, Advice: forAddresses }];
+  return [{ what, Level: "note", Found: `${platform}: ${addresses}`, Advice: ipAdvice }];
 }
 
 function promiscuousCheck(link: WireLink, { underlay, joined }: UnderlayNetwork): readonly Check[] {

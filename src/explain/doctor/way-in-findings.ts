@@ -8,7 +8,7 @@ import type { RoutedSubnet } from "./overlap-findings.ts";
  * route, so the reconciler doesn't manage it. A full-tunnel VPN can also override it with a rule that
  * precedes the `main` table.
  */
-export function wayInFindings(
+export function bridgeRouteFindings(
   facts: Pick<HostFacts, "addressesOn" | "linkTo">,
   subnets: readonly RoutedSubnet[],
 ): readonly Finding[] {
@@ -25,11 +25,12 @@ export function wayInFindings(
     const link = facts.linkTo(address);
     if (link === bridge) return [];
     const ip = `ip -${familyOf(subnet)}`;
-    const way = link === undefined ? `has no route to ${address}` : `sends packets for ${address} to ${link}`;
+    const symptom =
+      link === undefined ? `has no route to ${address}` : `sends packets for ${address} to ${link}`;
     return {
       ...checkOf("network-route", network.name),
       Level: "problem",
-      Found: `the host ${way}, so published ports and connections of the sandboxes fail`,
+      Found: `the host ${symptom}, so published ports and connections of the sandboxes fail`,
       Advice: `if the route is gone: ${ip} route add ${subnet} dev ${bridge}; if a VPN's rule comes first: ${ip} rule add to ${subnet} lookup main priority 100`,
     };
   });
@@ -38,7 +39,7 @@ export function wayInFindings(
 /**
  * The `arp_ignore` value that disables all ARP replies (https://docs.kernel.org/networking/ip-sysctl.html).
  */
-const answersNoArp = 8;
+const arpIgnoreAll = 8;
 
 /** The bridge that Docker containers with published ports use as their gateway. */
 const dockerBridge = "docker_gwbridge";
@@ -56,8 +57,8 @@ export function arpFindings(
   return [...own, { name: dockerBridge, bridge: dockerBridge }].flatMap(({ name, bridge }) => {
     if (bridge === undefined || facts.sysctl(keyOf(bridge)) === undefined) return [];
     const links = ["all", bridge];
-    if (Math.max(...links.map(levelOf)) !== answersNoArp) return [];
-    const settings = links.filter((link) => levelOf(link) === answersNoArp).map((link) => `${keyOf(link)}=0`);
+    if (Math.max(...links.map(levelOf)) !== arpIgnoreAll) return [];
+    const settings = links.filter((link) => levelOf(link) === arpIgnoreAll).map((link) => `${keyOf(link)}=0`);
     return {
       ...checkOf("gateway-arp", name),
       Level: "problem",

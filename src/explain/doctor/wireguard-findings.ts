@@ -15,13 +15,14 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
   const relayed = reached.flatMap(({ node, relay }) =>
     relay ? `${node.hostname} by the relay ${relay.hostname}` : [],
   );
-  const isAlone = peers.length > 0 && peers.every(({ isUp, heardFrom }) => !isUp && heardFrom === undefined);
+  const isIsolated =
+    peers.length > 0 && peers.every(({ isUp, activeEndpoint }) => !isUp && activeEndpoint === undefined);
   const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
   return [
     ...(reached.length === 0 ? [] : [{ ...check, Level: "ok", Found, Advice: "" } as const]),
     ...(isManager ? reached.flatMap(relayedManager) : []),
-    ...peers.filter(({ isUp }) => !isUp).map(unreached),
-    ...(isAlone && !isManager ? [maybeRemoved] : []),
+    ...peers.filter(({ isUp }) => !isUp).map(unreachable),
+    ...(isIsolated && !isManager ? [maybeRemoved] : []),
   ];
 }
 
@@ -56,9 +57,9 @@ function relayedManager({ node, relay }: PeerStatus): readonly Finding[] {
   ];
 }
 
-function unreached({ node, heardFrom, endpoints }: PeerStatus): Finding {
+function unreachable({ node, activeEndpoint, endpoints }: PeerStatus): Finding {
   const { hostname } = node;
-  if (heardFrom !== undefined)
+  if (activeEndpoint !== undefined)
     return {
       ...check,
       Level: "warning",

@@ -19,11 +19,11 @@ import {
 } from "../../services/index.ts";
 import type { Store } from "../../store/index.ts";
 import { type Loss, lossesOf, pairOf } from "../probes/losses.ts";
-import { troubleTable } from "../probes/records.ts";
+import { probeReportTable } from "../probes/records.ts";
 import type { EventLog } from "./event-log.ts";
 
 /** A record snapshot. A new `action` emits that event, and changed `settings` emit `update`. */
-interface View {
+interface Snapshot {
   readonly id: string;
   readonly name: string;
   readonly action?: string | undefined;
@@ -33,7 +33,7 @@ interface View {
 }
 
 /** Event names for a record's creation and deletion. If unset, only changes emit events. */
-type Life = { readonly begins?: string; readonly ends?: string };
+type Lifecycle = { readonly created?: string; readonly removed?: string };
 
 /** Returns the cluster feature that makes managers emit and log cluster events. */
 export function clusterHistory(
@@ -61,28 +61,28 @@ function followClusterChanges(
   const follow = <R, Index extends string>(
     Type: NewEvent["Type"],
     table: ClusterTable<R, Index>,
-    life: Life,
-    viewOf: (record: R) => View,
+    lifecycle: Lifecycle,
+    viewOf: (record: R) => Snapshot,
   ) => {
     const views = new Map(Array.from(table.entries(store), ([key, record]) => [key, viewOf(record)]));
-    const look = (keys: readonly string[]) => {
+    const refresh = (keys: readonly string[]) => {
       for (const key of keys) {
         const [before, record] = [views.get(key), table.get(store, key)];
         const after = record === undefined ? undefined : viewOf(record);
         if (after === undefined) views.delete(key);
         else views.set(key, after);
-        for (const event of eventsOf(before, after, life)) emit({ Type, ...event });
+        for (const event of eventsOf(before, after, lifecycle)) emit({ Type, ...event });
       }
     };
-    return { look, stop: table.watch(store, look) };
+    return { refresh, stop: table.watch(store, refresh) };
   };
 
-  const nodes = follow("node", nodeTable, { begins: "join", ends: "remove" }, (node) =>
+  const nodes = follow("node", nodeTable, { created: "join", removed: "remove" }, (node) =>
     nodeView(store, node),
   );
   const followed = [
     nodes,
-    follow("service", serviceTable, { begins: "create", ends: "remove" }, serviceView),
+    follow("service", serviceTable, { created: "create", removed: "remove" }, serviceView),
     follow("task", taskTable, {}, (task) => taskView(task, hostnameOf(task.node))),
     follow("cluster", leaderTable, {}, ({ node }) => ({
       id: node,
@@ -94,7 +94,7 @@ function followClusterChanges(
   ];
   const stops = [
     ...followed.map(({ stop }) => stop),
-    ...statusTables.map((table) => table.watch(store, (keys) => nodes.look(keys.filter(isId)))),
+    ...statusTables.map((table) => table.watch(store, (keys) => nodes.refresh(keys.filter(isId)))),
     followLosses(store, (Action, loss) =>
       emit({
         Type: "node",
@@ -108,13 +108,13 @@ function followClusterChanges(
   };
 }
 
-function nodeView(store: Store, { id, hostname, role, availability, address, labels }: NodeRecord): View {
+function nodeView(store: Store, { id, hostname, role, availability, address, labels }: NodeRecord): Snapshot {
   const { state, reason } = statusOf(store, id);
   const settings = { hostname, role, availability, address, labels: JSON.stringify(labels) };
   return { id, name: hostname, action: state, details: { reason }, settings };
 }
 
-function serviceView({ id, spec, version, update }: ServiceRecord): View {
+function serviceView({ id, spec, version, update }: ServiceRecord): Snapshot {
   return {
     id,
     name: spec.Name,
@@ -129,14 +129,14 @@ function serviceView({ id, spec, version, update }: ServiceRecord): View {
 }
 
 /** Suppresses events for the transient states that every task passes through. */
-function taskView(task: TaskRecord, node: string): View {
+function taskView(task: TaskRecord, node: string): Snapshot {
   const { id, name } = task;
   const { state, message } = task.status;
-  const isPassing = state === "preparing" || ((state === "pending" || state === "ready") && message === "");
+  const isTransient = state === "preparing" || ((state === "pending" || state === "ready") && message === "");
   return {
     id,
     name,
-    action: isPassing ? undefined : state,
+    action: isTransient ? undefined : state,
     details: { service: serviceNameOf(task), node, message },
   };
 }
@@ -144,42 +144,42 @@ function taskView(task: TaskRecord, node: string): View {
 function keyringView(
   name: string,
   { keys, revision }: { readonly keys: readonly string[]; readonly revision: number },
-): View {
+): Snapshot {
   const action = `${name}-${keys.length > 1 ? "rotating" : "rotated"}`;
   return { id: "", name, action: revision === 0 ? undefined : action };
 }
 
 function eventsOf(
-  before: View | undefined,
-  after: View | undefined,
-  { begins, ends }: Life,
+  before: Snapshot | undefined,
+  after: Snapshot | undefined,
+  { created, removed }: Lifecycle,
 ): readonly Omit<NewEvent, "Type">[] {
-  const event = (Action: string | undefined, { id, name }: View, facts: View["details"] = {}) => {
+  const event = (Action: string | undefined, { id, name }: Snapshot, attrs: Snapshot["details"] = {}) => {
     const Attributes = Object.fromEntries(
-      Object.entries(facts).filter(([, value]) => value !== "" && value !== "{}"),
+      Object.entries(attrs).filter(([, value]) => value !== "" && value !== "{}"),
     );
     return Action === undefined ? [] : [{ Action, Actor: { Id: id, Name: name, Attributes } }];
   };
-  if (after === undefined) return before === undefined ? [] : event(ends, before);
-  if (before === undefined && begins !== undefined) return event(begins, after, after.settings);
+  if (after === undefined) return before === undefined ? [] : event(removed, before);
+  if (before === undefined && created !== undefined) return event(created, after, after.settings);
   const changed = Object.entries(after.settings ?? {}).filter(
     ([key, value]) => before?.settings?.[key] !== value,
   );
-  const hasActed = !deepEqual([before?.id, before?.action], [after.id, after.action]);
+  const actionChanged = !deepEqual([before?.id, before?.action], [after.id, after.action]);
   return [
     ...(changed.length > 0 ? event("update", after, Object.fromEntries(changed)) : []),
-    ...(hasActed ? event(after.action, after, after.details) : []),
+    ...(actionChanged ? event(after.action, after, after.details) : []),
   ];
 }
 
 /** Emits one event per packet loss incident, even though its direction is determined later. */
-function followLosses(store: Store, tell: (action: string, loss: Loss) => void): Unsubscribe {
-  const read = () => new Map(lossesOf(troubleTable.list(store)).map((loss) => [pairOf(loss), loss]));
+function followLosses(store: Store, emit: (action: string, loss: Loss) => void): Unsubscribe {
+  const read = () => new Map(lossesOf(probeReportTable.list(store)).map((loss) => [pairOf(loss), loss]));
   let known = read();
-  return troubleTable.watch(store, () => {
-    const now = read();
-    for (const [key, loss] of now) if (!known.has(key)) tell("probes-lost", loss);
-    for (const [key, loss] of known) if (!now.has(key)) tell("probes-recovered", loss);
-    known = now;
+  return probeReportTable.watch(store, () => {
+    const current = read();
+    for (const [key, loss] of current) if (!known.has(key)) emit("probes-lost", loss);
+    for (const [key, loss] of known) if (!current.has(key)) emit("probes-recovered", loss);
+    known = current;
   });
 }

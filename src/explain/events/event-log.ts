@@ -1,5 +1,5 @@
 import type { EventQuery, NewEvent } from "../../api/index.ts";
-import { Event, type FilterKeys, filterBy, hasLabel, parseWord } from "../../api/index.ts";
+import { Event, type FilterKeys, filterBy, hasLabel, parseEnum } from "../../api/index.ts";
 import type { ControllerEvent } from "../../cnm/index.ts";
 import type { DaemonLog } from "../../core/index.ts";
 import {
@@ -19,7 +19,7 @@ const maxEvents = 10_000;
 const filterKeys: FilterKeys<Event> = {
   type: {
     read: (value) => {
-      const wanted = parseWord("type", value, Event.shape.Type.options);
+      const wanted = parseEnum("type", value, Event.shape.Type.options);
       return ({ Type }) => Type === wanted;
     },
   },
@@ -52,16 +52,16 @@ export function eventFilter(filters: EventQuery["filters"]): (event: Event) => b
 }
 
 /** Whether an event is cluster-scoped (from the managers' store) rather than local to a host. */
-export function isOfCluster({ Type }: Pick<Event, "Type">): boolean {
+export function isClusterEvent({ Type }: Pick<Event, "Type">): boolean {
   return Type === "node" || Type === "service" || Type === "task" || Type === "cluster";
 }
 
 /** Options for reading the log as part of a cluster-wide event stream. */
-interface ClusterReading {
+interface ClusterReadOptions {
   /** Added to local events as the `node` attribute. */
   readonly hostname: string;
   /** Called once, when the backlog has been read. */
-  readonly onWait?: () => void;
+  readonly onCaughtUp?: () => void;
 }
 
 /** In-memory log of the daemon's recent events, which clients can follow. */
@@ -101,42 +101,43 @@ export class EventLog {
    * Throws INVALID_OPTION for an invalid filter, time or ID. Throws EVENTS_LOST if `since`, or a slow reader,
    * falls behind the oldest retained event.
    */
-  follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReading): AsyncIterable<Event> {
-    const passes = eventFilter(filters);
+  follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReadOptions): AsyncIterable<Event> {
+    const matches = eventFilter(filters);
     const end = until === undefined ? undefined : parseTime("until", until, this.#clock.now());
     const from = since === undefined ? this.#first + this.#events.length : this.#after(since);
-    return this.#read(from, passes, end, signal, cluster);
+    return this.#read(from, matches, end, signal, cluster);
   }
 
   /** Converts `since` to an epoch time in ms that skips no events. Throws like {@link follow}. */
   timeOf(since: string): number {
-    if (idParts(since) === undefined) return parseTime("since", since, this.#clock.now());
+    if (parseEventId(since) === undefined) return parseTime("since", since, this.#clock.now());
     const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
     return event === undefined ? this.#clock.now() : Date.parse(event.Time) - 1;
   }
 
   async *#read(
     from: number,
-    passes: (event: Event) => boolean,
+    matches: (event: Event) => boolean,
     end: number | undefined,
     signal: AbortSignal,
-    cluster: ClusterReading | undefined,
+    cluster: ClusterReadOptions | undefined,
   ): AsyncIterable<Event> {
-    let onWait = cluster?.onWait;
+    let onCaughtUp = cluster?.onCaughtUp;
     for (let next = from; !signal.aborted; ) {
       if (next < this.#first) throw eventsLost();
       const event = this.#events[next - this.#first];
       if (event === undefined) {
         if (end !== undefined && this.#clock.now() >= end) return;
-        onWait?.();
-        onWait = undefined;
+        onCaughtUp?.();
+        onCaughtUp = undefined;
         await this.#wait(end, signal);
         continue;
       }
       next++;
       if (end !== undefined && Date.parse(event.Time) > end) return;
-      const shown = cluster === undefined || isOfCluster(event) ? event : withNode(event, cluster.hostname);
-      if (passes(shown)) yield shown;
+      const shown =
+        cluster === undefined || isClusterEvent(event) ? event : withNode(event, cluster.hostname);
+      if (matches(shown)) yield shown;
     }
   }
 
@@ -160,7 +161,7 @@ export class EventLog {
 
   /** Returns the sequence number of the first event after an event ID or timestamp. */
   #after(since: string): number {
-    const id = idParts(since);
+    const id = parseEventId(since);
     if (id !== undefined) {
       if (id.run !== this.#run) return this.#first; // the ID is from an earlier run, so all events are newer
       if (id.number + 1 < this.#first) throw eventsLost();
@@ -173,7 +174,7 @@ export class EventLog {
 }
 
 /** Parses an event ID. Returns undefined if `text` isn't one. */
-function idParts(text: string): { readonly run: string; readonly number: number } | undefined {
+function parseEventId(text: string): { readonly run: string; readonly number: number } | undefined {
   const [, run, number] = /^([0-9a-z-]+)\.([0-9]+)$/.exec(text) ?? [];
   return run === undefined || /^[0-9]+$/.test(run) ? undefined : { run, number: Number(number) };
 }
@@ -198,17 +199,17 @@ export function reportControllerEvent(
   log: DaemonLog,
   add: (event: NewEvent) => void,
 ): void {
-  const { what = "", ...facts } = factsOf(event);
+  const { what = "", ...attrs } = attributesOf(event);
   const level = ["address-conflict", "repaired", "states-lost"].includes(event.event) ? "warn" : "error";
   const err = "error" in event ? event.error : undefined;
-  log[level]({ component: "model", what, ...facts, err }, event.event);
-  add({ Type: "host", Action: event.event, Actor: { Id: "", Name: what, Attributes: facts } });
+  log[level]({ component: "model", what, ...attrs, err }, event.event);
+  add({ Type: "host", Action: event.event, Actor: { Id: "", Name: what, Attributes: attrs } });
 }
 
 /** Maximum objects listed in a "repaired" event, so that a mass deletion doesn't flood the log. */
 const maxListed = 10;
 
-function factsOf(event: ControllerEvent): Readonly<Record<string, string>> {
+function attributesOf(event: ControllerEvent): Readonly<Record<string, string>> {
   if (event.event === "repaired") {
     const { what, by } = event;
     const more = what.length > maxListed ? [`${what.length - maxListed} more`] : [];

@@ -2,11 +2,11 @@ import type { ClusterNode } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type ContainerRegistry, statusOf } from "../../containers/index.ts";
 import type { Jobs } from "../../core/index.ts";
-import { trafficOfContainers } from "../stats/container-stats.ts";
+import { containerTraffic } from "../stats/container-stats.ts";
 import { counter, gauge, type MetricValue } from "./metrics.ts";
 
 /** The daemon components that provide metrics. */
-export interface MeasuredParts {
+export interface MetricsDeps {
   readonly controller: Controller;
   readonly registry: Pick<ContainerRegistry, "all">;
   readonly node: Pick<ClusterNode, "droppedEntries">;
@@ -18,7 +18,7 @@ export async function hostMetrics({
   registry,
   node,
   jobs,
-}: MeasuredParts): Promise<readonly MetricValue[]> {
+}: MetricsDeps): Promise<readonly MetricValue[]> {
   const statuses = Array.from(registry.all(), statusOf);
   const jobsHelp = "1 for each background job whose last run has failed.";
   return [
@@ -33,7 +33,7 @@ export async function hostMetrics({
         },
       ),
     ),
-    // Always emit a zero sample, so that sum() returns 0 rather than no data when no job is failing.
+    // Always emit a zero sample, so that merged() returns 0 rather than no data when no job is failing.
     gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
     ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
     counter(
@@ -47,7 +47,7 @@ export async function hostMetrics({
 }
 
 async function trafficMetrics(controller: Controller): Promise<readonly MetricValue[]> {
-  return [...(await trafficOfContainers(controller))].flatMap(([container, traffic]) => {
+  return [...(await containerTraffic(controller))].flatMap(([container, traffic]) => {
     const one = (name: string, help: string, value = 0) =>
       counter(`container_network_${name}_total`, help, value, { container });
     return [
@@ -101,8 +101,8 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
       kernel.batches.totalMs / 1000,
     ),
     counter("kernel_changes_total", "Number of kernel changes.", kernel.changes),
-    counter("kernel_rejected_total", "Number of kernel changes that the kernel refused.", kernel.refused),
-    counter("kernel_reads_total", "Number of times that the kernel's state was read.", kernel.readings.count),
+    counter("kernel_rejected_total", "Number of kernel changes that the kernel refused.", kernel.rejected),
+    counter("kernel_reads_total", "Number of times that the kernel's state was read.", kernel.reads.count),
     counter(
       "kernel_effects_total",
       "Number of announcements and deletions of conntrack entries.",

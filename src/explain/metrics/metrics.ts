@@ -65,7 +65,7 @@ class LoadedMetrics {
   readonly #operations: Prometheus.Histogram<"operation" | "outcome">;
   readonly #gauges = new Map<string, Prometheus.Gauge | Prometheus.Counter>();
   #counted = new Map<string, Count>();
-  readonly #figures: MetricSource;
+  readonly #collect: MetricSource;
 
   constructor(prometheus: typeof Prometheus, source: MetricSource) {
     const { collectDefaultMetrics, Histogram, Registry } = prometheus;
@@ -83,7 +83,7 @@ class LoadedMetrics {
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 2.5, 10],
       registers,
     });
-    this.#figures = source;
+    this.#collect = source;
   }
 
   observe(operation: string, outcome: string, seconds: number): void {
@@ -91,12 +91,12 @@ class LoadedMetrics {
   }
 
   async text(): Promise<string> {
-    const figures = await this.#figures();
+    const samples = await this.#collect();
     // Reset to drop stale series, such as those of a removed container or a job that has recovered.
     for (const metric of this.#gauges.values()) metric.reset();
     const last = this.#counted;
     this.#counted = new Map();
-    for (const figure of figures) this.#set(figure, last);
+    for (const sample of samples) this.#set(sample, last);
     return this.#registry.metrics();
   }
 

@@ -2,21 +2,21 @@ import { checkOf, type Finding } from "../../api/index.ts";
 import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import { openLinkAdvice } from "../doctor/wireguard-findings.ts";
-import type { Channel, TroubleReport } from "./records.ts";
+import type { ProbeChannel, ProbeReport } from "./records.ts";
 
 /** Packet loss on one channel between two nodes. */
 export interface Loss {
   readonly from: Id;
   readonly to: Id;
-  readonly channel: Channel;
+  readonly channel: ProbeChannel;
   /** False if both directions fail, or if the failing direction isn't known yet. */
   readonly isDirected: boolean;
 }
 
 /** Merges the nodes' reports. A report with a known direction supersedes one without. */
-export function lossesOf(reports: readonly TroubleReport[]): readonly Loss[] {
-  const all = reports.flatMap(({ reporter, troubles }) =>
-    troubles.map(({ peer, channel, direction }): Loss => {
+export function lossesOf(reports: readonly ProbeReport[]): readonly Loss[] {
+  const all = reports.flatMap(({ reporter, failures }) =>
+    failures.map(({ peer, channel, direction }): Loss => {
       const isOut = direction === "unknown" ? reporter < peer : direction === "out";
       return {
         from: isOut ? reporter : peer,
@@ -39,7 +39,7 @@ export function pairOf({ from, to, channel }: Loss): string {
 type Names = Pick<NodeRecords, "node" | "fabric" | "member">;
 
 /** Formats a channel as a firewall port, such as `4789/udp`. */
-export function portText({ fabric, member }: Names, channel: Channel): string {
+export function portText({ fabric, member }: Names, channel: ProbeChannel): string {
   const { dataPort = 0, gossipPort = 0 } = fabric ?? {};
   return {
     tunnel: `${dataPort}/udp`,
@@ -61,7 +61,7 @@ export function lossText(names: Names, { from, to, channel, isDirected }: Loss):
 const open = "open it in the firewalls on both nodes and between them";
 
 /** The impact of losing each channel, and how to fix it. */
-const lossAdvice = (fix: string): Readonly<Record<Channel, string>> => ({
+const lossAdvice = (fix: string): Readonly<Record<ProbeChannel, string>> => ({
   tunnel: `containers on these nodes do not reach each other: ${fix}; a trace between two of their containers names the rule`,
   "tunnel TCP":
     "some virtual network cards, such as VMware's, write wrong checksums there: try ethtool -K LINK tx-checksum-ip-generic off on both nodes",

@@ -3,11 +3,11 @@ import type { Controller } from "../../cnm/index.ts";
 import { type Clock, type Id, type IpAddress, within } from "../../core/index.ts";
 import { tunnelPorts } from "../../drivers/index.ts";
 import { connectionState, isKernelError, openTcpTo, sys } from "../../kernel/index.ts";
-import type { Connection, ProbeResults } from "./probe-results.ts";
+import type { ConnectResult, ProbeResults } from "./probe-results.ts";
 import { type Echo, echoPort, ProbeTunnel, type TunnelKind } from "./probe-tunnel.ts";
-import type { Channel } from "./records.ts";
+import type { ProbeChannel } from "./records.ts";
 
-export interface ProbeParts {
+export interface ProbeDeps {
   readonly node: ClusterNode;
   readonly controller: Pick<Controller, "remotes">;
   readonly hostNetns: string;
@@ -15,48 +15,48 @@ export interface ProbeParts {
 }
 
 /** Probe retries: the number of attempts, the interval between them, and the wait after the last. */
-const tries = { count: 5, everyMs: 150, lastMs: 400 } as const;
+const tries = { count: 5, intervalMs: 150, lastMs: 400 } as const;
 /** Poll interval for a pending TCP connection. */
-const lookEveryMs = 10;
+const pollMs = 10;
 
 /** Sends this node's probes and replies to probes from peers. */
 export class PeerProbes {
-  readonly #parts: ProbeParts;
+  readonly #deps: ProbeDeps;
   readonly #tunnel: ProbeTunnel;
-  readonly #onHeard: (peer: Id, echo: Echo) => void;
+  readonly #onRequest: (peer: Id, echo: Echo) => void;
   /** Pending echo callbacks, keyed by sequence number. */
   readonly #waiting = new Map<number, () => void>();
   /** When each peer's last echo request arrived on each tunnel, in monotonic ms. */
-  readonly #heard = new Map<string, number>();
+  readonly #lastSeen = new Map<string, number>();
   #echoes = 0;
   #isClosed = false;
 
   /** Throws KernelError. */
-  constructor(parts: ProbeParts, own: NodeRecord, dataPort: number, onHeard: (peer: Id, echo: Echo) => void) {
-    this.#parts = parts;
-    this.#onHeard = onHeard;
-    this.#tunnel = new ProbeTunnel(own, tunnelPorts(dataPort), (...echo) => this.#take(...echo));
+  constructor(deps: ProbeDeps, own: NodeRecord, dataPort: number, onRequest: (peer: Id, echo: Echo) => void) {
+    this.#deps = deps;
+    this.#onRequest = onRequest;
+    this.#tunnel = new ProbeTunnel(own, tunnelPorts(dataPort), (...echo) => this.#handleEcho(...echo));
   }
 
-  /** Probes every channel. `lacksManager` tells the peer its manager port failed. Throws KernelError. */
-  async probe(peer: NodeRecord, lacksManager: boolean): Promise<ProbeResults> {
-    const { node, controller, hostNetns } = this.#parts;
+  /** Probes every channel. `noManager` tells the peer its manager port failed. Throws KernelError. */
+  async probe(peer: NodeRecord, noManager: boolean): Promise<ProbeResults> {
+    const { node, controller, hostNetns } = this.#deps;
     const { fabric, encrypted } = node.records;
     const sharesEncryption = [...encrypted].some((id) =>
       controller.remotes(id).some((remote) => remote.node === peer.id),
     );
     const ping = async () => ((await node.gossip?.ping(peer)) ? ("answered" as const) : undefined);
     const [echo, encryptedEcho, gossipPing, gossipTcp, manager, etcd, tunnelTcp] = await Promise.all([
-      this.#echo(peer, "clear", lacksManager),
-      sharesEncryption ? this.#echo(peer, "encrypted", lacksManager) : undefined,
-      this.#untilAnswered(ping),
+      this.#echo(peer, "clear", noManager),
+      sharesEncryption ? this.#echo(peer, "encrypted", noManager) : undefined,
+      this.#withRetries(ping),
       this.#connect(hostNetns, peer.address, fabric?.gossipPort ?? 0),
       this.#connectToManager(peer),
       this.#connectToEtcd(peer),
       this.#connect(this.#tunnel.netns, this.#tunnel.addressOf(peer, "clear"), echoPort),
     ]);
     // Measure again, because the concurrent probes inflate the first echo's round-trip time.
-    const again = echo === "silent" ? echo : await this.#echo(peer, "clear", lacksManager);
+    const again = echo === "silent" ? echo : await this.#echo(peer, "clear", noManager);
     return {
       echo: again === "silent" ? echo : Math.min(Number(echo), again),
       encryptedEcho,
@@ -70,9 +70,11 @@ export class PeerProbes {
   }
 
   /** Returns when a datagram last arrived from `peer` on `channel`, in monotonic ms. */
-  lastHeard(peer: NodeRecord, channel: Channel): number | undefined {
-    if (channel === "gossip UDP") return this.#parts.node.gossip?.lastPacketFrom(peer.address);
-    return channel === "tunnel" || channel === "ESP" ? this.#heard.get(`${peer.id} ${channel}`) : undefined;
+  lastSeen(peer: NodeRecord, channel: ProbeChannel): number | undefined {
+    if (channel === "gossip UDP") return this.#deps.node.gossip?.lastPacketFrom(peer.address);
+    return channel === "tunnel" || channel === "ESP"
+      ? this.#lastSeen.get(`${peer.id} ${channel}`)
+      : undefined;
   }
 
   /** Closes the tunnel. In-flight probes stop retrying and resolve as "silent". */
@@ -82,26 +84,26 @@ export class PeerProbes {
     this.#tunnel.close();
   }
 
-  #take(echo: Echo, number: number, kind: TunnelKind): void {
-    const { node, clock } = this.#parts;
+  #handleEcho(echo: Echo, number: number, kind: TunnelKind): void {
+    const { node, clock } = this.#deps;
     if (!echo.isRequest) this.#waiting.get(echo.number)?.();
     const peer = echo.isRequest ? node.records.nodes.find((one) => one.number === number) : undefined;
     if (peer === undefined) return;
-    this.#heard.set(`${peer.id} ${kind === "clear" ? "tunnel" : "ESP"}`, clock.monotonic());
+    this.#lastSeen.set(`${peer.id} ${kind === "clear" ? "tunnel" : "ESP"}`, clock.monotonic());
     try {
       this.#tunnel.send(peer, kind, { ...echo, isRequest: false });
     } catch (error) {
       if (!isKernelError(error)) throw error; // our own probes will report it
     }
-    this.#onHeard(peer.id, echo);
+    this.#onRequest(peer.id, echo);
   }
 
-  #echo(peer: NodeRecord, kind: TunnelKind, lacksManager: boolean): Promise<number | "silent"> {
-    const { clock } = this.#parts;
-    return this.#untilAnswered((signal) => {
+  #echo(peer: NodeRecord, kind: TunnelKind, noManager: boolean): Promise<number | "silent"> {
+    const { clock } = this.#deps;
+    return this.#withRetries((signal) => {
       const [number, sent] = [this.#echoes++ >>> 0, clock.monotonic()];
       signal.addEventListener("abort", () => this.#waiting.delete(number));
-      this.#tunnel.send(peer, kind, { isRequest: true, lacksManager, number });
+      this.#tunnel.send(peer, kind, { isRequest: true, noManager, number });
       return new Promise<number>((resolve) =>
         this.#waiting.set(number, () => resolve(clock.monotonic() - sent)),
       );
@@ -109,8 +111,8 @@ export class PeerProbes {
   }
 
   /** Ignores a timeout to a sole manager that is reachable only at the address used to join. */
-  async #connectToManager(peer: NodeRecord): Promise<Connection | undefined> {
-    const { node, hostNetns } = this.#parts;
+  async #connectToManager(peer: NodeRecord): Promise<ConnectResult | undefined> {
+    const { node, hostNetns } = this.#deps;
     const { nodes, joined } = node.records;
     const voters = votersAmong(nodes);
     if (!voters.some(({ id }) => id === peer.id)) return undefined;
@@ -124,19 +126,19 @@ export class PeerProbes {
   }
 
   /** etcd logs every probe connection, so probe it only when this manager has lost quorum. */
-  async #connectToEtcd({ address, membership }: NodeRecord): Promise<Connection | undefined> {
-    const { node, hostNetns } = this.#parts;
-    if (membership?.state !== "voter" || !node.isOneOfManagers || node.hasQuorum) return undefined;
+  async #connectToEtcd({ address, membership }: NodeRecord): Promise<ConnectResult | undefined> {
+    const { node, hostNetns } = this.#deps;
+    if (membership?.state !== "voter" || !node.isQuorumMember || node.hasQuorum) return undefined;
     return this.#connect(hostNetns, address, etcdPort(node.records.joined.manager.port));
   }
 
-  #connect(netns: string, address: IpAddress, port: number): Promise<Connection> {
-    const { clock } = this.#parts;
-    return this.#untilAnswered(async (signal) => {
+  #connect(netns: string, address: IpAddress, port: number): Promise<ConnectResult> {
+    const { clock } = this.#deps;
+    return this.#withRetries(async (signal) => {
       let fd: number | undefined;
       try {
         fd = openTcpTo(netns, { address, port });
-        for (; !signal.aborted; await clock.sleep(lookEveryMs)) {
+        for (; !signal.aborted; await clock.sleep(pollMs)) {
           const state = connectionState(fd);
           if (state === "connected" || state === "closed") return "accepted";
           if (state !== "pending") return state === "ECONNREFUSED" ? "refused" : undefined;
@@ -151,18 +153,18 @@ export class PeerProbes {
   }
 
   /** Retries a probe and returns the first reply. `send` resolves to undefined on failure. */
-  async #untilAnswered<T>(send: (signal: AbortSignal) => Promise<T | undefined>): Promise<T | "silent"> {
+  async #withRetries<T>(send: (signal: AbortSignal) => Promise<T | undefined>): Promise<T | "silent"> {
     const done = new AbortController();
-    const answers: Promise<T>[] = [];
+    const replies: Promise<T>[] = [];
     try {
       for (let count = 1; count <= tries.count && !this.#isClosed; count++) {
-        answers.push(send(done.signal).then((answer) => answer ?? new Promise<T>(() => {})));
-        const answer = await within(
-          this.#parts.clock,
-          count < tries.count ? tries.everyMs : tries.lastMs,
-          Promise.race(answers),
+        replies.push(send(done.signal).then((reply) => reply ?? new Promise<T>(() => {})));
+        const reply = await within(
+          this.#deps.clock,
+          count < tries.count ? tries.intervalMs : tries.lastMs,
+          Promise.race(replies),
         );
-        if (answer !== undefined) return answer;
+        if (reply !== undefined) return reply;
       }
       return "silent";
     } finally {

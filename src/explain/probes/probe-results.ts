@@ -1,4 +1,4 @@
-import type { Channel } from "./records.ts";
+import type { ProbeChannel } from "./records.ts";
 
 /** The results of one round of probes to a peer. Skipped probes are undefined. */
 export interface ProbeResults {
@@ -7,16 +7,16 @@ export interface ProbeResults {
   readonly encryptedEcho: number | "silent" | undefined;
   /** The gossip ping is answered by the peer's daemon, whereas TCP probes only need its kernel. */
   readonly gossipPing: "answered" | "silent";
-  readonly tunnelTcp: Connection;
-  readonly gossipTcp: Connection;
-  readonly manager: Connection | undefined;
-  readonly etcd?: Connection | undefined;
+  readonly tunnelTcp: ConnectResult;
+  readonly gossipTcp: ConnectResult;
+  readonly manager: ConnectResult | undefined;
+  readonly etcd?: ConnectResult | undefined;
   /** Whether gossip considers the peer alive, possibly via indirect probes. */
   readonly isAlive: boolean;
 }
 
 /** The result of a TCP connection attempt. */
-export type Connection = "accepted" | "refused" | "silent";
+export type ConnectResult = "accepted" | "refused" | "silent";
 
 /** Whether the peer's daemon is up. An open port isn't proof: the kernel accepts for a hung daemon. */
 export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: ProbeResults): boolean {
@@ -26,11 +26,11 @@ export function isDaemonUp({ echo, gossipPing, gossipTcp, manager, isAlive }: Pr
 }
 
 /** Returns the channels that the network drops. Empty if the peer is down, which managers report. */
-export function lostChannels(results: ProbeResults): readonly Channel[] {
+export function lostChannels(results: ProbeResults): readonly ProbeChannel[] {
   const { echo, encryptedEcho, gossipPing, tunnelTcp, gossipTcp, manager } = results;
   const isStalled = echo === "silent" && tunnelTcp === "accepted";
   if (!isDaemonUp(results) || isStalled) return [];
-  const lost: readonly (readonly [Channel, boolean])[] = [
+  const lost: readonly (readonly [ProbeChannel, boolean])[] = [
     ["tunnel", echo === "silent"],
     ["tunnel TCP", echo !== "silent" && tunnelTcp !== "accepted"],
     ["ESP", encryptedEcho === "silent"],

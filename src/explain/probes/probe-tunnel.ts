@@ -18,10 +18,10 @@ import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../kernel/netlink/in
 export type TunnelKind = keyof TunnelPorts;
 type Peer = Pick<NodeRecord, "number" | "vtep">;
 
-/** A reply echoes the request's `number`. `lacksManager` means our manager port was unreachable. */
+/** A reply echoes the request's `number`. `noManager` means our manager port was unreachable. */
 export interface Echo {
   readonly isRequest: boolean;
-  readonly lacksManager: boolean;
+  readonly noManager: boolean;
   readonly number: number;
 }
 
@@ -54,8 +54,8 @@ export class ProbeTunnel {
     this.#server = createServer((client) => client.destroy()).on("error", () => {}); // so is a failed accept
     try {
       for (const kind of kinds) this.#addLink(own, kind, ports[kind]);
-      this.#echo.bind({ fd: this.#bound(sys.SOCK_DGRAM) });
-      this.#server.listen({ fd: this.#bound(sys.SOCK_STREAM) });
+      this.#echo.bind({ fd: this.#bindSocket(sys.SOCK_DGRAM) });
+      this.#server.listen({ fd: this.#bindSocket(sys.SOCK_STREAM) });
     } catch (error) {
       this.close();
       throw error;
@@ -65,7 +65,7 @@ export class ProbeTunnel {
       const kind = kinds.find((one) => linkIndexes[one] === link);
       if (kind === undefined || message.length !== 6) return;
       onEcho(
-        { isRequest: message[0] === 1, lacksManager: message[1] === 1, number: message.readUInt32BE(2) },
+        { isRequest: message[0] === 1, noManager: message[1] === 1, number: message.readUInt32BE(2) },
         256 * high + low,
         kind,
       );
@@ -83,8 +83,8 @@ export class ProbeTunnel {
   }
 
   /** Throws KernelError. */
-  send(peer: Peer, kind: TunnelKind, { isRequest, lacksManager, number }: Echo): void {
-    const message = Buffer.of(Number(isRequest), Number(lacksManager), 0, 0, 0, 0);
+  send(peer: Peer, kind: TunnelKind, { isRequest, noManager, number }: Echo): void {
+    const message = Buffer.of(Number(isRequest), Number(noManager), 0, 0, 0, 0);
     message.writeUInt32BE(number, 2);
     this.#echo.send(message, echoPort, this.addressOf(peer, kind));
   }
@@ -123,7 +123,7 @@ export class ProbeTunnel {
     this.#links.execute(rtnetlink.changeLink(index, { up: true }));
   }
 
-  #bound(type: number): number {
+  #bindSocket(type: number): number {
     const fd = inNetnsAt(this.netns, () => sys.socket(sys.AF_INET, type | sys.SOCK_NONBLOCK, 0));
     sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the port of the probes"); // the port is always free here
     // Disable UDP checksums, so that broken checksum offload shows up as a TCP-only failure.

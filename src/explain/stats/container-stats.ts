@@ -12,11 +12,11 @@ const containersPerSlice = 50;
 export type Traffic = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
 
 /** Returns traffic counters by container name, excluding host-network containers. */
-export async function trafficOfContainers(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
+export async function containerTraffic(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
   const traffic = new Map<string, Traffic>();
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {
-      const counted = unlessGone(() => (sandbox.info().hostNetns ? undefined : trafficIn(sandbox.key)));
+      const counted = tryRead(() => (sandbox.info().hostNetns ? undefined : trafficIn(sandbox.key)));
       if (counted !== undefined) traffic.set(sandbox.containerId, counted);
     }
   return traffic;
@@ -32,7 +32,7 @@ export async function containerStats({
   readonly registry: Pick<ContainerRegistry, "get">;
   readonly clock: Clock;
 }): Promise<readonly ContainerStats[]> {
-  const traffic = await trafficOfContainers(controller);
+  const traffic = await containerTraffic(controller);
   const processes = containerProcesses();
   const pidOf = (sandbox: Sandbox) =>
     registry.get(sandbox.id)?.process?.identity.pid ??
@@ -40,7 +40,7 @@ export async function containerStats({
   const stats: ContainerStats[] = [];
   for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
     for (const sandbox of slice) {
-      const usage = unlessGone(() => usageOf(pidOf(sandbox)));
+      const usage = tryRead(() => usageOf(pidOf(sandbox)));
       stats.push({
         Name: sandbox.containerId,
         Read: timeText(clock.now()),
@@ -75,7 +75,7 @@ function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "
     const text =
       path === undefined
         ? undefined
-        : unlessGone(() => readFileSync(`/sys/fs/cgroup/${names}${path}/${file}`, "utf8"));
+        : tryRead(() => readFileSync(`/sys/fs/cgroup/${names}${path}/${file}`, "utf8"));
     const [, digits] = new RegExp(`^${key} ?(\\d+)$`, "m").exec(text ?? "") ?? [];
     return digits === undefined ? undefined : Number(digits);
   };
@@ -90,7 +90,7 @@ function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "
   });
 }
 
-function unlessGone<T>(read: () => T): T | undefined {
+function tryRead<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch {

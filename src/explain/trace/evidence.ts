@@ -3,11 +3,11 @@
 
 import { z } from "zod";
 import { DriftItem } from "../../api/index.ts";
-import { listOf, Message } from "../../cluster/index.ts";
+import { listOf, StatusMessage } from "../../cluster/index.ts";
 import { AddressText, MacText } from "../../store/index.ts";
 
 /** Caps on probes per trace, containers traced per node, and the other lists in a report. */
-export const most = { probes: 16, containers: 32, sightings: 600, rules: 40, items: 64 } as const;
+export const limits = { probes: 16, containers: 32, traceEvents: 600, rules: 40, items: 64 } as const;
 
 const Port = z.int().min(0).max(65_535);
 const Count = z.number().min(0);
@@ -15,20 +15,20 @@ const Count = z.number().min(0);
 /** A rule or chain policy that matched a packet. */
 const RuleMatch = z.object({
   /** The table's family and name, such as `ip filter`. */
-  table: Message,
-  chain: Message,
+  table: StatusMessage,
+  chain: StatusMessage,
   /** Unset for a chain policy. */
   handle: Count.optional(),
   verdict: z.enum(["accept", "drop", "queue", "continue"]),
-  text: Message,
+  text: StatusMessage,
 });
 export type RuleMatch = z.infer<typeof RuleMatch>;
 
 /** A packet observed entering or leaving a netfilter hook. */
-const Sighting = z.object({
+const TraceEvent = z.object({
   /** The probe index. Unset for sampled packets, which may be unrelated traffic. */
   probe: Count.optional(),
-  way: z.enum(["there", "back"]),
+  direction: z.enum(["there", "back"]),
   /**
    * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbour` are
    * sampled, because rules can't see inside ESP and ARP isn't tied to one probe.
@@ -37,8 +37,8 @@ const Sighting = z.object({
   level: z.enum(["link", "bridge", "ip"]),
   hook: z.enum(["ingress", "prerouting", "input", "forward", "output", "postrouting"]),
   edge: z.enum(["start", "end"]),
-  in: Message.optional(),
-  out: Message.optional(),
+  in: StatusMessage.optional(),
+  out: StatusMessage.optional(),
   source: AddressText,
   destination: AddressText,
   sourcePort: Port.optional(),
@@ -49,136 +49,141 @@ const Sighting = z.object({
   /** The size of the IP packet in bytes. */
   length: Count,
   /** Rules in other tables that matched the packet before the next trace event. */
-  rules: listOf(RuleMatch, most.rules),
+  rules: listOf(RuleMatch, limits.rules),
 });
-export type Sighting = z.infer<typeof Sighting>;
+export type TraceEvent = z.infer<typeof TraceEvent>;
 
 /** Whether the event is at a hook where network policies evaluate the probe. */
-export function isJudged({ way, layer, level, hook }: Sighting): boolean {
-  return way === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input");
+export function isPolicyHook({ direction, layer, level, hook }: TraceEvent): boolean {
+  return (
+    direction === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input")
+  );
 }
 
-const Link = z.object({
-  name: Message,
+const TraceLink = z.object({
+  name: StatusMessage,
   isUp: z.boolean(),
   hasCarrier: z.boolean(),
   mtu: Count,
   mac: MacText.optional(),
-  addresses: listOf(AddressText, most.items),
+  addresses: listOf(AddressText, limits.items),
   /** The link's bridge, and whether it is an isolated port on that bridge. */
-  bridge: Message.optional(),
+  bridge: StatusMessage.optional(),
   isIsolated: z.boolean(),
   /** Whether forwarding is enabled for packets arriving on this link. */
   forwards: z.boolean(),
   /** The weft network that this bridge or tunnel belongs to. Only tunnels have a VNI. */
-  network: Message.optional(),
+  network: StatusMessage.optional(),
   vni: Count.optional(),
   isEncrypted: z.boolean().optional(),
   /** For a container's veth, the name of its host-side peer. */
-  hostEnd: Message.optional(),
+  hostEnd: StatusMessage.optional(),
   /** Set if the link has a tc filter hook. Filters can consume packets without counting a drop. */
   hasFilters: z.boolean().optional(),
   /** A non-default qdisc, with the number of packets it dropped or delayed during the trace. */
-  qdisc: z.object({ kind: Message, packets: Count }).optional(),
+  qdisc: z.object({ kind: StatusMessage, packets: Count }).optional(),
 });
-export type Link = z.infer<typeof Link>;
+export type TraceLink = z.infer<typeof TraceLink>;
 
 /** Kernel counters that increased during the trace. Only a hint, since other traffic affects them. */
-export const Counter = z.enum([
+export const KernelCounter = z.enum([
   "reverse path",
   "checksum",
   "receive buffer",
   "no IPsec state",
   "IPsec policy",
 ]);
-export type Counter = z.infer<typeof Counter>;
+export type KernelCounter = z.infer<typeof KernelCounter>;
 
 /** Trace data from one network namespace, either the host's or a container's. */
-const Place = z.object({
+const NetnsReport = z.object({
   /** The container's name. Empty for the host. */
-  container: Message,
+  container: StatusMessage,
   /** Why tracing in this namespace stopped early, if it did. */
-  failure: Message.optional(),
-  sightings: listOf(Sighting, most.sightings),
+  failure: StatusMessage.optional(),
+  traceEvents: listOf(TraceEvent, limits.traceEvents),
   /** The container's endpoints according to weft's records. */
   endpoints: listOf(
     z.object({
-      network: Message,
+      network: StatusMessage,
       isOverlay: z.boolean(),
       /** Set for macvlan and ipvlan. */
       isOnParent: z.boolean().optional(),
       mac: MacText.optional(),
-      addresses: listOf(AddressText, most.items),
+      addresses: listOf(AddressText, limits.items),
     }),
-    most.items,
+    limits.items,
   ),
   /** The lists below include only entries relevant to the probes. `routes` omits unroutable IPs. */
-  links: listOf(Link, 2 * most.items),
+  links: listOf(TraceLink, 2 * limits.items),
   routes: listOf(
     z.object({
       to: AddressText,
-      link: Message.optional(),
+      link: StatusMessage.optional(),
       gateway: AddressText.optional(),
       isLocal: z.boolean(),
     }),
-    most.items,
+    limits.items,
   ),
   /** `mac` is unset if the neighbor hasn't been resolved. */
-  neighbours: listOf(z.object({ address: AddressText, link: Message, mac: MacText.optional() }), most.items),
+  neighbours: listOf(
+    z.object({ address: AddressText, link: StatusMessage, mac: MacText.optional() }),
+    limits.items,
+  ),
   /** Tunnel FDB entries. The bridge-side entry for a tunnel has no VTEP. */
-  fdb: listOf(z.object({ link: Message, mac: MacText, vtep: AddressText.optional() }), most.items),
+  fdb: listOf(z.object({ link: StatusMessage, mac: MacText, vtep: AddressText.optional() }), limits.items),
   /** Listening sockets. Unset if the kernel can't list them. */
   listeners: listOf(
     z.object({ address: AddressText, port: Port, isIpv6Only: z.boolean(), isFull: z.boolean() }),
-    most.items,
+    limits.items,
   ).optional(),
-  counters: listOf(Counter, most.items),
+  counters: listOf(KernelCounter, limits.items),
   usesLegacyIptables: z.boolean(),
   isConntrackFull: z.boolean(),
 });
-export type Place = z.infer<typeof Place>;
+export type NetnsReport = z.infer<typeof NetnsReport>;
 
 /** The owner of an address, according to a node's records. */
-const Owner = z.object({
+const AddressOwner = z.object({
   address: AddressText,
   kind: z.enum(["container", "service", "node"]),
-  name: Message,
+  name: StatusMessage,
   /** The next four fields are set for remote endpoints. */
-  node: Message.optional(),
-  network: Message.optional(),
+  node: StatusMessage.optional(),
+  network: StatusMessage.optional(),
   mac: MacText.optional(),
   vtep: AddressText.optional(),
   /** Set for WireGuard peers. `isUp` is whether probes succeed over the current path. */
-  wireguard: z.object({ relay: Message.optional(), isUp: z.boolean() }).optional(),
+  wireguard: z.object({ relay: StatusMessage.optional(), isUp: z.boolean() }).optional(),
 });
-export type Owner = z.infer<typeof Owner>;
+export type AddressOwner = z.infer<typeof AddressOwner>;
 
 /** Why network policy denies a connection, and suggested rules to allow it. */
 export const Denial = z.object({
-  client: Message,
-  server: Message,
-  reason: Message,
-  advice: listOf(Message, 2),
+  client: StatusMessage,
+  server: StatusMessage,
+  reason: StatusMessage,
+  advice: listOf(StatusMessage, 2),
 });
 export type Denial = z.infer<typeof Denial>;
 
 /** A host's policy decision for a probe. `passed` lists the rules that allowed it. */
-const ProbeRuling = z.object({ probe: Count, passed: listOf(Message, 2), denial: Denial.optional() });
-export type ProbeRuling = z.infer<typeof ProbeRuling>;
+const ProbeDecision = z.object({ probe: Count, passed: listOf(StatusMessage, 2), denial: Denial.optional() });
+export type ProbeDecision = z.infer<typeof ProbeDecision>;
 
 /** Everything that one node observed during a trace. */
 export const NodeReport = z.object({
   /** The host namespace comes first. */
-  places: listOf(Place, 1 + most.containers),
-  owners: listOf(Owner, 2 * most.items),
+  namespaces: listOf(NetnsReport, 1 + limits.containers),
+  owners: listOf(AddressOwner, 2 * limits.items),
   /** Unset if no policy applies. */
-  rulings: listOf(ProbeRuling, most.probes).optional(),
+  decisions: listOf(ProbeDecision, limits.probes).optional(),
   /** The service whose routing mesh port is being probed. */
-  meshService: Message.optional(),
+  meshService: StatusMessage.optional(),
   /** Where this host's userland proxy forwards the probed port. */
   proxyTarget: z.object({ address: AddressText, port: Port }).optional(),
   /** Drift from the desired state. Unset if the check failed or timed out. */
-  drift: listOf(z.object({ identity: Message, drift: DriftItem.shape.Drift }), most.items).optional(),
+  drift: listOf(z.object({ identity: StatusMessage, drift: DriftItem.shape.Drift }), limits.items).optional(),
 });
 export type NodeReport = z.infer<typeof NodeReport>;
 
@@ -186,8 +191,8 @@ export type NodeReport = z.infer<typeof NodeReport>;
  * A probe's result as seen by its socket. `closed` means the server accepted the connection and closed it
  * immediately. `stalled` means only the handshake succeeded.
  */
-export const Outcome = z.object({
+export const ProbeOutcome = z.object({
   result: z.enum(["answered", "closed", "stalled", "silent", "error"]),
-  errno: Message.optional(),
+  errno: StatusMessage.optional(),
 });
-export type Outcome = z.infer<typeof Outcome>;
+export type ProbeOutcome = z.infer<typeof ProbeOutcome>;

@@ -1,38 +1,39 @@
 import type { Questions } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type Id, isWeftError, WeftError } from "../../core/index.ts";
-import { hasEnded, tasksCalled, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
-import type { TraceParts } from "./node/trace-parts.ts";
-import { locateQuestion } from "./questions.ts";
-import type { Namesake } from "./verdict/names.ts";
+import { hasEnded, matchTasks, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
+import type { TraceDeps } from "./node/trace-parts.ts";
+import { locateRpc } from "./questions.ts";
+import type { NameOwner } from "./verdict/names.ts";
 
 /** Where probes are sent from: a container, or the node's host namespace if none is set. */
-export interface Source {
+export interface TraceSource {
   readonly node: Id;
   readonly container?: string | undefined;
 }
 
 /** Per-node timeout for trace RPCs. */
-export const silenceMs = 5000;
+export const rpcTimeoutMs = 5000;
 
 /**
  * Resolves a trace source, trying a local container, a task, a node, and then a container on another node.
  * Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
  */
-export async function findSource({ node, controller }: TraceParts, reference: string): Promise<Source> {
+export async function findSource({ node, controller }: TraceDeps, reference: string): Promise<TraceSource> {
   const { questions, records } = node;
   const [name = "", hostname] = reference.split("@");
-  const isWanted = (id: Id) => hostname === undefined || questions.hostnameOf(id) === hostname;
-  const own = isWanted(questions.own)
+  const matchesNode = (id: Id) => hostname === undefined || questions.hostnameOf(id) === hostname;
+  const local = matchesNode(questions.own)
     ? controller.sandboxes().find(({ containerId }) => containerId === name)
     : undefined;
-  if (own !== undefined) return { node: questions.own, container: own.info().hostNetns ? undefined : name };
+  if (local !== undefined)
+    return { node: questions.own, container: local.info().hostNetns ? undefined : name };
 
   const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
-  const [task] = tasksCalled(tasks, name)
+  const [task] = matchTasks(tasks, name)
     .filter(
       (one) =>
-        one.node !== undefined && isWanted(one.node) && !hasEnded(one) && one.status.state !== "assigned",
+        one.node !== undefined && matchesNode(one.node) && !hasEnded(one) && one.status.state !== "assigned",
     )
     .sort(
       (a, b) =>
@@ -52,8 +53,8 @@ export async function findSource({ node, controller }: TraceParts, reference: st
   );
   if (host !== undefined) return { node: host };
 
-  const { containers, unasked } = await locate(questions, name);
-  const found = containers.filter((one) => !one.isAlias && isWanted(one.node));
+  const { containers, unreachable } = await locate(questions, name);
+  const found = containers.filter((one) => !one.isAlias && matchesNode(one.node));
   const [first, second] = found;
   if (first !== undefined && second === undefined) return first;
   if (first !== undefined)
@@ -61,11 +62,11 @@ export async function findSource({ node, controller }: TraceParts, reference: st
       "AMBIGUOUS_ID",
       `several nodes have a container ${name}: name one, as in ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
     );
-  const [silent] = node.isManager ? unasked.filter((one) => isWanted(one.node)) : [];
-  if (silent !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
+  const [failed] = node.isManager ? unreachable.filter((one) => matchesNode(one.node)) : [];
+  if (failed !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
     throw new WeftError(
       "NODE_UNREACHABLE",
-      `no node that answers has a container ${name}, and ${silent.hostname} was not asked: ${silent.failure}`,
+      `no node that answers has a container ${name}, and ${failed.hostname} was not asked: ${failed.failure}`,
     );
   return {
     node: questions.own,
@@ -73,7 +74,7 @@ export async function findSource({ node, controller }: TraceParts, reference: st
   };
 }
 
-function adviceOn({ member, isManager }: TraceParts["node"]): string {
+function adviceOn({ member, isManager }: TraceDeps["node"]): string {
   const elsewhere =
     member !== undefined && !isManager ? "; only a manager can start a trace on another node" : "";
   return `it has to run, and a container of Docker or Podman has to be on one of weft's networks${elsewhere}`;
@@ -92,11 +93,11 @@ function byId(controller: Controller, reference: string, advice: string): string
 }
 
 /** Searches the cluster for a service or container with a name that the source couldn't resolve. */
-export async function findNamesake(
-  { node, controller }: TraceParts,
-  source: Source,
+export async function findNameOwner(
+  { node, controller }: TraceDeps,
+  source: TraceSource,
   name: string,
-): Promise<Namesake | undefined> {
+): Promise<NameOwner | undefined> {
   const plain = name.replace(/^(tasks|peers)\./, "");
   const services = controller.services().filter((one) => one.name === plain || one.aliases.includes(plain));
   const overlays = new Map(node.records.networks.map((overlay) => [overlay.id, overlay.name]));
@@ -118,11 +119,11 @@ export async function findNamesake(
 }
 
 async function locate(questions: Questions, name: string) {
-  const answers = await questions.collect(locateQuestion, { name }, { nodes: "all", silenceMs });
+  const responses = await questions.collect(locateRpc, { name }, { nodes: "all", silenceMs: rpcTimeoutMs });
   return {
-    containers: answers.flatMap(({ node, hostname, items }) =>
+    containers: responses.flatMap(({ node, hostname, items }) =>
       items.map((item) => ({ ...item, node, hostname })),
     ),
-    unasked: answers.filter(({ failure }) => failure !== undefined),
+    unreachable: responses.filter(({ failure }) => failure !== undefined),
   };
 }

@@ -2,27 +2,31 @@
 
 import { z } from "zod";
 import { ProbeProtocol } from "../../api/index.ts";
-import { listOf, Message, question } from "../../cluster/index.ts";
+import { listOf, question, StatusMessage } from "../../cluster/index.ts";
 import { AddressText, IdText } from "../../store/index.ts";
-import { Denial, most, NodeReport, Outcome } from "./evidence.ts";
+import { Denial, limits, NodeReport, ProbeOutcome } from "./evidence.ts";
 
 /** RPC that finds a node's containers by name or alias. */
-export const locateQuestion = question({
+export const locateRpc = question({
   name: "locate",
   body: z.object({ name: z.string() }),
-  item: z.object({ container: Message, isAlias: z.boolean(), networks: listOf(Message, most.items) }),
+  item: z.object({
+    container: StatusMessage,
+    isAlias: z.boolean(),
+    networks: listOf(StatusMessage, limits.items),
+  }),
 });
 
 /** How the source resolved a name. `other family` means it has no address of the requested family. */
 const Lookup = z.object({
   result: z.enum(["address", "found", "node", "none", "other family", "failed", "silent"]),
-  addresses: listOf(AddressText, most.probes),
+  addresses: listOf(AddressText, limits.probes),
   /** Set if `addresses` are IPv4 but the name also has an IPv6 address. */
   alsoIpv6: z.boolean().optional(),
   /** The hosts file or name servers that were consulted. */
-  asked: listOf(Message, most.items),
+  queried: listOf(StatusMessage, limits.items),
   /** The embedded resolver's upstream servers. Set only if the resolver itself is responding. */
-  upstream: listOf(Message, most.items).optional(),
+  upstream: listOf(StatusMessage, limits.items).optional(),
 });
 export type Lookup = z.infer<typeof Lookup>;
 
@@ -38,42 +42,47 @@ const Sender = z.object({
 });
 export type Sender = z.infer<typeof Sender>;
 
-const Aim = z.object({
+const TraceTarget = z.object({
   lookup: Lookup,
   /** Set if the name didn't resolve and policy blocks the source from looking it up externally. */
   denial: Denial.optional(),
   /** The source's networks. */
-  networks: listOf(Message, most.items),
+  networks: listOf(StatusMessage, limits.items),
   /** Set if the target is a VIP or a routing mesh port. */
-  service: z.object({ name: Message, isVip: z.boolean(), tasks: z.int().min(0) }).optional(),
-  probes: listOf(Probe, most.probes),
+  service: z.object({ name: StatusMessage, isVip: z.boolean(), tasks: z.int().min(0) }).optional(),
+  probes: listOf(Probe, limits.probes),
   hasNoFreePort: z.boolean(),
   /** The nodes that the probes may pass through. */
-  nodes: listOf(IdText, most.items),
+  nodes: listOf(IdText, limits.items),
 });
-export type Aim = z.infer<typeof Aim>;
+export type TraceTarget = z.infer<typeof TraceTarget>;
 
 /** RPC that makes the source node resolve the target and prepare the probes. */
-export const aimQuestion = question({
+export const resolveRpc = question({
   name: "aim",
   body: Sender.extend({ to: z.string(), isIpv6: z.boolean() }),
-  item: Aim,
+  item: TraceTarget,
 });
 
 /** A batch of concurrent probes. If `size` is set, each is a single packet of that many bytes. */
-const Round = Sender.extend({ id: IdText, node: IdText, probes: z.array(Probe), size: z.int().optional() });
-export type Round = z.infer<typeof Round>;
+const ProbeRound = Sender.extend({
+  id: IdText,
+  node: IdText,
+  probes: z.array(Probe),
+  size: z.int().optional(),
+});
+export type ProbeRound = z.infer<typeof ProbeRound>;
 
 /** RPC that starts tracing on a node. Returns once tracing is active. */
-export const watchQuestion = question({ name: "watch", body: Round, item: z.never() });
+export const watchRpc = question({ name: "watch", body: ProbeRound, item: z.never() });
 
 /** RPC that makes the source node send the probes. Returns one outcome per probe. */
-export const probeQuestion = question({ name: "probe", body: Round, item: Outcome });
+export const probeRpc = question({ name: "probe", body: ProbeRound, item: ProbeOutcome });
 
 /** RPC that stops tracing on a node and returns its report for the given probes. */
-export const reportQuestion = question({
+export const reportRpc = question({
   name: "report",
   body: z.object({ id: IdText, probes: z.array(z.int()), isVerbose: z.boolean(), hasFailed: z.boolean() }),
   item: NodeReport,
 });
-export type ReportRequest = z.infer<typeof reportQuestion.body>;
+export type ReportRequest = z.infer<typeof reportRpc.body>;

@@ -17,7 +17,7 @@ const strangerLimits: PoolLimits = { streams: 64, streamsOfAddress: 8, bytes: 2 
 /** How many streams of strangers may grow larger than a packet in each second. Decrypting them takes time. */
 const largeStreamsPerSecond = 4;
 /** How many addresses are remembered for having proved the key. */
-const mostProven = 4096;
+const maxProven = 4096;
 
 /**
  * Reads the requests on incoming streams. A stream proves the key only with the last byte of its message. Until then only its address
@@ -102,7 +102,7 @@ export class IncomingStreams {
   }
 
   #remember(address: IpAddress): void {
-    if (this.#proven.size >= mostProven) this.#proven.clear();
+    if (this.#proven.size >= maxProven) this.#proven.clear();
     this.#proven.add(address);
   }
 }

@@ -1,6 +1,6 @@
 import { type IpAddress, unprintable, WeftError } from "../../core/index.ts";
 import type { ClusterDelegate, Member } from "../cluster.ts";
-import type { Environment } from "../environment.ts";
+import type { GossipEnv } from "../environment.ts";
 import type { Transport } from "../transport/index.ts";
 import { type Keyring, wireLimits } from "../wire/index.ts";
 import type { GossipProfile } from "./profile.ts";
@@ -12,7 +12,7 @@ export interface MembershipInit {
   readonly name: string;
   /** Belongs to the node from now on, which closes it when it is closed itself. */
   readonly transport: Transport;
-  readonly environment: Environment;
+  readonly environment: GossipEnv;
   /** Defaults to {@link lanProfile}. */
   readonly profile?: GossipProfile;
   /** Turns encryption on. The caller may install, use and remove keys at any time. */

@@ -1,4 +1,4 @@
-import type { Environment } from "../environment.ts";
+import type { GossipEnv } from "../environment.ts";
 
 /** Honest nodes do not count this far: it takes twelve days with a million events per second. */
 export const highestHonestTime = 2 ** 40;
@@ -14,10 +14,10 @@ const margin = 2 ** 50;
  * A received version can therefore be later than this clock. See "Forged times" in docs/internals/networkdb.md.
  */
 export class BoundedClock {
-  readonly #environment: Environment;
+  readonly #environment: GossipEnv;
   #time = 0;
 
-  constructor(environment: Environment) {
+  constructor(environment: GossipEnv) {
     this.#environment = environment;
   }
 

@@ -1,6 +1,6 @@
 import { BroadcastQueue } from "../broadcast-queue.ts";
 import type { Cluster } from "../cluster.ts";
-import type { Environment } from "../environment.ts";
+import type { GossipEnv } from "../environment.ts";
 import { sample } from "../random.ts";
 import { RateLimit } from "../rate-limit.ts";
 import { BoundedClock } from "./bounded-clock.ts";
@@ -19,7 +19,7 @@ const refutationsPerSecond = 4096;
 
 /** State that the parts of one network database share. */
 export class DbState {
-  readonly environment: Environment;
+  readonly environment: GossipEnv;
   readonly options: NetworkDbOptions;
   readonly cluster: Cluster;
   readonly nodes = new Nodes();
@@ -37,7 +37,7 @@ export class DbState {
   isLeaving = false;
   readonly #refutations: RateLimit;
 
-  constructor(environment: Environment, options: NetworkDbOptions, cluster: Cluster) {
+  constructor(environment: GossipEnv, options: NetworkDbOptions, cluster: Cluster) {
     this.environment = environment;
     this.options = options;
     this.cluster = cluster;

@@ -1,7 +1,7 @@
 import { type Unsubscribe, unprintable, WeftError } from "../../core/index.ts";
 import { retransmitLimit } from "../broadcast-queue.ts";
 import type { Cluster, ClusterDelegate, Member } from "../cluster.ts";
-import type { Environment } from "../environment.ts";
+import type { GossipEnv } from "../environment.ts";
 import type { NetworkDbCounters } from "./counters.ts";
 import { type DatabaseParts, startParts } from "./database-parts.ts";
 import { DbState } from "./db-state.ts";
@@ -55,12 +55,12 @@ const directLeaveMessages = 8;
  * {@link NetworkDb.start}.
  */
 export class NetworkDb implements ClusterDelegate {
-  readonly #environment: Environment;
+  readonly #environment: GossipEnv;
   readonly #options: NetworkDbOptions;
   /** Set once the database is started. */
   #started: DatabaseParts | undefined;
 
-  constructor(environment: Environment, options: Partial<NetworkDbOptions> = {}) {
+  constructor(environment: GossipEnv, options: Partial<NetworkDbOptions> = {}) {
     this.#environment = environment;
     this.#options = { ...defaultOptions, ...options };
   }

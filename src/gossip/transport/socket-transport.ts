@@ -3,7 +3,7 @@ import type { Server, Socket } from "node:net";
 import { familyOf, type IpAddress, messageOf, WeftError } from "../../core/index.ts";
 import { processSockets, type SocketSource } from "./sockets.ts";
 import {
-  type DialOutcome,
+  type DialCallbacks,
   type SocketAddress,
   type Stream,
   type StreamEvents,
@@ -100,20 +100,20 @@ class SocketTransport implements Transport {
     if (target !== undefined && port !== 0) this.#udp.send(packet, port, target, ignore);
   }
 
-  dial(to: SocketAddress, outcome: DialOutcome): () => void {
+  dial(to: SocketAddress, callbacks: DialCallbacks): () => void {
     const socket = this.#sockets.connect(to);
     this.#dialing.add(socket);
     socket.once("close", () => this.#dialing.delete(socket));
     let isAbandoned = false;
     socket.once("error", (error) => {
-      if (!isAbandoned && this.#isOpen) outcome.failed(error.message);
+      if (!isAbandoned && this.#isOpen) callbacks.failed(error.message);
       isAbandoned = true;
     });
     socket.once("connect", () => {
       // The stream handles errors from here on.
       isAbandoned = true;
       this.#dialing.delete(socket);
-      outcome.opened(this.#track(socket, to));
+      callbacks.opened(this.#track(socket, to));
     });
     return () => {
       isAbandoned = true;

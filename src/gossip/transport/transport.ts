@@ -18,7 +18,7 @@ export interface Transport {
    * Opens a connection. Returns a cancel function, which also closes the connection if it is already open.
    * The caller is responsible for timeouts.
    */
-  dial(to: SocketAddress, outcome: DialOutcome): () => void;
+  dial(to: SocketAddress, callbacks: DialCallbacks): () => void;
   /** Stops delivering events and closes all streams. Resolves once the sockets are closed. */
   close(): Promise<void>;
 }
@@ -32,9 +32,9 @@ export interface TransportEvents {
 }
 
 /** Callbacks for {@link Transport.dial}. At most one fires, only once, and never synchronously. */
-export interface DialOutcome {
+export interface DialCallbacks {
   opened(stream: Stream): void;
-  failed(why: string): void;
+  failed(reason: string): void;
 }
 
 /** A connection to another node. */

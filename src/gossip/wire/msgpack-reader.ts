@@ -1,5 +1,5 @@
 import { MalformedMessage, truncated } from "./malformed.ts";
-import { cachedBytes, cachedText, longestCachedBytes } from "./value-cache.ts";
+import { cachedBytes, cachedText, maxCachedBytes } from "./value-cache.ts";
 
 /** The keys of a map, each with its bytes on the wire. */
 export type Fields<Name extends string> = readonly { readonly name: Name; readonly bytes: Uint8Array }[];
@@ -92,9 +92,9 @@ export class MsgpackReader {
   }
 
   /**
-   * Reads at most `max` bytes. Returns an empty array for nil, and also accepts a short array of small integers. The
-   * result must not be changed: up to {@link longestCachedBytes} bytes come from a shared cache, more are a view of the
-   * message.
+   * Reads at most `max` bytes. Returns an empty array for nil, and also accepts a short array of small
+   * integers. The result must not be changed: up to {@link maxCachedBytes} bytes come from a shared cache,
+   * more are a view of the message.
    */
   raw(max: number): Uint8Array {
     const tag = this.#tag();
@@ -109,7 +109,7 @@ export class MsgpackReader {
         `gossip message has ${length} bytes in one value: at most ${max} are accepted`,
       );
     const start = this.#advance(length);
-    if (length <= longestCachedBytes) return cachedBytes(this.bytes, start, length);
+    if (length <= maxCachedBytes) return cachedBytes(this.bytes, start, length);
     return this.bytes.subarray(start, start + length);
   }
 
@@ -171,7 +171,7 @@ export class MsgpackReader {
   }
 
   #bytesFromArray(max: number): Uint8Array {
-    const length = this.array(Math.min(max, longestCachedBytes));
+    const length = this.array(Math.min(max, maxCachedBytes));
     const bytes = new Uint8Array(length);
     for (let i = 0; i < length; i++) bytes[i] = this.uint(0xff);
     return bytes;

@@ -6,7 +6,7 @@ export class MsgpackWriter {
   #bytes: Buffer;
   #at = 0;
 
-  /** `room` is the expected size in bytes. The buffer grows if necessary. */
+  /** `capacity` is the expected size in bytes. The buffer grows if necessary. */
   constructor(room = 256) {
     this.#bytes = Buffer.allocUnsafe(room);
   }

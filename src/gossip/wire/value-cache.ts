@@ -9,17 +9,17 @@ const slots = 8192;
 const texts: string[] = new Array<string>(slots).fill("");
 const values: Uint8Array[] = new Array<Uint8Array>(slots).fill(new Uint8Array(0));
 /** Longer texts are not cached. In bytes. */
-const longestText = 64;
+const maxText = 64;
 
 /** Longest byte array that the cache takes: an IPv6 address. */
-export const longestCachedBytes = 16;
+export const maxCachedBytes = 16;
 
 /**
  * Returns the UTF-8 text of `length` bytes from `start` on, from the cache if possible. Throws {@link MalformedMessage} if
  * it has control characters or is invalid.
  */
 export function cachedText(bytes: Buffer, start: number, length: number): string {
-  if (length > longestText) return readText(bytes, start, length);
+  if (length > maxText) return readText(bytes, start, length);
   const slot = slotOf(bytes, start, length);
   const known = texts[slot] ?? "";
   if (known.length === length && isText(known, bytes, start)) return known;
@@ -35,7 +35,8 @@ function readText(bytes: Buffer, start: number, length: number): string {
 }
 
 /**
- * Returns `length` bytes from `start` on, at most {@link longestCachedBytes}. The array is shared and must not be changed.
+ * Returns `length` bytes from `start` on, at most {@link maxCachedBytes}. The array is shared and must not be
+ * changed.
  */
 export function cachedBytes(bytes: Buffer, start: number, length: number): Uint8Array {
   const slot = slotOf(bytes, start, length);

@@ -14,11 +14,11 @@ export interface ImageName {
 
 /** Docker Hub, the default registry. */
 export const hub = "docker.io";
-const otherNamesOfHub = ["index.docker.io", "registry-1.docker.io"];
+const hubAliases = ["index.docker.io", "registry-1.docker.io"];
 
-const registryForm = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
-const componentForm = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
-const longestName = 255;
+const registryPattern = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
+const componentPattern = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
+const maxNameLength = 255;
 
 /** Parses an image reference. Throws INVALID_NAME. */
 export function parseImageName(text: string): ImageName {
@@ -28,9 +28,9 @@ export function parseImageName(text: string): ImageName {
   const hasRegistry = others.length > 0 && (/[.:]/.test(first) || first === "localhost");
   const components = hasRegistry ? others : [first, ...others];
   const isValid =
-    path.length <= longestName &&
-    (!hasRegistry || registryForm.test(first)) &&
-    components.every((component) => componentForm.test(component));
+    path.length <= maxNameLength &&
+    (!hasRegistry || registryPattern.test(first)) &&
+    components.every((component) => componentPattern.test(component));
   if (!isValid)
     throw new WeftError(
       "INVALID_NAME",
@@ -48,7 +48,7 @@ export function registryOf(text: string): string {
     .replace(/^https?:\/\//, "")
     .toLowerCase()
     .split("/");
-  return otherNamesOfHub.includes(host) ? hub : host;
+  return hubAliases.includes(host) ? hub : host;
 }
 
 /** Returns the canonical, fully qualified name. A digest takes precedence over the tag. */

@@ -9,4 +9,4 @@ export {
   registryOf,
   shortName,
 } from "./image-name.ts";
-export { findLogin, forgetLogin, saveLogin } from "./logins.ts";
+export { findLogin, removeLogin, saveLogin } from "./logins.ts";

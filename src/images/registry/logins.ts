@@ -7,7 +7,7 @@ import type { AuthConfig } from "../../api/index.ts";
 import { WeftError } from "../../core/index.ts";
 import { type ImageName, registryOf } from "./image-name.ts";
 
-type Variables = Readonly<Record<string, string | undefined>>;
+type Env = Readonly<Record<string, string | undefined>>;
 
 /**
  * Returns the user's credentials for a repository from `weft login`, falling back to `docker login` and then
@@ -15,30 +15,30 @@ type Variables = Readonly<Record<string, string | undefined>>;
  */
 export function findLogin(
   { registry: Registry, repository }: Pick<ImageName, "registry" | "repository">,
-  variables: Variables,
+  env: Env,
 ): AuthConfig | undefined {
-  const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = variables;
-  const ofPodman = XDG_RUNTIME_DIR
+  const { HOME = homedir(), DOCKER_CONFIG = join(HOME, ".docker"), XDG_RUNTIME_DIR } = env;
+  const podmanDir = XDG_RUNTIME_DIR
     ? `${XDG_RUNTIME_DIR}/containers`
     : `/run/containers/${process.geteuid?.()}`;
   const files = [
-    readLogins(ownFile(variables)),
-    ...[join(DOCKER_CONFIG, "config.json"), join(ofPodman, "auth.json")].map(readOthersLogins),
+    readLogins(authFile(env)),
+    ...[join(DOCKER_CONFIG, "config.json"), join(podmanDir, "auth.json")].map(tryReadLogins),
   ];
   // Podman credentials can be scoped to a path within a registry, and the most specific match wins. The path
   // in a full URL is not a scope.
-  const partOf = (server: string) => /^[^/]+\/([^/].*?)\/*$/.exec(server)?.[1] ?? "";
+  const scopeOf = (server: string) => /^[^/]+\/([^/].*?)\/*$/.exec(server)?.[1] ?? "";
   for (const logins of files)
-    for (const [server, auth] of [...logins].sort(([a], [b]) => partOf(b).length - partOf(a).length)) {
+    for (const [server, auth] of [...logins].sort(([a], [b]) => scopeOf(b).length - scopeOf(a).length)) {
       const [, Username, Password] = /^([^:]+):(.+)$/s.exec(Buffer.from(auth, "base64").toString()) ?? [];
-      const fits = partOf(server) === "" || `${repository}/`.startsWith(`${partOf(server)}/`);
-      if (registryOf(server) === Registry && fits && Username && Password)
+      const matches = scopeOf(server) === "" || `${repository}/`.startsWith(`${scopeOf(server)}/`);
+      if (registryOf(server) === Registry && matches && Username && Password)
         return { Registry, Username, Password };
     }
   return undefined;
 }
 
-function readOthersLogins(file: string): Map<string, string> {
+function tryReadLogins(file: string): Map<string, string> {
   try {
     return readLogins(file);
   } catch {
@@ -47,8 +47,8 @@ function readOthersLogins(file: string): Map<string, string> {
 }
 
 /** Saves credentials to weft's auth file (mode 0600) and returns its path. Throws INVALID_CONFIG. */
-export function saveLogin({ Registry, Username, Password }: AuthConfig, variables: Variables): string {
-  const file = ownFile(variables);
+export function saveLogin({ Registry, Username, Password }: AuthConfig, env: Env): string {
+  const file = authFile(env);
   writeLogins(
     file,
     readLogins(file).set(Registry, Buffer.from(`${Username}:${Password}`).toString("base64")),
@@ -57,15 +57,15 @@ export function saveLogin({ Registry, Username, Password }: AuthConfig, variable
 }
 
 /** Removes credentials from weft's auth file. Returns false if there were none. Throws INVALID_CONFIG. */
-export function forgetLogin(registry: string, variables: Variables): boolean {
-  const file = ownFile(variables);
+export function removeLogin(registry: string, env: Env): boolean {
+  const file = authFile(env);
   const logins = readLogins(file);
   if (!logins.delete(registry)) return false;
   writeLogins(file, logins);
   return true;
 }
 
-function ownFile({ HOME = homedir(), XDG_CONFIG_HOME }: Variables): string {
+function authFile({ HOME = homedir(), XDG_CONFIG_HOME }: Env): string {
   return join(XDG_CONFIG_HOME || join(HOME, ".config"), "weft/auth.json");
 }
 

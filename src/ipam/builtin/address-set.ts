@@ -18,15 +18,15 @@ import { maxBitmapSize, SparseBitmap } from "./sparse-bitmap.ts";
  * offset is always a safe integer. Pools with up to 48 host bits, including all IPv4 pools, only use region
  * 0.
  */
-export interface Position {
+export interface PoolPosition {
   readonly region: bigint;
   readonly low: number;
 }
 
 /** An inclusive range of positions. */
 export interface AddressRange {
-  readonly first: Position;
-  readonly last: Position;
+  readonly first: PoolPosition;
+  readonly last: PoolPosition;
 }
 
 /** The set of allocated addresses in an IPv4 or IPv6 pool of any size. */
@@ -43,7 +43,7 @@ export class AddressSet {
     return this.#layout;
   }
 
-  /** Number of addresses per region; see {@link Position}. */
+  /** Number of addresses per region; see {@link PoolPosition}. */
   get regionSize(): number {
     return this.#layout.regionSize;
   }
@@ -56,26 +56,26 @@ export class AddressSet {
   }
 
   /** Returns the position of `address`, or undefined when it is outside the pool. */
-  position(address: IpAddress): Position | undefined {
+  position(address: IpAddress): PoolPosition | undefined {
     return this.#layout.position(address);
   }
 
-  address(position: Position): IpAddress {
+  address(position: PoolPosition): IpAddress {
     return this.#layout.address(position);
   }
 
   /** Whether the address at `position` is allocated. */
-  has({ region, low }: Position): boolean {
+  has({ region, low }: PoolPosition): boolean {
     return this.#bitmaps.get(region)?.has(low) ?? false;
   }
 
   /** Marks an address as allocated. Returns false if it already was. */
-  add({ region, low }: Position): boolean {
+  add({ region, low }: PoolPosition): boolean {
     return this.#bitmap(region).add(low);
   }
 
   /** Frees the address at `position`. Returns false when it was already free. */
-  delete({ region, low }: Position): boolean {
+  delete({ region, low }: PoolPosition): boolean {
     const bitmap = this.#bitmaps.get(region);
     if (bitmap === undefined || !bitmap.delete(low)) return false;
     if (bitmap.isEmpty) this.#bitmaps.delete(region);
@@ -83,7 +83,7 @@ export class AddressSet {
   }
 
   /** Allocates the lowest free address in an inclusive range. Returns undefined if the range is full. */
-  takeLowest({ first, last }: AddressRange): Position | undefined {
+  takeLowest({ first, last }: AddressRange): PoolPosition | undefined {
     let from = first.low;
     // This almost always runs once: only pools over 2^48 addresses have multiple regions.
     for (let region = first.region; region <= last.region; region++) {
@@ -111,8 +111,8 @@ export class AddressSet {
   }
 
   #bitmap(region: bigint): SparseBitmap {
-    const known = this.#bitmaps.get(region);
-    if (known !== undefined) return known;
+    const existing = this.#bitmaps.get(region);
+    if (existing !== undefined) return existing;
     const bitmap = new SparseBitmap(this.#layout.regionSize);
     this.#bitmaps.set(region, bitmap);
     return bitmap;
@@ -123,11 +123,11 @@ export class AddressSet {
 export interface AddressLayout {
   /** Number of addresses in a region; a power of two. */
   readonly regionSize: number;
-  readonly first: Position;
-  readonly last: Position;
+  readonly first: PoolPosition;
+  readonly last: PoolPosition;
   /** Returns the position of `address`, or undefined when it is outside the prefix. */
-  position(address: IpAddress): Position | undefined;
-  address(position: Position): IpAddress;
+  position(address: IpAddress): PoolPosition | undefined;
+  address(position: PoolPosition): IpAddress;
 }
 
 export function layoutOf(prefix: Prefix): AddressLayout {
@@ -159,7 +159,7 @@ function ipv6Layout(prefix: Prefix, hostBits: number): AddressLayout {
   const base = addressToBytes(firstAddress(prefix));
   const single = 2 ** hostBits <= maxBitmapSize;
   const offset = single ? readNumber(base, lowStart, 16) : 0;
-  const positionOf = (bytes: Uint8Array): Position => ({
+  const positionOf = (bytes: Uint8Array): PoolPosition => ({
     region: single ? 0n : readRegion(bytes),
     low: readNumber(bytes, lowStart, 16) - offset,
   });

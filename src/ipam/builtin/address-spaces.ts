@@ -83,8 +83,8 @@ export function parseAddressPools(entries: readonly AddressPoolConfig[]): Predef
 }
 
 function parseAddressPool({ base, size }: AddressPoolConfig, index: number): AddressPool {
-  const invalid = (why: string, cause?: unknown) =>
-    new WeftError("INVALID_POOL", `network at index ${index} (${base}) ${why}`, { cause });
+  const invalid = (reason: string, cause?: unknown) =>
+    new WeftError("INVALID_POOL", `network at index ${index} (${base}) ${reason}`, { cause });
   let prefix: Prefix;
   try {
     prefix = networkOf(parseInterfaceAddress(base));

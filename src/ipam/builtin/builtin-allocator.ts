@@ -23,7 +23,7 @@ import {
   type PoolRequest,
   serialOption,
 } from "../ipam-driver.ts";
-import type { Position } from "./address-set.ts";
+import type { PoolPosition } from "./address-set.ts";
 import {
   type AddressPoolConfig,
   globalAddressSpace,
@@ -34,7 +34,7 @@ import {
   parseAddressPools,
   uniqueLocalPool,
 } from "./address-spaces.ts";
-import { PoolTable, type Slice } from "./pool-table.ts";
+import { type PoolSlice, PoolTable } from "./pool-table.ts";
 
 export interface BuiltinOptions {
   /** Stable host ID, used to derive the host's IPv6 subnets. */
@@ -63,7 +63,7 @@ export interface PoolKey {
 
 interface Lease {
   readonly key: PoolKey;
-  readonly slice: Slice;
+  readonly slice: PoolSlice;
 }
 
 type Space = Readonly<Record<Family, PoolTable>>;
@@ -91,14 +91,14 @@ export class BuiltinAllocator implements IpamAllocator {
 
   requestPool(request: PoolRequest): PoolLease {
     const { addressSpace, family, exclude, avoid = [] } = request;
-    const wanted = readPoolRequest(request);
+    const wanted = parsePoolRequest(request);
     const table = this.#space(addressSpace)[family];
     const slice =
       wanted.kind === "any"
         ? table.allocateAny(wanted.size, exclude, avoid)
         : table.allocate(wanted.pool, wanted.subPool);
     const subPool = wanted.kind === "any" ? undefined : wanted.subPool;
-    const poolId = this.#remember({ addressSpace, pool: slice.pool.prefix, subPool }, slice);
+    const poolId = this.#register({ addressSpace, pool: slice.pool.prefix, subPool }, slice);
     return { poolId, pool: slice.pool.prefix, data: {} };
   }
 
@@ -146,7 +146,7 @@ export class BuiltinAllocator implements IpamAllocator {
   restorePool(poolId: PoolId): void {
     const key = parsePoolId(poolId);
     const table = this.#space(key.addressSpace)[familyOf(key.pool)];
-    this.#remember(key, table.restore(key.pool, key.subPool));
+    this.#register(key, table.restore(key.pool, key.subPool));
   }
 
   /** Restores a lease after a restart. Throws INVALID_POOL, ADDRESS_OUT_OF_RANGE or ADDRESS_IN_USE. */
@@ -176,18 +176,18 @@ export class BuiltinAllocator implements IpamAllocator {
     return this.#slice(poolId).pool.addresses.byteLength;
   }
 
-  #take(slice: Slice, address: IpAddress): void {
+  #take(slice: PoolSlice, address: IpAddress): void {
     if (slice.pool.addresses.add(positionIn(slice, address))) return;
     throw new WeftError("ADDRESS_IN_USE", "Address already in use", { details: { address } });
   }
 
-  #remember(key: PoolKey, slice: Slice): PoolId {
+  #register(key: PoolKey, slice: PoolSlice): PoolId {
     const poolId = formatPoolId(key);
     this.#leases.set(poolId, { key, slice });
     return poolId;
   }
 
-  #slice(poolId: PoolId): Slice {
+  #slice(poolId: PoolId): PoolSlice {
     const lease = this.#leases.get(poolId);
     if (lease !== undefined) return lease.slice;
     this.#space(parsePoolId(poolId).addressSpace);
@@ -211,13 +211,13 @@ function newSpace(pools: PredefinedPools): Space {
 }
 
 /** Allocates the next free address after the cursor, wrapping around at the end of the range. */
-function takeNext({ pool, range, cursor }: Slice): Position | undefined {
+function takeNext({ pool, range, cursor }: PoolSlice): PoolPosition | undefined {
   if (cursor === undefined) return pool.addresses.takeLowest(range);
   const first = { region: cursor.region, low: cursor.low + 1 };
   return pool.addresses.takeLowest({ first, last: range.last }) ?? pool.addresses.takeLowest(range);
 }
 
-function positionIn(slice: Slice, address: IpAddress): Position {
+function positionIn(slice: PoolSlice, address: IpAddress): PoolPosition {
   const position = slice.pool.addresses.position(address);
   if (position !== undefined) return position;
   throw new WeftError("ADDRESS_OUT_OF_RANGE", "requested address is out of range", {
@@ -256,9 +256,9 @@ type WantedPool =
   | { readonly kind: "static"; readonly pool: Prefix; readonly subPool: Prefix | undefined };
 
 /** Parses a pool request, clearing host bits and clamping the sub-pool to the pool. Throws INVALID_POOL. */
-function readPoolRequest(request: PoolRequest): WantedPool {
+function parsePoolRequest(request: PoolRequest): WantedPool {
   const { addressSpace, pool: poolText = "", subPool: subPoolText = "", family } = request;
-  const unreadable = (what: string, cause?: unknown) =>
+  const parseError = (what: string, cause?: unknown) =>
     new WeftError(
       "INVALID_POOL",
       `failed to parse pool request for address space ${JSON.stringify(addressSpace)} pool ${JSON.stringify(poolText)} subpool ${JSON.stringify(subPoolText)}: ${what}`,
@@ -268,27 +268,27 @@ function readPoolRequest(request: PoolRequest): WantedPool {
     try {
       return networkOf(parseInterfaceAddress(text));
     } catch (error) {
-      throw isWeftError(error) ? unreadable(what, error) : error;
+      throw isWeftError(error) ? parseError(what, error) : error;
     }
   };
-  if (addressSpace === "") throw unreadable("invalid address space");
+  if (addressSpace === "") throw parseError("invalid address space");
   if (poolText === "") {
-    if (subPoolText !== "") throw unreadable("invalid address subpool");
+    if (subPoolText !== "") throw parseError("invalid address subpool");
     return { kind: "any", size: undefined };
   }
   const pool = read(poolText, "invalid address pool");
-  if (familyOf(pool) !== family) throw unreadable(`the pool should be an IPv${family} block`);
+  if (familyOf(pool) !== family) throw parseError(`the pool should be an IPv${family} block`);
   if (lengthOf(pool) > 0 && isUnspecified(pool)) {
-    if (subPoolText !== "") throw unreadable("invalid address subpool");
+    if (subPoolText !== "") throw parseError("invalid address subpool");
     return { kind: "any", size: lengthOf(pool) };
   }
   if (subPoolText === "") return { kind: "static", pool, subPool: undefined };
   const subPool = read(subPoolText, "invalid address subpool");
   if (familyOf(subPool) !== family) {
-    throw unreadable("pool and subpool are of incompatible address families");
+    throw parseError("pool and subpool are of incompatible address families");
   }
   if (containsPrefix(subPool, pool)) return { kind: "static", pool, subPool: pool };
-  if (!containsPrefix(pool, subPool)) throw unreadable("invalid address subpool");
+  if (!containsPrefix(pool, subPool)) throw parseError("invalid address subpool");
   return { kind: "static", pool, subPool };
 }
 

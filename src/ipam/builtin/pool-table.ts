@@ -8,7 +8,7 @@ import {
   type Prefix,
   WeftError,
 } from "../../core/index.ts";
-import { type AddressRange, AddressSet, type Position } from "./address-set.ts";
+import { type AddressRange, AddressSet, type PoolPosition } from "./address-set.ts";
 import type { AddressPool } from "./address-spaces.ts";
 import { bitsOfPrefix, type PrefixBits, PrefixTrie, prefixFromBits } from "./prefix-trie.ts";
 
@@ -16,15 +16,15 @@ import { bitsOfPrefix, type PrefixBits, PrefixTrie, prefixFromBits } from "./pre
 export interface Pool {
   readonly prefix: Prefix;
   readonly addresses: AddressSet;
-  readonly reserved: readonly Position[];
+  readonly reserved: readonly PoolPosition[];
 }
 
 /** A pool and the range within it that addresses are allocated from. Each pool ID maps to one slice. */
-export interface Slice {
+export interface PoolSlice {
   readonly pool: Pool;
   readonly range: AddressRange;
   /** The most recently allocated address. Serial allocation resumes after it. */
-  cursor: Position | undefined;
+  cursor: PoolPosition | undefined;
 }
 
 interface Predefined {
@@ -36,8 +36,8 @@ interface Entry {
   readonly pool: Pool;
   readonly bits: PrefixBits;
   /** Set if the entire pool is allocated, rather than just sub-pools. */
-  whole: Slice | undefined;
-  readonly children: Map<Prefix, Slice>;
+  whole: PoolSlice | undefined;
+  readonly children: Map<Prefix, PoolSlice>;
 }
 
 /**
@@ -61,10 +61,10 @@ export class PoolTable {
   }
 
   /** Allocates `prefix`, or just `subPool` within it. Throws POOL_OVERLAP. */
-  allocate(prefix: Prefix, subPool: Prefix | undefined): Slice {
+  allocate(prefix: Prefix, subPool: Prefix | undefined): PoolSlice {
     const bits = bitsOfPrefix(prefix);
-    const refused = subPool === undefined ? this.#taken.overlaps(bits) : this.find(prefix, subPool);
-    if (refused) {
+    const conflict = subPool === undefined ? this.#taken.overlaps(bits) : this.find(prefix, subPool);
+    if (conflict) {
       throw new WeftError(
         "POOL_OVERLAP",
         "invalid pool request: Pool overlaps with other one on this address space",
@@ -80,7 +80,7 @@ export class PoolTable {
    * the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no subnet is
    * free, or INVALID_POOL if no block is large enough for `size`.
    */
-  allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): Slice {
+  allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): PoolSlice {
     const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
     if (size !== undefined && pools.length === 0)
       throw new WeftError(
@@ -89,20 +89,20 @@ export class PoolTable {
       );
     const [excluded, avoided] = [this.#bitsOf(exclude), this.#bitsOf(avoid)];
     const lengths = new Set([0, ...avoided.map(({ length }) => length).sort((a, b) => a - b)]);
-    for (const longestIgnored of lengths)
+    for (const ignoreUpTo of lengths)
       for (const pool of pools) {
         const wanted = size ?? pool.size;
-        const kept = avoided.filter(({ length }) => length > longestIgnored || length >= wanted);
+        const kept = avoided.filter(({ length }) => length > ignoreUpTo || length >= wanted);
         const bits = this.#taken.lowestFree(pool.base, wanted, [...excluded, ...kept]);
         if (bits !== undefined) return this.#add(prefixFromBits(bits), bits, undefined);
       }
     const bases = pools.map(({ base }) => prefixFromBits(base));
-    const inTheWay = [...exclude, ...avoid].filter((prefix) => bases.some((base) => overlaps(base, prefix)));
-    const cause = inTheWay.length === 0 ? "" : `, because the host uses ${listOf(inTheWay)} already`;
+    const blocking = [...exclude, ...avoid].filter((prefix) => bases.some((base) => overlaps(base, prefix)));
+    const cause = blocking.length === 0 ? "" : `, because the host uses ${listOf(blocking)} already`;
     throw new WeftError(
       "POOLS_EXHAUSTED",
       `all predefined address pools have been fully subnetted${cause}: choose a subnet, or add others to default-address-pools`,
-      { details: { pools: bases, excluded: inTheWay } },
+      { details: { pools: bases, excluded: blocking } },
     );
   }
 
@@ -110,13 +110,13 @@ export class PoolTable {
    * Restores a pool allocation after a restart. Skips the overlap check, whose result depends on allocation
    * order. Throws POOL_OVERLAP if the exact same pool is already allocated.
    */
-  restore(prefix: Prefix, subPool: Prefix | undefined): Slice {
+  restore(prefix: Prefix, subPool: Prefix | undefined): PoolSlice {
     if (this.find(prefix, subPool) !== undefined) return this.allocate(prefix, subPool);
     return this.#add(prefix, bitsOfPrefix(prefix), subPool);
   }
 
   /** Returns the slice for `prefix` and `subPool`, or undefined when it is not allocated. */
-  find(prefix: Prefix, subPool: Prefix | undefined): Slice | undefined {
+  find(prefix: Prefix, subPool: Prefix | undefined): PoolSlice | undefined {
     const entry = this.#entries.get(prefix);
     return subPool === undefined ? entry?.whole : entry?.children.get(subPool);
   }
@@ -138,7 +138,7 @@ export class PoolTable {
     return prefixes.filter((prefix) => familyOf(prefix) === this.#family).map(bitsOfPrefix);
   }
 
-  #add(prefix: Prefix, bits: PrefixBits, subPool: Prefix | undefined): Slice {
+  #add(prefix: Prefix, bits: PrefixBits, subPool: Prefix | undefined): PoolSlice {
     const entry = this.#entries.get(prefix) ?? this.#newEntry(prefix, bits);
     const slice = { pool: entry.pool, range: rangeOf(entry.pool, subPool), cursor: undefined };
     if (subPool === undefined) entry.whole = slice;
@@ -173,7 +173,7 @@ function newPool(prefix: Prefix): Pool {
  * the IPv6 subnet-router anycast address, RFC 4291 §2.6.1) and the IPv4 broadcast address. Subnets with one
  * or two addresses reserve none (RFC 3021 for IPv4, RFC 6164 for IPv6).
  */
-function reservedPositions(prefix: Prefix, { first, last }: AddressRange): readonly Position[] {
+function reservedPositions(prefix: Prefix, { first, last }: AddressRange): readonly PoolPosition[] {
   if (first.region === last.region && last.low - first.low < 2) return [];
   return familyOf(prefix) === 4 ? [first, last] : [first];
 }

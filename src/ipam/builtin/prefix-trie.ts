@@ -81,7 +81,7 @@ function add(node: Node | undefined, prefix: PrefixBits, depth: number): Node {
   if (depth === prefix.length) here.taken = true;
   else if (bitAt(prefix.bytes, depth)) here.one = add(here.one, prefix, depth + 1);
   else here.zero = add(here.zero, prefix, depth + 1);
-  return measured(here, depth);
+  return updateFree(here, depth);
 }
 
 function remove(node: Node | undefined, prefix: PrefixBits, depth: number): Node | undefined {
@@ -90,10 +90,10 @@ function remove(node: Node | undefined, prefix: PrefixBits, depth: number): Node
   else if (bitAt(prefix.bytes, depth)) node.one = remove(node.one, prefix, depth + 1);
   else node.zero = remove(node.zero, prefix, depth + 1);
   if (!node.taken && node.zero === undefined && node.one === undefined) return undefined;
-  return measured(node, depth);
+  return updateFree(node, depth);
 }
 
-function measured(node: Node, depth: number): Node {
+function updateFree(node: Node, depth: number): Node {
   const child = (side: Node | undefined) => (side === undefined ? depth + 1 : side.free);
   node.free = node.taken ? Number.POSITIVE_INFINITY : Math.min(child(node.zero), child(node.one));
   return node;

@@ -149,13 +149,13 @@ export class SparseBitmap {
     }
     const next = this.#nextClear(depth + 1, at + 1);
     if (next < 0) return -1;
-    const roomy = level.chunks.get(next);
-    return next * chunkBits + (roomy === undefined ? 0 : firstClear(roomy, 0, level.chunkSize));
+    const partial = level.chunks.get(next);
+    return next * chunkBits + (partial === undefined ? 0 : firstClear(partial, 0, level.chunkSize));
   }
 
   #levelAt(depth: number): Level {
-    const known = this.#levels[depth];
-    if (known !== undefined) return known;
+    const existing = this.#levels[depth];
+    if (existing !== undefined) return existing;
     const size = this.#size / chunkBits ** depth;
     const level = { size, chunkSize: Math.min(size, chunkBits), chunks: new Map<number, Chunk>() };
     this.#levels.push(level);

@@ -8,7 +8,7 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
-import type { Plugin, PluginAnswer } from "../../plugins/index.ts";
+import type { Plugin, PluginResponse } from "../../plugins/index.ts";
 import type {
   AddressLease,
   AddressRequest,
@@ -21,7 +21,7 @@ import type {
 } from "../ipam-driver.ts";
 
 /** Information reported by the plugin during activation. */
-interface Introduction {
+interface PluginInfo {
   readonly capabilities: IpamCapabilities;
   readonly spaces: AddressSpaces;
 }
@@ -33,7 +33,7 @@ interface Introduction {
 export class RemoteIpamDriver implements IpamDriver {
   readonly name: string;
   readonly #plugin: Plugin;
-  #introduction: Introduction | undefined;
+  #info: PluginInfo | undefined;
 
   constructor(plugin: Plugin) {
     this.name = plugin.name;
@@ -42,14 +42,14 @@ export class RemoteIpamDriver implements IpamDriver {
 
   async activate(): Promise<void> {
     await this.#plugin.activate("IpamDriver");
-    if (this.#introduction !== undefined) return;
+    if (this.#info !== undefined) return;
     const { RequiresMACAddress, RequiresRequestReplay } = await this.#call(
       "GetCapabilities",
       {},
       { optional: true },
     );
     const spaces = await this.#call("GetDefaultAddressSpaces", {});
-    this.#introduction = {
+    this.#info = {
       capabilities: {
         requiresMacAddress: RequiresMACAddress === true,
         requiresRequestReplay: RequiresRequestReplay === true,
@@ -62,27 +62,28 @@ export class RemoteIpamDriver implements IpamDriver {
   }
 
   get capabilities(): IpamCapabilities {
-    return this.#introduced.capabilities;
+    return this.#activeInfo.capabilities;
   }
 
   get defaultAddressSpaces(): AddressSpaces {
-    return this.#introduced.spaces;
+    return this.#activeInfo.spaces;
   }
 
   async requestPool(request: PoolRequest, signal?: AbortSignal): Promise<PoolLease> {
     const { addressSpace, pool = "", subPool = "", options, family } = request;
-    const answer = await this.#call(
+    const response = await this.#call(
       "RequestPool",
       { AddressSpace: addressSpace, Pool: pool, SubPool: subPool, Options: options, V6: family === 6 },
       { signal },
     );
-    const { PoolID: poolId, Pool, Data } = answer;
+    const { PoolID: poolId, Pool, Data } = response;
     if (typeof poolId !== "string" || poolId === "")
-      throw this.#refusal("RequestPool", answer, "a pool with a PoolID");
+      throw this.#badResponse("RequestPool", response, "a pool with a PoolID");
     try {
-      const given = this.#read("RequestPool", Pool, parsePrefix);
-      if (familyOf(given) !== family) throw this.#refusal("RequestPool", answer, `an IPv${family} pool`);
-      return { poolId, pool: given, data: textsOf(Data) };
+      const prefix = this.#read("RequestPool", Pool, parsePrefix);
+      if (familyOf(prefix) !== family)
+        throw this.#badResponse("RequestPool", response, `an IPv${family} pool`);
+      return { poolId, pool: prefix, data: stringFields(Data) };
     } catch (error) {
       await this.releasePool(poolId).catch(() => {}); // preserve the original error
       throw error;
@@ -100,19 +101,22 @@ export class RemoteIpamDriver implements IpamDriver {
   ): Promise<AddressLease> {
     const message = { PoolID: poolId, Address: address ?? "", Options: options };
     const { Address, Data } = await this.#call("RequestAddress", message, { signal });
-    return { address: this.#read("RequestAddress", Address, parseInterfaceAddress), data: textsOf(Data) };
+    return {
+      address: this.#read("RequestAddress", Address, parseInterfaceAddress),
+      data: stringFields(Data),
+    };
   }
 
   async releaseAddress(poolId: PoolId, address: IpAddress): Promise<void> {
     await this.#plugin.undo("IpamDriver.ReleaseAddress", { PoolID: poolId, Address: address });
   }
 
-  get #introduced(): Introduction {
-    if (this.#introduction !== undefined) return this.#introduction;
+  get #activeInfo(): PluginInfo {
+    if (this.#info !== undefined) return this.#info;
     throw new WeftError("INTERNAL", `IPAM driver ${this.name} was used before it was activated`);
   }
 
-  #call(method: string, message: object, options?: Parameters<Plugin["call"]>[2]): Promise<PluginAnswer> {
+  #call(method: string, message: object, options?: Parameters<Plugin["call"]>[2]): Promise<PluginResponse> {
     return this.#plugin.call(`IpamDriver.${method}`, message, options);
   }
 
@@ -120,21 +124,21 @@ export class RemoteIpamDriver implements IpamDriver {
     try {
       return parse(String(value ?? ""));
     } catch (error) {
-      throw this.#refusal(method, value, `an address with its prefix length: ${messageOf(error)}`);
+      throw this.#badResponse(method, value, `an address with its prefix length: ${messageOf(error)}`);
     }
   }
 
-  #refusal(method: string, answer: unknown, should: string): WeftError {
-    const text = JSON.stringify(answer) ?? "nothing";
+  #badResponse(method: string, response: unknown, expected: string): WeftError {
+    const text = JSON.stringify(response) ?? "nothing";
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `plugin ${this.name} answered ${text.slice(0, 300)} to IpamDriver.${method} where it should be ${should}`,
+      `plugin ${this.name} answered ${text.slice(0, 300)} to IpamDriver.${method} where it should be ${expected}`,
     );
   }
 }
 
 /** Returns only the string-valued properties of `data`. */
-function textsOf(data: unknown): Readonly<Record<string, string>> {
+function stringFields(data: unknown): Readonly<Record<string, string>> {
   const members = typeof data === "object" && data !== null ? Object.entries(data) : [];
   return Object.fromEntries(members.filter((one): one is [string, string] => typeof one[1] === "string"));
 }

@@ -22,7 +22,7 @@ import {
 import type { NetlinkSocket } from "../netlink/socket.ts";
 import { bytes, encode, text, u32, u32be } from "../netlink/wire.ts";
 import { type AcceptRuleObject, isForwardFamily, type NetnsRef } from "../objects.ts";
-import { type Place, placeBeforeCatchAll, type RulesOf } from "./catch-all.ts";
+import { findCatchAll, type RulePosition, type RulesOf } from "./catch-all.ts";
 
 /**
  * The rule exactly as iptables-nft 1.8.9 writes it (see `nft --debug=netlink list ruleset`), including the
@@ -45,7 +45,7 @@ const compatMatch = attributes({
  * if there is no catch-all. Throws KernelError.
  */
 export function chainForAcceptRule(socket: NetlinkSocket, base: Chain): string | undefined {
-  return placeBeforeCatchAll(base, foreignRulesOf(socket, base))?.chain;
+  return findCatchAll(base, foreignRulesOf(socket, base))?.chain;
 }
 
 /** Returns weft's accept rules in third-party tables that filter forwarded traffic. Throws KernelError. */
@@ -57,7 +57,9 @@ export function foreignAcceptRules(socket: NetlinkSocket, netns: NetnsRef): read
     const withRule = new Set(ownRules(socket, { family, table }).map(({ chain }) => chain));
     return [...withRule].map((chain): AcceptRuleObject => {
       const object = { kind: "accept-rule", netns, family, table, chain } as const;
-      return isAt(socket, object, placeOf(socket, object, chains)) ? object : { ...object, misplaced: true };
+      return isAt(socket, object, positionOf(socket, object, chains))
+        ? object
+        : { ...object, misplaced: true };
     });
   });
 }
@@ -77,10 +79,10 @@ export function acceptRuleChanges(
   const chains = listAllChains(socket);
   if (!chains.some((one) => isSameTable(one, object) && one.chain === object.chain))
     return addRule(object, definition);
-  const place = placeOf(socket, object, chains);
-  if (place === undefined) return deletions;
-  if (isAt(socket, object, place)) return [];
-  const { before } = place;
+  const position = positionOf(socket, object, chains);
+  if (position === undefined) return deletions;
+  if (isAt(socket, object, position)) return [];
+  const { before } = position;
   return [...deletions, ...addRule(object, definition, before === undefined ? undefined : { before })];
 }
 
@@ -93,24 +95,24 @@ function isSameTable(a: TableName, b: TableName): boolean {
 }
 
 /** Returns the rule's correct position in its chain. `chains` lists every chain in the namespace. */
-function placeOf(
+function positionOf(
   socket: NetlinkSocket,
   object: AcceptRuleObject,
   chains: readonly Chain[],
-): Place | undefined {
+): RulePosition | undefined {
   const rulesOf = foreignRulesOf(socket, object);
   return chains
     .filter((base) => isForward(base) && isSameTable(base, object))
-    .map((base) => placeBeforeCatchAll(base, rulesOf))
-    .find((place) => place?.chain === object.chain);
+    .map((base) => findCatchAll(base, rulesOf))
+    .find((position) => position?.chain === object.chain);
 }
 
 /** Whether the chain contains weft's rule exactly once, at the given position. */
-function isAt(socket: NetlinkSocket, object: AcceptRuleObject, place: Place | undefined): boolean {
-  if (place === undefined) return false;
+function isAt(socket: NetlinkSocket, object: AcceptRuleObject, position: RulePosition | undefined): boolean {
+  if (position === undefined) return false;
   const rules = rulesIn(socket, object, object.chain);
-  const followers = rules.flatMap((one, at) => (isAcceptRule(one) ? [rules[at + 1]?.handle] : []));
-  return followers.length === 1 && followers[0] === place.before;
+  const nextHandles = rules.flatMap((one, at) => (isAcceptRule(one) ? [rules[at + 1]?.handle] : []));
+  return nextHandles.length === 1 && nextHandles[0] === position.before;
 }
 
 /** Reads chains lazily and caches them, since chains on other hooks may have thousands of rules. */

@@ -3,7 +3,7 @@ import type { Chain, Expression, Rule, Verdict } from "../netlink/nftables/index
 import { text } from "../netlink/wire.ts";
 
 /** An insertion point for a rule in a table. */
-export interface Place {
+export interface RulePosition {
   readonly chain: string;
   /** Handle of the rule to insert before. Absent for the end of the chain. */
   readonly before?: bigint;
@@ -18,13 +18,13 @@ type Effect = "refuses" | "accepts" | "logs" | "other";
 interface Step {
   readonly effect: Effect;
   /** The position immediately before the rule. */
-  readonly place: Place;
+  readonly position: RulePosition;
 }
 
 /** The rules traversed by a packet that matches no conditional rule, and where it exits the chain. */
-interface Way {
+interface Traversal {
   readonly steps: readonly Step[];
-  readonly end: Place;
+  readonly end: RulePosition;
 }
 
 /**
@@ -32,11 +32,11 @@ interface Way {
  * matched by a specific rule. The catch-all may be in a chain that the base chain jumps to. Returns undefined
  * if unmatched packets are accepted.
  */
-export function placeBeforeCatchAll(base: Chain, rulesOf: RulesOf): Place | undefined {
+export function findCatchAll(base: Chain, rulesOf: RulesOf): RulePosition | undefined {
   const isFirewalld = base.table === "firewalld";
   // firewalld jumps to zone chains both per interface and by default, but they aren't helper chains.
   const helpers = isFirewalld ? new Set<string>() : helperChains(base.chain, rulesOf);
-  const { steps, end } = wayThrough(base.chain, rulesOf, helpers);
+  const { steps, end } = traverse(base.chain, rulesOf, helpers);
   const last = steps.find(isFinal);
   if (last === undefined ? base.hook?.policy !== "drop" : last.effect === "accepts") return undefined;
   const zone = isFirewalld ? defaultZone(rulesOf) : undefined;
@@ -44,7 +44,7 @@ export function placeBeforeCatchAll(base: Chain, rulesOf: RulesOf): Place | unde
   let first = last === undefined ? steps.length : steps.indexOf(last);
   // Insert ahead of any log rules, which would otherwise log weft's packets as blocked.
   while (steps[first - 1]?.effect === "logs") first--;
-  return steps[first]?.place ?? end;
+  return steps[first]?.position ?? end;
 }
 
 function isFinal({ effect }: Step): boolean {
@@ -55,19 +55,20 @@ function isFinal({ effect }: Step): boolean {
  * Walks a chain, following unconditional jumps. Steps inside `helpers` are assigned the position of the jump.
  * The recursion terminates because the kernel forbids loops.
  */
-function wayThrough(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string>): Way {
+function traverse(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string>): Traversal {
   const steps: Step[] = [];
   for (const rule of rulesOf(chain)) {
-    const place = { chain, before: rule.handle };
-    const verdict = isForAll(rule) ? verdictOf(rule) : undefined;
-    if (verdict?.verdict === "return") return { steps, end: place };
+    const position = { chain, before: rule.handle };
+    const verdict = matchesAll(rule) ? verdictOf(rule) : undefined;
+    if (verdict?.verdict === "return") return { steps, end: position };
     if (verdict === undefined || !("chain" in verdict)) {
-      steps.push({ effect: effectOf(rule), place });
+      steps.push({ effect: effectOf(rule), position });
       continue;
     }
-    const called = wayThrough(verdict.chain, rulesOf, helpers);
-    if (isSpecific(verdict.chain, rulesOf)) steps.push({ effect: "other", place });
-    else if (helpers.has(verdict.chain)) steps.push(...called.steps.map(({ effect }) => ({ effect, place })));
+    const called = traverse(verdict.chain, rulesOf, helpers);
+    if (isSpecific(verdict.chain, rulesOf)) steps.push({ effect: "other", position });
+    else if (helpers.has(verdict.chain))
+      steps.push(...called.steps.map(({ effect }) => ({ effect, position })));
     else steps.push(...called.steps);
     if (verdict.verdict === "goto") return { steps, end: called.end };
   }
@@ -80,7 +81,7 @@ function wayThrough(chain: string, rulesOf: RulesOf, helpers: ReadonlySet<string
  * containers too.
  */
 function isSpecific(chain: string, rulesOf: RulesOf): boolean {
-  const returnsSome = (rule: Rule) => verdictOf(rule)?.verdict === "return" && !isForAll(rule);
+  const returnsSome = (rule: Rule) => verdictOf(rule)?.verdict === "return" && !matchesAll(rule);
   return chain === "DOCKER-USER" || rulesOf(chain).some(returnsSome);
 }
 
@@ -90,7 +91,7 @@ function isSpecific(chain: string, rulesOf: RulesOf): boolean {
  * helpers.
  */
 function helperChains(base: string, rulesOf: RulesOf): ReadonlySet<string> {
-  const specific = rulesFrom(base, rulesOf).filter((rule) => !isForAll(rule));
+  const specific = rulesFrom(base, rulesOf).filter((rule) => !matchesAll(rule));
   const called = new Set(specific.flatMap((rule) => calledChain(rule) ?? []));
   const accepts = (rule: Rule) => verdictOf(rule)?.verdict === "accept";
   const helpers = [...called].filter((chain) => !rulesFrom(chain, rulesOf).some(accepts));
@@ -114,7 +115,7 @@ function rulesFrom(first: string, rulesOf: RulesOf): readonly Rule[] {
  * catch-all for each pair of zones, matching on their interfaces, but always jumps to the zone's chain first.
  */
 function defaultZone(rulesOf: RulesOf): string | undefined {
-  const called = rulesOf("filter_FORWARD_POLICIES").filter(isForAll).map(calledChain);
+  const called = rulesOf("filter_FORWARD_POLICIES").filter(matchesAll).map(calledChain);
   return called.find((chain) => chain?.startsWith("filter_FWD_") && !chain.startsWith("filter_FWD_policy_"));
 }
 
@@ -131,20 +132,20 @@ function verdictOf({ expressions }: Rule): Verdict | undefined {
 /** Expressions that log, reject, or have no effect on a packet, as named by {@link nameOf}. */
 const logging = ["log", "target LOG", "target NFLOG"];
 const rejecting = ["reject", "target REJECT"];
-const idle = ["counter", "match comment"];
+const inert = ["counter", "match comment"];
 
 function consistsOf({ expressions }: Rule, names: readonly string[]): boolean {
   return expressions.every((expression) => names.includes(nameOf(expression)));
 }
 
-function isForAll(rule: Rule): boolean {
-  return consistsOf(rule, [...idle, ...logging, ...rejecting, "verdict"]);
+function matchesAll(rule: Rule): boolean {
+  return consistsOf(rule, [...inert, ...logging, ...rejecting, "verdict"]);
 }
 
 function effectOf(rule: Rule): Effect {
   const has = (names: readonly string[]) => rule.expressions.some((one) => names.includes(nameOf(one)));
-  if (has(logging) && consistsOf(rule, [...idle, ...logging, "limit", "match limit"])) return "logs";
-  if (!isForAll(rule)) return "other";
+  if (has(logging) && consistsOf(rule, [...inert, ...logging, "limit", "match limit"])) return "logs";
+  if (!matchesAll(rule)) return "other";
   const verdict = verdictOf(rule)?.verdict;
   if (verdict === "drop" || has(rejecting)) return "refuses";
   return verdict === "accept" ? "accepts" : "other";

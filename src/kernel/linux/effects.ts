@@ -4,7 +4,7 @@ import type {
   AnnounceEffect,
   DeleteFlowsEffect,
   Effect,
-  EffectOutcome,
+  EffectResult,
   RenewElementsEffect,
 } from "../kernel.ts";
 import { announcementFrame } from "../neighbours/frames.ts";
@@ -16,46 +16,46 @@ import {
   type Flow,
   type FlowFilter,
   type FlowHints,
-  listFlowsSlowly,
+  listFlowsAsync,
 } from "../netlink/conntrack/index.ts";
 import { addElements, commit, deleteElements } from "../netlink/nftables/index.ts";
 import { hostNetns, type NftElementObject } from "../objects.ts";
 import * as sys from "../syscalls.ts";
-import type { Session } from "./session.ts";
+import type { NetlinkSession } from "./session.ts";
 
 /**
  * Runs the effects, continuing past failures, and returns each one's error (undefined on success). Flow
  * deletions are batched by namespace and address family.
  */
 export async function runEffects(
-  session: Session,
+  session: NetlinkSession,
   effects: readonly Effect[],
-): Promise<readonly EffectOutcome[]> {
+): Promise<readonly EffectResult[]> {
   const groups = new Map<string, DeleteFlowsEffect[]>();
   const failures = new Map<Effect, Error>();
-  const attempt = async (concerned: readonly Effect[], work: () => void | Promise<void>) => {
+  const attempt = async (affected: readonly Effect[], work: () => void | Promise<void>) => {
     try {
       await work();
     } catch (error) {
       if (!(error instanceof Error)) throw error;
-      for (const effect of concerned) failures.set(effect, error);
+      for (const effect of affected) failures.set(effect, error);
     }
   };
   for (const effect of effects) {
     if (effect.effect !== "delete-flows") {
-      await attempt([effect], () => runAlone(session, effect));
+      await attempt([effect], () => runOne(session, effect));
       continue;
     }
-    const place = `${effect.family} ${effect.netns}`;
-    const group = groups.get(place);
-    if (group === undefined) groups.set(place, [effect]);
+    const key = `${effect.family} ${effect.netns}`;
+    const group = groups.get(key);
+    if (group === undefined) groups.set(key, [effect]);
     else group.push(effect);
   }
   for (const group of groups.values()) await attempt(group, () => deleteMatchingFlows(session, group));
   return effects.map((effect) => failures.get(effect));
 }
 
-function runAlone(session: Session, effect: Exclude<Effect, DeleteFlowsEffect>): void {
+function runOne(session: NetlinkSession, effect: Exclude<Effect, DeleteFlowsEffect>): void {
   switch (effect.effect) {
     case "announce":
       announce(session, effect);
@@ -73,7 +73,7 @@ function runAlone(session: Session, effect: Exclude<Effect, DeleteFlowsEffect>):
  * Renews each element with add, delete, add. On Linux 6.1, re-adding an element doesn't reset its timeout,
  * and deleting a missing one fails.
  */
-function renewElements(session: Session, { deleted, renewed }: RenewElementsEffect): void {
+function renewElements(session: NetlinkSession, { deleted, renewed }: RenewElementsEffect): void {
   const add = (one: NftElementObject) => addElements(one, one.type, [one.element]);
   const remove = (one: NftElementObject) => [...add(one), ...deleteElements(one, one.type, [one.element])];
   const changes = [...deleted.flatMap(remove), ...renewed.flatMap((one) => [...remove(one), ...add(one)])];
@@ -81,7 +81,7 @@ function renewElements(session: Session, { deleted, renewed }: RenewElementsEffe
 }
 
 /** Announces each address on the given link. Throws KernelError. */
-function announce(session: Session, { netns, link, mac, addresses }: AnnounceEffect): void {
+function announce(session: NetlinkSession, { netns, link, mac, addresses }: AnnounceEffect): void {
   if (addresses.length === 0) return;
   const sender = mac ?? session.link(netns, link)?.mac;
   const index = session.index(netns, link);
@@ -93,7 +93,7 @@ function announce(session: Session, { netns, link, mac, addresses }: AnnounceEff
     for (const address of addresses)
       sys.send(fd, announcementFrame(sender, address), "send", `announcement of ${address}`);
   } finally {
-    void sys.closeSlowly(fd); // no need to wait
+    void sys.closeAsync(fd); // no need to wait
   }
 }
 
@@ -112,12 +112,15 @@ const fields: readonly Field[] = [
  * Regardless of the number of effects, this makes a single pass over a single dump, filtered by the values
  * they all have in common. Rejects with KernelError.
  */
-async function deleteMatchingFlows(session: Session, effects: readonly DeleteFlowsEffect[]): Promise<void> {
+async function deleteMatchingFlows(
+  session: NetlinkSession,
+  effects: readonly DeleteFlowsEffect[],
+): Promise<void> {
   const [first] = effects;
   if (first === undefined) return;
   const socket = session.netfilter(first.netns);
   if (countFlows(socket) === 0) return;
-  const found = await listFlowsSlowly(socket, commonFilter(first, effects), hintsOf(effects));
+  const found = await listFlowsAsync(socket, commonFilter(first, effects), hintsOf(effects));
   deleteFlows(socket, found.filter(matcher(effects)));
 }
 
@@ -195,21 +198,21 @@ const maxPauseMs = 250;
  * under 10% of one CPU, regardless of container churn.
  */
 export class FlowDeletionQueue {
-  readonly #deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectOutcome[]>;
+  readonly #deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectResult[]>;
   #waiting: DeleteFlowsEffect[] = [];
   /** The next batch, shared by all pending requests. */
-  #next: Promise<ReadonlyMap<DeleteFlowsEffect, EffectOutcome>> | undefined;
+  #next: Promise<ReadonlyMap<DeleteFlowsEffect, EffectResult>> | undefined;
   #last: Promise<unknown> = Promise.resolve();
   /** Earliest start time for the next batch, as a performance.now() value. */
   #pauseEnd = 0;
 
   /** `deleteFlows` returns one result per effect, in order. If it rejects, the whole batch fails. */
-  constructor(deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectOutcome[]>) {
+  constructor(deleteFlows: (effects: readonly DeleteFlowsEffect[]) => Promise<readonly EffectResult[]>) {
     this.#deleteFlows = deleteFlows;
   }
 
   /** Queues the effects for the next batch to start, and resolves with a result for each. */
-  async add(effects: readonly DeleteFlowsEffect[]): Promise<readonly EffectOutcome[]> {
+  async add(effects: readonly DeleteFlowsEffect[]): Promise<readonly EffectResult[]> {
     if (effects.length === 0) return [];
     this.#waiting.push(...effects);
     this.#next ??= this.#runBatch();
@@ -217,7 +220,7 @@ export class FlowDeletionQueue {
     return effects.map((effect) => outcomes.get(effect));
   }
 
-  async #runBatch(): Promise<ReadonlyMap<DeleteFlowsEffect, EffectOutcome>> {
+  async #runBatch(): Promise<ReadonlyMap<DeleteFlowsEffect, EffectResult>> {
     await this.#last;
     const pause = this.#pauseEnd - performance.now();
     if (pause > 0) await delay(pause);

@@ -35,29 +35,29 @@ function attempt<T>(call: string, object: string, work: () => T): T {
  * Sysctls that Linux propagates to every interface on write, overwriting per-interface settings. For IPv6
  * this happens even if the value is unchanged (net/ipv6/addrconf.c, addrconf_fixup_forwarding()).
  */
-const spreads = /^net\/ipv[46]\/conf\/all\//;
+const propagated = /^net\/ipv[46]\/conf\/all\//;
 
 /**
  * Writes a sysctl in the calling thread's namespace. Succeeds on a read-only /proc/sys if the value is
  * already correct. Throws KernelError.
  */
 export function writeSysctl({ key, value }: SysctlObject): void {
-  if (spreads.test(key) && readSysctl(key) === value) return;
+  if (propagated.test(key) && readSysctl(key) === value) return;
   try {
     writeFileSync(`/proc/sys/${key}`, value);
   } catch (error) {
-    const refusal = asKernelError(error, "write", `sysctl ${key}`);
-    if (!isKernelError(refusal, "EROFS")) throw refusal;
+    const failure = asKernelError(error, "write", `sysctl ${key}`);
+    if (!isKernelError(failure, "EROFS")) throw failure;
     if (readSysctl(key) === value) return;
     const words = `/proc/sys is read-only here: make it writable, or set ${key.replaceAll("/", ".")}=${value} from outside`;
-    throw new KernelError({ errno: refusal.errno, call: "write", object: `sysctl ${key}`, words });
+    throw new KernelError({ errno: failure.errno, call: "write", object: `sysctl ${key}`, words });
   }
 }
 
 /** Reads a sysctl in the calling thread's namespace, or undefined if it's missing. Throws KernelError. */
 export function readSysctl(key: string): string | undefined {
   return attempt("read", `sysctl ${key}`, () =>
-    ifThere(() => readFileSync(`/proc/sys/${key}`, "utf8")),
+    ifExists(() => readFileSync(`/proc/sys/${key}`, "utf8")),
   )?.trim();
 }
 
@@ -65,7 +65,7 @@ export function readSysctl(key: string): string | undefined {
  * Read limit for sandbox files, which a container can grow without bound. A prefix is enough to detect that
  * the file differs from what weft wrote.
  */
-const longestFile = 65_536;
+const maxReadBytes = 65_536;
 
 /**
  * Writes a file in place, so that containers that bind-mount it see the new content. Throws KernelError. If a
@@ -90,12 +90,12 @@ export function writeFile({ path, content }: FileObject): void {
 /** Returns a file's first 64 KiB, or undefined if it doesn't exist. Throws like {@link writeFile}. */
 export function readFile(path: string): string | undefined {
   return attempt("read", path, () => {
-    const fd = ifThere(() =>
+    const fd = ifExists(() =>
       openSync(path, constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW),
     );
     if (fd === undefined) return undefined;
     try {
-      const bytes = Buffer.alloc(Math.min(fstatSync(fd).size, longestFile));
+      const bytes = Buffer.alloc(Math.min(fstatSync(fd).size, maxReadBytes));
       return bytes.toString("utf8", 0, readSync(fd, bytes, 0, bytes.length, 0));
     } finally {
       closeSync(fd);
@@ -115,7 +115,7 @@ export function removeFile(path: string): void {
   });
 }
 
-function ifThere<T>(read: () => T): T | undefined {
+function ifExists<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {

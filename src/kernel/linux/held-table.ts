@@ -15,5 +15,5 @@ export function holdTable(netnsPath: string, definition: TableDefinition): () =>
     socket.close();
     throw error;
   }
-  return () => socket.closeSlowly();
+  return () => socket.closeAsync();
 }

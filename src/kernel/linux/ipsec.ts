@@ -1,6 +1,6 @@
 import { createSecretKey } from "node:crypto";
 import { familyOf } from "../../core/index.ts";
-import type { Found, Operation, Outcome } from "../kernel.ts";
+import type { FoundObject, Operation, OpResult } from "../kernel.ts";
 import { isKernelError, KernelError } from "../kernel-error.ts";
 import { ipsecReqid } from "../marks.ts";
 import type { NetlinkRequest } from "../netlink/message.ts";
@@ -20,7 +20,7 @@ import type { IpsecPolicyObject, IpsecStateObject, NetnsRef } from "../objects.t
 export type IpsecOperation = Operation & { readonly object: IpsecStateObject | IpsecPolicyObject };
 
 /** Returns weft's IPsec states and policies. Throws KernelError. */
-export function ipsecObjects(socket: NetlinkSocket, netns: NetnsRef): readonly Found[] {
+export function ipsecObjects(socket: NetlinkSocket, netns: NetnsRef): readonly FoundObject[] {
   const states = listStates(socket, ipsecReqid).map(
     ({ source, destination, spi, key }): IpsecStateObject => ({
       kind: "ipsec-state",
@@ -38,14 +38,14 @@ export function ipsecObjects(socket: NetlinkSocket, netns: NetnsRef): readonly F
 }
 
 /** Sends all operations as one datagram and returns the result of each. */
-export function applyIpsec(socket: NetlinkSocket, run: readonly IpsecOperation[]): readonly Outcome[] {
+export function applyIpsec(socket: NetlinkSocket, run: readonly IpsecOperation[]): readonly OpResult[] {
   const requests = run.map(requestOf);
-  return socket.request(requests).map((refusal, i): Outcome => {
+  return socket.request(requests).map((error, i): OpResult => {
     const [operation, request] = [run[i], requests[i]];
-    if (refusal === undefined || operation === undefined || request === undefined) return undefined;
-    if (operation.op === "delete" && isKernelError(refusal, "ESRCH", "ENOENT")) return undefined;
-    const words = reasonOf(refusal, operation.object);
-    return words === undefined ? refusal : new KernelError({ ...request, errno: refusal.errno, words });
+    if (error === undefined || operation === undefined || request === undefined) return undefined;
+    if (operation.op === "delete" && isKernelError(error, "ESRCH", "ENOENT")) return undefined;
+    const words = reasonOf(error, operation.object);
+    return words === undefined ? error : new KernelError({ ...request, errno: error.errno, words });
   });
 }
 

@@ -10,7 +10,7 @@ import {
 import { hostNetns, type IpvlanSpec, type LinkSpec, type NetnsRef, type PortObject } from "../objects.ts";
 
 /** A snapshot of the links in a namespace. */
-export interface NetnsReading {
+export interface NetnsDump {
   readonly netns: NetnsRef;
   readonly links: readonly Link[];
   /** Returns the netnsid that this namespace uses for the host namespace, if one is assigned. */
@@ -62,8 +62,8 @@ export function portObject(netns: NetnsRef, link: Link, master: string): PortObj
   return { kind: "port", netns, link: name, master, hairpin, isolated, tunnel, floods };
 }
 
-/** Derives the spec of a dumped link, looking up its parent or veth peer in `readings`. */
-export function specOf(reading: NetnsReading, link: Link, readings: readonly NetnsReading[]): LinkSpec {
+/** Derives the spec of a dumped link, looking up its parent or veth peer in `dumps`. */
+export function specOf(dump: NetnsDump, link: Link, dumps: readonly NetnsDump[]): LinkSpec {
   if (link.kind?.kind === "bridge") return { type: "bridge" };
   if (!isOwnLink(link)) return { type: "adopted" };
   switch (link.kind?.kind) {
@@ -71,7 +71,7 @@ export function specOf(reading: NetnsReading, link: Link, readings: readonly Net
     case "wireguard":
       return { type: link.kind.kind };
     case "veth":
-      return peerOf(reading.netns, link, readings) ?? { type: "unknown" };
+      return peerOf(dump.netns, link, dumps) ?? { type: "unknown" };
     case "vxlan": {
       const { id: vni, local, port } = link.kind;
       const isOwn = deepEqual({ ...link.kind, ...vxlanSettings }, link.kind);
@@ -80,12 +80,12 @@ export function specOf(reading: NetnsReading, link: Link, readings: readonly Net
         : { type: "unknown" };
     }
     default:
-      return onParent(reading, link, readings) ?? { type: "unknown" };
+      return stackedSpec(dump, link, dumps) ?? { type: "unknown" };
   }
 }
 
-function peerOf(netns: NetnsRef, link: Link, readings: readonly NetnsReading[]): LinkSpec | undefined {
-  for (const other of readings) {
+function peerOf(netns: NetnsRef, link: Link, dumps: readonly NetnsDump[]): LinkSpec | undefined {
+  for (const other of dumps) {
     if ((other.netns === netns) !== (link.lowerNetnsId === undefined)) continue; // set only for a peer in another namespace
     const end = other.links.find(
       ({ index, lower, kind }) => index === link.lower && lower === link.index && kind?.kind === "veth",
@@ -96,12 +96,8 @@ function peerOf(netns: NetnsRef, link: Link, readings: readonly NetnsReading[]):
   return undefined;
 }
 
-function onParent(
-  reading: NetnsReading,
-  link: Link,
-  readings: readonly NetnsReading[],
-): LinkSpec | undefined {
-  const parent = parentOf(reading, link, readings);
+function stackedSpec(dump: NetnsDump, link: Link, dumps: readonly NetnsDump[]): LinkSpec | undefined {
+  const parent = parentOf(dump, link, dumps);
   if (parent === undefined) return undefined;
   const { kind } = link;
   switch (kind?.kind) {
@@ -133,15 +129,15 @@ export function ipvlanFlagOf(flags: number): IpvlanSpec["flag"] {
 
 /** Returns the name of the link's parent, if the parent is in the host's namespace. */
 function parentOf(
-  { netns, hostId }: NetnsReading,
+  { netns, hostId }: NetnsDump,
   { lower, lowerNetnsId }: Link,
-  readings: readonly NetnsReading[],
+  dumps: readonly NetnsDump[],
 ): string | undefined {
-  const isHosts =
+  const isOnHost =
     netns === hostNetns
       ? lowerNetnsId === undefined
       : lowerNetnsId !== undefined && lowerNetnsId === hostId();
-  if (!isHosts || lower === undefined) return undefined;
-  const host = readings.find((one) => one.netns === hostNetns);
+  if (!isOnHost || lower === undefined) return undefined;
+  const host = dumps.find((one) => one.netns === hostNetns);
   return host?.links.find(({ index }) => index === lower)?.name;
 }

@@ -1,14 +1,22 @@
 import { identityOf } from "../identities.ts";
-import type { Effect, EffectOutcome, Found, Kernel, KernelQuery, Operation, Outcome } from "../kernel.ts";
+import type {
+  Effect,
+  EffectResult,
+  FoundObject,
+  Kernel,
+  KernelQuery,
+  Operation,
+  OpResult,
+} from "../kernel.ts";
 import { isKernelError, KernelError } from "../kernel-error.ts";
 import { deletionLinkGroup, isOwnLink } from "../marks.ts";
 import type { NetlinkRequest } from "../netlink/message.ts";
 import { changeLink, deleteLink, deleteLinkGroup } from "../netlink/rtnetlink/index.ts";
-import type { NetlinkSocket, RequestOutcome } from "../netlink/socket.ts";
+import type { NetlinkSocket, RequestResult } from "../netlink/socket.ts";
 import {
   createNetns,
+  durableNetnsIdentity,
   isNetns,
-  lastingNetnsIdentity,
   netnsIdentity,
   netnsIdentityOfFd,
   openNetns,
@@ -22,7 +30,7 @@ import { applyIpsec, type IpsecOperation } from "./ipsec.ts";
 import { commitOperations, type NftOperation } from "./nft-changes.ts";
 import { readHost } from "./read.ts";
 import { netnsOfRequest, type RouteFamilyOperation, routeRequests } from "./route-requests.ts";
-import { closeSockets, closeSocketsSlowly, type NetnsSockets, Session } from "./session.ts";
+import { closeSockets, closeSocketsAsync, NetlinkSession, type NetnsSockets } from "./session.ts";
 import { applyWireguard, type WireguardOperation } from "./wireguard.ts";
 
 /** The mechanism used to apply an operation. */
@@ -61,13 +69,13 @@ function channelOf({ op, object }: Operation): Channel {
 }
 
 /** Maximum number of idle host socket sets to pool. There are rarely more concurrent sessions. */
-const mostIdle = 3;
+const maxIdle = 3;
 
 /**
  * Initial size of the file descriptor table. Each published port needs at least one descriptor, and the
  * process stalls every time the table doubles.
  */
-const roomForDescriptors = 8192;
+const fdTableSize = 8192;
 
 /** Errors that mean the object being deleted no longer exists. */
 const alreadyGone = ["ENODEV", "ENOENT", "ESRCH", "EADDRNOTAVAIL", "ENOTDIR"];
@@ -90,16 +98,16 @@ export class LinuxKernel implements Kernel {
   /** Opens the namespace at `path` as the host namespace. Throws KernelError. */
   constructor(path: string) {
     this.#hostFd = openNetns(path);
-    void sys.growDescriptorTableSlowly(roomForDescriptors);
+    void sys.growDescriptorTableAsync(fdTableSize);
   }
 
-  async read(query: KernelQuery): Promise<readonly Found[]> {
+  async read(query: KernelQuery): Promise<readonly FoundObject[]> {
     return this.#withSession((session) => readHost(session, query));
   }
 
-  apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
+  apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
     return this.#withSession(async (session) => {
-      const outcomes: Outcome[] = [];
+      const outcomes: OpResult[] = [];
       while (outcomes.length < operations.length && !outcomes.some((outcome) => outcome !== undefined)) {
         const run = nextRun(operations.slice(outcomes.length));
         outcomes.push(...(await this.#applyRun(session, run)));
@@ -109,18 +117,20 @@ export class LinuxKernel implements Kernel {
     });
   }
 
-  async run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
+  async run(effects: readonly Effect[]): Promise<readonly EffectResult[]> {
     const flows = effects.filter((effect) => effect.effect === "delete-flows");
-    const atOnce = effects.filter((effect) => effect.effect !== "delete-flows");
+    const immediate = effects.filter((effect) => effect.effect !== "delete-flows");
     const onHost = flows.filter(({ netns }) => netns === hostNetns);
     const inSandboxes = flows.filter(({ netns }) => netns !== hostNetns);
     const groups = await Promise.all([
-      atOnce.length === 0 ? [] : this.#runEffects(atOnce),
+      immediate.length === 0 ? [] : this.#runEffects(immediate),
       this.#hostFlows.add(onHost),
       this.#sandboxFlows.add(inSandboxes),
     ]);
     const results = groups.flat();
-    const outcomes = new Map([...atOnce, ...onHost, ...inSandboxes].map((effect, i) => [effect, results[i]]));
+    const outcomes = new Map(
+      [...immediate, ...onHost, ...inSandboxes].map((effect, i) => [effect, results[i]]),
+    );
     return effects.map((effect) => outcomes.get(effect));
   }
 
@@ -131,25 +141,25 @@ export class LinuxKernel implements Kernel {
     sys.close(this.#hostFd);
   }
 
-  #runEffects(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
+  #runEffects(effects: readonly Effect[]): Promise<readonly EffectResult[]> {
     return this.#withSession((session) => runEffects(session, effects));
   }
 
-  async #withSession<T>(work: (session: Session) => T | Promise<T>): Promise<T> {
+  async #withSession<T>(work: (session: NetlinkSession) => T | Promise<T>): Promise<T> {
     const host = this.#idle.pop() ?? { fd: this.#hostFd };
-    const session = new Session(host);
+    const session = new NetlinkSession(host);
     try {
       return await work(session);
     } finally {
       session.close();
       if (this.#closed) closeSockets(host);
-      else if (this.#idle.length < mostIdle) this.#idle.push(host);
-      else closeSocketsSlowly(host);
+      else if (this.#idle.length < maxIdle) this.#idle.push(host);
+      else closeSocketsAsync(host);
     }
   }
 
   /** Applies operations that share a mechanism and namespace. Throws if the kernel doesn't respond. */
-  async #applyRun(session: Session, run: readonly Operation[]): Promise<readonly Outcome[]> {
+  async #applyRun(session: NetlinkSession, run: readonly Operation[]): Promise<readonly OpResult[]> {
     const [first] = run;
     if (first === undefined) return [];
     try {
@@ -158,12 +168,12 @@ export class LinuxKernel implements Kernel {
           return await this.#rtnetlink(session, run as readonly RouteFamilyOperation[]); // guaranteed by channelOf()
         case "nftables": {
           const own = run as readonly NftOperation[]; // guaranteed by channelOf()
-          return commitOperations(session.netfilter(placeOf(first)), own);
+          return commitOperations(session.netfilter(targetNetns(first)), own);
         }
         case "xfrm":
-          return applyIpsec(session.xfrm(placeOf(first)), run as readonly IpsecOperation[]); // guaranteed by channelOf()
+          return applyIpsec(session.xfrm(targetNetns(first)), run as readonly IpsecOperation[]); // guaranteed by channelOf()
         case "wireguard":
-          return applyWireguard(session.generic(placeOf(first)), run as readonly WireguardOperation[]); // guaranteed by channelOf()
+          return applyWireguard(session.generic(targetNetns(first)), run as readonly WireguardOperation[]); // guaranteed by channelOf()
         case "deleted links":
           await this.#deleteLinks(
             session,
@@ -174,21 +184,24 @@ export class LinuxKernel implements Kernel {
           applyOne(session, first);
       }
     } catch (error) {
-      const refusal = asKernelError(error, `${first.op} ${first.object.kind}`, identityOf(first.object));
-      if (!(refusal instanceof KernelError) || isUnanswered(refusal)) throw error;
-      return refusedOutcomes(run, refusal);
+      const failure = asKernelError(error, `${first.op} ${first.object.kind}`, identityOf(first.object));
+      if (!(failure instanceof KernelError) || isReplyLost(failure)) throw error;
+      return failedOutcomes(run, failure);
     }
-    return run.map((): Outcome => undefined);
+    return run.map((): OpResult => undefined);
   }
 
   /** Sends the operations in one datagram. One that needs a missing link fails, and the rest are skipped. */
-  async #rtnetlink(session: Session, run: readonly RouteFamilyOperation[]): Promise<readonly Outcome[]> {
+  async #rtnetlink(
+    session: NetlinkSession,
+    run: readonly RouteFamilyOperation[],
+  ): Promise<readonly OpResult[]> {
     const [first] = run;
     if (first === undefined) return [];
     const socket = session.route(netnsOfRequest(first));
     const requests: NetlinkRequest[] = [];
     const counts: number[] = [];
-    let refusal: KernelError | undefined;
+    let failure: KernelError | undefined;
     for (const operation of run) {
       try {
         const own = routeRequests(session, operation);
@@ -197,70 +210,70 @@ export class LinuxKernel implements Kernel {
       } catch (error) {
         if (!(error instanceof KernelError)) throw error;
         if (!isGone(operation, error)) {
-          refusal = error;
+          failure = error;
           break;
         }
         counts.push(0);
       }
     }
-    const answers = await this.#send(socket, requests);
-    const outcomes: Outcome[] = [];
+    const replies = await this.#send(socket, requests);
+    const outcomes: OpResult[] = [];
     let end = 0;
     for (const [i, count] of counts.entries()) {
-      const own = answers.slice(end, end + count);
+      const own = replies.slice(end, end + count);
       end += count;
       outcomes.push(await this.#outcomeOf(session, own, run[i]));
     }
-    if (refusal !== undefined) outcomes.push(refusal);
-    return [...outcomes, ...run.slice(outcomes.length).map((): Outcome => "skipped")];
+    if (failure !== undefined) outcomes.push(failure);
+    return [...outcomes, ...run.slice(outcomes.length).map((): OpResult => "skipped")];
   }
 
   /** Derives an operation's result from its netlink replies. Rolls back a partially configured new link. */
   async #outcomeOf(
-    session: Session,
-    answers: readonly RequestOutcome[],
+    session: NetlinkSession,
+    replies: readonly RequestResult[],
     operation: RouteFamilyOperation | undefined,
-  ): Promise<Outcome> {
-    const refused = answers.find((answer) => answer !== undefined && !isOnlyIpv6Refused(operation, answer));
-    if (refused === undefined || operation === undefined || isGone(operation, refused)) return undefined;
+  ): Promise<OpResult> {
+    const failed = replies.find((reply) => reply !== undefined && !isIpv6Unsupported(operation, reply));
+    if (failed === undefined || operation === undefined || isGone(operation, failed)) return undefined;
     const { op, object } = operation;
     // The desired address already exists; it doesn't matter who added it.
-    if (op === "create" && object.kind === "address" && refused.errnoName === "EEXIST") return undefined;
-    if (op === "create" && object.kind === "link" && answers[0] === undefined)
+    if (op === "create" && object.kind === "address" && failed.errnoName === "EEXIST") return undefined;
+    if (op === "create" && object.kind === "link" && replies[0] === undefined)
       await this.#deleteLinks(session, [object]);
-    return refused;
+    return failed;
   }
 
   /** Sends requests, from another thread if a deletion is holding the rtnl lock. */
-  async #send(socket: NetlinkSocket, requests: readonly NetlinkRequest[]): Promise<RequestOutcome[]> {
-    return this.#deletions > 0 ? await socket.requestSlow(requests) : socket.request(requests);
+  async #send(socket: NetlinkSocket, requests: readonly NetlinkRequest[]): Promise<RequestResult[]> {
+    return this.#deletions > 0 ? await socket.requestAsync(requests) : socket.request(requests);
   }
 
   /** Deletes links in one namespace as a group, which takes no longer than deleting a single link. */
-  async #deleteLinks(session: Session, links: readonly LinkObject[]): Promise<void> {
+  async #deleteLinks(session: NetlinkSession, links: readonly LinkObject[]): Promise<void> {
     const [first] = links;
     if (first === undefined) return;
     this.#deletions++;
     try {
       const { netns } = first;
-      const there = links.flatMap(({ name, handedOver = false }) => {
+      const indexes = links.flatMap(({ name, handedOver = false }) => {
         const link = session.link(netns, name);
         // A link with the same name but without weft's mark isn't ours.
         return link !== undefined && (isOwnLink(link) || handedOver) ? [link.index] : [];
       });
       const socket = session.route(netns);
-      const [only] = there;
+      const [only] = indexes;
       if (only === undefined) return;
       // This group lets link watchers such as HostWatch recognize deletions made by weft.
       const requests = [
-        ...there.map((index) => changeLink(index, { group: deletionLinkGroup })),
-        there.length === 1 ? deleteLink(only) : deleteLinkGroup(deletionLinkGroup),
+        ...indexes.map((index) => changeLink(index, { group: deletionLinkGroup })),
+        indexes.length === 1 ? deleteLink(only) : deleteLinkGroup(deletionLinkGroup),
       ];
-      const outcomes = await socket.requestSlow(requests);
-      const refused = outcomes.find(
+      const outcomes = await socket.requestAsync(requests);
+      const failed = outcomes.find(
         (outcome) => outcome !== undefined && !isKernelError(outcome, ...alreadyGone),
       );
-      if (refused !== undefined) throw refused;
+      if (failed !== undefined) throw failed;
     } finally {
       this.#deletions--;
     }
@@ -273,28 +286,30 @@ function nextRun(operations: readonly Operation[]): readonly Operation[] {
   if (first === undefined) return [];
   const channel = channelOf(first);
   if (channel === "one by one") return [first];
-  const end = operations.findIndex((one) => channelOf(one) !== channel || placeOf(one) !== placeOf(first));
+  const end = operations.findIndex(
+    (one) => channelOf(one) !== channel || targetNetns(one) !== targetNetns(first),
+  );
   return end < 0 ? operations : operations.slice(0, end);
 }
 
 /** Returns the namespace in which an operation is executed. */
-function placeOf(operation: Operation): NetnsRef {
+function targetNetns(operation: Operation): NetnsRef {
   const { object } = operation;
   if (object.kind === "file") return "";
   return object.kind === "link" ? netnsOfRequest({ ...operation, object }) : object.netns;
 }
 
 /** Whether the result is unknown because the reply was lost (ENOBUFS) or never came (ETIMEDOUT). */
-function isUnanswered(error: KernelError): boolean {
+function isReplyLost(error: KernelError): boolean {
   return isKernelError(error, "ENOBUFS", "ETIMEDOUT");
 }
 
 /** Whether a deletion failed because the object is already gone. */
-function isGone({ op, object }: Operation, refusal: KernelError): boolean {
+function isGone({ op, object }: Operation, failure: KernelError): boolean {
   if (op !== "delete") return false;
   // EOPNOTSUPP means the link is no longer a bridge port, so its bridge FDB entries are gone.
-  const isNoPort = object.kind === "fdb" && isKernelError(refusal, "EOPNOTSUPP");
-  return isNoPort || isKernelError(refusal, ...alreadyGone);
+  const isDetached = object.kind === "fdb" && isKernelError(failure, "EOPNOTSUPP");
+  return isDetached || isKernelError(failure, ...alreadyGone);
 }
 
 /**
@@ -302,24 +317,24 @@ function isGone({ op, object }: Operation, refusal: KernelError): boolean {
  * MTU is too small for it. This is harmless: the setting only suppresses an IPv6 address that the link can't
  * get anyway.
  */
-function isOnlyIpv6Refused(operation: RouteFamilyOperation | undefined, refusal: KernelError): boolean {
+function isIpv6Unsupported(operation: RouteFamilyOperation | undefined, failure: KernelError): boolean {
   const { object } = operation ?? {};
-  return object?.kind === "link" && object.spec.type === "veth" && isKernelError(refusal, "EAFNOSUPPORT");
+  return object?.kind === "link" && object.spec.type === "veth" && isKernelError(failure, "EAFNOSUPPORT");
 }
 
 /**
  * Returns per-operation results for a batch that failed as a whole. Leading deletions of missing objects
  * succeed, the next operation gets the error, and the rest are skipped.
  */
-function refusedOutcomes(run: readonly Operation[], refusal: KernelError): readonly Outcome[] {
-  const culprit = run.findIndex((operation) => !isGone(operation, refusal));
-  return run.map((_operation, i): Outcome => {
+function failedOutcomes(run: readonly Operation[], failure: KernelError): readonly OpResult[] {
+  const culprit = run.findIndex((operation) => !isGone(operation, failure));
+  return run.map((_operation, i): OpResult => {
     if (culprit < 0 || i < culprit) return undefined;
-    return i === culprit ? refusal : "skipped";
+    return i === culprit ? failure : "skipped";
   });
 }
 
-function applyOne(session: Session, { op, object }: Operation): void {
+function applyOne(session: NetlinkSession, { op, object }: Operation): void {
   switch (object.kind) {
     case "netns":
       if (op === "delete") removeNetns(object.netns);
@@ -335,7 +350,10 @@ function applyOne(session: Session, { op, object }: Operation): void {
   }
 }
 
-function makeNetns(session: Session, { netns, from, identity, userNamespace = false }: NetnsObject): void {
+function makeNetns(
+  session: NetlinkSession,
+  { netns, from, identity, userNamespace = false }: NetnsObject,
+): void {
   // A crash between creating the file and mounting on it can leave a plain file at this path.
   if (!isNetns(netns)) removeNetns(netns);
   if (from === undefined) {
@@ -347,7 +365,7 @@ function makeNetns(session: Session, { netns, from, identity, userNamespace = fa
     throw new KernelError({ errno: EINVAL, call: "mount", object: from, reason: "not a network namespace" });
   if (netnsIdentity(from) === netnsIdentityOfFd(session.netnsFd(hostNetns)))
     throw new KernelError({ errno: EINVAL, call: "mount", object: from, reason: "the host's own namespace" });
-  if (identity !== undefined && lastingNetnsIdentity(from) !== identity)
+  if (identity !== undefined && durableNetnsIdentity(from) !== identity)
     throw new KernelError({
       errno: ENOENT,
       call: "mount",

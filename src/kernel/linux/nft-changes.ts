@@ -1,9 +1,9 @@
-import type { Operation, Outcome } from "../kernel.ts";
+import type { Operation, OpResult } from "../kernel.ts";
 import { isKernelError, type KernelError } from "../kernel-error.ts";
 import {
   addElements,
   type Change,
-  type CommitRefusals,
+  type CommitErrors,
   createTable,
   deleteElements,
   deleteTable,
@@ -30,26 +30,26 @@ interface Part {
  * rejected, those get their errors and the rest are skipped. Deleting a missing object is not an error.
  * Throws KernelError if the kernel doesn't respond.
  */
-export function commitOperations(socket: NetlinkSocket, operations: readonly NftOperation[]): Outcome[] {
+export function commitOperations(socket: NetlinkSocket, operations: readonly NftOperation[]): OpResult[] {
   const gone = new Set<NftOperation>();
   for (;;) {
     const rest = operations.filter((operation) => !gone.has(operation));
-    const refusals = attempt(socket, rest);
-    const others = [...refusals.keys()].filter((operation) => !isGone(operation, refusals.get(operation)));
-    if (refusals.size === 0) return operations.map((): Outcome => undefined);
+    const errors = attempt(socket, rest);
+    const others = [...errors.keys()].filter((operation) => !isGone(operation, errors.get(operation)));
+    if (errors.size === 0) return operations.map((): OpResult => undefined);
     if (others.length > 0)
-      return operations.map((operation): Outcome => {
-        if (gone.has(operation) || isGone(operation, refusals.get(operation))) return undefined;
-        return refusals.get(operation) ?? "skipped";
+      return operations.map((operation): OpResult => {
+        if (gone.has(operation) || isGone(operation, errors.get(operation))) return undefined;
+        return errors.get(operation) ?? "skipped";
       });
     // Another process already deleted these objects, so retry without them. NFT_MSG_DESTROY* would avoid
     // this, but it requires Linux 6.3 and weft supports older kernels.
-    for (const operation of refusals.keys()) gone.add(operation);
+    for (const operation of errors.keys()) gone.add(operation);
   }
 }
 
-function isGone({ op }: NftOperation, refusal: KernelError | undefined): boolean {
-  return op === "delete" && isKernelError(refusal, "ENOENT");
+function isGone({ op }: NftOperation, error: KernelError | undefined): boolean {
+  return op === "delete" && isKernelError(error, "ENOENT");
 }
 
 /** Commits the operations atomically. Returns the errors of any rejected ones (empty on success). */
@@ -57,23 +57,23 @@ function attempt(
   socket: NetlinkSocket,
   operations: readonly NftOperation[],
 ): ReadonlyMap<NftOperation, KernelError> {
-  const refused = new Map<NftOperation, KernelError>();
-  if (commitParts(socket, sharedParts(socket, operations)) === undefined) return refused;
+  const rejected = new Map<NftOperation, KernelError>();
+  if (commitParts(socket, mergedParts(socket, operations)) === undefined) return rejected;
   // Errors are reported per message, so retry with one element per message to find the invalid ones.
   const parts = operations.flatMap((operation) => partsOf(socket, [operation]));
-  const refusals = commitParts(socket, parts);
+  const errors = commitParts(socket, parts);
   const [head] = operations;
-  if (refusals === undefined || head === undefined) return refused;
-  if (refusals.changes.size === 0) return refused.set(head, refusals.first);
+  if (errors === undefined || head === undefined) return rejected;
+  if (errors.changes.size === 0) return rejected.set(head, errors.first);
   const operationOf = parts.flatMap(({ operation, changes }) => changes.map(() => operation));
-  for (const [at, refusal] of refusals.changes) {
+  for (const [at, error] of errors.changes) {
     const operation = operationOf[at] ?? head; // never actually undefined
-    if (!refused.has(operation)) refused.set(operation, refusal);
+    if (!rejected.has(operation)) rejected.set(operation, error);
   }
-  return refused;
+  return rejected;
 }
 
-function commitParts(socket: NetlinkSocket, parts: readonly Part[]): CommitRefusals | undefined {
+function commitParts(socket: NetlinkSocket, parts: readonly Part[]): CommitErrors | undefined {
   return tryCommit(
     socket,
     parts.flatMap(({ changes }) => changes),
@@ -85,10 +85,10 @@ function commitParts(socket: NetlinkSocket, parts: readonly Part[]): CommitRefus
  * interleaved with other sets. Merging only happens within a run of additions or a run of deletions, where
  * order doesn't matter.
  */
-function sharedParts(socket: NetlinkSocket, operations: readonly NftOperation[]): readonly Part[] {
+function mergedParts(socket: NetlinkSocket, operations: readonly NftOperation[]): readonly Part[] {
   const parts: Part[] = [];
   for (let from = 0; from < operations.length; ) {
-    const end = endOfStretch(operations, from);
+    const end = endOfRun(operations, from);
     for (const run of bySet(operations.slice(from, end))) parts.push(...partsOf(socket, run));
     from = end;
   }
@@ -99,7 +99,7 @@ function sharedParts(socket: NetlinkSocket, operations: readonly NftOperation[])
  * Returns the end of the run of element additions, or element deletions, that starts at `from`. Any other
  * operation is a run of length one.
  */
-function endOfStretch(operations: readonly NftOperation[], from: number): number {
+function endOfRun(operations: readonly NftOperation[], from: number): number {
   const first = operations[from];
   let end = from + 1;
   if (first?.object.kind !== "nft-element") return end;

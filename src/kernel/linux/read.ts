@@ -1,7 +1,7 @@
 import { type Dirent, existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { inSlices } from "../../core/index.ts";
-import type { Found, KernelQuery } from "../kernel.ts";
+import type { FoundObject, KernelQuery } from "../kernel.ts";
 import { isKernelError } from "../kernel-error.ts";
 import { isOwnLink, isOwnTable, protocolNumber, serviceTableName } from "../marks.ts";
 import { listElements, readTables, type SetElement } from "../netlink/nftables/index.ts";
@@ -19,7 +19,7 @@ import {
   namespaceIdOf,
   RT_TABLE_MAIN,
 } from "../netlink/rtnetlink/index.ts";
-import { identityIfNetns, nothingThere } from "../netns.ts";
+import { identityIfNetns, notFoundErrnos } from "../netns.ts";
 import {
   hostNetns,
   isNftFamily,
@@ -31,100 +31,100 @@ import {
 import { foreignAcceptRules } from "./accept-rules.ts";
 import { readFile, readSysctl } from "./files.ts";
 import { ipsecObjects } from "./ipsec.ts";
-import { isTunnel, type NetnsReading, portObject, specOf } from "./link-specs.ts";
-import type { Session } from "./session.ts";
+import { isTunnel, type NetnsDump, portObject, specOf } from "./link-specs.ts";
+import type { NetlinkSession } from "./session.ts";
 import { wireguardObjects } from "./wireguard.ts";
 
 /** Reads the objects that match the query. Throws KernelError. */
-export async function readHost(session: Session, query: KernelQuery): Promise<Found[]> {
+export async function readHost(session: NetlinkSession, query: KernelQuery): Promise<FoundObject[]> {
   if (query.only === "rules") return tablesOf(session, hostNetns);
-  const found: Found[] = [];
-  const readings: NetnsReading[] = [];
+  const found: FoundObject[] = [];
+  const dumps: NetnsDump[] = [];
   const identities = new Set<string>();
   for (const netns of namespacesToRead(query)) {
     const identity = identityOfNetns(session, netns);
     // A crash can leave a namespace file with nothing mounted on it. Report it if the namespace is no longer
     // wanted, so that the file gets removed.
-    const isLeft = () => !query.namespaces.includes(netns) || query.givenUp?.has(netns) === true;
-    if (netns !== hostNetns && (identity !== undefined || isLeft()))
-      found.push({ object: { kind: "netns", netns }, marked: isBelow(query.netnsFolder, netns) });
+    const isOrphan = () => !query.namespaces.includes(netns) || query.abandoned?.has(netns) === true;
+    if (netns !== hostNetns && (identity !== undefined || isOrphan()))
+      found.push({ object: { kind: "netns", netns }, marked: isBelow(query.netnsDir, netns) });
     // Read a namespace mounted at two paths only once. Under the second path its objects would look orphaned.
     if (identity === undefined || identities.has(identity)) continue;
     identities.add(identity);
-    readings.push(readLinks(session, netns));
+    dumps.push(readLinks(session, netns));
   }
   // Yield between namespaces, since each can have thousands of service elements.
-  for await (const slice of inSlices(readings, 1))
-    for (const reading of slice) append(found, objectsIn(session, reading, readings));
-  return [...found, ...filesBelow(query.fileFolder), ...lookedUp(session, query, readings)];
+  for await (const slice of inSlices(dumps, 1))
+    for (const dump of slice) append(found, objectsIn(session, dump, dumps));
+  return [...found, ...filesBelow(query.fileDir), ...lookUpObjects(session, query, dumps)];
 }
 
-function objectsIn(session: Session, reading: NetnsReading, readings: readonly NetnsReading[]): Found[] {
-  const isHost = reading.netns === hostNetns;
+function objectsIn(session: NetlinkSession, dump: NetnsDump, dumps: readonly NetnsDump[]): FoundObject[] {
+  const isHost = dump.netns === hostNetns;
   return [
-    ...linksOf(reading, readings),
-    ...addressesOf(session, reading),
-    ...routesOf(session, reading),
+    ...linksOf(dump, dumps),
+    ...addressesOf(session, dump),
+    ...routesOf(session, dump),
     ...(isHost
       ? [
-          ...remoteEntriesOf(session, reading),
-          ...filteredBridgesOf(session, reading),
+          ...remoteEntriesOf(session, dump),
+          ...filteredBridgesOf(session, dump),
           ...ipsecObjectsOf(session),
-          ...reading.links
+          ...dump.links
             .filter((link) => link.kind?.kind === "wireguard" && isOwnLink(link))
             .flatMap(({ name }) => wireguardObjects(session.generic(hostNetns), hostNetns, name)),
         ]
       : []),
-    ...tablesOf(session, reading.netns),
+    ...tablesOf(session, dump.netns),
   ];
 }
 
 /** Returns undefined if there is no namespace at the path. */
-function identityOfNetns(session: Session, netns: NetnsRef): string | undefined {
+function identityOfNetns(session: NetlinkSession, netns: NetnsRef): string | undefined {
   try {
     return identityIfNetns(session.netnsFd(netns));
   } catch (error) {
-    if (isKernelError(error, ...nothingThere)) return undefined;
+    if (isKernelError(error, ...notFoundErrnos)) return undefined;
     throw error;
   }
 }
 
-function readLinks(session: Session, netns: NetnsRef): NetnsReading {
+function readLinks(session: NetlinkSession, netns: NetnsRef): NetnsDump {
   const socket = session.route(netns);
-  let asked: { readonly id: number | undefined } | undefined;
+  let cached: { readonly id: number | undefined } | undefined;
   const hostId = () => {
-    asked ??= { id: namespaceIdOf(socket, session.netnsFd(hostNetns)) };
-    return asked.id;
+    cached ??= { id: namespaceIdOf(socket, session.netnsFd(hostNetns)) };
+    return cached.id;
   };
   return { netns, links: listLinks(socket), hostId };
 }
 
 /** Avoids push(...more), which throws on huge lists, and a container can create any number of objects. */
-function append(found: Found[], more: readonly Found[]): void {
+function append(found: FoundObject[], more: readonly FoundObject[]): void {
   for (const one of more) found.push(one);
 }
 
 function namespacesToRead(query: KernelQuery): Set<NetnsRef> {
   const namespaces = new Set(query.namespaces);
-  const folder = query.netnsFolder;
-  if (folder !== undefined && existsSync(folder))
-    for (const name of readdirSync(folder)) namespaces.add(join(folder, name));
+  const dir = query.netnsDir;
+  if (dir !== undefined && existsSync(dir))
+    for (const name of readdirSync(dir)) namespaces.add(join(dir, name));
   return namespaces;
 }
 
-function isBelow(folder: string | undefined, path: string): boolean {
-  return folder !== undefined && path.startsWith(`${folder}/`);
+function isBelow(dir: string | undefined, path: string): boolean {
+  return dir !== undefined && path.startsWith(`${dir}/`);
 }
 
-function linksOf(reading: NetnsReading, readings: readonly NetnsReading[]): Found[] {
-  const { netns, links } = reading;
+function linksOf(dump: NetnsDump, dumps: readonly NetnsDump[]): FoundObject[] {
+  const { netns, links } = dump;
   const names = new Map(links.map((link) => [link.index, link.name]));
-  return links.flatMap((link): Found[] => {
+  return links.flatMap((link): FoundObject[] => {
     const { name, mtu, mac, alias, master } = link;
     const marked = isOwnLink(link);
-    const found: Found[] = [
+    const found: FoundObject[] = [
       {
-        object: { kind: "link", netns, name, spec: specOf(reading, link, readings), mtu, mac, alias },
+        object: { kind: "link", netns, name, spec: specOf(dump, link, dumps), mtu, mac, alias },
         marked,
       },
     ];
@@ -135,9 +135,9 @@ function linksOf(reading: NetnsReading, readings: readonly NetnsReading[]): Foun
   });
 }
 
-function addressesOf(session: Session, { netns, links }: NetnsReading): Found[] {
+function addressesOf(session: NetlinkSession, { netns, links }: NetnsDump): FoundObject[] {
   const byIndex = new Map(links.map((link) => [link.index, link]));
-  return listAddresses(session.route(netns)).flatMap(({ link: index, address, protocol }): Found[] => {
+  return listAddresses(session.route(netns)).flatMap(({ link: index, address, protocol }): FoundObject[] => {
     const link = byIndex.get(index);
     if (link === undefined) return [];
     const object: KernelObject = {
@@ -150,10 +150,10 @@ function addressesOf(session: Session, { netns, links }: NetnsReading): Found[] 
   });
 }
 
-function routesOf(session: Session, { netns, links }: NetnsReading): Found[] {
+function routesOf(session: NetlinkSession, { netns, links }: NetnsDump): FoundObject[] {
   const names = new Map(links.map((link) => [link.index, link.name]));
   return listRoutes(session.route(netns), { table: RT_TABLE_MAIN, protocol: protocolNumber }).flatMap(
-    (route): Found[] => {
+    (route): FoundObject[] => {
       const link = route.link === undefined ? undefined : names.get(route.link);
       if (link === undefined) return [];
       const { destination, gateway, priority = 0 } = route;
@@ -165,17 +165,17 @@ function routesOf(session: Session, { netns, links }: NetnsReading): Found[] {
 }
 
 /** Returns FDB and neighbor entries for remote hosts. Skips the dumps if weft has no VXLAN links. */
-function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Found[] {
+function remoteEntriesOf(session: NetlinkSession, { netns, links }: NetnsDump): FoundObject[] {
   const tunnels = links.filter(isTunnel);
   if (tunnels.length === 0) return [];
   const socket = session.route(netns);
-  const found: Found[] = [];
+  const found: FoundObject[] = [];
   for (const { index, name: link } of tunnels)
     for (const { owner, mac, destination, vlan, flags = 0 } of listFdb(socket, { link: index })) {
       // Skip the bridge's entry for the link's own MAC address, and the VLAN 1 copies that some kernels add.
-      const isWefts =
+      const isOurs =
         owner === "self" ? destination !== undefined : vlan === undefined && (flags & NTF_STICKY) !== 0;
-      if (isWefts) found.push({ object: { kind: "fdb", netns, link, mac, destination }, marked: true });
+      if (isOurs) found.push({ object: { kind: "fdb", netns, link, mac, destination }, marked: true });
     }
   const names = new Map(links.filter(isOwnLink).map((link) => [link.index, link.name]));
   for (const { link: index, address, mac, state, protocol } of listNeighbours(socket)) {
@@ -188,7 +188,7 @@ function remoteEntriesOf(session: Session, { netns, links }: NetnsReading): Foun
 }
 
 /** Returns the bridges with br_netfilter enabled, and the static FDB entries of their sandbox ports. */
-function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Found[] {
+function filteredBridgesOf(session: NetlinkSession, { netns, links }: NetnsDump): FoundObject[] {
   const bridges = links.filter(
     ({ kind }) => kind?.kind === "bridge" && kind.nfCallIptables && kind.nfCallIp6tables,
   );
@@ -196,10 +196,10 @@ function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Fo
     const ports = links.filter((one) => one.master === bridge.index && isOwnLink(one) && !isTunnel(one));
     const names = new Map(ports.map(({ index, name }) => [index, name]));
     const entries = listFdb(session.route(netns), { master: bridge.index }).flatMap(
-      ({ link: index, mac, vlan, flags = 0 }): Found[] => {
+      ({ link: index, mac, vlan, flags = 0 }): FoundObject[] => {
         const link = names.get(index);
-        const isWefts = link !== undefined && vlan === undefined && (flags & NTF_STICKY) !== 0;
-        return isWefts ? [{ object: { kind: "fdb", netns, link, mac }, marked: true }] : [];
+        const isOurs = link !== undefined && vlan === undefined && (flags & NTF_STICKY) !== 0;
+        return isOurs ? [{ object: { kind: "fdb", netns, link, mac }, marked: true }] : [];
       },
     );
     return [
@@ -210,7 +210,7 @@ function filteredBridgesOf(session: Session, { netns, links }: NetnsReading): Fo
 }
 
 /** Returns the host's IPsec states and policies, or nothing if the kernel doesn't support IPsec. */
-function ipsecObjectsOf(session: Session): readonly Found[] {
+function ipsecObjectsOf(session: NetlinkSession): readonly FoundObject[] {
   try {
     return ipsecObjects(session.xfrm(hostNetns), hostNetns);
   } catch (error) {
@@ -219,10 +219,10 @@ function ipsecObjectsOf(session: Session): readonly Found[] {
   }
 }
 
-function tablesOf(session: Session, netns: NetnsRef): Found[] {
+function tablesOf(session: NetlinkSession, netns: NetnsRef): FoundObject[] {
   const socket = session.netfilter(netns);
   const { definitions, others } = readTables(socket, isOwnTable);
-  const found: Found[] = [];
+  const found: FoundObject[] = [];
   for (const { family, ...rest } of definitions) {
     if (!isNftFamily(family)) continue;
     const definition = { ...rest, family };
@@ -234,7 +234,7 @@ function tablesOf(session: Session, netns: NetnsRef): Found[] {
     for (const [set, type] of Object.entries(definition.sets)) {
       // Dynamic sets hold temporary elements added by rules or users, which are never part of a plan.
       if (type.dynamic) continue;
-      for (const element of lasting(listElements(socket, { family, table, set }, type)))
+      for (const element of permanent(listElements(socket, { family, table, set }, type)))
         found.push({
           object: { kind: "nft-element", netns, family, table, set, type, element },
           marked: true,
@@ -247,38 +247,42 @@ function tablesOf(session: Session, netns: NetnsRef): Found[] {
   return found;
 }
 
-function lasting(elements: readonly SetElement[]): readonly SetElement[] {
+function permanent(elements: readonly SetElement[]): readonly SetElement[] {
   return elements.filter(
     ({ timeoutMs, expiresInMs }) => timeoutMs === undefined && expiresInMs === undefined,
   );
 }
 
-/** Reads weft's files from the immediate subdirectories of `folder`, ignoring everything else. */
-function filesBelow(folder: string | undefined): Found[] {
-  if (folder === undefined || !existsSync(folder)) return [];
-  return entriesOf(folder)
+/** Reads weft's files from the immediate subdirectories of `dir`, ignoring everything else. */
+function filesBelow(dir: string | undefined): FoundObject[] {
+  if (dir === undefined || !existsSync(dir)) return [];
+  return entriesOf(dir)
     .filter((entry) => entry.isDirectory())
-    .flatMap(({ name }) => entriesOf(join(folder, name)).map((entry) => ({ entry, in: join(folder, name) })))
+    .flatMap(({ name }) => entriesOf(join(dir, name)).map((entry) => ({ entry, in: join(dir, name) })))
     .filter(({ entry }) => entry.isFile())
-    .flatMap(({ entry, in: place }) => fileAt(join(place, entry.name), true));
+    .flatMap(({ entry, in: subdir }) => fileAt(join(subdir, entry.name), true));
 }
 
-function entriesOf(folder: string): readonly Dirent[] {
-  return readdirSync(folder, { withFileTypes: true });
+function entriesOf(dir: string): readonly Dirent[] {
+  return readdirSync(dir, { withFileTypes: true });
 }
 
-function fileAt(path: string, marked: boolean): Found[] {
+function fileAt(path: string, marked: boolean): FoundObject[] {
   const content = readFile(path);
   return content === undefined ? [] : [{ object: { kind: "file", path, content }, marked }];
 }
 
 /** Reads the sysctls and other objects that the query lists individually. */
-function lookedUp(session: Session, query: KernelQuery, readings: readonly NetnsReading[]): Found[] {
+function lookUpObjects(
+  session: NetlinkSession,
+  query: KernelQuery,
+  dumps: readonly NetnsDump[],
+): FoundObject[] {
   const sysctls = query.lookUp.filter((object) => object.kind === "sysctl");
-  const others = query.lookUp.flatMap((object): Found[] => {
+  const others = query.lookUp.flatMap((object): FoundObject[] => {
     switch (object.kind) {
       case "file":
-        return isBelow(query.fileFolder, object.path) ? [] : fileAt(object.path, false);
+        return isBelow(query.fileDir, object.path) ? [] : fileAt(object.path, false);
       case "port":
       case "address":
       case "up":
@@ -287,41 +291,41 @@ function lookedUp(session: Session, query: KernelQuery, readings: readonly Netns
         return []; // a sysctl, or already dumped
     }
   });
-  return [...readSysctls(session, sysctls, readings), ...others];
+  return [...readSysctls(session, sysctls, dumps), ...others];
 }
 
 function onLink(
-  session: Session,
+  session: NetlinkSession,
   object: KernelObject & { readonly kind: "port" | "address" | "up" },
-): Found[] {
+): FoundObject[] {
   const link = session.link(object.netns, object.link);
   if (link === undefined) return [];
   if (object.kind === "port") return portOf(session, object, link);
-  const there =
+  const exists =
     object.kind === "up"
       ? link.up
       : listAddresses(session.route(object.netns), { link: link.index }).some(
           ({ address }) => address === object.address,
         );
-  return there ? [{ object, marked: false }] : [];
+  return exists ? [{ object, marked: false }] : [];
 }
 
-function portOf(session: Session, { netns }: PortObject, link: Link): Found[] {
+function portOf(session: NetlinkSession, { netns }: PortObject, link: Link): FoundObject[] {
   const bridge = link.master === undefined ? undefined : getLink(session.route(netns), link.master);
   return bridge === undefined ? [] : [{ object: portObject(netns, link, bridge.name), marked: false }];
 }
 
 /**
- * Returns current sysctl values, omitting any that don't exist. Per-link IPv6 settings come from `readings`.
- * The rest are read from /proc/sys, entering each namespace once. Throws KernelError.
+ * Returns current sysctl values, omitting any that don't exist. Per-link IPv6 settings come from `dumps`. The
+ * rest are read from /proc/sys, entering each namespace once. Throws KernelError.
  */
 export function readSysctls(
-  session: Session,
+  session: NetlinkSession,
   sysctls: readonly SysctlObject[],
-  readings: readonly NetnsReading[],
-): Found[] {
-  const found: Found[] = [];
-  const linkSettings = new Ipv6LinkSettings(readings);
+  dumps: readonly NetnsDump[],
+): FoundObject[] {
+  const found: FoundObject[] = [];
+  const linkSettings = new Ipv6LinkSettings(dumps);
   const toRead = new Map<NetnsRef, SysctlObject[]>();
   for (const object of sysctls) {
     const value = linkSettings.valueOf(object);
@@ -337,12 +341,16 @@ export function readSysctls(
   return found;
 }
 
-function readIn(session: Session, netns: NetnsRef, objects: readonly SysctlObject[]): readonly Found[] {
+function readIn(
+  session: NetlinkSession,
+  netns: NetnsRef,
+  objects: readonly SysctlObject[],
+): readonly FoundObject[] {
   return (
-    unlessGone(() =>
+    ifExists(() =>
       session.within(netns, () =>
-        objects.flatMap((object): Found[] => {
-          const value = unlessGone(() => readSysctl(object.key));
+        objects.flatMap((object): FoundObject[] => {
+          const value = ifExists(() => readSysctl(object.key));
           return value === undefined ? [] : [{ object: { ...object, value }, marked: false }];
         }),
       ),
@@ -351,7 +359,7 @@ function readIn(session: Session, netns: NetnsRef, objects: readonly SysctlObjec
 }
 
 /** Returns undefined if the namespace or sysctl is gone, or if no namespace is mounted at the path. */
-function unlessGone<T>(read: () => T): T | undefined {
+function ifExists<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
@@ -364,12 +372,12 @@ const ipv6Key = /^net\/ipv6\/conf\/([^/]+)\/(\w+)$/;
 
 /** Looks up per-link IPv6 sysctls in the link dumps, which already include them. */
 class Ipv6LinkSettings {
-  readonly #readings: ReadonlyMap<NetnsRef, NetnsReading>;
+  readonly #dumps: ReadonlyMap<NetnsRef, NetnsDump>;
   /** IPv6 settings by namespace and link name. Populated lazily. */
   readonly #byLink = new Map<NetnsRef, ReadonlyMap<string, Ipv6Conf>>();
 
-  constructor(readings: readonly NetnsReading[]) {
-    this.#readings = new Map(readings.map((one) => [one.netns, one]));
+  constructor(dumps: readonly NetnsDump[]) {
+    this.#dumps = new Map(dumps.map((one) => [one.netns, one]));
   }
 
   valueOf({ netns, key }: SysctlObject): string | undefined {
@@ -381,10 +389,10 @@ class Ipv6LinkSettings {
 
   #confs(netns: NetnsRef): ReadonlyMap<string, Ipv6Conf> | undefined {
     const known = this.#byLink.get(netns);
-    const reading = this.#readings.get(netns);
-    if (known !== undefined || reading === undefined) return known;
+    const dump = this.#dumps.get(netns);
+    if (known !== undefined || dump === undefined) return known;
     const confs = new Map<string, Ipv6Conf>();
-    for (const { name, ipv6Conf } of reading.links) if (ipv6Conf !== undefined) confs.set(name, ipv6Conf);
+    for (const { name, ipv6Conf } of dump.links) if (ipv6Conf !== undefined) confs.set(name, ipv6Conf);
     this.#byLink.set(netns, confs);
     return confs;
   }

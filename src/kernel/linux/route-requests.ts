@@ -48,7 +48,7 @@ import {
   type VlanSpec,
 } from "../objects.ts";
 import { ipvlanFlags, tunnelSettings, vxlanSettings } from "./link-specs.ts";
-import type { Session } from "./session.ts";
+import type { NetlinkSession } from "./session.ts";
 
 /** Objects managed over rtnetlink. */
 export type RouteFamilyObject =
@@ -85,14 +85,17 @@ export function netnsOfRequest({ op, object }: RouteFamilyOperation): NetnsRef {
  * Returns the ordered requests that implement an operation, which may be none. Link deletions are batched and
  * handled elsewhere. Throws KernelError (ENODEV if a required link doesn't exist).
  */
-export function routeRequests(session: Session, operation: RouteFamilyOperation): readonly NetlinkRequest[] {
+export function routeRequests(
+  session: NetlinkSession,
+  operation: RouteFamilyOperation,
+): readonly NetlinkRequest[] {
   const { op, object } = operation;
   switch (object.kind) {
     case "link":
       return op === "create"
         ? newLink(session, object)
         : op === "change"
-          ? [linkSettings(session, object, operation.former)]
+          ? [linkSettings(session, object, operation.previous)]
           : returnLink(session, object);
     case "port":
       return op === "delete" ? removePort(session, object) : setPort(session, op, object);
@@ -129,7 +132,7 @@ export function routeRequests(session: Session, operation: RouteFamilyOperation)
   }
 }
 
-function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[] {
+function newLink(session: NetlinkSession, object: LinkObject): readonly NetlinkRequest[] {
   const { netns, name, spec, mtu, mac, alias } = object;
   switch (spec.type) {
     case "adopted":
@@ -155,11 +158,11 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
     case "vlan":
     case "macvlan":
     case "ipvlan":
-      return onParent(session, object, spec);
+      return newSubinterface(session, object, spec);
     case "veth": {
       const index = session.newIndex(netns, name);
       const { peer } = spec;
-      const far = {
+      const peerLink = {
         name: peer.name,
         mac: peer.mac,
         mtu,
@@ -167,7 +170,7 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
         index: session.newIndex(peer.netns, peer.name),
       };
       return [
-        createLink({ name, kind: { kind: "veth", peer: far }, index, mtu, mac, group: linkGroup }),
+        createLink({ name, kind: { kind: "veth", peer: peerLink }, index, mtu, mac, group: linkGroup }),
         // A bridge port doesn't need an IP address, not even a link-local one.
         changeLink(index, { addrGenMode: "none" }),
       ];
@@ -181,24 +184,24 @@ function newLink(session: Session, object: LinkObject): readonly NetlinkRequest[
  * Creates a sub-interface directly in its target namespace. The request is sent in the parent's namespace,
  * because the parent's index is only valid there.
  */
-function onParent(
-  session: Session,
+function newSubinterface(
+  session: NetlinkSession,
   { netns, name, mtu, mac, alias, handedOver }: LinkObject,
   spec: VlanSpec | MacvlanSpec | IpvlanSpec,
 ): readonly NetlinkRequest[] {
   const lower = session.index(hostNetns, spec.parent);
   const index = session.newIndex(netns, name);
-  const place = netns === hostNetns ? {} : { netnsFd: session.netnsFd(netns) };
+  const target = netns === hostNetns ? {} : { netnsFd: session.netnsFd(netns) };
   const aliased = alias === undefined || netns !== hostNetns ? [] : [changeLink(index, { alias })];
   // Don't mark handed-over links: once the engine moves and renames one, it would look like an orphan.
   const mark = handedOver ? {} : { group: linkGroup };
   return [
-    createLink({ name, kind: kindOnParent(spec), lower, index, mtu, mac, ...mark, ...place }),
+    createLink({ name, kind: subinterfaceKind(spec), lower, index, mtu, mac, ...mark, ...target }),
     ...aliased,
   ];
 }
 
-function kindOnParent(spec: VlanSpec | MacvlanSpec | IpvlanSpec): LinkKind {
+function subinterfaceKind(spec: VlanSpec | MacvlanSpec | IpvlanSpec): LinkKind {
   switch (spec.type) {
     case "vlan":
       return { kind: "vlan", id: spec.id, protocol: spec.protocol };
@@ -211,13 +214,13 @@ function kindOnParent(spec: VlanSpec | MacvlanSpec | IpvlanSpec): LinkKind {
 
 /** Returns the type-specific settings that can be changed in place, as compare() allows. */
 function changeableKind(spec: LinkSpec): { readonly kind?: LinkKind } {
-  return spec.type === "macvlan" || spec.type === "ipvlan" ? { kind: kindOnParent(spec) } : {};
+  return spec.type === "macvlan" || spec.type === "ipvlan" ? { kind: subinterfaceKind(spec) } : {};
 }
 
 function linkSettings(
-  session: Session,
+  session: NetlinkSession,
   { netns, name, mtu, mac, alias, spec }: LinkObject,
-  former: KernelObject,
+  previous: KernelObject,
 ): NetlinkRequest {
   if (spec.type === "veth" && mtu !== undefined) {
     // The peer needs a socket in its own namespace, so update it now, outside the batch.
@@ -228,7 +231,7 @@ function linkSettings(
     mtu,
     // Setting the MAC address always flushes the link's neighbor entries (arp_netdev_event in
     // net/ipv4/arp.c).
-    mac: former.kind === "link" && former.mac === mac ? undefined : mac,
+    mac: previous.kind === "link" && previous.mac === mac ? undefined : mac,
     alias,
     group: linkGroup,
     ...changeableKind(spec),
@@ -237,7 +240,7 @@ function linkSettings(
 
 /** Moves a link out of the host namespace, setting its name, MAC address and MTU in the same request. */
 function moveLink(
-  session: Session,
+  session: NetlinkSession,
   { netns, name, mac, mtu }: LinkObject,
   from: string,
 ): readonly NetlinkRequest[] {
@@ -254,13 +257,13 @@ function moveLink(
 }
 
 /** Moves a link back to the host namespace and restores its original name. */
-function returnLink(session: Session, { netns, name, spec }: LinkObject): readonly NetlinkRequest[] {
+function returnLink(session: NetlinkSession, { netns, name, spec }: LinkObject): readonly NetlinkRequest[] {
   if (spec.type !== "moved") return [];
   return [changeLink(session.index(netns, name), { netnsFd: session.netnsFd(hostNetns), name: spec.from })];
 }
 
 function setPort(
-  session: Session,
+  session: NetlinkSession,
   op: "create" | "change",
   { netns, link, master, hairpin, isolated, tunnel, floods }: PortObject,
 ): readonly NetlinkRequest[] {
@@ -273,15 +276,15 @@ function setPort(
 }
 
 /** Detaches a link from its bridge, unless it has since been moved to another master. */
-function removePort(session: Session, { netns, link, master }: PortObject): readonly NetlinkRequest[] {
+function removePort(session: NetlinkSession, { netns, link, master }: PortObject): readonly NetlinkRequest[] {
   const index = session.index(netns, link);
-  const isHere = session.link(netns, link)?.master === session.index(netns, master);
-  return isHere ? [changeLink(index, { master: 0 })] : [];
+  const isAttached = session.link(netns, link)?.master === session.index(netns, master);
+  return isAttached ? [changeLink(index, { master: 0 })] : [];
 }
 
-function address(session: Session, { netns, link, address: value }: AddressObject): LinkAddress {
-  const ofFamily = familyOf(value) === 6 ? { flags: IFA_F_NODAD } : { broadcast: broadcastOf(value) };
-  return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...ofFamily };
+function address(session: NetlinkSession, { netns, link, address: value }: AddressObject): LinkAddress {
+  const familyAttrs = familyOf(value) === 6 ? { flags: IFA_F_NODAD } : { broadcast: broadcastOf(value) };
+  return { link: session.index(netns, link), address: value, protocol: protocolNumber, ...familyAttrs };
 }
 
 /** Returns the broadcast address, which applications query. A /31 or /32 has none (RFC 3021). */
@@ -289,7 +292,7 @@ function broadcastOf(address: InterfaceAddress): IpAddress | undefined {
   return lengthOf(address) < 31 ? lastAddress(networkOf(address)) : undefined;
 }
 
-function route(session: Session, { netns, link, destination, gateway, metric }: RouteObject): Route {
+function route(session: NetlinkSession, { netns, link, destination, gateway, metric }: RouteObject): Route {
   return {
     destination,
     gateway,
@@ -300,7 +303,7 @@ function route(session: Session, { netns, link, destination, gateway, metric }: 
 }
 
 function fdbRequest(
-  session: Session,
+  session: NetlinkSession,
   op: Operation["op"],
   { netns, link, mac, destination }: FdbObject,
 ): NetlinkRequest {
@@ -313,6 +316,6 @@ function fdbRequest(
       ? deleteFdbEntry({ ...entry, owner: "self" })
       : replaceFdbEntry({ ...entry, owner: "self", destination });
   // Without NTF_STICKY, a local container could hijack the entry by spoofing this source MAC address.
-  const ofBridge = { ...entry, owner: "master", flags: NTF_STICKY } as const;
-  return op === "delete" ? deleteFdbEntry(ofBridge) : replaceFdbEntry(ofBridge);
+  const bridgeEntry = { ...entry, owner: "master", flags: NTF_STICKY } as const;
+  return op === "delete" ? deleteFdbEntry(bridgeEntry) : replaceFdbEntry(bridgeEntry);
 }

@@ -32,11 +32,11 @@ export function closeSockets({ route, netfilter, xfrm, generic }: NetnsSockets):
 }
 
 /** Like {@link closeSockets}, but does not wait for the kernel. */
-export function closeSocketsSlowly({ route, netfilter, xfrm, generic }: NetnsSockets): void {
-  void route?.closeSlowly();
-  void netfilter?.closeSlowly();
-  void xfrm?.closeSlowly();
-  void generic?.closeSlowly();
+export function closeSocketsAsync({ route, netfilter, xfrm, generic }: NetnsSockets): void {
+  void route?.closeAsync();
+  void netfilter?.closeAsync();
+  void xfrm?.closeAsync();
+  void generic?.closeAsync();
 }
 
 /**
@@ -45,7 +45,7 @@ export function closeSocketsSlowly({ route, netfilter, xfrm, generic }: NetnsSoc
  * socket blocks until the kernel has freed the objects deleted in its namespace (an RCU grace period, 10 to
  * 20 ms).
  */
-export class Session {
+export class NetlinkSession {
   readonly #host: NetnsSockets;
   readonly #open = new Map<NetnsRef, NetnsSockets>();
   /** Indexes of the links that this session created or looked up, by namespace and name. */
@@ -102,8 +102,8 @@ export class Session {
 
   /** Returns a link's index. Throws KernelError (ENODEV if the link doesn't exist). */
   index(netns: NetnsRef, name: string): number {
-    const known = this.#indexes.get(`${netns} ${name}`);
-    if (known !== undefined) return known;
+    const cached = this.#indexes.get(`${netns} ${name}`);
+    if (cached !== undefined) return cached;
     const link = this.link(netns, name);
     if (link === undefined)
       throw new KernelError({ errno: ENODEV, call: "RTM_GETLINK", object: `link ${name}` });
@@ -137,11 +137,11 @@ export class Session {
 }
 
 // The kernel assigns interface indexes upward from 1, so use a much higher range to avoid collisions.
-const lowestIndex = 1 << 28;
-const highestIndex = 2 ** 31 - 1;
-let lastIndex = randomInt(lowestIndex, highestIndex);
+const minIndex = 1 << 28;
+const maxIndex = 2 ** 31 - 1;
+let lastIndex = randomInt(minIndex, maxIndex);
 
 function nextIndex(): number {
-  lastIndex = lastIndex >= highestIndex ? lowestIndex : lastIndex + 1;
+  lastIndex = lastIndex >= maxIndex ? minIndex : lastIndex + 1;
   return lastIndex;
 }

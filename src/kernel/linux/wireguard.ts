@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import type { Found, Operation, Outcome } from "../kernel.ts";
+import type { FoundObject, Operation, OpResult } from "../kernel.ts";
 import { isKernelError, KernelError } from "../kernel-error.ts";
 import { wireguardMark } from "../marks.ts";
 import type { NetlinkSocket } from "../netlink/socket.ts";
@@ -28,7 +28,11 @@ const keepaliveSeconds = 25;
 const ENODEV = 19;
 
 /** Returns the device, peer and route objects of a weft WireGuard link. Throws KernelError. */
-export function wireguardObjects(socket: NetlinkSocket, netns: NetnsRef, link: string): readonly Found[] {
+export function wireguardObjects(
+  socket: NetlinkSocket,
+  netns: NetnsRef,
+  link: string,
+): readonly FoundObject[] {
   const { publicKey, port = 0, mark, peers = [] } = getWireguard(socket, link) ?? {};
   const objects = peers.flatMap(({ publicKey: peer, allowedIps }): WireguardObject[] => [
     { kind: "wireguard-peer", netns, link, publicKey: peer },
@@ -43,14 +47,14 @@ export function wireguardObjects(socket: NetlinkSocket, netns: NetnsRef, link: s
 export function applyWireguard(
   socket: NetlinkSocket,
   run: readonly WireguardOperation[],
-): readonly Outcome[] {
+): readonly OpResult[] {
   const family = wireguardFamily(socket);
   if (family === undefined)
     throw new KernelError({ errno: ENODEV, call: "WG_CMD_SET_DEVICE", object: "WireGuard" });
   const requests = run.map((one) => setWireguard(family, { name: one.object.link, ...changeOf(one) }));
   return socket
     .request(requests)
-    .map((refusal, i) => (run[i]?.op === "delete" && isKernelError(refusal, "ENODEV") ? undefined : refusal));
+    .map((error, i) => (run[i]?.op === "delete" && isKernelError(error, "ENODEV") ? undefined : error));
 }
 
 function changeOf({ op, object }: WireguardOperation): WireguardChange {

@@ -1,11 +1,11 @@
-import { addressPart, familyOf, leastMtu } from "../../core/index.ts";
+import { addressPart, familyOf, minMtu } from "../../core/index.ts";
 import { alsoProvides, type Identity, identityOf, linkIdentity } from "../identities.ts";
 import type { KernelObject } from "../objects.ts";
 
 /** Linux's default link MTU, in bytes. */
 const defaultMtu = 1500;
 
-const settingOfLink = /^net\/ipv6\/conf\/(?!(?:all|default)\/)([^/]+)\/(\w+)$/;
+const linkSysctl = /^net\/ipv6\/conf\/(?!(?:all|default)\/)([^/]+)\/(\w+)$/;
 
 /** Per-link IPv6 sysctls with nonzero defaults. */
 const initialSettings: ReadonlyMap<string, string> = new Map([
@@ -16,7 +16,7 @@ const initialSettings: ReadonlyMap<string, string> = new Map([
 
 /** Returns the default value of a per-link IPv6 sysctl, or undefined for any other sysctl. */
 export function initialSetting(key: string): string | undefined {
-  const name = settingOfLink.exec(key)?.[2];
+  const name = linkSysctl.exec(key)?.[2];
   return name === undefined ? undefined : (initialSettings.get(name) ?? "0");
 }
 
@@ -24,7 +24,7 @@ export function initialSetting(key: string): string | undefined {
 export function ipv6LinkOf(object: KernelObject): Identity | undefined {
   switch (object.kind) {
     case "sysctl": {
-      const link = settingOfLink.exec(object.key)?.[1];
+      const link = linkSysctl.exec(object.key)?.[1];
       return link === undefined ? undefined : linkIdentity(object.netns, link);
     }
     case "address":
@@ -46,6 +46,6 @@ export function ipv6LinkOf(object: KernelObject): Identity | undefined {
  * default settings. See addrconf_notify() in net/ipv6/addrconf.c.
  */
 export function linksWithoutIpv6(object: KernelObject): readonly Identity[] {
-  if (object.kind !== "link" || (object.mtu ?? defaultMtu) >= leastMtu.ipv6) return [];
+  if (object.kind !== "link" || (object.mtu ?? defaultMtu) >= minMtu.ipv6) return [];
   return [identityOf(object), ...alsoProvides(object)];
 }

@@ -1,14 +1,22 @@
 import { compact } from "../../core/index.ts";
 import {
   alsoProvides,
-  containersOf,
   type Identity,
   identityOf,
   isHostRule,
   linkIdentity,
+  parentsOf,
   tableIdentity,
 } from "../identities.ts";
-import type { Effect, EffectOutcome, Found, Kernel, KernelQuery, Operation, Outcome } from "../kernel.ts";
+import type {
+  Effect,
+  EffectResult,
+  FoundObject,
+  Kernel,
+  KernelQuery,
+  Operation,
+  OpResult,
+} from "../kernel.ts";
 import type { KernelError } from "../kernel-error.ts";
 import {
   type AcceptRuleObject,
@@ -20,7 +28,7 @@ import {
   type NftTableObject,
 } from "../objects.ts";
 import { initialSetting, ipv6LinkOf, linksWithoutIpv6 } from "./ipv6-of-links.ts";
-import { refusalOf } from "./refusals.ts";
+import { validateOperation } from "./refusals.ts";
 
 /** Fault injection hook; see {@link MemoryKernel.onOperation}. */
 export type OperationHook = (operation: Operation) => KernelError | undefined;
@@ -45,7 +53,7 @@ const initialSysctls: ReadonlyMap<string, string> = new Map([[acceptRedirects, "
  * must match. `weft plan` uses it for dry runs.
  */
 export class MemoryKernel implements Kernel {
-  readonly #found = new Map<Identity, Found>();
+  readonly #found = new Map<Identity, FoundObject>();
   readonly #chains = new Map<string, ForeignChain>();
   /** Log of executed effects, in order. */
   readonly effects: Effect[] = [];
@@ -58,7 +66,7 @@ export class MemoryKernel implements Kernel {
   addForeign(objects: readonly KernelObject[]): void {
     for (const object of objects) {
       const identity = identityOf(object);
-      this.#hold({ object, marked: this.#found.get(identity)?.marked ?? false });
+      this.#store({ object, marked: this.#found.get(identity)?.marked ?? false });
     }
   }
 
@@ -66,7 +74,7 @@ export class MemoryKernel implements Kernel {
    * Resets the state to the given objects, as if weft had created or adopted them. Whether each one is marked
    * as weft's is inferred from its kind and its link.
    */
-  begin(objects: readonly KernelObject[]): void {
+  reset(objects: readonly KernelObject[]): void {
     this.#found.clear();
     const links = objects.filter((object) => object.kind === "link");
     const adopted = new Set(
@@ -93,30 +101,30 @@ export class MemoryKernel implements Kernel {
     }
   }
 
-  all(): readonly Found[] {
+  all(): readonly FoundObject[] {
     return [...this.#found.values()];
   }
 
-  async read(query: KernelQuery): Promise<readonly Found[]> {
+  async read(query: KernelQuery): Promise<readonly FoundObject[]> {
     if (query.only === "rules") return this.all().filter(({ object }) => isHostRule(object));
     const lookUp = new Set(query.lookUp.map(identityOf));
-    const found = this.all().flatMap(({ object, marked }): Found[] => {
-      const own = isInOwnFolder(query, object);
-      const asked =
+    const found = this.all().flatMap(({ object, marked }): FoundObject[] => {
+      const own = isInOwnDir(query, object);
+      const requested =
         own ||
         lookUp.has(identityOf(object)) ||
         (object.kind !== "file" && object.kind !== "sysctl" && query.namespaces.includes(object.netns));
-      return asked ? [{ object: asRead(object), marked: isPlace(object) ? own : marked }] : [];
+      return requested ? [{ object: asRead(object), marked: isOwnedByPath(object) ? own : marked }] : [];
     });
-    return [...found, ...this.#untouchedSysctls(query)];
+    return [...found, ...this.#defaultSysctls(query)];
   }
 
-  async apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
-    const outcomes: Outcome[] = [];
+  async apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
+    const outcomes: OpResult[] = [];
     while (outcomes.length < operations.length) {
       const rest = operations.slice(outcomes.length);
       const failed = outcomes.some((outcome) => outcome !== undefined);
-      outcomes.push(...(failed ? rest.map((): Outcome => "skipped") : this.#applyRun(nextRun(rest))));
+      outcomes.push(...(failed ? rest.map((): OpResult => "skipped") : this.#applyRun(nextRun(rest))));
     }
     return outcomes;
   }
@@ -125,21 +133,21 @@ export class MemoryKernel implements Kernel {
    * Applies an nftables transaction or a single operation of another kind. Like Linux, it skips over a
    * rejected operation and keeps validating the rest of the transaction.
    */
-  #applyRun(run: readonly Operation[]): readonly Outcome[] {
+  #applyRun(run: readonly Operation[]): readonly OpResult[] {
     const before = new Map(run.length > 1 ? this.#found : []);
-    const refusals = run.map((operation) => this.onOperation(operation) ?? this.#applyOne(operation));
-    if (refusals.every((refusal) => refusal === undefined)) {
+    const errors = run.map((operation) => this.onOperation(operation) ?? this.#applyOne(operation));
+    if (errors.every((error) => error === undefined)) {
       this.operations.push(...run);
     } else if (run.length > 1) {
       this.#found.clear();
       for (const [identity, found] of before) this.#found.set(identity, found);
       const isGone = ({ op, object }: Operation) => op === "delete" && !before.has(identityOf(object));
-      return run.map((operation, i) => refusals[i] ?? (isGone(operation) ? undefined : "skipped"));
+      return run.map((operation, i) => errors[i] ?? (isGone(operation) ? undefined : "skipped"));
     }
-    return refusals;
+    return errors;
   }
 
-  async run(effects: readonly Effect[]): Promise<readonly EffectOutcome[]> {
+  async run(effects: readonly Effect[]): Promise<readonly EffectResult[]> {
     this.effects.push(...effects);
     return effects.map(() => undefined);
   }
@@ -148,7 +156,7 @@ export class MemoryKernel implements Kernel {
 
   #applyOne(operation: Operation): KernelError | undefined {
     const { op, object } = operation;
-    const refusal = refusalOf(
+    const error = validateOperation(
       {
         get: (one) => this.#found.get(one),
         provides: (one) => this.#provides(one),
@@ -157,7 +165,7 @@ export class MemoryKernel implements Kernel {
       },
       operation,
     );
-    if (refusal !== undefined) return refusal;
+    if (error !== undefined) return error;
     if (op === "delete") this.#delete(object);
     else this.#put(object);
     return undefined;
@@ -175,8 +183,8 @@ export class MemoryKernel implements Kernel {
     if (object.kind === "address" && this.#found.has(identity)) return;
     if (object.kind === "nft-table") this.#putTable(object);
     else if (object.kind === "wireguard-peer")
-      this.#hold({ object: { ...object, search: undefined }, marked: true }); // like a dump
-    else this.#hold({ object, marked: this.#isMarkedWhenMade(object) });
+      this.#store({ object: { ...object, search: undefined }, marked: true }); // like a dump
+    else this.#store({ object, marked: this.#isMarkedOnCreate(object) });
     if (object.kind === "netns" && object.from !== undefined) this.#rename(object.from, object.netns);
     if (object.kind === "link" && object.spec.type === "ipvlan") this.#shareMode(object.spec);
   }
@@ -185,7 +193,7 @@ export class MemoryKernel implements Kernel {
   #shareMode(spec: IpvlanSpec): void {
     for (const { object, marked } of this.all())
       if (object.kind === "link" && object.spec.type === "ipvlan" && object.spec.parent === spec.parent)
-        this.#hold({ object: { ...object, spec }, marked });
+        this.#store({ object: { ...object, spec }, marked });
   }
 
   /**
@@ -196,7 +204,7 @@ export class MemoryKernel implements Kernel {
     for (const { object, marked } of this.all()) {
       if (object.kind === "netns" || object.kind === "file" || object.netns !== from) continue;
       this.#found.delete(identityOf(object));
-      this.#hold({ object: { ...object, netns: to }, marked });
+      this.#store({ object: { ...object, netns: to }, marked });
     }
   }
 
@@ -205,31 +213,31 @@ export class MemoryKernel implements Kernel {
    * however, sets that aren't in the new definition are preserved with their elements.
    */
   #putTable(object: NftTableObject): void {
-    const former = this.#found.get(identityOf(object))?.object;
-    const merged = former?.kind === "nft-table" ? rebuilt(object, former) : object;
+    const previous = this.#found.get(identityOf(object))?.object;
+    const merged = previous?.kind === "nft-table" ? rebuilt(object, previous) : object;
     const { sets } = merged.definition;
-    const theirs = this.all().filter(
+    const userElements = this.all().filter(
       ({ object: one }) =>
         one.kind === "nft-element" &&
         tableIdentity(one.netns, one.family, one.table) === identityOf(object) &&
         sets[one.set] !== object.definition.sets[one.set],
     );
     this.#remove(identityOf(object));
-    this.#hold({ object: merged, marked: true });
-    for (const one of theirs) this.#hold(one);
+    this.#store({ object: merged, marked: true });
+    for (const one of userElements) this.#store(one);
   }
 
   #delete(object: KernelObject): void {
     const identity = identityOf(object);
-    const there = this.#found.get(identity);
-    if (there === undefined || object.kind === "sysctl") return; // a sysctl always has a value
-    if (there.object.kind === "netns" && there.object.from !== undefined)
-      this.#rename(there.object.netns, there.object.from);
-    if (object.kind === "link") this.#deleteLink(object, there);
-    else if (!isElsewhere(object, there.object)) this.#remove(identity);
+    const existing = this.#found.get(identity);
+    if (existing === undefined || object.kind === "sysctl") return; // a sysctl always has a value
+    if (existing.object.kind === "netns" && existing.object.from !== undefined)
+      this.#rename(existing.object.netns, existing.object.from);
+    if (object.kind === "link") this.#deleteLink(object, existing);
+    else if (!hasOtherMaster(object, existing.object)) this.#remove(identity);
   }
 
-  #deleteLink(link: LinkObject, { marked }: Found): void {
+  #deleteLink(link: LinkObject, { marked }: FoundObject): void {
     const { spec } = link;
     if (spec.type === "moved") {
       this.#remove(identityOf(link));
@@ -239,26 +247,26 @@ export class MemoryKernel implements Kernel {
     }
   }
 
-  #isMarkedWhenMade(object: KernelObject): boolean {
+  #isMarkedOnCreate(object: KernelObject): boolean {
     if (object.kind === "sysctl") return false;
     if (object.kind !== "up" && object.kind !== "port") return true;
     return this.#found.get(linkIdentity(object.netns, object.link))?.marked ?? false;
   }
 
-  #hold(found: Found): void {
+  #store(found: FoundObject): void {
     const { object } = found;
     const before = this.#found.get(identityOf(object))?.object;
     this.#found.set(identityOf(object), found);
-    if (object.kind === "link") this.#endIpv6(new Set(linksWithoutIpv6(object)));
+    if (object.kind === "link") this.#disableIpv6(new Set(linksWithoutIpv6(object)));
     if (object.kind !== "sysctl") return;
     const family = forwardingKeys.get(object.key);
     if (family === undefined || object.value === (before?.kind === "sysctl" ? before.value : "0")) return;
     // Namespace-wide forwarding propagates to every link. See inet_forward_change() in net/ipv4/devinet.c and
     // addrconf_fixup_forwarding() in net/ipv6/addrconf.c.
-    const ofLinks = new RegExp(`^net/${family}/conf/(?!all/)[^/]+/forwarding$`);
+    const perLink = new RegExp(`^net/${family}/conf/(?!all/)[^/]+/forwarding$`);
     for (const { object: one, marked } of this.all()) {
-      const follows = one.kind === "sysctl" && one.netns === object.netns && ofLinks.test(one.key);
-      if (follows) this.#hold({ object: { ...one, value: object.value }, marked });
+      const follows = one.kind === "sysctl" && one.netns === object.netns && perLink.test(one.key);
+      if (follows) this.#store({ object: { ...one, value: object.value }, marked });
     }
     if (family === "ipv6") return;
     // Linux turns accept_redirects off when IPv4 forwarding is enabled, and back on when it is disabled.
@@ -268,11 +276,11 @@ export class MemoryKernel implements Kernel {
       value: object.value === "0" ? "1" : "0",
       opensTraffic: undefined,
     };
-    this.#hold({ object: redirects, marked: false });
+    this.#store({ object: redirects, marked: false });
   }
 
   /** Removes the IPv6 addresses, routes and settings of the links. */
-  #endIpv6(links: ReadonlySet<Identity>): void {
+  #disableIpv6(links: ReadonlySet<Identity>): void {
     if (links.size === 0) return;
     for (const { object } of this.all()) {
       const link = ipv6LinkOf(object);
@@ -290,13 +298,13 @@ export class MemoryKernel implements Kernel {
    * Returns default values for the requested sysctls that were never written. Every sysctl in an existing
    * namespace has a value, except the IPv6 settings of links whose MTU is too small for IPv6.
    */
-  #untouchedSysctls({ lookUp }: KernelQuery): Found[] {
+  #defaultSysctls({ lookUp }: KernelQuery): FoundObject[] {
     const without = new Set(this.all().flatMap(({ object }) => linksWithoutIpv6(object)));
-    return lookUp.flatMap((object): Found[] => {
+    return lookUp.flatMap((object): FoundObject[] => {
       if (object.kind !== "sysctl" || this.#found.has(identityOf(object))) return [];
       const link = ipv6LinkOf(object);
       const isSmall = link !== undefined && without.has(link);
-      if (isSmall || !containersOf(object).every((one) => this.#provides(one))) return [];
+      if (isSmall || !parentsOf(object).every((one) => this.#provides(one))) return [];
       const value = initialSysctls.get(object.key) ?? initialSetting(object.key) ?? "0";
       return [{ object: { ...object, value }, marked: false }];
     });
@@ -309,7 +317,7 @@ export class MemoryKernel implements Kernel {
     this.#found.delete(identity);
     const gone = new Set([identity, ...alsoProvides(object)]);
     for (const { object: other } of this.all()) {
-      if (containersOf(other).some((container) => gone.has(container))) this.#remove(identityOf(other));
+      if (parentsOf(other).some((container) => gone.has(container))) this.#remove(identityOf(other));
     }
   }
 }
@@ -318,7 +326,7 @@ export class MemoryKernel implements Kernel {
  * Returns a weft object as it would be read back from the kernel. Sysctls, adopted or moved links, and the
  * `up` state of those links and lo are unmarked.
  */
-function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): Found {
+function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): FoundObject {
   switch (object.kind) {
     case "sysctl":
       return { object, marked: false };
@@ -335,38 +343,38 @@ function foundOf(object: KernelObject, adopted: ReadonlySet<Identity>): Found {
 }
 
 /** Whether the port was externally moved to a different bridge, in which case it is left alone. */
-function isElsewhere(object: KernelObject, there: KernelObject): boolean {
-  return object.kind === "port" && there.kind === "port" && object.master !== there.master;
+function hasOtherMaster(object: KernelObject, existing: KernelObject): boolean {
+  return object.kind === "port" && existing.kind === "port" && object.master !== existing.master;
 }
 
 function chainKey({ netns, family, table, chain }: ForeignChain): string {
   return identityOf({ kind: "accept-rule", netns, family, table, chain });
 }
 
-/** Returns the result of replacing `former` with `object`. See rebuildTable() in netlink/nftables. */
-function rebuilt(object: NftTableObject, former: NftTableObject): NftTableObject {
+/** Returns the result of replacing `previous` with `object`. See rebuildTable() in netlink/nftables. */
+function rebuilt(object: NftTableObject, previous: NftTableObject): NftTableObject {
   const { chains, sets } = object.definition;
   const kept = Object.keys(chains).filter(
-    (chain) => chains[chain]?.kept && former.definition.chains[chain] !== undefined,
+    (chain) => chains[chain]?.kept && previous.definition.chains[chain] !== undefined,
   );
   if (kept.length === 0) return object;
-  const inner = Object.entries(former.definition.chains).filter(([, { hook }]) => hook === undefined);
-  const stays = inner.filter(([chain]) => chains[chain] === undefined || kept.includes(chain));
+  const inner = Object.entries(previous.definition.chains).filter(([, { hook }]) => hook === undefined);
+  const retained = inner.filter(([chain]) => chains[chain] === undefined || kept.includes(chain));
   const { comment: _comment, ...wanted } = object.definition;
   const definition = {
     ...wanted,
-    ...compact({ comment: former.definition.comment }), // the kernel cannot change it
-    sets: { ...former.definition.sets, ...sets },
-    chains: { ...chains, ...Object.fromEntries(stays) },
+    ...compact({ comment: previous.definition.comment }), // the kernel cannot change it
+    sets: { ...previous.definition.sets, ...sets },
+    chains: { ...chains, ...Object.fromEntries(retained) },
   };
   return { ...object, definition };
 }
 
 /** Returns the next atomic unit: an nftables transaction in one namespace, or a single operation. */
 function nextRun(operations: readonly Operation[]): readonly Operation[] {
-  const place = operations[0] === undefined ? undefined : ruleSetOf(operations[0]);
-  if (place === undefined) return operations.slice(0, 1);
-  const end = operations.findIndex((operation) => ruleSetOf(operation) !== place);
+  const ruleset = operations[0] === undefined ? undefined : ruleSetOf(operations[0]);
+  if (ruleset === undefined) return operations.slice(0, 1);
+  const end = operations.findIndex((operation) => ruleSetOf(operation) !== ruleset);
   return end < 0 ? operations : operations.slice(0, end);
 }
 
@@ -382,13 +390,12 @@ function asRead(object: KernelObject): KernelObject {
 }
 
 /** Whether ownership of the object is determined by its path rather than by a mark. */
-function isPlace({ kind }: KernelObject): boolean {
+function isOwnedByPath({ kind }: KernelObject): boolean {
   return kind === "netns" || kind === "file";
 }
 
-function isInOwnFolder({ netnsFolder, fileFolder }: KernelQuery, object: KernelObject): boolean {
-  const isBelow = (folder: string | undefined, path: string) =>
-    folder !== undefined && path.startsWith(`${folder}/`);
-  if (object.kind === "file") return isBelow(fileFolder, object.path);
-  return object.kind !== "sysctl" && isBelow(netnsFolder, object.netns);
+function isInOwnDir({ netnsDir, fileDir }: KernelQuery, object: KernelObject): boolean {
+  const isBelow = (dir: string | undefined, path: string) => dir !== undefined && path.startsWith(`${dir}/`);
+  if (object.kind === "file") return isBelow(fileDir, object.path);
+  return object.kind !== "sysctl" && isBelow(netnsDir, object.netns);
 }

@@ -1,14 +1,14 @@
 import { addressPart, contains, deepEqual, familyOf, isLinkLocal, networkOf } from "../../core/index.ts";
 import {
   alsoProvides,
-  containersOf,
   type Identity,
   identityOf,
   linkIdentity,
   netnsIdentityOf,
+  parentsOf,
   tableIdentity,
 } from "../identities.ts";
-import type { Found, Operation } from "../kernel.ts";
+import type { FoundObject, Operation } from "../kernel.ts";
 import { KernelError } from "../kernel-error.ts";
 import {
   type AcceptRuleObject,
@@ -40,19 +40,19 @@ type ErrnoName = keyof typeof errno;
 
 /** The simulated state that operations are validated against. */
 export interface Inventory {
-  get(identity: Identity): Found | undefined;
+  get(identity: Identity): FoundObject | undefined;
   /** Whether the object exists, either directly or implicitly (as a veth peer). */
   provides(identity: Identity): boolean;
-  all(): readonly Found[];
+  all(): readonly FoundObject[];
   /** Whether the given third-party base chain exists. */
   hasForeignChain(chain: Omit<AcceptRuleObject, "kind">): boolean;
 }
 
 /** Returns the error that Linux would return for the operation, or undefined if it would succeed. */
-export function refusalOf(inventory: Inventory, operation: Operation): KernelError | undefined {
+export function validateOperation(inventory: Inventory, operation: Operation): KernelError | undefined {
   const { op, object } = operation;
   if (op === "delete") return undefined;
-  const name = op === "create" ? whyNotCreate(inventory, object) : whyNotChange(inventory, object);
+  const name = op === "create" ? checkCreate(inventory, object) : checkChange(inventory, object);
   if (name === undefined) return undefined;
   return new KernelError({
     errno: errno[name],
@@ -61,7 +61,7 @@ export function refusalOf(inventory: Inventory, operation: Operation): KernelErr
   });
 }
 
-function whyNotChange(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
+function checkChange(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
   switch (object.kind) {
     case "link":
       return inventory.get(identityOf(object)) === undefined ? "ENODEV" : undefined;
@@ -71,14 +71,14 @@ function whyNotChange(inventory: Inventory, object: KernelObject): ErrnoName | u
     case "ipsec-policy":
       return undefined;
     default:
-      return whyNotCreate(inventory, object); // the new value replaces any old one
+      return checkCreate(inventory, object); // the new value replaces any old one
   }
 }
 
-function whyNotCreate(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
-  const missing = missingContainer(inventory, object);
+function checkCreate(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
+  const missing = missingParent(inventory, object);
   if (missing !== undefined) return missing;
-  if (lacksIpv6(inventory, object)) return refusalWithoutIpv6[object.kind] ?? "EINVAL";
+  if (isIpv6Off(inventory, object)) return noIpv6Errors[object.kind] ?? "EINVAL";
   switch (object.kind) {
     case "netns":
     case "ipsec-state":
@@ -86,15 +86,15 @@ function whyNotCreate(inventory: Inventory, object: KernelObject): ErrnoName | u
     case "nft-table":
       return inventory.provides(identityOf(object)) ? "EEXIST" : undefined;
     case "link":
-      return whyNotLink(inventory, object);
+      return checkLink(inventory, object);
     case "up":
-      return whyNotUp(inventory, object);
+      return checkUp(inventory, object);
     case "port":
-      return childrenOf(inventory, object.netns, object.link).some(takesFrames) ? "EBUSY" : undefined;
+      return childrenOf(inventory, object.netns, object.link).some(usesRxHandler) ? "EBUSY" : undefined;
     case "route":
-      return whyNotRoute(inventory, object);
+      return checkRoute(inventory, object);
     case "nft-element":
-      return whyNotElement(inventory, object);
+      return checkElement(inventory, object);
     case "accept-rule":
       return inventory.hasForeignChain(object) ? undefined : "ENOENT";
     default:
@@ -102,29 +102,29 @@ function whyNotCreate(inventory: Inventory, object: KernelObject): ErrnoName | u
   }
 }
 
-function missingContainer(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
+function missingParent(inventory: Inventory, object: KernelObject): ErrnoName | undefined {
   if (object.kind === "file" || object.kind === "netns") return undefined;
   if (object.netns !== hostNetns && !inventory.provides(netnsIdentityOf(object.netns))) return "ENOENT";
-  const missing = containersOf(object).find((one) => !inventory.provides(one));
+  const missing = parentsOf(object).find((one) => !inventory.provides(one));
   if (missing === undefined) return undefined;
   if (object.kind === "fdb" && missing.startsWith("port ")) return "EOPNOTSUPP";
   return missing.startsWith("link ") && object.kind !== "sysctl" ? "ENODEV" : "ENOENT";
 }
 
 /** The errors Linux returns for an IPv6 sysctl, address or route on a link without IPv6. */
-const refusalWithoutIpv6: Partial<Record<KernelObject["kind"], ErrnoName>> = {
+const noIpv6Errors: Partial<Record<KernelObject["kind"], ErrnoName>> = {
   sysctl: "ENOENT",
   address: "EINVAL",
   route: "ENODEV",
 };
 
 /** Whether the object requires IPv6 on a link whose MTU is too small for IPv6. */
-function lacksIpv6(inventory: Inventory, object: KernelObject): boolean {
+function isIpv6Off(inventory: Inventory, object: KernelObject): boolean {
   const link = ipv6LinkOf(object);
   return link !== undefined && inventory.all().some((one) => linksWithoutIpv6(one.object).includes(link));
 }
 
-function whyNotLink(
+function checkLink(
   inventory: Inventory,
   object: KernelObject & { readonly kind: "link" },
 ): ErrnoName | undefined {
@@ -135,11 +135,11 @@ function whyNotLink(
   if (names.some((one) => Buffer.byteLength(one) > 15)) return "ERANGE";
   const identities = [identityOf(object), ...alsoProvides(object)];
   if (identities.some((one) => inventory.provides(one))) return "EEXIST";
-  return whyNotOnParent(inventory, spec);
+  return checkParent(inventory, spec);
 }
 
 /** A link can have only one receive handler: bridge, macvlan or ipvlan. VLAN links don't need one. */
-function whyNotOnParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undefined {
+function checkParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undefined {
   if (spec.type !== "vlan" && spec.type !== "macvlan" && spec.type !== "ipvlan") return undefined;
   const siblings = childrenOf(inventory, hostNetns, spec.parent);
   if (spec.type === "vlan") return siblings.some((one) => deepEqual(one, spec)) ? "EEXIST" : undefined;
@@ -148,22 +148,22 @@ function whyNotOnParent(inventory: Inventory, spec: LinkSpec): ErrnoName | undef
     .some(
       ({ object }) => object.kind === "port" && object.netns === hostNetns && object.link === spec.parent,
     );
-  if (isPort || siblings.some((one) => takesFrames(one) && one.type !== spec.type)) return "EBUSY";
+  if (isPort || siblings.some((one) => usesRxHandler(one) && one.type !== spec.type)) return "EBUSY";
   if (spec.type !== "macvlan") return undefined;
   const others = siblings.filter((one) => one.type === "macvlan");
-  const isAlone = spec.mode === "passthru" || others.some(({ mode }) => mode === "passthru");
-  return isAlone && others.length > 0 ? "EINVAL" : undefined;
+  const isExclusive = spec.mode === "passthru" || others.some(({ mode }) => mode === "passthru");
+  return isExclusive && others.length > 0 ? "EINVAL" : undefined;
 }
 
 /** A VLAN link can only be brought up if its parent is up. */
-function whyNotUp(inventory: Inventory, { netns, link }: UpObject): ErrnoName | undefined {
+function checkUp(inventory: Inventory, { netns, link }: UpObject): ErrnoName | undefined {
   const object = inventory.get(linkIdentity(netns, link))?.object;
   if (object?.kind !== "link" || object.spec.type !== "vlan") return undefined;
   const parent = { kind: "up", netns: hostNetns, link: object.spec.parent } as const;
   return inventory.get(identityOf(parent)) === undefined ? "ENETDOWN" : undefined;
 }
 
-function takesFrames({ type }: LinkSpec): boolean {
+function usesRxHandler({ type }: LinkSpec): boolean {
   return type === "macvlan" || type === "ipvlan";
 }
 
@@ -178,12 +178,12 @@ function childrenOf(inventory: Inventory, netns: NetnsRef, parent: string): Link
 }
 
 /** The link must be up, and any gateway must be link-local or in one of the link's subnets. */
-function whyNotRoute(inventory: Inventory, route: RouteObject): ErrnoName | undefined {
+function checkRoute(inventory: Inventory, route: RouteObject): ErrnoName | undefined {
   const { netns, link, destination, gateway } = route;
   const up = inventory.get(identityOf({ kind: "up", netns, link })) !== undefined;
   const family = familyOf(destination);
   if (gateway === undefined) return up ? undefined : "ENETDOWN";
-  const near = inventory
+  const onLink = inventory
     .all()
     .some(
       ({ object }) =>
@@ -193,14 +193,14 @@ function whyNotRoute(inventory: Inventory, route: RouteObject): ErrnoName | unde
         familyOf(addressPart(object.address)) === family &&
         contains(networkOf(object.address), gateway),
     );
-  if (up && (near || isLinkLocal(gateway))) return undefined;
+  if (up && (onLink || isLinkLocal(gateway))) return undefined;
   if (family === 4) return "ENETUNREACH";
   return up ? "EHOSTUNREACH" : "ENETDOWN";
 }
 
-function whyNotElement(inventory: Inventory, object: NftElementObject): ErrnoName | undefined {
+function checkElement(inventory: Inventory, object: NftElementObject): ErrnoName | undefined {
   const table = inventory.get(tableIdentity(object.netns, object.family, object.table))?.object;
   if (table?.kind !== "nft-table" || table.definition.sets[object.set] === undefined) return "ENOENT";
-  const there = inventory.get(identityOf(object))?.object;
-  return there !== undefined && !deepEqual(there, object) ? "EEXIST" : undefined;
+  const existing = inventory.get(identityOf(object))?.object;
+  return existing !== undefined && !deepEqual(existing, object) ? "EEXIST" : undefined;
 }

@@ -1,11 +1,11 @@
 import { type Clock, familyOf, type IpAddress, type MacAddress } from "../../core/index.ts";
 import { isKernelError } from "../kernel-error.ts";
 import type { ClaimListener } from "./claim-listener.ts";
-import type { Claim } from "./claims.ts";
+import type { AddressClaim } from "./claims.ts";
 import { probeFrame } from "./frames.ts";
 
 /** How often to poll for received frames. */
-export const stepMs = 10;
+export const framePollMs = 10;
 
 /** Defends successfully probed addresses until they are assigned to a link that can respond itself. */
 export interface AddressGuard {
@@ -37,7 +37,7 @@ export function claimRecorder(
   mac: MacAddress,
   ours: readonly MacAddress[],
   held: Map<IpAddress, MacAddress>,
-): (claim: Claim) => void {
+): (claim: AddressClaim) => void {
   return (claim) => {
     const { address } = claim;
     if (claim.mac === mac || ours.includes(claim.mac) || held.has(address)) return;
@@ -54,13 +54,13 @@ export async function keepListening(
   signal: AbortSignal,
 ): Promise<void> {
   while (!signal.aborted) {
-    readUnlessLost(listener);
-    await clock.sleep(stepMs, signal);
+    readIfUp(listener);
+    await clock.sleep(framePollMs, signal);
   }
 }
 
 /** Reads pending frames, ignoring errors from a link that is down or deleted. Throws KernelError. */
-export function readUnlessLost(listener: ClaimListener): void {
+export function readIfUp(listener: ClaimListener): void {
   try {
     listener.read();
   } catch (error) {

@@ -2,12 +2,12 @@ import { type Clock, familyOf, type IpAddress, type MacAddress, WeftError } from
 import {
   type AddressGuard,
   claimRecorder,
+  framePollMs,
   type HeldAddress,
   isLinkLost,
   keepListening,
   noGuard,
-  readUnlessLost,
-  stepMs,
+  readIfUp,
 } from "./address-guard.ts";
 import { ClaimListener, type ClaimSubscription } from "./claim-listener.ts";
 import { probeFrame } from "./frames.ts";
@@ -20,7 +20,7 @@ export interface AddressProbe {
   /** How long to wait for replies. */
   readonly windowMs: number;
   /** Stops the probe early when it returns true. By default, the probe runs for the full window. */
-  readonly isEnough?: (held: readonly HeldAddress[]) => boolean;
+  readonly shouldStop?: (held: readonly HeldAddress[]) => boolean;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -93,7 +93,7 @@ export class AddressProber {
     listening.catch(() => {}); // held() reads again and surfaces the error
     return {
       held: () => {
-        if (!ended.signal.aborted) readUnlessLost(listener);
+        if (!ended.signal.aborted) readIfUp(listener);
         return [...held].map(([address, mac]) => ({ address, mac }));
       },
       end,
@@ -111,27 +111,27 @@ export class AddressProber {
     if (listener.idle && this.#listeners.get(index) === listener) this.#listeners.delete(index);
   }
 
-  /** Sends probes and collects replies until the window expires or `isEnough` returns true. */
+  /** Sends probes and collects replies until the window expires or `shouldStop` returns true. */
   async #exchange(
     listener: ClaimListener,
     mac: MacAddress,
-    { addresses, windowMs, isEnough, signal }: AddressProbe,
+    { addresses, windowMs, shouldStop, signal }: AddressProbe,
     found: () => readonly HeldAddress[],
   ): Promise<void> {
     const frames = addresses.map((address) => [familyOf(address), probeFrame(mac, address)] as const);
     const spacing = windowMs / probeCount;
-    const begin = this.#clock.monotonic();
+    const start = this.#clock.monotonic();
     for (let sent = 0; ; ) {
       // Read the clock before the socket, so that every reply up to this time is seen even if the event loop
       // stalled.
-      const elapsed = this.#clock.monotonic() - begin;
+      const elapsed = this.#clock.monotonic() - start;
       if (sent < probeCount && elapsed >= sent * spacing) {
         for (const [family, frame] of frames) listener.send(family, frame);
         sent++;
       }
       listener.read();
-      if (isEnough?.(found()) === true || elapsed >= windowMs) return;
-      await this.#sleep(Math.min(stepMs, windowMs - elapsed), signal);
+      if (shouldStop?.(found()) === true || elapsed >= windowMs) return;
+      await this.#sleep(Math.min(framePollMs, windowMs - elapsed), signal);
     }
   }
 

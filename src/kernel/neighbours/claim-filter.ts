@@ -23,14 +23,14 @@ const wholeFrame = 0x4_0000;
  * net.core.optmem_max together. Before Linux 6.8 that is 20480 bytes, enough for 150 addresses. Filters are
  * also limited to 4096 instructions (BPF_MAXINSNS).
  */
-const mostNamed = 60;
+const maxAddresses = 60;
 
 /**
  * Builds a classic BPF program (a struct sock_filter array) for a packet socket bound to ARP or IPv6 on link
  * `index`. All `addresses` must belong to `family`.
  *
  * The filter only accepts frames that might claim one of the addresses, so unrelated traffic uses no CPU or
- * socket buffer space. With more than `mostNamed` addresses, it accepts claims on any address.
+ * socket buffer space. With more than `maxAddresses` addresses, it accepts claims on any address.
  *
  * It also drops frames destined for the link's VLAN or macvlan sub-interfaces, which the socket would
  * otherwise receive.
@@ -38,7 +38,7 @@ const mostNamed = 60;
 export function claimFilter(index: number, family: Family, addresses: readonly IpAddress[]): Buffer {
   const instructions: readonly Buffer[] = [
     instruction(bpf.loadWord, SKF_AD_OFF + SKF_AD_IFINDEX),
-    ...unless(index),
+    ...dropUnless(index),
     instruction(bpf.loadByte, SKF_AD_OFF + SKF_AD_PKTTYPE),
     instruction(bpf.jumpIfEqual, PACKET_OTHERHOST, 0, 1),
     reject,
@@ -48,12 +48,12 @@ export function claimFilter(index: number, family: Family, addresses: readonly I
 }
 
 function arpOf(addresses: readonly IpAddress[]): readonly Buffer[] {
-  if (addresses.length > mostNamed) return [pass];
+  if (addresses.length > maxAddresses) return [pass];
   const anyOf = addresses.flatMap((address) => passIf(wordOf(address, 0)));
   return [
     instruction(bpf.loadWord, arpSender),
     ...anyOf,
-    ...unless(0),
+    ...dropUnless(0),
     instruction(bpf.loadWord, arpTarget),
     ...anyOf,
     reject,
@@ -62,15 +62,15 @@ function arpOf(addresses: readonly IpAddress[]): readonly Buffer[] {
 
 function neighbourDiscoveryOf(addresses: readonly IpAddress[]): readonly Buffer[] {
   const types = [neighbourSolicitationType, neighbourAdvertisementType];
-  const judged =
-    addresses.length > mostNamed
+  const checks =
+    addresses.length > maxAddresses
       ? [instruction(bpf.loadByte, icmpv6Type), ...types.flatMap(passIf)]
       : // Match only the last 4 bytes, where on-link addresses differ. The listener checks the rest.
         [
           instruction(bpf.loadWord, neighbourTargetEnd),
           ...addresses.flatMap((address) => passIf(wordOf(address, 12))),
         ];
-  return [instruction(bpf.loadByte, ipv6NextHeader), ...unless(icmpv6), ...judged, reject];
+  return [instruction(bpf.loadByte, ipv6NextHeader), ...dropUnless(icmpv6), ...checks, reject];
 }
 
 function wordOf(address: IpAddress, offset: number): number {
@@ -90,6 +90,6 @@ function passIf(value: number): readonly Buffer[] {
 }
 
 /** Rejects the frame unless the loaded value is `value`. */
-function unless(value: number): readonly Buffer[] {
+function dropUnless(value: number): readonly Buffer[] {
   return [instruction(bpf.jumpIfEqual, value, 1, 0), reject];
 }

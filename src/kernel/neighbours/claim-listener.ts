@@ -3,19 +3,19 @@ import { isKernelError } from "../kernel-error.ts";
 import { inNetns } from "../netns.ts";
 import * as sys from "../syscalls.ts";
 import { claimFilter } from "./claim-filter.ts";
-import { type Claim, readClaim } from "./claims.ts";
+import { type AddressClaim, readClaim } from "./claims.ts";
 import { allNodesMac, ETH_P_ARP, ETH_P_IPV6, solicitedNodeMac } from "./frames.ts";
 import { AF_PACKET, joinMulticast, leaveMulticast, linkLayerAddress } from "./packet-socket.ts";
 
 /** Bytes to read from each frame. Any address claim fits within this length. */
 const frameBytes = 2048;
 /** Maximum frames to read from a socket per poll, so that a packet flood can't block the event loop. */
-const framesAtOnce = 256;
+const maxFramesPerRead = 256;
 
 /** A subscription to ARP or NDP claims on a set of addresses. */
 export interface ClaimSubscription {
   readonly addresses: readonly IpAddress[];
-  readonly onClaim: (claim: Claim) => void;
+  readonly onClaim: (claim: AddressClaim) => void;
 }
 
 // Safe to share, because each frame is decoded before the next is received.
@@ -79,7 +79,7 @@ export class ClaimListener {
       for (const family of familiesOf(subscription)) this.#stopListening(family, subscription);
       return;
     }
-    for (const fd of this.#sockets.values()) void sys.closeSlowly(fd); // also leaves the multicast groups
+    for (const fd of this.#sockets.values()) void sys.closeAsync(fd); // also leaves the multicast groups
     this.#sockets.clear();
     this.#filters.clear();
   }
@@ -101,7 +101,7 @@ export class ClaimListener {
   /** Delivers newly received claims to subscribers. Throws KernelError (ENETDOWN if the link went down). */
   read(): void {
     for (const fd of this.#sockets.values()) {
-      for (let i = 0; i < framesAtOnce; i++) {
+      for (let i = 0; i < maxFramesPerRead; i++) {
         const length = sys.recvNow(fd, received, `link ${this.#index}`);
         if (length === undefined) break;
         const claim = readClaim(received.subarray(0, length));
@@ -110,7 +110,7 @@ export class ClaimListener {
     }
   }
 
-  #deliver(claim: Claim): void {
+  #deliver(claim: AddressClaim): void {
     const subscriptions = this.#byAddress[familyOf(claim.address)].get(claim.address) ?? [];
     for (const { onClaim } of [...subscriptions]) onClaim(claim);
   }
@@ -131,7 +131,7 @@ export class ClaimListener {
       if (family === 6) joinMulticast(fd, this.#index, allNodesMac);
     } catch (error) {
       this.#filters.delete(family);
-      void sys.closeSlowly(fd);
+      void sys.closeAsync(fd);
       throw error;
     }
     this.#sockets.set(family, fd);

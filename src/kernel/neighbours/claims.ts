@@ -10,7 +10,7 @@ import {
 } from "./frames.ts";
 
 /** A host's claim on an IP address, parsed from an ARP or NDP frame. */
-export interface Claim {
+export interface AddressClaim {
   readonly address: IpAddress;
   /** `holds`: the host is using the address. `probes`: it is checking whether the address is free. */
   readonly claim: "holds" | "probes";
@@ -33,7 +33,7 @@ const targetLinkAddress = 2;
  * Returns undefined for any other frame, or one that fails validation under RFC 826 and RFC 4861 §7.1. Never
  * throws, because the input is untrusted.
  */
-export function readClaim(frame: Uint8Array): Claim | undefined {
+export function readClaim(frame: Uint8Array): AddressClaim | undefined {
   const bytes = Buffer.from(frame.buffer, frame.byteOffset, frame.length);
   if (bytes.length < ethernetHeader) return undefined;
   const type = bytes.readUInt16BE(12);
@@ -42,7 +42,7 @@ export function readClaim(frame: Uint8Array): Claim | undefined {
   return undefined;
 }
 
-function arpClaim(arp: Buffer): Claim | undefined {
+function arpClaim(arp: Buffer): AddressClaim | undefined {
   if (arp.length < arpBytes || arp.readUInt32BE(0) !== 0x0001_0800 || arp.readUInt16BE(4) !== 0x0604)
     return undefined;
   const operation = arp.readUInt16BE(6);
@@ -54,7 +54,7 @@ function arpClaim(arp: Buffer): Claim | undefined {
   return operation === 1 ? { address: addressFromBytes(target), claim: "probes", mac } : undefined;
 }
 
-function neighbourClaim(frame: Buffer): Claim | undefined {
+function neighbourClaim(frame: Buffer): AddressClaim | undefined {
   const packet = frame.subarray(ethernetHeader);
   if (packet.length < ipv6Header + neighbourMessage || packet.readUInt8(0) >> 4 !== 6) return undefined;
   const length = packet.readUInt16BE(4);
@@ -71,8 +71,8 @@ function neighbourClaim(frame: Buffer): Claim | undefined {
   const address = addressFromBytes(target);
   if (message.readUInt8(0) === neighbourAdvertisementType)
     return { address, claim: "holds", mac: options.get(targetLinkAddress) ?? frameSource };
-  const fromNobody = source.every((byte) => byte === 0) && !options.has(sourceLinkAddress);
-  if (message.readUInt8(0) !== neighbourSolicitationType || !fromNobody) return undefined;
+  const isDadProbe = source.every((byte) => byte === 0) && !options.has(sourceLinkAddress);
+  if (message.readUInt8(0) !== neighbourSolicitationType || !isDadProbe) return undefined;
   return { address, claim: "probes", mac: frameSource };
 }
 

@@ -119,10 +119,10 @@ export function readAttributes(
 }
 
 /**
- * Calls `tell` with each attribute's type number and value offsets. Avoids allocations, because dumps contain
- * many attributes and most are ignored.
+ * Calls `visit` with each attribute's type number and value offsets. Avoids allocations, because dumps
+ * contain many attributes and most are ignored.
  */
-function walkAttributes(buffer: Buffer, tell: (number: number, start: number, end: number) => void): void {
+function walkAttributes(buffer: Buffer, visit: (number: number, start: number, end: number) => void): void {
   let at = 0;
   while (at + headerSize <= buffer.length) {
     const length = readU16(buffer, at);
@@ -131,7 +131,7 @@ function walkAttributes(buffer: Buffer, tell: (number: number, start: number, en
         `a netlink attribute at offset ${at} has the invalid length ${length}: the buffer has ${buffer.length} bytes`,
       );
     }
-    tell(readU16(buffer, at + 2) & NLA_TYPE_MASK, at + headerSize, at + length);
+    visit(readU16(buffer, at + 2) & NLA_TYPE_MASK, at + headerSize, at + length);
     at += (length + 3) & ~3;
   }
 }

@@ -1,17 +1,13 @@
 import type { NetlinkRequest } from "./message.ts";
 import { GenerationFilter, type GenerationsFilter } from "./nftables/generation.ts";
-import {
-  DisturbedLinkFilter,
-  type DisturbedLinksFilter,
-  disturbedLinksQuery,
-} from "./rtnetlink/disturbed-links.ts";
-import { routesOnLinks } from "./rtnetlink/routes-on-links.ts";
+import { LinkDriftFilter, type LinkDriftSpec, linkDriftQuery } from "./rtnetlink/disturbed-links.ts";
+import { onLinkRouteFilter } from "./rtnetlink/routes-on-links.ts";
 
 /**
  * Specifies which datagrams a monitor reports. The monitor thread drops the rest, which keeps monitoring
  * cheap for a process that makes many changes itself. Must be plain data, because it is sent to that thread.
  */
-export type MonitorFilter = GenerationsFilter | DisturbedLinksFilter;
+export type MonitorFilter = GenerationsFilter | LinkDriftSpec;
 
 /** Filters a monitored socket's datagrams, buffering any that it can't decide on yet. */
 export interface DatagramFilter {
@@ -23,12 +19,12 @@ export interface DatagramFilter {
 
 /** Instantiates a filter from its spec. */
 export function datagramFilter(filter: MonitorFilter): DatagramFilter {
-  return filter.filter === "generations" ? new GenerationFilter(filter) : new DisturbedLinkFilter(filter);
+  return filter.filter === "generations" ? new GenerationFilter(filter) : new LinkDriftFilter(filter);
 }
 
 /** Returns a classic BPF program that drops irrelevant datagrams in the kernel, if the filter has one. */
 export function kernelFilterOf(filter: MonitorFilter | undefined): Uint8Array | undefined {
-  return filter?.filter === "disturbed-links" ? routesOnLinks([filter.protocol]) : undefined;
+  return filter?.filter === "disturbed-links" ? onLinkRouteFilter([filter.protocol]) : undefined;
 }
 
 /**
@@ -36,5 +32,5 @@ export function kernelFilterOf(filter: MonitorFilter | undefined): Uint8Array | 
  * and after each overrun, and the replies pass through the filter like any other message.
  */
 export function queryOf(filter: MonitorFilter | undefined): NetlinkRequest | undefined {
-  return filter?.filter === "disturbed-links" ? disturbedLinksQuery : undefined;
+  return filter?.filter === "disturbed-links" ? linkDriftQuery : undefined;
 }

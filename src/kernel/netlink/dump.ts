@@ -1,12 +1,12 @@
 import {
+  ackError,
   type NetlinkMessage,
   type NetlinkRequest,
   NLM_F_DUMP_INTR,
   NLMSG_DONE,
   NLMSG_ERROR,
-  readAcknowledgement,
+  readAck,
   readDumpEnd,
-  refusal,
 } from "./message.ts";
 
 /** Collects the replies to a dump request. */
@@ -28,8 +28,8 @@ export class Dump<T> {
     if ((message.flags & NLM_F_DUMP_INTR) !== 0) this.consistent = false;
     if (message.type === NLMSG_DONE || message.type === NLMSG_ERROR) {
       this.ended = true;
-      const end = message.type === NLMSG_DONE ? readDumpEnd(message) : readAcknowledgement(message);
-      const outcome = refusal(this.#request, end);
+      const end = message.type === NLMSG_DONE ? readDumpEnd(message) : readAck(message);
+      const outcome = ackError(this.#request, end);
       if (outcome?.errnoName === "EINTR" || outcome?.errnoName === "EAGAIN") this.consistent = false;
       else if (outcome !== undefined) this.#failure ??= { error: outcome };
       return;
@@ -46,7 +46,7 @@ export class Dump<T> {
    * Returns the decoded messages, or undefined if the dump was inconsistent. Throws KernelError if the kernel
    * rejected the dump, and rethrows any error from `decode`.
    */
-  outcome(): T[] | undefined {
+  result(): T[] | undefined {
     if (this.#failure !== undefined) throw this.#failure.error;
     return this.consistent ? this.#results : undefined;
   }

@@ -11,7 +11,7 @@ import { bool8, bytes, padding, struct, u8, u16be, u32 } from "./wire.ts";
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
 /** Listening socket states: TCP_LISTEN, or TCP_CLOSE for unconnected UDP (include/net/tcp_states.h). */
-const waitingState = { tcp: 10, udp: 7 } as const;
+const listenState = { tcp: 10, udp: 7 } as const;
 const TCP_ESTABLISHED = 1;
 
 /** struct inet_diag_req_v2 and struct inet_diag_msg from include/uapi/linux/inet_diag.h. */
@@ -23,7 +23,7 @@ const query = struct({
   port: u16be,
   id: padding(46),
 });
-const answer = struct({
+const diagMsg = struct({
   family: u8,
   state: padding(3),
   port: u16be,
@@ -36,10 +36,10 @@ const answer = struct({
   owner: padding(8),
 });
 /** INET_DIAG_SKV6ONLY. */
-const answerAttributes = attributes({ isIpv6Only: attribute(11, bool8) });
+const diagAttributes = attributes({ isIpv6Only: attribute(11, bool8) });
 
 /** A listening TCP socket or an unconnected UDP socket. */
-export interface Listener {
+export interface ListeningSocket {
   /** 0.0.0.0 or :: for a wildcard bind. A :: socket also accepts IPv4 unless `isIpv6Only` is set. */
   readonly address: IpAddress;
   readonly port: number;
@@ -49,7 +49,7 @@ export interface Listener {
 }
 
 /** Containers can open any number of sockets, so cap the sockets read per family and the ports queried. */
-const most = { listeners: 200, connections: 20_000, ports: 8 } as const;
+const limits = { listeners: 200, connections: 20_000, ports: 8 } as const;
 
 /**
  * Returns the listening sockets in the namespace at `netnsPath`. If there are too many, returns a partial
@@ -60,19 +60,19 @@ export function listListeners(
   netnsPath: string,
   protocol: "tcp" | "udp",
   ports: readonly number[],
-): readonly Listener[] | undefined {
+): readonly ListeningSocket[] | undefined {
   const some = listenersOn(netnsPath, protocol, 0);
-  if (some.length <= most.listeners) return some;
-  if (new Set(ports).size > most.ports) return undefined;
+  if (some.length <= limits.listeners) return some;
+  if (new Set(ports).size > limits.ports) return undefined;
   return [...[...new Set(ports)].flatMap((port) => listenersOn(netnsPath, protocol, port)), ...some];
 }
 
 /** Port 0 matches all ports. */
-function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly Listener[] {
-  const selection = { protocol, states: 1 << waitingState[protocol], port: wanted };
-  return listSockets(netnsPath, selection, most.listeners, ({ payload }): Listener => {
-    const { family, port, address, waiting, backlog } = answer.read(payload);
-    const { isIpv6Only = false } = answerAttributes.read(payload.subarray(answer.size));
+function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly ListeningSocket[] {
+  const selection = { protocol, states: 1 << listenState[protocol], port: wanted };
+  return listSockets(netnsPath, selection, limits.listeners, ({ payload }): ListeningSocket => {
+    const { family, port, address, waiting, backlog } = diagMsg.read(payload);
+    const { isIpv6Only = false } = diagAttributes.read(payload.subarray(diagMsg.size));
     return {
       address: addressOf(family, address),
       port,
@@ -96,17 +96,17 @@ export interface ConnectedSocket {
 }
 
 /** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
-const firstClientPort = 32_768;
+const minEphemeralPort = 32_768;
 
 /** Returns a namespace's established TCP connections, up to a fixed limit. Throws KernelError. */
 export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
   const selection = {
     protocol: "tcp",
-    states: (1 << TCP_ESTABLISHED) | (1 << waitingState.tcp),
+    states: (1 << TCP_ESTABLISHED) | (1 << listenState.tcp),
     port: 0,
   } as const;
-  const sockets = listSockets(netnsPath, selection, most.connections, ({ payload }) => {
-    const { family, address, port, peer, peerPort } = answer.read(payload);
+  const sockets = listSockets(netnsPath, selection, limits.connections, ({ payload }) => {
+    const { family, address, port, peer, peerPort } = diagMsg.read(payload);
     return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort };
   });
   const served = new Set(sockets.filter(({ peerPort }) => peerPort === 0).map(({ port }) => port));
@@ -114,7 +114,7 @@ export function listConnectedSockets(netnsPath: string): readonly ConnectedSocke
     .filter(({ peerPort }) => peerPort !== 0)
     .map((one) => ({
       ...one,
-      isServer: served.has(one.port) || (one.port < firstClientPort && one.peerPort >= firstClientPort),
+      isServer: served.has(one.port) || (one.port < minEphemeralPort && one.peerPort >= minEphemeralPort),
     }));
 }
 
@@ -145,7 +145,7 @@ function listSockets<T>(
   return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
     const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
     try {
-      return socket.beginDump(request(family), decode, limit);
+      return socket.partialDump(request(family), decode, limit);
     } finally {
       socket.close();
     }

@@ -87,7 +87,7 @@ export function* readMessages(datagram: Buffer): Generator<NetlinkMessage> {
 }
 
 /** A decoded NLMSG_ERROR message, which the kernel also uses to acknowledge success. */
-export interface Acknowledgement {
+export interface NetlinkAck {
   /** Positive errno, 0 for success. */
   readonly errno: number;
   /** The kernel's extended error message. */
@@ -100,7 +100,7 @@ export interface Acknowledgement {
 const extendedAck = attributes({ words: attribute(1, text), offset: attribute(2, u32) });
 
 /** Parses struct nlmsgerr and the extended ACK attributes that follow it. */
-export function readAcknowledgement(message: NetlinkMessage): Acknowledgement {
+export function readAck(message: NetlinkMessage): NetlinkAck {
   const errno = -i32.read(message.payload);
   if ((message.flags & NLM_F_ACK_TLVS) === 0) return { errno };
   // The errno is followed by a copy of the request header, plus the body unless NLM_F_CAPPED is set.
@@ -113,7 +113,7 @@ export function readAcknowledgement(message: NetlinkMessage): Acknowledgement {
  * Parses the NLMSG_DONE message that ends a dump, which carries an errno if the dump failed partway. Unlike
  * NLMSG_ERROR, it doesn't echo the request.
  */
-export function readDumpEnd(message: NetlinkMessage): Acknowledgement {
+export function readDumpEnd(message: NetlinkMessage): NetlinkAck {
   if (message.payload.length < 4) return { errno: 0 };
   const errno = -i32.read(message.payload);
   if ((message.flags & NLM_F_ACK_TLVS) === 0) return { errno };
@@ -121,7 +121,7 @@ export function readDumpEnd(message: NetlinkMessage): Acknowledgement {
 }
 
 /** Converts an ACK to a KernelError, or returns undefined if the request succeeded. */
-export function refusal(request: NetlinkRequest, ack: Acknowledgement): KernelError | undefined {
+export function ackError(request: NetlinkRequest, ack: NetlinkAck): KernelError | undefined {
   if (ack.errno === 0) return undefined;
   return new KernelError({ call: request.call, object: request.object, ...ack });
 }

@@ -25,7 +25,7 @@ class MonitorThread {
     // The worker must not inherit Node flags such as --input-type.
     this.#worker = new Worker(workerFile, { workerData: { wakeFd: this.#wake.read }, execArgv: [] });
     this.#worker.on("message", (report: MonitorReport) => this.#listeners.get(report.id)?.(report));
-    this.#worker.once("exit", () => this.#ended());
+    this.#worker.once("exit", () => this.#onExit());
     this.#worker.unref();
     // process.exit() joins the thread without interrupting its system call, so stop it explicitly.
     process.once("exit", this.#stop);
@@ -75,7 +75,7 @@ class MonitorThread {
     writeSync(this.#wake.write, Uint8Array.of(byte));
   }
 
-  #ended(): void {
+  #onExit(): void {
     process.removeListener("exit", this.#stop);
     sys.close(this.#wake.read);
     sys.close(this.#wake.write);

@@ -17,7 +17,7 @@ const batchSize = 256;
  * Delay between reads of a filtered socket, which lets datagrams accumulate in the kernel. Waking up for each
  * datagram would cost more than processing it.
  */
-const restMs = 20;
+const coalesceMs = 20;
 
 interface Watched {
   readonly id: number;
@@ -28,7 +28,7 @@ interface Watched {
   readonly filter: DatagramFilter | undefined;
   paused: boolean;
   /** Earliest time of the next read, as a performance.now() value. */
-  restsUntil: number;
+  nextReadAt: number;
   /** Whether the kernel dropped messages and the overrun has yet to be reported. */
   overrun: boolean;
   failed: boolean;
@@ -73,7 +73,7 @@ function receive(socket: Watched, datagrams: Uint8Array[]): boolean {
     if (length > buffer.length) {
       socket.overrun = true; // the datagram was truncated, so treat it as lost
     } else {
-      for (const datagram of passed(socket, length)) {
+      for (const datagram of applyFilter(socket, length)) {
         datagrams.push(datagram);
         Atomics.add(socket.inFlight, 0, datagram.length);
       }
@@ -92,16 +92,16 @@ function receive(socket: Watched, datagrams: Uint8Array[]): boolean {
 }
 
 /** Runs the `length`-byte datagram in the buffer through the filter and returns what to report. */
-function passed({ filter }: Watched, length: number): readonly Uint8Array[] {
+function applyFilter({ filter }: Watched, length: number): readonly Uint8Array[] {
   if (filter !== undefined) return filter.pass(buffer.subarray(0, length));
   return [Uint8Array.prototype.slice.call(buffer, 0, length)];
 }
 
-function obey(command: MonitorCommand): void {
+function handleCommand(command: MonitorCommand): void {
   if (command.kind === "add") {
     const { id, fd, inFlight } = command;
     const filter = command.filter === undefined ? undefined : datagramFilter(command.filter);
-    const state = { paused: false, restsUntil: 0, overrun: false, failed: false };
+    const state = { paused: false, nextReadAt: 0, overrun: false, failed: false };
     watched.set(id, { id, fd, filter, inFlight: new Int32Array(inFlight), ...state });
     return;
   }
@@ -131,7 +131,7 @@ function wake(): boolean {
   while (port !== null) {
     const received: { message: MonitorCommand } | undefined = receiveMessageOnPort(port);
     if (received === undefined) break;
-    obey(received.message);
+    handleCommand(received.message);
   }
   return true;
 }
@@ -144,16 +144,16 @@ function run(): void {
   for (;;) {
     const now = performance.now();
     const readable = [...watched.values()].filter(isReadable);
-    const sockets = readable.filter(({ restsUntil }) => restsUntil <= now);
-    const rests = readable.flatMap(({ restsUntil }) => (restsUntil > now ? [restsUntil - now] : []));
-    const timeoutMs = rests.length === 0 ? -1 : Math.ceil(Math.min(...rests));
+    const sockets = readable.filter(({ nextReadAt }) => nextReadAt <= now);
+    const delays = readable.flatMap(({ nextReadAt }) => (nextReadAt > now ? [nextReadAt - now] : []));
+    const timeoutMs = delays.length === 0 ? -1 : Math.ceil(Math.min(...delays));
     const ready = new Set(sys.pollReadable([wakeFd, ...sockets.map((one) => one.fd)], timeoutMs));
     if (ready.has(wakeFd) && !wake()) return;
     // A command may have just removed a socket, and its descriptor may already have been reused.
     for (const socket of sockets) {
       if (!ready.has(socket.fd) || watched.get(socket.id) !== socket || !isReadable(socket)) continue;
       read(socket);
-      if (socket.filter !== undefined) socket.restsUntil = performance.now() + restMs;
+      if (socket.filter !== undefined) socket.nextReadAt = performance.now() + coalesceMs;
     }
   }
 }

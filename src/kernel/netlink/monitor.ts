@@ -94,12 +94,12 @@ export class NetlinkMonitor {
 
   /** Resolves once listeners have received all messages sent so far. Rejects if the monitor has failed. */
   flush(): Promise<void> {
-    return this.#ask("flush");
+    return this.#request("flush");
   }
 
   /** Pauses reading and resolves once delivery stops. Messages queue up until the socket buffer is full. */
   pause(): Promise<void> {
-    return this.#ask("pause");
+    return this.#request("pause");
   }
 
   /** Resumes reading after {@link pause}. */
@@ -129,7 +129,7 @@ export class NetlinkMonitor {
     if (!this.#background) this.#thread.release();
   }
 
-  async #ask(kind: "flush" | "pause"): Promise<void> {
+  async #request(kind: "flush" | "pause"): Promise<void> {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#closing !== undefined) return;
     const token = ++this.#lastToken;
@@ -154,7 +154,7 @@ export class NetlinkMonitor {
   }
 
   /** Repeats the filter's dump after an overrun, which resets the filter's state. */
-  #queryAgain(): void {
+  #resync(): void {
     try {
       this.#query();
     } catch (error) {
@@ -189,14 +189,14 @@ export class NetlinkMonitor {
       for (const message of readMessages(bytes)) events.push({ kind: "message", message });
     }
     if (overrun) events.push({ kind: "overrun" });
-    if (overrun && this.#closing === undefined) this.#queryAgain();
+    if (overrun && this.#closing === undefined) this.#resync();
     if (this.#closing === undefined && events.length > 0) this.#events.emit(events);
     const before = Atomics.sub(this.#inFlight, 0, size);
     if (before >= inFlightLimit && before - size < inFlightLimit) this.#thread.wake();
   }
 
-  #fail(words: string): void {
-    const error = new WeftError("INTERNAL", `netlink monitor: ${words}`);
+  #fail(reason: string): void {
+    const error = new WeftError("INTERNAL", `netlink monitor: ${reason}`);
     this.#failure = error;
     for (const { reject } of this.#pending.values()) reject(error);
     this.#pending.clear();

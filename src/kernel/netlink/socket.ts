@@ -4,15 +4,15 @@ import * as sys from "../syscalls.ts";
 import { Dump } from "./dump.ts";
 import { connectToKernel, discardAll } from "./listen.ts";
 import {
+  ackError,
   type NetlinkMessage,
   type NetlinkRequest,
   NLM_F_ACK,
   NLM_F_DUMP,
   NLM_F_REQUEST,
   NLMSG_ERROR,
-  readAcknowledgement,
+  readAck,
   readMessages,
-  refusal,
   writeMessage,
 } from "./message.ts";
 import { Writer } from "./wire.ts";
@@ -35,7 +35,7 @@ const receiveBufferBytes = 4 * 1024 * 1024;
 /** Socket send buffer size. Must fit a large nftables batch, which is sent as a single datagram. */
 const sendBufferBytes = 64 * 1024 * 1024;
 /** The kernel replies synchronously during the send, so hitting this timeout means the reply was lost. */
-const answerTimeoutMs = 5000;
+const replyTimeoutMs = 5000;
 /** Maximum attempts to get a consistent dump while the kernel state is changing. */
 const dumpAttempts = 50;
 
@@ -56,7 +56,7 @@ interface Exchange {
 }
 
 /** The result of one request: undefined on success. */
-export type RequestOutcome = KernelError | undefined;
+export type RequestResult = KernelError | undefined;
 
 /** A netlink socket for sequential requests and dumps, bound to the namespace it was opened in. */
 export class NetlinkSocket {
@@ -65,7 +65,7 @@ export class NetlinkSocket {
   #sequence = 0;
   #tail: Promise<unknown> = Promise.resolve();
   /** Number of queued or running async requests. Any other read would steal their replies. */
-  #slow = 0;
+  #pending = 0;
   #closed = false;
 
   private constructor(fd: number) {
@@ -74,10 +74,10 @@ export class NetlinkSocket {
 
   /**
    * Takes ownership of a descriptor opened elsewhere, such as in another process. It must be a fully
-   * configured netlink socket, although tests may pass any datagram socket. `answerTimeout` is in ms.
+   * configured netlink socket, although tests may pass any datagram socket. `timeoutMs` is in ms.
    */
-  static adopt(fd: number, answerTimeout: number = answerTimeoutMs): NetlinkSocket {
-    sys.setReceiveTimeout(fd, answerTimeout);
+  static adopt(fd: number, timeoutMs: number = replyTimeoutMs): NetlinkSocket {
+    sys.setReceiveTimeout(fd, timeoutMs);
     return new NetlinkSocket(fd);
   }
 
@@ -105,7 +105,7 @@ export class NetlinkSocket {
    * Throws KernelError only for transport failures: ENOBUFS if the errors overflow the receive buffer, or
    * ETIMEDOUT if there is no reply. Throws INTERNAL if an async request is in progress.
    */
-  request(requests: readonly NetlinkRequest[]): RequestOutcome[] {
+  request(requests: readonly NetlinkRequest[]): RequestResult[] {
     return this.#exchange({ requests, acknowledged: requests.length - 1, atomic: false });
   }
 
@@ -114,19 +114,19 @@ export class NetlinkSocket {
    * NFNL_MSG_BATCH_END. A failed commit is reported as the result of the first request. Throws the same
    * errors as {@link request}.
    */
-  batch(requests: readonly NetlinkRequest[]): RequestOutcome[] {
+  batch(requests: readonly NetlinkRequest[]): RequestResult[] {
     // Kernels before 6.10 don't ACK NFNL_MSG_BATCH_END, so request the ACK on the preceding message.
     return this.#exchange({ requests, acknowledged: requests.length - 2, atomic: true });
   }
 
   /** Like {@link request}, but sends from another thread. Use it for requests that block in the kernel. */
-  requestSlow(requests: readonly NetlinkRequest[]): Promise<RequestOutcome[]> {
-    return this.#slowly(async () => {
+  requestAsync(requests: readonly NetlinkRequest[]): Promise<RequestResult[]> {
+    return this.#enqueue(async () => {
       const [head] = requests;
       if (head === undefined) return [];
       const exchange = { requests, acknowledged: requests.length - 1, atomic: false };
       const first = this.#write(exchange);
-      await this.#sendSlow(head);
+      await this.#sendAsync(head);
       return this.#outcomes(exchange, first);
     });
   }
@@ -139,36 +139,36 @@ export class NetlinkSocket {
 
   /**
    * Runs a dump and returns the decoded messages, skipping those that decode to undefined. Retries if the
-   * kernel flags the dump as inconsistent (NLM_F_DUMP_INTR), the receive buffer overflows, or `isWhole`
+   * kernel flags the dump as inconsistent (NLM_F_DUMP_INTR), the receive buffer overflows, or `isComplete`
    * returns false. Throws KernelError if the dump is rejected or never consistent.
    */
   dump<T>(
     request: NetlinkRequest,
     decode: (message: NetlinkMessage) => T | undefined,
-    isWhole: (results: readonly T[]) => boolean = () => true,
+    isComplete: (results: readonly T[]) => boolean = () => true,
   ): T[] {
     this.#requireIdle(request);
     for (let attempt = 0; attempt < dumpAttempts; attempt++) {
       const sequence = this.#writeDump(request);
       sys.send(this.#fd, this.#writer.finish(), request.call, request.object);
-      const results = this.#dumped(request, sequence, decode);
-      if (results !== undefined && isWhole(results)) return results;
+      const results = this.#readDump(request, sequence, decode);
+      if (results !== undefined && isComplete(results)) return results;
     }
-    throw changedMeanwhile(request);
+    throw dumpInterrupted(request);
   }
 
   /**
-   * Like {@link dump}, but stops reading once it has more than `most` results. Use it when an untrusted party
-   * controls the size of the dump. The socket can't be reused afterward.
+   * Like {@link dump}, but stops reading once it has more than `limit` results. Use it when an untrusted
+   * party controls the size of the dump. The socket can't be reused afterward.
    */
-  beginDump<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T, most: number): T[] {
+  partialDump<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T, limit: number): T[] {
     const sequence = this.#writeDump(request);
     sys.send(this.#fd, this.#writer.finish(), request.call, request.object);
     const results: T[] = [];
     const dump = new Dump(request, (message) => results.push(decode(message)));
-    while (!dump.ended && results.length <= most)
+    while (!dump.ended && results.length <= limit)
       for (const message of this.#receive(request)) if (message.sequence === sequence) dump.take(message);
-    dump.outcome(); // throws if the dump failed
+    dump.result(); // throws if the dump failed
     return results;
   }
 
@@ -176,15 +176,15 @@ export class NetlinkSocket {
    * Like {@link dump}, but starts the dump on another thread. When only a few entries in a large table match,
    * the entire scan happens on that thread.
    */
-  dumpSlow<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T | undefined): Promise<T[]> {
-    return this.#slowly(async () => {
+  dumpAsync<T>(request: NetlinkRequest, decode: (message: NetlinkMessage) => T | undefined): Promise<T[]> {
+    return this.#enqueue(async () => {
       for (let attempt = 0; attempt < dumpAttempts; attempt++) {
         const sequence = this.#writeDump(request);
-        await this.#sendSlow(request);
-        const results = this.#dumped(request, sequence, decode);
+        await this.#sendAsync(request);
+        const results = this.#readDump(request, sequence, decode);
         if (results !== undefined) return results;
       }
-      throw changedMeanwhile(request);
+      throw dumpInterrupted(request);
     });
   }
 
@@ -199,16 +199,16 @@ export class NetlinkSocket {
     sys.send(this.#fd, this.#writer.finish(), request.call, request.object);
     let result: T | undefined;
     for (;;) {
-      for (const message of this.#receiveAnswer(request)) {
+      for (const message of this.#receiveReply(request)) {
         if (message.sequence !== first) continue;
         if (message.type !== NLMSG_ERROR) {
           result = decode(message);
           continue;
         }
-        const answer = readAcknowledgement(message);
+        const ack = readAck(message);
         // A missing object is an expected result, so avoid the cost of creating an Error and stack trace.
-        if (answer.errno === 0 || absent.includes(errnoName(answer.errno))) return result;
-        throw refusal(request, answer);
+        if (ack.errno === 0 || absent.includes(errnoName(ack.errno))) return result;
+        throw ackError(request, ack);
       }
     }
   }
@@ -221,27 +221,27 @@ export class NetlinkSocket {
   }
 
   /** Like {@link close}, but runs on another thread. Use it when closing may block in the kernel. */
-  async closeSlowly(): Promise<void> {
+  async closeAsync(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
-    await sys.closeSlowly(this.#fd);
+    await sys.closeAsync(this.#fd);
   }
 
   /** Queues `work` behind earlier async requests. Synchronous requests are rejected until it finishes. */
-  #slowly<T>(work: () => Promise<T>): Promise<T> {
-    this.#slow++;
-    const result = this.#tail.then(work).finally(() => this.#slow--);
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    this.#pending++;
+    const result = this.#tail.then(work).finally(() => this.#pending--);
     this.#tail = result.catch(() => {}); // the caller gets the error through `result`
     return result;
   }
 
   /** Sends the buffered messages from another thread. */
-  async #sendSlow({ call, object }: NetlinkRequest): Promise<void> {
+  async #sendAsync({ call, object }: NetlinkRequest): Promise<void> {
     const datagram = Buffer.from(this.#writer.finish()); // the writer may be reused before the send ends
     await sys.sendAsync(this.#fd, datagram, call, object);
   }
 
-  #exchange(exchange: Exchange): RequestOutcome[] {
+  #exchange(exchange: Exchange): RequestResult[] {
     const [head] = exchange.requests;
     if (head === undefined) return [];
     this.#requireIdle(head);
@@ -252,7 +252,7 @@ export class NetlinkSocket {
 
   /** Throws INTERNAL if an async request is in progress, since a new request would consume its reply. */
   #requireIdle({ call, object }: NetlinkRequest): void {
-    if (this.#slow > 0)
+    if (this.#pending > 0)
       throw new WeftError("INTERNAL", `${call} ${object}: the socket is busy with a slow request`);
   }
 
@@ -269,16 +269,16 @@ export class NetlinkSocket {
   }
 
   /** Reads until the request at index `acknowledged` is ACKed. Errors for earlier requests arrive first. */
-  #outcomes({ requests, acknowledged, atomic }: Exchange, first: number): RequestOutcome[] {
-    const outcomes = new Array<RequestOutcome>(requests.length).fill(undefined);
+  #outcomes({ requests, acknowledged, atomic }: Exchange, first: number): RequestResult[] {
+    const outcomes = new Array<RequestResult>(requests.length).fill(undefined);
     const [head] = requests;
     if (head === undefined) return outcomes;
     for (;;) {
-      for (const message of this.#receiveAnswer(head)) {
+      for (const message of this.#receiveReply(head)) {
         const index = message.sequence - first;
         const request = requests[index];
         if (message.type !== NLMSG_ERROR || request === undefined) continue;
-        outcomes[index] ??= refusal(request, readAcknowledgement(message));
+        outcomes[index] ??= ackError(request, readAck(message));
         // The kernel reports a failed commit against the batch's first message, and may send nothing more.
         if (index === acknowledged || (atomic && index === 0)) return outcomes;
       }
@@ -297,7 +297,7 @@ export class NetlinkSocket {
    * Reads the replies to a dump request, returning undefined if the dump is inconsistent. Always reads to the
    * end, because the kernel allows only one dump at a time per socket.
    */
-  #dumped<T>(
+  #readDump<T>(
     request: NetlinkRequest,
     sequence: number,
     decode: (message: NetlinkMessage) => T | undefined,
@@ -311,11 +311,11 @@ export class NetlinkSocket {
         dump.consistent = false;
       }
     }
-    return dump.outcome();
+    return dump.result();
   }
 
   /** Receives a datagram. On ENOBUFS, drains the socket so that the kernel resumes delivery, then throws. */
-  #receiveAnswer(request: NetlinkRequest): Iterable<NetlinkMessage> {
+  #receiveReply(request: NetlinkRequest): Iterable<NetlinkMessage> {
     try {
       return this.#receive(request);
     } catch (error) {
@@ -342,7 +342,7 @@ export class NetlinkSocket {
   }
 }
 
-function changedMeanwhile({ call, object }: NetlinkRequest): KernelError {
+function dumpInterrupted({ call, object }: NetlinkRequest): KernelError {
   return new KernelError({
     errno: EINTR,
     call,

@@ -156,14 +156,14 @@ function joinParts(parts: readonly Attributes<typeof readableAttributes>[]): Wir
   const peers = new Map<string, WireguardPeer>();
   for (const part of parts.flatMap(({ peers = [] }) => peers)) {
     const { publicKey = "", endpoint, lastHandshake = 0n, receivedBytes = 0n, allowedIps = [] } = part;
-    const begun = peers.get(publicKey) ?? {
+    const peer = peers.get(publicKey) ?? {
       publicKey,
       endpoint,
       lastHandshake: Number(lastHandshake),
       receivedBytes: Number(receivedBytes),
       allowedIps: [],
     };
-    peers.set(publicKey, { ...begun, allowedIps: [...begun.allowedIps, ...allowedIps] });
+    peers.set(publicKey, { ...peer, allowedIps: [...peer.allowedIps, ...allowedIps] });
   }
   const { publicKey, port = 0, mark = 0 } = parts[0] ?? {};
   return { publicKey, port, mark, peers: [...peers.values()] };

@@ -1,7 +1,7 @@
 import type { Flow, FlowEnd } from "../../api/index.ts";
-import { type JudgedEnd, type Judgement, serviceOf } from "../../cnm/index.ts";
+import { type Evaluation, type ResolvedEnd, serviceOf } from "../../cnm/index.ts";
 import type { Id } from "../../core/index.ts";
-import { directions, portOf, rulingText } from "../../policy/index.ts";
+import { decisionText, directions, portOf } from "../../policy/index.ts";
 
 /** Returns a node's hostname. Defaults to the local node. */
 export type HostnameOf = (node?: Id) => string;
@@ -11,11 +11,11 @@ const icmpNumbers = [1, 58];
 
 /** Builds the API representation of a flow, without its timestamp and counters. */
 export function flowView(
-  { client, server, port, verdict, decision }: Judgement,
+  { client, server, port, verdict, decision }: Evaluation,
   protocol: number,
   hostnameOf: HostnameOf,
 ): Omit<Flow, "Time" | "Count"> {
-  const called = portOf(protocol, port);
+  const targetPort = portOf(protocol, port);
   const deciding = directions.filter(
     (one) => decision[one].ruling === (verdict === "allowed" ? "allowed" : "denied"),
   );
@@ -29,19 +29,19 @@ export function flowView(
     Node: hostnameOf(),
     From: endView(client, hostnameOf),
     To: endView(server, hostnameOf),
-    Protocol: called?.protocol ?? (icmpNumbers.includes(protocol) ? "icmp" : String(protocol)),
-    ...(called && { Port: port }),
+    Protocol: targetPort?.protocol ?? (icmpNumbers.includes(protocol) ? "icmp" : String(protocol)),
+    ...(targetPort && { Port: port }),
     Verdict: verdict,
     Policies: [...new Set(policies)].slice(0, 20),
     Reason: deciding
-      .map((one) => rulingText(one, decision[one]))
+      .map((one) => decisionText(one, decision[one]))
       .join("; ")
       .slice(0, 1000),
   };
 }
 
 /** Builds the API representation of a flow's source or destination. */
-export function endView(end: JudgedEnd, hostnameOf: HostnameOf): FlowEnd {
+export function endView(end: ResolvedEnd, hostnameOf: HostnameOf): FlowEnd {
   const { address: Address } = end;
   if (end.kind === "host") return { Kind: "node", Name: hostnameOf(end.node), Address };
   if (end.kind === "external") return { Kind: "external", Name: end.names[0] ?? Address, Address };

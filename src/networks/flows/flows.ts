@@ -2,58 +2,58 @@
 
 import { z } from "zod";
 import { type Flow, type FlowQuery, FlowReport } from "../../api/index.ts";
-import { answers, type ClusterNode, question } from "../../cluster/index.ts";
+import { type ClusterNode, isResponsive, question } from "../../cluster/index.ts";
 import type { Controller } from "../../cnm/index.ts";
 import { type Clock, type Id, isWeftError, runAll } from "../../core/index.ts";
 import { flowFilter } from "./flow-filter.ts";
-import { FlowSampler, type SamplerParts } from "./flow-sampler.ts";
+import { FlowSampler, type SamplerDeps } from "./flow-sampler.ts";
 
 /** Daemon dependencies of the policy and flow operations. */
-export interface PolicyParts {
+export interface PolicyDeps {
   readonly controller: Controller;
   readonly node: ClusterNode;
   readonly clock: Clock;
 }
 
-const Word = z.string().max(300).optional();
+const FilterValue = z.string().max(300).optional();
 const FlowsBody = z.object({
   follow: z.boolean(),
   isAlone: z.boolean(),
   /** The requesting node. Its own stream sends `complete` after each sample, which acts as a timer tick. */
   reader: z.string(),
   denied: z.boolean(),
-  network: Word,
-  from: Word,
-  to: Word,
-  port: Word,
+  network: FilterValue,
+  from: FilterValue,
+  to: FilterValue,
+  port: FilterValue,
 });
-const flowsQuestion = question({ name: "flows", body: FlowsBody, item: FlowReport });
+const flowsRpc = question({ name: "flows", body: FlowsBody, item: FlowReport });
 
 /** Minimum interval between samples. Conntrack keeps closed connections for at least 10 s. */
-const lookEveryMs = 1000;
+const sampleIntervalMs = 1000;
 /** Idle timeout for a node's response. Does not apply in follow mode. */
-const silenceMs = 15_000;
+const idleTimeoutMs = 15_000;
 
-export function samplerParts({ controller, node: { questions }, clock }: PolicyParts): SamplerParts {
+export function samplerDeps({ controller, node: { questions }, clock }: PolicyDeps): SamplerDeps {
   return { controller, clock, hostnameOf: (id = questions.own) => questions.hostnameOf(id) };
 }
 
 /** Registers the RPC handler that streams this host's flows. */
-export function answerFlows(parts: PolicyParts): void {
-  parts.node.questions.answer(flowsQuestion, async (body, signal, send) => {
-    const { controller, clock } = parts;
-    const sampler = new FlowSampler(samplerParts(parts), body);
+export function serveFlows(deps: PolicyDeps): void {
+  deps.node.questions.answer(flowsRpc, async (body, signal, send) => {
+    const { controller, clock } = deps;
+    const sampler = new FlowSampler(samplerDeps(deps), body);
     const isWanted = flowFilter(body);
     const watches = new Map<Id, () => Promise<void>>();
     try {
       for (let isFirst = true; isFirst || body.follow; isFirst = false) {
         if (body.follow) await watchNetworks(controller, body.network, watches);
-        const began = clock.monotonic();
-        const reports = await sampler.look();
-        const tookMs = clock.monotonic() - began;
+        const start = clock.monotonic();
+        const reports = await sampler.sample();
+        const tookMs = clock.monotonic() - start;
         for (const report of reports) if (report.Type !== "flow" || isWanted(report)) await send(report);
-        if (isFirst || body.reader === parts.node.questions.own) await send({ Type: "complete", Node: "" });
-        if (body.follow) await clock.sleep(Math.max(lookEveryMs, 4 * tookMs), signal); // back off so a large table cannot hog the CPU
+        if (isFirst || body.reader === deps.node.questions.own) await send({ Type: "complete", Node: "" });
+        if (body.follow) await clock.sleep(Math.max(sampleIntervalMs, 4 * tookMs), signal); // back off so a large table cannot hog the CPU
       }
       return [];
     } finally {
@@ -69,7 +69,7 @@ async function watchNetworks(
   watches: Map<Id, () => Promise<void>>,
 ): Promise<void> {
   for (const { id, name, driver } of controller.networks()) {
-    if (watches.has(id) || (wanted ?? name) !== name || controller.policies.obstacle(driver) !== undefined)
+    if (watches.has(id) || (wanted ?? name) !== name || controller.policies.blocker(driver) !== undefined)
       continue;
     try {
       watches.set(id, await controller.policies.watch(id));
@@ -80,8 +80,8 @@ async function watchNetworks(
 }
 
 /** Implements `PolicyOperations.flows`. Throws NETWORK_NOT_FOUND and INVALID_OPTION. */
-export function askFlows(
-  { controller, node }: PolicyParts,
+export function queryFlows(
+  { controller, node }: PolicyDeps,
   { signal, ...query }: FlowQuery,
 ): AsyncIterable<FlowReport> {
   const network = query.network === undefined ? undefined : controller.network(query.network);
@@ -91,7 +91,7 @@ export function askFlows(
     reader: node.questions.own,
     isAlone: !node.isManager || network?.info().scope === "local",
   };
-  const obstacle = controller.policies.obstacle(network?.driver ?? "bridge");
+  const obstacle = controller.policies.blocker(network?.driver ?? "bridge");
   const gaps: FlowReport[] = [];
   if (obstacle !== undefined)
     gaps.push(missing(node.questions.hostnameOf(body.reader), `${obstacle.text}: ${obstacle.advice}`));
@@ -108,27 +108,27 @@ async function* readFlows(
   signal: AbortSignal,
 ): AsyncIterable<FlowReport> {
   const { questions, records } = node;
-  const [complete, away] = [new Set<Id>(), new Set<Id>()];
+  const [complete, down] = [new Set<Id>(), new Set<Id>()];
   // Follow mode has no timeout, so unreachable nodes must be reported explicitly.
-  const newlyAway = () =>
+  const newlyDown = () =>
     (body.follow && !body.isAlone && node.isManager ? records.nodes : []).flatMap(({ id }) => {
       const status = node.manager.statusOf(id);
-      if (answers(status)) away.delete(id);
-      if (answers(status) || away.has(id)) return [];
-      away.add(id);
+      if (isResponsive(status)) down.delete(id);
+      if (isResponsive(status) || down.has(id)) return [];
+      down.add(id);
       return missing(questions.hostnameOf(id), `it is ${status.state}`);
     });
-  yield* [...gaps, ...newlyAway()];
-  const asking = {
+  yield* [...gaps, ...newlyDown()];
+  const options = {
     nodes: body.isAlone ? [questions.own] : "all",
-    silenceMs: body.follow ? Number.POSITIVE_INFINITY : silenceMs,
+    silenceMs: body.follow ? Number.POSITIVE_INFINITY : idleTimeoutMs,
     signal,
   } as const;
-  for await (const { node: id, items, failure } of questions.ask(flowsQuestion, body, asking)) {
+  for await (const { node: id, items, failure } of questions.ask(flowsRpc, body, options)) {
     const Node = questions.hostnameOf(id); // don't trust a node's own name or its filtering
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
-        yield* id === questions.own ? newlyAway() : [missing(Node, "its daemon has restarted")];
+        yield* id === questions.own ? newlyDown() : [missing(Node, "its daemon has restarted")];
       else if (item.Type !== "flow" || isWanted(item)) {
         if (item.Type === "complete") complete.add(id);
         yield { ...item, Node };

@@ -1,28 +1,28 @@
 import type { PolicyReport } from "../../api/index.ts";
-import { type NetworkRecord, optionObstacleOf } from "../../cnm/index.ts";
+import { type NetworkRecord, optionBlockerOf } from "../../cnm/index.ts";
 import { deepEqual, WeftError } from "../../core/index.ts";
-import { brokenTests, idleSelectors, type Policy, type PolicyRemark } from "../../policy/index.ts";
-import { afterChange, type PolicyChange } from "./cluster-policies.ts";
-import type { Survey } from "./survey.ts";
+import { failedTests, type Policy, type PolicyIssue, unmatchedSelectors } from "../../policy/index.ts";
+import { applyChange, type PolicyChange } from "./cluster-policies.ts";
+import type { PolicySurvey } from "./survey.ts";
 
 /** Returns the networks affected by a policy change. */
-export function networksOf(former: readonly Policy[], { put, remove }: PolicyChange): readonly string[] {
+export function networksOf(previous: readonly Policy[], { put, remove }: PolicyChange): readonly string[] {
   const names = new Set([...put.map(({ name }) => name), ...remove]);
   return [
-    ...new Set([...former.filter(({ name }) => names.has(name)), ...put].map(({ network }) => network)),
+    ...new Set([...previous.filter(({ name }) => names.has(name)), ...put].map(({ network }) => network)),
   ];
 }
 
 /** Validates a policy change and returns its effects and any warnings. Throws POLICY_REJECTED. */
 export function checkChange(
-  former: readonly Policy[],
+  previous: readonly Policy[],
   change: PolicyChange,
-  survey: Survey,
+  survey: PolicySurvey,
 ): Pick<PolicyReport, "Changes" | "Warnings"> {
   const { put, remove } = change;
-  const after = afterChange(former, change);
+  const after = applyChange(previous, change);
   const containersOn = (network: string) => survey.containers.filter((one) => one.network === network);
-  refuseAll([
+  throwOnIssues([
     ...put.flatMap(({ name: policy, network }, at) => [
       ...(put.findIndex(({ name }) => name === policy) < at
         ? [{ policy, path: "name", text: "two policies have this name" }]
@@ -31,15 +31,15 @@ export function checkChange(
         .filter((one) => one.network === network)
         .map(({ text }) => ({ policy, path: "network", text })),
     ]),
-    ...networksOf(former, change).flatMap((name) =>
-      brokenTests(
+    ...networksOf(previous, change).flatMap((name) =>
+      failedTests(
         after.filter(({ network }) => network === name),
         containersOn(name),
       ),
     ),
   ]);
 
-  const before = new Map(former.map((policy) => [policy.name, policy]));
+  const before = new Map(previous.map((policy) => [policy.name, policy]));
   const moves = put.flatMap(({ name: policy, network }) => {
     const left = before.get(policy)?.network ?? network;
     return left === network
@@ -61,23 +61,23 @@ export function checkChange(
       ...[
         ...moves,
         ...put.flatMap((policy) =>
-          survey.silent.length > 0 ? [] : idleSelectors(policy, containersOn(policy.network)),
+          survey.unreachable.length > 0 ? [] : unmatchedSelectors(policy, containersOn(policy.network)),
         ),
-      ].map(remarkText),
+      ].map(formatIssue),
       ...survey.warnings,
     ],
   };
 }
 
 /** Throws POLICY_REJECTED if any policy targets a network whose options rule out policies. */
-export function refuseByOptions(
+export function checkPolicySupport(
   put: readonly Policy[],
   networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
 ): void {
-  refuseAll(
+  throwOnIssues(
     put.flatMap(({ name: policy, network }) => {
       const found = networks.find(({ name }) => name === network);
-      const obstacle = found && optionObstacleOf(found);
+      const obstacle = found && optionBlockerOf(found);
       return obstacle === undefined
         ? []
         : { policy, path: "network", text: `${obstacle.text}: ${obstacle.advice}` };
@@ -86,14 +86,14 @@ export function refuseByOptions(
 }
 
 /** Throws POLICY_REJECTED unless the list of problems is empty. */
-export function refuseAll(remarks: readonly PolicyRemark[]): void {
-  const problems = remarks.map(remarkText);
+export function throwOnIssues(issues: readonly PolicyIssue[]): void {
+  const problems = issues.map(formatIssue);
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
   if (problems.length > 0)
     throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems } });
 }
 
 /** The CLI parses this format to locate the offending line in the policy file. */
-function remarkText({ policy, path, text }: PolicyRemark): string {
+function formatIssue({ policy, path, text }: PolicyIssue): string {
   return `policy ${policy}: ${path}: ${text}`;
 }

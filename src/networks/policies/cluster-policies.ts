@@ -34,7 +34,7 @@ export interface PolicyChange {
 }
 
 /** Returns the policy list that results from applying a change. */
-export function afterChange(policies: readonly Policy[], { put, remove }: PolicyChange): readonly Policy[] {
+export function applyChange(policies: readonly Policy[], { put, remove }: PolicyChange): readonly Policy[] {
   const replaced = new Set([...put.map(({ name }) => name), ...remove]);
   return [...policies.filter(({ name }) => !replaced.has(name)), ...put];
 }
@@ -52,10 +52,10 @@ export function policyRevision(reader: StoreReader): number {
 /** Writes a policy change. If `stack` is omitted, each policy keeps its current stack. */
 export function writePolicies(transaction: Transaction, { put, remove }: PolicyChange, stack?: string): void {
   const changed = put.flatMap((policy) => {
-    const former = policyTable.get(transaction, policy.name);
-    const owner = stack ?? former?.stack;
+    const previous = policyTable.get(transaction, policy.name);
+    const owner = stack ?? previous?.stack;
     const record = { policy, ...(owner !== undefined && { stack: owner }) };
-    return deepEqual(record, former) ? [] : record;
+    return deepEqual(record, previous) ? [] : record;
   });
   for (const record of changed) policyTable.put(transaction, record.policy.name, record);
   for (const name of remove) policyTable.delete(transaction, name);
@@ -84,7 +84,7 @@ export class PolicyFollower {
         this.#last?.copies !== records.all(policyTable) &&
         this.#job.failure === undefined
       )
-        void this.#job.retry({ pauseMs: 1000 }, () => this.#follow());
+        void this.#job.retry({ delayMs: 1000 }, () => this.#follow());
     };
     records.changes.subscribe(follow);
     follow();

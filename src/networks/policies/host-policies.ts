@@ -13,13 +13,13 @@ import {
   type PolicyReport,
 } from "../../api/index.ts";
 import { question } from "../../cluster/index.ts";
-import { optionObstacleOf } from "../../cnm/index.ts";
+import { optionBlockerOf } from "../../cnm/index.ts";
 import { KeyedLock, WeftError } from "../../core/index.ts";
-import { enforced, matrixOf, type Policy, type PolicyRemark, portsText } from "../../policy/index.ts";
-import { answerFlows, askFlows, type PolicyParts } from "../flows/flows.ts";
-import { checkChange, networksOf, refuseAll, refuseByOptions } from "./check-change.ts";
+import { enforced, matrixOf, type Policy, type PolicyIssue, portsText } from "../../policy/index.ts";
+import { type PolicyDeps, queryFlows, serveFlows } from "../flows/flows.ts";
+import { checkChange, checkPolicySupport, networksOf, throwOnIssues } from "./check-change.ts";
 import {
-  afterChange,
+  applyChange,
   clusterPolicies,
   type PolicyChange,
   type PolicyFollower,
@@ -27,20 +27,20 @@ import {
   policyTable,
   writePolicies,
 } from "./cluster-policies.ts";
-import { answerSurveys, type Survey, type SurveyRequest, survey } from "./survey.ts";
+import { type PolicySurvey, type SurveyRequest, serveSurveys, survey } from "./survey.ts";
 
-export interface HostPoliciesInit extends PolicyParts {
+export interface HostPoliciesInit extends PolicyDeps {
   readonly follower: Pick<PolicyFollower, "untilEnforced">;
   readonly emit: (event: NewEvent) => void;
 }
 
 /** RPC that returns once the node enforces the given policy revision. */
-const enforceQuestion = question({ name: "policy-enforce", body: z.number(), item: z.null() });
+const enforceRpc = question({ name: "policy-enforce", body: z.number(), item: z.null() });
 /** How long to wait for a node to enforce a new revision. */
-const enforceWithinMs = 30_000;
+const enforceTimeoutMs = 30_000;
 
 /** Maximum number of groups in a reachability matrix, whose size grows quadratically. */
-const mostGroups = 300;
+const maxGroups = 300;
 
 /** Implements the policy API for local and cluster networks, and serves policy RPCs from managers. */
 export class HostPolicies implements PolicyOperations {
@@ -49,9 +49,9 @@ export class HostPolicies implements PolicyOperations {
 
   constructor(init: HostPoliciesInit) {
     this.#init = init;
-    answerFlows(init);
-    answerSurveys(init);
-    init.node.questions.answer(enforceQuestion, (revision, signal) =>
+    serveFlows(init);
+    serveSurveys(init);
+    init.node.questions.answer(enforceRpc, (revision, signal) =>
       init.follower.untilEnforced(revision, signal).then(() => []),
     );
   }
@@ -60,8 +60,8 @@ export class HostPolicies implements PolicyOperations {
     return this.#lock.run("change", async () => {
       const networks = this.#init.controller.networks().map((network) => network.info());
       const scopes = new Map(networks.map(({ name, scope }) => [name, scope]));
-      refuseAll(misplaced(put, this.policies({}), scopes));
-      refuseByOptions(put, networks);
+      throwOnIssues(checkNames(put, this.policies({}), scopes));
+      checkPolicySupport(put, networks);
       const [local, global] = [
         put.filter(({ network }) => scopes.get(network) === "local"),
         put.filter(({ network }) => scopes.get(network) !== "local"),
@@ -91,34 +91,38 @@ export class HostPolicies implements PolicyOperations {
     const { controller, node } = this.#init;
     const manager = isEmpty(global) ? undefined : node.manager;
     await manager?.catchUp();
-    const ofCluster = manager === undefined ? [] : clusterPolicies(manager.store);
-    const here = await this.survey({
+    const clusterWide = manager === undefined ? [] : clusterPolicies(manager.store);
+    const localSurvey = await this.survey({
       scope: "local",
       networks: networksOf(this.#local, local),
       change: local,
       findsCuts: isDryRun,
     });
-    const there = await this.survey({
+    const globalSurvey = await this.survey({
       scope: "global",
-      networks: networksOf(ofCluster, global),
+      networks: networksOf(clusterWide, global),
       change: global,
       findsCuts: isDryRun,
     });
-    const checked = [checkChange(this.#local, local, here), checkChange(ofCluster, global, there)];
+    const checked = [
+      checkChange(this.#local, local, localSurvey),
+      checkChange(clusterWide, global, globalSurvey),
+    ];
     const report = {
       Changes: checked.flatMap(({ Changes }) => Changes),
       Warnings: checked.flatMap(({ Warnings }) => Warnings),
-      DroppedFlows: [...here.cut, ...there.cut],
+      DroppedFlows: [...localSurvey.cut, ...globalSurvey.cut],
     };
-    if (isDryRun) return { ...report, UnreachableNodes: [...here.silent, ...there.silent] };
+    if (isDryRun)
+      return { ...report, UnreachableNodes: [...localSurvey.unreachable, ...globalSurvey.unreachable] };
 
     await manager?.store.transact((transaction) => {
-      checkChange(clusterPolicies(transaction), global, there); // another manager may have changed the policies
+      checkChange(clusterPolicies(transaction), global, globalSurvey); // another manager may have changed the policies
       writePolicies(transaction, global);
     });
     if (!isEmpty(local))
-      await controller.policies.set({ scope: "local", policies: afterChange(this.#local, local) });
-    this.announce(report.Changes);
+      await controller.policies.set({ scope: "local", policies: applyChange(this.#local, local) });
+    this.emitChanges(report.Changes);
     return { ...report, UnreachableNodes: manager === undefined ? [] : await this.untilEnforced() };
   }
 
@@ -130,16 +134,16 @@ export class HostPolicies implements PolicyOperations {
   }
 
   /** Emits an event for each changed policy. */
-  announce(changes: PolicyReport["Changes"]): void {
+  emitChanges(changes: PolicyReport["Changes"]): void {
     for (const { Name, Action } of changes)
       if (Action !== "unchanged")
         this.#init.emit({ Type: "policy", Action: Action.replace(/d$/, ""), Actor: { Id: Name, Name } });
   }
 
   /** Queries nodes for their containers on the given networks and a change's impact. Never rejects. */
-  async survey(request: SurveyRequest): Promise<Survey> {
+  async survey(request: SurveyRequest): Promise<PolicySurvey> {
     return request.networks.length === 0
-      ? { containers: [], obstacles: [], warnings: [], cut: [], silent: [] }
+      ? { containers: [], obstacles: [], warnings: [], cut: [], unreachable: [] }
       : survey(this.#init, request);
   }
 
@@ -149,11 +153,11 @@ export class HostPolicies implements PolicyOperations {
    */
   async untilEnforced(): Promise<PolicyReport["UnreachableNodes"]> {
     const { questions, manager } = this.#init.node;
-    const answers = await questions.collect(enforceQuestion, policyRevision(manager.store), {
+    const responses = await questions.collect(enforceRpc, policyRevision(manager.store), {
       nodes: "all",
-      silenceMs: enforceWithinMs,
+      silenceMs: enforceTimeoutMs,
     });
-    return answers.flatMap(({ hostname: Node, failure: Reason }) =>
+    return responses.flatMap(({ hostname: Node, failure: Reason }) =>
       Reason === undefined ? [] : { Node, Reason },
     );
   }
@@ -168,7 +172,7 @@ export class HostPolicies implements PolicyOperations {
     const networks = new Set(
       controller.networks().map((network) => `${network.info().scope} ${network.name}`),
     );
-    const ofCluster = node.isManager
+    const clusterWide = node.isManager
       ? policyTable.list(node.manager.store)
       : [...node.records.all(policyTable).values()];
     const viewOf = (scope: SurveyRequest["scope"], Spec: Policy, Stack?: string): PolicyInfo => ({
@@ -180,7 +184,7 @@ export class HostPolicies implements PolicyOperations {
     });
     const all = [
       ...this.#local.map((policy) => viewOf("local", policy)),
-      ...ofCluster.map(({ policy, stack }) => viewOf("global", policy, stack)),
+      ...clusterWide.map(({ policy, stack }) => viewOf("global", policy, stack)),
     ];
     return all
       .filter((one) => passes({ ...one, id: "", name: one.Name }))
@@ -201,13 +205,13 @@ export class HostPolicies implements PolicyOperations {
     const all = (scope === "local" ? this.#local : clusterPolicies(node.manager.store)).filter(
       ({ network }) => network === name,
     );
-    const { containers, warnings, obstacles, silent } = await this.survey({
+    const { containers, warnings, obstacles, unreachable } = await this.survey({
       scope,
       networks: [name],
       change: { put: [], remove: [] },
       findsCuts: false,
     });
-    const { groups, ports } = matrixOf(enforced(all), containers, mostGroups);
+    const { groups, ports } = matrixOf(enforced(all), containers, maxGroups);
     return {
       Groups: groups.map(({ kind, members }) => ({ Kind: kind, Members: [...members] })),
       Ports: ports.map((row) =>
@@ -220,16 +224,16 @@ export class HostPolicies implements PolicyOperations {
         ...(record.internal
           ? [`network ${name} is internal, so nothing passes to or from outside, whatever the policies allow`]
           : []),
-        ...[optionObstacleOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
+        ...[optionBlockerOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
         ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
-        ...silent.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),
-        ...(groups.length === mostGroups ? [`the matrix has only the first ${mostGroups} groups`] : []),
+        ...unreachable.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),
+        ...(groups.length === maxGroups ? [`the matrix has only the first ${maxGroups} groups`] : []),
       ],
     };
   }
 
   flows(query: FlowQuery): AsyncIterable<FlowReport> {
-    return askFlows(this.#init, query);
+    return queryFlows(this.#init, query);
   }
 
   get #local(): readonly Policy[] {
@@ -238,11 +242,11 @@ export class HostPolicies implements PolicyOperations {
 }
 
 /** Reports policies with an unknown network or a name conflict. `scopes` is keyed by network name. */
-function misplaced(
+function checkNames(
   put: readonly Policy[],
   existing: readonly PolicyInfo[],
   scopes: ReadonlyMap<string, string>,
-): readonly PolicyRemark[] {
+): readonly PolicyIssue[] {
   return put.flatMap(({ name: policy, network }, at) => {
     if (!scopes.has(network))
       return {
@@ -253,18 +257,18 @@ function misplaced(
     if (put.findIndex(({ name }) => name === policy) < at)
       return { policy, path: "name", text: "two policies have this name" };
     const scope = scopes.get(network) === "local" ? "local" : "swarm";
-    const namesakes = existing.filter(({ Name }) => Name === policy);
+    const sameName = existing.filter(({ Name }) => Name === policy);
     // If a bridge network was recreated as an overlay, its policy is allowed to move to the cluster.
     const isFree =
-      namesakes.length === 0 ||
-      namesakes.some(({ Scope, HasNetwork }) => Scope === scope || (Scope === "local" && !HasNetwork));
-    const holder = scope === "local" ? "the cluster" : "this host";
+      sameName.length === 0 ||
+      sameName.some(({ Scope, HasNetwork }) => Scope === scope || (Scope === "local" && !HasNetwork));
+    const owner = scope === "local" ? "the cluster" : "this host";
     return isFree
       ? []
       : {
           policy,
           path: "name",
-          text: `${holder} has a policy with this name: choose another one, or remove that policy`,
+          text: `${owner} has a policy with this name: choose another one, or remove that policy`,
         };
   });
 }

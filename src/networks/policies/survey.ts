@@ -5,15 +5,15 @@ import { z } from "zod";
 import { Flow } from "../../api/index.ts";
 import { question } from "../../cluster/index.ts";
 import { type ScopedPolicies, serviceOf } from "../../cnm/index.ts";
-import { LabelDigests, type NamedContainer, Policy, toldDigests } from "../../policy/index.ts";
+import { LabelDigests, type NamedContainer, Policy, truncateDigests } from "../../policy/index.ts";
 import { AddressText } from "../../store/index.ts";
 import { FlowSampler } from "../flows/flow-sampler.ts";
-import { type PolicyParts, samplerParts } from "../flows/flows.ts";
-import { afterChange, type PolicyChange } from "./cluster-policies.ts";
+import { type PolicyDeps, samplerDeps } from "../flows/flows.ts";
+import { applyChange, type PolicyChange } from "./cluster-policies.ts";
 
 const Text = z.string().max(1000);
 
-const surveyQuestion = question({
+const surveyRpc = question({
   name: "policy-survey",
   body: z.object({
     scope: z.enum(["local", "global"]),
@@ -30,7 +30,7 @@ const surveyQuestion = question({
       labels: LabelDigests.optional(),
       imageLabels: LabelDigests.optional(),
     }),
-    /** An `obstacle` means that the node cannot enforce policies at all. */
+    /** An `blocker` means that the node cannot enforce policies at all. */
     z.object({ kind: z.enum(["obstacle", "gap"]), network: Text, text: Text }),
     z.object({ kind: z.literal("cut"), flow: Flow }),
   ]),
@@ -44,34 +44,34 @@ export interface SurveyRequest {
 }
 
 /** The combined survey responses from all nodes. */
-export interface Survey {
+export interface PolicySurvey {
   readonly containers: readonly (NamedContainer & { readonly network: string })[];
   /** Reasons why policies cannot be enforced for some of a network's containers. */
   readonly obstacles: readonly { readonly network: string; readonly text: string }[];
   readonly warnings: readonly string[];
   readonly cut: readonly Flow[];
   /** Nodes that failed to respond, so their containers are not included. */
-  readonly silent: readonly { readonly Node: string; readonly Reason: string }[];
+  readonly unreachable: readonly { readonly Node: string; readonly Reason: string }[];
 }
 
 /** Timeout for each node's response. */
-const withinMs = 15_000;
+const timeoutMs = 15_000;
 /** Limits on the enforcement gaps and newly denied flows that a node reports. */
-const most = { gaps: 20, cuts: 1000 } as const;
+const limits = { gaps: 20, cuts: 1000 } as const;
 
 /** Registers the handler for the policy survey RPC. */
-export function answerSurveys(parts: PolicyParts): void {
-  const { controller, node } = parts;
+export function serveSurveys(deps: PolicyDeps): void {
+  const { controller, node } = deps;
   const { policies } = controller;
-  node.questions.answer(surveyQuestion, async ({ scope, networks, change, findsCuts }) => {
-    const proposed = { scope, policies: afterChange(policies.list(scope), change) };
+  node.questions.answer(surveyRpc, async ({ scope, networks, change, findsCuts }) => {
+    const proposed = { scope, policies: applyChange(policies.list(scope), change) };
     const existing = controller
       .networks()
       .filter((one) => networks.includes(one.name) && one.info().scope === scope);
     const containers = existing.flatMap(({ id, name: network }) =>
       policies.members(id).map((member) => {
         const [labels, imageLabels] = [member.labels, member.imageLabels].map(
-          (some) => some && toldDigests(some),
+          (some) => some && truncateDigests(some),
         );
         return {
           kind: "container",
@@ -84,7 +84,7 @@ export function answerSurveys(parts: PolicyParts): void {
       }),
     );
     const obstacles = networks.flatMap((network) => {
-      const obstacle = policies.obstacle(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
+      const obstacle = policies.blocker(existing.find(({ name }) => name === network)?.driver ?? "overlay"); // a stack's network may not exist yet
       return obstacle === undefined
         ? []
         : ({ kind: "obstacle", network, text: `${obstacle.text}: ${obstacle.advice}` } as const);
@@ -93,41 +93,44 @@ export function answerSurveys(parts: PolicyParts): void {
       .gaps(proposed)
       .filter(({ network, level }) => level === "warning" && networks.includes(network));
     const cut = findsCuts
-      ? await new FlowSampler(samplerParts(parts), { isAlone: scope === "local" }).cutBy(proposed)
+      ? await new FlowSampler(samplerDeps(deps), { isAlone: scope === "local" }).deniedBy(proposed)
       : [];
     return [
       ...obstacles,
       ...gaps
-        .slice(0, most.gaps)
+        .slice(0, limits.gaps)
         .map(
           ({ network, text, advice }) =>
             ({ kind: "gap", network, text: `${text}: ${advice}`.slice(0, 1000) }) as const,
         ),
-      ...gaps.slice(most.gaps, most.gaps + 1).map(
+      ...gaps.slice(limits.gaps, limits.gaps + 1).map(
         ({ network }) =>
           ({
             kind: "gap",
             network,
-            text: `weft doctor lists ${gaps.length - most.gaps} more warnings`,
+            text: `weft doctor lists ${gaps.length - limits.gaps} more warnings`,
           }) as const,
       ),
-      ...cut.slice(0, most.cuts).map((flow) => ({ kind: "cut", flow }) as const),
+      ...cut.slice(0, limits.cuts).map((flow) => ({ kind: "cut", flow }) as const),
       ...containers,
     ];
   });
 }
 
 /** Surveys this host, or every node if the scope is `global`. Never rejects. */
-export async function survey({ node: { questions } }: PolicyParts, request: SurveyRequest): Promise<Survey> {
+export async function survey(
+  { node: { questions } }: PolicyDeps,
+  request: SurveyRequest,
+): Promise<PolicySurvey> {
   const isLocal = request.scope === "local";
   const body = { ...request, networks: [...request.networks] };
-  const answers = await questions.collect(surveyQuestion, body, {
+  const responses = await questions.collect(surveyRpc, body, {
     nodes: isLocal ? [questions.own] : "all",
-    silenceMs: withinMs,
+    silenceMs: timeoutMs,
   });
-  const items = answers.flatMap(({ hostname, items }) => items.map((item) => ({ ...item, hostname })));
+  const items = responses.flatMap(({ hostname, items }) => items.map((item) => ({ ...item, hostname })));
   const containers = items.filter((item) => item.kind === "container");
-  const obstacles: Survey["obstacles"][number][] = [];
+  const obstacles: PolicySurvey["obstacles"][number][] = [];
   const warnings: string[] = [];
   for (const item of items) {
     if (item.kind !== "obstacle" && item.kind !== "gap") continue;
@@ -143,7 +146,7 @@ export async function survey({ node: { questions } }: PolicyParts, request: Surv
     obstacles,
     warnings,
     cut: items.flatMap((item) => (item.kind === "cut" ? { ...item.flow, Node: item.hostname } : [])),
-    silent: answers.flatMap(({ hostname: Node, failure: Reason }) =>
+    unreachable: responses.flatMap(({ hostname: Node, failure: Reason }) =>
       Reason === undefined ? [] : { Node, Reason },
     ),
   };

@@ -1,5 +1,5 @@
 import type { Backend } from "../../balancer/index.ts";
-import { type Claims, weightOf } from "../../cluster/index.ts";
+import { type EndpointClaims, weightOf } from "../../cluster/index.ts";
 import type { RemoteRecord } from "../../cnm/index.ts";
 import type { Id } from "../../core/index.ts";
 import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../records.ts";
@@ -8,8 +8,8 @@ import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../recor
  * Validates a remote node's backend claims against the managers' records. An endpoint that falsely claims to
  * be a service backend is kept as a plain endpoint.
  */
-export function checkBackends(claims: Claims): readonly RemoteRecord[] {
-  const { endpoints, refuse } = claims;
+export function checkBackends(claims: EndpointClaims): readonly RemoteRecord[] {
+  const { endpoints, reject } = claims;
   const count = new BackendCount(claims);
   const weights = new Map(
     latestFirst(claims).map(({ id, backend }) => [id, backend && count.weightOf(backend)]),
@@ -19,7 +19,7 @@ export function checkBackends(claims: Claims): readonly RemoteRecord[] {
     const weight = weights.get(endpoint.id);
     if (backend === undefined) return plain;
     if (weight !== undefined) return { ...plain, backend: { ...backend, weight } };
-    refuse(endpoint, "its node has no such task of the service");
+    reject(endpoint, "its node has no such task of the service");
     return plain;
   });
 }
@@ -29,7 +29,7 @@ export function checkBackends(claims: Claims): readonly RemoteRecord[] {
  * briefly advertises more backends than it has tasks. The stale ones must be the ones rejected, because a
  * rejected backend loses its open connections.
  */
-function latestFirst({ endpoints, previous }: Claims): readonly RemoteRecord[] {
+function latestFirst({ endpoints, previous }: EndpointClaims): readonly RemoteRecord[] {
   const previousWeights = new Map(previous.map(({ id, backend }) => [id, backend?.weight]));
   const age = ({ id, backend }: RemoteRecord) => {
     if (backend?.weight !== 0) return 0;
@@ -42,10 +42,10 @@ function latestFirst({ endpoints, previous }: Claims): readonly RemoteRecord[] {
 
 /** Limits the backends that a node advertises to its recorded task counts. */
 class BackendCount {
-  readonly #claims: Claims;
+  readonly #claims: EndpointClaims;
   readonly #counted = new Map<Id, TaskCounts>();
 
-  constructor(claims: Claims) {
+  constructor(claims: EndpointClaims) {
     this.#claims = claims;
   }
 
@@ -54,7 +54,7 @@ class BackendCount {
     const { records, node, network } = this.#claims;
     const tasks = records.get(backendTable, backendKey(network, service, node.id));
     if (tasks === undefined || service !== virtualIdOf(service, network)) return undefined;
-    const isShuttingDown = records.goodbyes.get(node.id)?.Reason === "shutdown";
+    const isShuttingDown = records.shutdownNotices.get(node.id)?.Reason === "shutdown";
     const { serving, stopping } = this.#counted.get(service) ?? { serving: 0, stopping: 0 };
     if (weight > 0 && serving < tasks.serving && !isShuttingDown) {
       this.#counted.set(service, { serving: serving + 1, stopping });

@@ -1,12 +1,12 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { longestMessage, type NodeJob, type NodeParts } from "../../cluster/index.ts";
+import { maxMessageLength, type NodeDeps, type NodeJob } from "../../cluster/index.ts";
 import { deepEqual, messageOf } from "../../core/index.ts";
-import { type ClosedPort, mostReports } from "../protocol.ts";
+import { type ClosedPort, maxReports } from "../protocol.ts";
 import { nodesWithTasks, virtualTable } from "../records.ts";
 import { reportTasks } from "../routes.ts";
 
 /** Returns the job that syncs load balancing to this host and reports ports it could not publish. */
-export function balancingJob({ records, controller, managers, failureOfNetwork }: NodeParts): NodeJob {
+export function balancingJob({ records, controller, managers, networkError }: NodeDeps): NodeJob {
   let reported: readonly ClosedPort[] | undefined;
   const hasTasks = (service: VirtualService) =>
     records.networks.some(({ id }) => id === service.network) && nodesWithTasks(records, service).size > 0;
@@ -15,9 +15,9 @@ export function balancingJob({ records, controller, managers, failureOfNetwork }
     const closed = await controller.setServices(services, hasTasks);
     const problems = closed.map(({ service, error }) => ({
       Service: service.id,
-      Message: messageOf(failureOfNetwork(service.network) ?? error).slice(0, longestMessage),
+      Message: messageOf(networkError(service.network) ?? error).slice(0, maxMessageLength),
     }));
-    const ClosedPorts = [...problems, ...lackingAddresses(controller, services)].slice(0, mostReports);
+    const ClosedPorts = [...problems, ...missingAddresses(controller, services)].slice(0, maxReports);
     if (services.length === 0 || deepEqual(ClosedPorts, reported)) return;
     await managers.call(reportTasks, { Tasks: [], ClosedPorts });
     reported = ClosedPorts;
@@ -25,8 +25,8 @@ export function balancingJob({ records, controller, managers, failureOfNetwork }
   return { name: "services", run };
 }
 
-function lackingAddresses(
-  controller: NodeParts["controller"],
+function missingAddresses(
+  controller: NodeDeps["controller"],
   services: readonly VirtualService[],
 ): readonly ClosedPort[] {
   return services.flatMap(({ id, boundPorts = [] }) =>

@@ -1,7 +1,7 @@
 import { type Duplex, Writable } from "node:stream";
 import { z } from "zod";
 import type { ExecCreate } from "../../api/index.ts";
-import { type Clock, type OutputPiece, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
+import { type Clock, type OutputChunk, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
 import type { EngineApi } from "../../engines/index.ts";
 import { type ExecProcess, hangUp } from "../../runtime/index.ts";
 import { outputPieces } from "./engine-messages.ts";
@@ -11,10 +11,10 @@ const Inspected = z.object({ Running: z.boolean(), Pid: z.number(), ExitCode: z.
 type Inspected = z.infer<typeof Inspected>;
 
 /** How long to wait for the engine to report that an exec process has started or exited. */
-const noticeMs = 5000;
+const stateTimeoutMs = 5000;
 
 /** Starts an exec process through Docker or Podman, with a TTY if `terminal` is set. Throws ENGINE. */
-export async function execByEngine(
+export async function engineExec(
   api: EngineApi,
   container: string,
   { Args: Cmd, Env, User, WorkingDir, Privileged }: ExecCreate,
@@ -27,13 +27,13 @@ export async function execByEngine(
   const { Id } = Created.parse(JSON.parse(await api.post(`/containers/${container}/exec`, config)));
   const podmanSize = { h: terminal?.rows, w: terminal?.columns };
   const connection = await api.hijack(`/exec/${Id}/start`, { ...tty, ...podmanSize });
-  const program = new EngineProgram({ api, path: `/exec/${Id}`, connection, hasTerminal: tty.Tty, clock });
+  const exec = new EngineExec({ api, path: `/exec/${Id}`, connection, hasTerminal: tty.Tty, clock });
   // Docker 20.10 ignores the initial size. The resize can fail if the process has already exited.
-  if (terminal !== undefined) program.resize(terminal).catch(() => {});
-  return program;
+  if (terminal !== undefined) exec.resize(terminal).catch(() => {});
+  return exec;
 }
 
-interface ProgramParts {
+interface EngineExecDeps {
   readonly api: EngineApi;
   /** The exec instance's path in the engine API. */
   readonly path: string;
@@ -43,17 +43,17 @@ interface ProgramParts {
 }
 
 /** A Docker or Podman exec process. The engine API cannot signal it, so weft signals its PID directly. */
-class EngineProgram implements ExecProcess {
+class EngineExec implements ExecProcess {
   readonly input: Writable;
-  readonly #parts: ProgramParts;
+  readonly #deps: EngineExecDeps;
   readonly #status: Promise<number | null>;
-  #hasEnded = false;
+  #hasExited = false;
   /** The most recently requested size, tracked because resize calls can complete out of order. */
   #size: TerminalSize | undefined;
 
-  constructor(parts: ProgramParts) {
-    const { connection, hasTerminal } = parts;
-    this.#parts = parts;
+  constructor(deps: EngineExecDeps) {
+    const { connection, hasTerminal } = deps;
+    this.#deps = deps;
     this.input = new Writable({
       // The process may exit before its input ends. Bypass write(), whose failure would make Node discard the
       // remaining output.
@@ -63,12 +63,12 @@ class EngineProgram implements ExecProcess {
         done();
       },
     });
-    this.#status = this.#awaitEnd();
+    this.#status = this.#waitForExit();
     this.#status.catch(() => {}); // a disconnected client never awaits this
   }
 
-  output(): AsyncIterable<OutputPiece> {
-    return outputPieces(chunksOf(this.#parts.connection), this.#parts.hasTerminal);
+  output(): AsyncIterable<OutputChunk> {
+    return outputPieces(chunksOf(this.#deps.connection), this.#deps.hasTerminal);
   }
 
   exitStatus(): Promise<number | null> {
@@ -76,7 +76,7 @@ class EngineProgram implements ExecProcess {
   }
 
   async resize(size: TerminalSize): Promise<void> {
-    const { api, path } = this.#parts;
+    const { api, path } = this.#deps;
     this.#size = size;
     if ((await this.#pid()) !== undefined)
       await api.post(`${path}/resize?h=${this.#size.rows}&w=${this.#size.columns}`);
@@ -88,8 +88,8 @@ class EngineProgram implements ExecProcess {
   }
 
   /** Stops the process before disconnecting, since it would mistake the disconnect for EOF on stdin. */
-  async leave(): Promise<void> {
-    const { connection, clock } = this.#parts;
+  async detach(): Promise<void> {
+    const { connection, clock } = this.#deps;
     try {
       const pid = await this.#pid();
       if (pid !== undefined) await hangUp([pid], clock);
@@ -99,33 +99,33 @@ class EngineProgram implements ExecProcess {
   }
 
   async pid(): Promise<number | undefined> {
-    const { api, path } = this.#parts;
+    const { api, path } = this.#deps;
     return (await api.get(`${path}/json`, Inspected)).Pid || undefined;
   }
 
   async close(): Promise<void> {
-    this.#parts.connection.destroy();
+    this.#deps.connection.destroy();
   }
 
-  async #awaitEnd(): Promise<number | null> {
-    await new Promise((resolve) => this.#parts.connection.once("end", resolve).once("close", resolve));
-    const { Running, ExitCode } = await this.#stateWhen((state) => !state.Running);
-    this.#hasEnded = !Running;
+  async #waitForExit(): Promise<number | null> {
+    await new Promise((resolve) => this.#deps.connection.once("end", resolve).once("close", resolve));
+    const { Running, ExitCode } = await this.#pollState((state) => !state.Running);
+    this.#hasExited = !Running;
     return Running ? null : ExitCode;
   }
 
   /** Returns the process's host PID, or undefined once it has exited. */
   async #pid(): Promise<number | undefined> {
-    if (this.#hasEnded) return undefined;
-    const { Running, Pid } = await this.#stateWhen((state) => state.Pid > 0 || this.#hasEnded);
+    if (this.#hasExited) return undefined;
+    const { Running, Pid } = await this.#pollState((state) => state.Pid > 0 || this.#hasExited);
     return Running && Pid > 0 ? Pid : undefined;
   }
 
   /** Polls until the state satisfies `isReached`. On timeout, returns the last state seen. */
-  async #stateWhen(isReached: (state: Inspected) => boolean): Promise<Inspected> {
-    const { api, path, clock } = this.#parts;
+  async #pollState(isReached: (state: Inspected) => boolean): Promise<Inspected> {
+    const { api, path, clock } = this.#deps;
     let state: Inspected = { Running: false, Pid: 0, ExitCode: null };
-    await waitUntil(clock, { withinMs: noticeMs, everyMs: 50 }, async () => {
+    await waitUntil(clock, { timeoutMs: stateTimeoutMs, intervalMs: 50 }, async () => {
       state = await api.get(`${path}/json`, Inspected);
       return isReached(state);
     });

@@ -9,12 +9,12 @@ import { ImageHealth, type UnusedImage } from "../../images/index.ts";
 import { runCheck } from "../../runtime/index.ts";
 import type { Volumes } from "../../volumes/index.ts";
 import type { FilledTask } from "../placeholders.ts";
-import { execByEngine } from "./engine-exec.ts";
+import { engineExec } from "./engine-exec.ts";
 import { containerConfig, InspectedContainer, outputLines } from "./engine-messages.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 /** Timeout for creating and starting a container. Some storage drivers copy the entire image. */
-const startPatienceMs = 300_000;
+const startTimeoutMs = 300_000;
 
 const Created = z.object({ Id: z.string() });
 const Listed = z.array(
@@ -59,7 +59,7 @@ export class EngineExecutor implements Executor {
   }
 
   async tasks(): Promise<readonly string[]> {
-    return (await this.#labelled(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
+    return (await this.#listByLabel(taskLabel)).flatMap(({ Labels }) => Labels[taskLabel] ?? []);
   }
 
   #requireApi(): EngineApi {
@@ -91,7 +91,7 @@ export class EngineExecutor implements Executor {
     await docker?.sync(networks);
     // Do not cancel these requests when the task stops. The engine would continue anyway and leave an
     // orphaned container.
-    const patience = AbortSignal.timeout(startPatienceMs);
+    const timeout = AbortSignal.timeout(startTimeoutMs);
     // Have weft publish the ports. Docker would do so through its own network, and replies to routing mesh
     // clients would then leave via that network.
     const DriverOpts = docker && { [publishOption]: "true", [nameOption]: task.name };
@@ -107,12 +107,12 @@ export class EngineExecutor implements Executor {
         NetworkingConfig: { EndpointsConfig: Object.fromEntries(first) },
       }),
     };
-    const created = await api.post(`/containers/create?name=${task.name}`, config, patience);
+    const created = await api.post(`/containers/create?name=${task.name}`, config, timeout);
     const { Id } = Created.parse(JSON.parse(created));
     try {
       for (const [network, EndpointConfig] of endpoints.slice(1))
-        await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, patience);
-      await api.post(`/containers/${Id}/start`, undefined, patience);
+        await api.post(`/networks/${network}/connect`, { Container: Id, EndpointConfig }, timeout);
+      await api.post(`/containers/${Id}/start`, undefined, timeout);
     } catch (error) {
       await api.delete(`/containers/${Id}?force=1&v=1`);
       throw error;
@@ -149,7 +149,7 @@ export class EngineExecutor implements Executor {
 
   async find(task: string): Promise<TaskContainer | undefined> {
     const api = this.#api;
-    const [listed] = await this.#labelled(`${taskLabel}=${task}`);
+    const [listed] = await this.#listByLabel(`${taskLabel}=${task}`);
     if (api === undefined || listed === undefined) return undefined;
     const path = `/containers/${listed.Id}`;
     const { State, Config, Image } = await api.get(`${path}/json`, InspectedContainer);
@@ -167,10 +167,10 @@ export class EngineExecutor implements Executor {
         (await api.find(`${path}/json`, InspectedContainer))?.State.OOMKilled === true,
       exec(Args, signal, onOutput) {
         const start = (marker: string) =>
-          execByEngine(api, listed.Id, ExecCreate.parse({ Args, Env: [marker] }), undefined);
+          engineExec(api, listed.Id, ExecCreate.parse({ Args, Env: [marker] }), undefined);
         return runCheck(State.Pid, start, signal, onOutput);
       },
-      execAttached: (request, terminal) => execByEngine(api, listed.Id, request, terminal),
+      execAttached: (request, terminal) => engineExec(api, listed.Id, request, terminal),
       async *output({ tail = "all", since = 0, follow }, signal) {
         const query = `stdout=1&stderr=1&timestamps=1&tail=${tail}&since=${since / 1000}&follow=${follow}`;
         const chunks = await api.open(`${path}/logs?${query}`, signal);
@@ -187,7 +187,7 @@ export class EngineExecutor implements Executor {
    * Lists task containers by label. The name must also end with the task ID, because other containers can
    * inherit the label from an image committed from a task.
    */
-  async #labelled(label: string): Promise<z.infer<typeof Listed>> {
+  async #listByLabel(label: string): Promise<z.infer<typeof Listed>> {
     if (this.#api === undefined && this.#hasBackends())
       throw new WeftError(
         "ENGINE",
@@ -240,12 +240,12 @@ async function imageDefaults(
 
 /** Creates a volume and verifies its options, since engines silently reuse an existing volume. */
 async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): Promise<void> {
-  const answer = await api.post("/volumes/create", {
+  const response = await api.post("/volumes/create", {
     Name,
     DriverOpts: Volume.Options,
     Labels: Volume.Labels,
   });
-  const { Options } = EngineVolume.pick({ Options: true }).parse(JSON.parse(answer));
+  const { Options } = EngineVolume.pick({ Options: true }).parse(JSON.parse(response));
   const { type, device, o } = Options; // Podman adds its own options
   if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
     throw new WeftError(

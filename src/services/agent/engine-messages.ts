@@ -3,7 +3,7 @@
 
 import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
-import type { OutputPiece } from "../../core/index.ts";
+import type { OutputChunk } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
@@ -153,7 +153,7 @@ export async function* outputLines(
 export async function* outputPieces(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
-): AsyncIterable<OutputPiece> {
+): AsyncIterable<OutputChunk> {
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
     if (isTerminal) yield { stream: "stdout", text: chunk };

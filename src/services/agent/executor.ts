@@ -1,12 +1,12 @@
 import type { AuthConfig, ExecCreate, HealthCheck, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import type { Endpoint } from "../../cnm/index.ts";
-import type { Checked } from "../../containers/index.ts";
+import type { CheckTarget } from "../../containers/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import type { UnusedImage } from "../../images/index.ts";
 import type { FilledTask } from "../placeholders.ts";
 import type { LogLine, LogRequest, NodeVolume } from "../protocol.ts";
-import { ownTasks } from "./own-tasks.ts";
+import { localTasks } from "./own-tasks.ts";
 
 /** Runs task containers. Each is labeled with its task ID, so executors need no state of their own. */
 export interface Executor {
@@ -38,7 +38,7 @@ export interface StoredVolume extends VolumeCreate {
   readonly Mountpoint: string;
 }
 
-export interface TaskContainer extends Checked {
+export interface TaskContainer extends CheckTarget {
   /** The host PID, or undefined if the container had already exited when it was looked up. */
   readonly pid: number | undefined;
   /** The health check defined by the container's image. */
@@ -78,7 +78,7 @@ export function executorFor({ runtime, engine }: Executors, { id, container }: F
  * `device` option are excluded because their data lives elsewhere.
  */
 export function volumesOfTasks(records: NodeRecords): readonly string[] {
-  const names = ownTasks(records)
+  const names = localTasks(records)
     .flatMap(({ container: { Command } }) => (Command.Image === undefined ? [] : Command.Mounts))
     .filter(
       ({ Type, Source, Volume }) =>

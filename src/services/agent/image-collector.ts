@@ -1,12 +1,12 @@
-import { isManagerAway } from "../../cluster/index.ts";
-import { type Pace, runAll } from "../../core/index.ts";
+import { isManagerUnavailable } from "../../cluster/index.ts";
+import { type JobSchedule, runAll } from "../../core/index.ts";
 import { canonicalName, type UnusedImage } from "../../images/index.ts";
 import { isImageRetained } from "../routes.ts";
-import { ownTasks } from "./own-tasks.ts";
+import { localTasks } from "./own-tasks.ts";
 import type { TaskContext } from "./task-life.ts";
 
 /** The image garbage collection interval, and the maximum retry delay after a failure. */
-export const collectionPace: Pace = { pauseMs: 300_000, longestPauseMs: 30_000 };
+export const collectionPace: JobSchedule = { delayMs: 300_000, maxDelayMs: 30_000 };
 /** How long to keep an unused image, so that redeploying a removed stack does not pull it again. */
 const gracePeriodMs = 3_600_000;
 
@@ -46,7 +46,7 @@ export class ImageCollector {
         if ((await node.managers.call(isImageRetained, { Name })).Retained) return true;
       return false;
     } catch (error) {
-      if (isManagerAway(error)) return true; // only a manager knows what a rollback needs
+      if (isManagerUnavailable(error)) return true; // only a manager knows what a rollback needs
       throw error;
     }
   }
@@ -59,7 +59,7 @@ export class ImageCollector {
   async #remove(image: UnusedImage, [name, ...rest]: readonly string[]): Promise<void> {
     const { node, pulls } = this.#context;
     if (name !== undefined) return pulls.run(name, () => this.#remove(image, rest));
-    const assigned = ownTasks(node.records).flatMap(({ container }) => container.Command.Image ?? []);
+    const assigned = localTasks(node.records).flatMap(({ container }) => container.Command.Image ?? []);
     if (!assigned.some((one) => image.names.includes(canonicalName(one)))) await image.remove();
   }
 }

@@ -8,7 +8,7 @@ type Records = Pick<NodeRecords, "all" | "get" | "own" | "member" | "isClone">;
 const filled = new WeakMap<TaskRecord, FilledTask>();
 
 /** Looks up a task assigned to this node. A cloned node has no tasks. */
-export function ownTask(records: Records, id: string): FilledTask | undefined {
+export function localTask(records: Records, id: string): FilledTask | undefined {
   const task = records.isClone
     ? undefined
     : records.get(taskTable, taskKey({ id, node: records.member?.node }));
@@ -16,7 +16,7 @@ export function ownTask(records: Records, id: string): FilledTask | undefined {
 }
 
 /** Returns all tasks assigned to this node, including finished ones. */
-export function ownTasks(records: Records): readonly FilledTask[] {
+export function localTasks(records: Records): readonly FilledTask[] {
   return [...records.all(taskTable).values()].flatMap((task) => fill(records, task) ?? []);
 }
 
@@ -24,7 +24,7 @@ export function ownTasks(records: Records): readonly FilledTask[] {
 function fill(records: Records, task: TaskRecord): FilledTask | undefined {
   const template = records.get(templateTable, task.spec.template);
   if (template === undefined) return undefined;
-  const whole = filled.get(task) ?? fillTask(task, template, records.own);
-  filled.set(task, whole);
-  return whole;
+  const expanded = filled.get(task) ?? fillTask(task, template, records.own);
+  filled.set(task, expanded);
+  return expanded;
 }

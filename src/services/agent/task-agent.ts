@@ -1,6 +1,6 @@
 import { setMaxListeners } from "node:events";
 import { existsSync } from "node:fs";
-import { type ClusterNode, isManagerAway, longestMessage } from "../../cluster/index.ts";
+import { type ClusterNode, isManagerUnavailable, maxMessageLength } from "../../cluster/index.ts";
 import {
   type Clock,
   ConcurrencyLimit,
@@ -13,7 +13,7 @@ import {
   waitUntil,
 } from "../../core/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
-import { logsQuestion, mostReports, type TaskReport, volumesQuestion } from "../protocol.ts";
+import { logsRpc, maxReports, type TaskReport, volumesRpc } from "../protocol.ts";
 import {
   confirmsEnd,
   hasEnded,
@@ -26,8 +26,8 @@ import {
 import { reportTasks } from "../routes.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { collectionPace, ImageCollector } from "./image-collector.ts";
-import { ownTask, ownTasks } from "./own-tasks.ts";
-import { liveTask, type TaskContext } from "./task-life.ts";
+import { localTask, localTasks } from "./own-tasks.ts";
+import { runTask, type TaskContext } from "./task-life.ts";
 import { taskLogs } from "./task-logs.ts";
 import { nodeVolumes } from "./task-storage.ts";
 
@@ -45,9 +45,9 @@ export interface TaskAgentInit {
 }
 
 /** Retry backoff, kept short because users are waiting on these operations. */
-const pace = { pauseMs: 500, longestPauseMs: 1500 };
+const backoff = { delayMs: 500, maxDelayMs: 1500 };
 /** Consecutive errors (e.g. a dead engine) before a task is marked failed. Cleanup keeps retrying. */
-const mostFailures = 20;
+const maxFailures = 20;
 /** Tasks are long-running, so an attempt that lasts this long counts as a success. */
 const recoveredMs = 20_000;
 /** Host shutdown timeouts: for stateful tasks to stop, then for a manager to receive their status. */
@@ -79,23 +79,24 @@ export class TaskAgent {
   start(): void {
     const { node, executors, secretFiles } = this.#init;
     const { signal } = this.#closing;
-    node.questions.answer(logsQuestion, taskLogs({ ...this.#init, records: node.records }));
-    node.questions.answer(volumesQuestion, ({ names }) => nodeVolumes(executors, names));
+    node.questions.answer(logsRpc, taskLogs({ ...this.#init, records: node.records }));
+    node.questions.answer(volumesRpc, ({ names }) => nodeVolumes(executors, names));
     const update = () => {
-      for (const task of ownTasks(node.records)) this.#follow(task.id, executorFor(executors, task));
+      for (const task of localTasks(node.records)) this.#manage(task.id, executorFor(executors, task));
       for (const report of this.#tasks.values()) if (report !== undefined) this.#report(report); // a restored manager may be stale
     };
     signal.addEventListener("abort", node.records.changes.subscribe(update));
     update();
     // Clean up after tasks deleted just before the previous daemon exited. Engine containers are left alone
     // unless the host is in a cluster.
-    for (const id of secretFiles.tasks()) if (ownTask(node.records, id) === undefined) secretFiles.remove(id);
+    for (const id of secretFiles.tasks())
+      if (localTask(node.records, id) === undefined) secretFiles.remove(id);
     const { runtime, engine } = executors;
     for (const executor of node.records.member !== undefined && engine.isAdded
       ? [runtime, engine]
       : [runtime])
-      void this.#jobs.add("containers of former tasks").retry(pace, async () => {
-        for (const id of await executor.tasks()) this.#follow(id, executor);
+      void this.#jobs.add("containers of former tasks").retry(backoff, async () => {
+        for (const id of await executor.tasks()) this.#manage(id, executor);
       });
     for (const executor of [runtime, engine]) {
       const collector = new ImageCollector({ ...this.#init, executor, pulls: this.#pulls });
@@ -111,13 +112,13 @@ export class TaskAgent {
   async stopWriters(): Promise<void> {
     const { node, clock } = this.#init;
     this.#hostShutdown.abort();
-    const writers = ownTasks(node.records).filter((task) => isWriter(task) && mayBeRunning(task));
+    const writers = localTasks(node.records).filter((task) => isWriter(task) && mayBeRunning(task));
     const haveStopped = () =>
       writers.every(({ id }) => !this.#tasks.has(id) || isTerminal(this.#tasks.get(id)?.State ?? "running"));
-    await waitUntil(clock, { withinMs: shutdownMs.stop, everyMs: 100 }, haveStopped);
+    await waitUntil(clock, { timeoutMs: shutdownMs.stop, intervalMs: 100 }, haveStopped);
     await waitUntil(
       clock,
-      { withinMs: shutdownMs.report, everyMs: 100 },
+      { timeoutMs: shutdownMs.report, intervalMs: 100 },
       () => !writers.some(({ id }) => this.#unsent.has(id)),
     );
   }
@@ -127,14 +128,14 @@ export class TaskAgent {
     this.#closing.abort();
   }
 
-  #follow(Task: string, executor: Executor): void {
+  #manage(Task: string, executor: Executor): void {
     if (this.#tasks.has(Task) || this.#hostShutdown.signal.aborted) return;
     this.#tasks.set(Task, undefined);
     const report = (status: Omit<TaskReport, "Task">) => {
       const last = this.#tasks.get(Task);
       // Validate the ID, since anyone can set the task label on a container.
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
-        this.#report({ Task, ...status, Message: status.Message.slice(0, longestMessage) });
+        this.#report({ Task, ...status, Message: status.Message.slice(0, maxMessageLength) });
       else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
         this.#report({ ...last, IsUnconfirmed: undefined });
     };
@@ -153,36 +154,36 @@ export class TaskAgent {
       },
     };
     const { clock, node, processExists = (id) => existsSync(`/proc/${id}`) } = this.#init;
-    const job = this.#jobs.add(`task ${ownTask(node.records, Task)?.name ?? Task}`);
+    const job = this.#jobs.add(`task ${localTask(node.records, Task)?.name ?? Task}`);
     let failures = 0;
     const recover = () => {
       failures = 0;
       job.succeed();
     };
-    const live = async () => {
+    const attempt = async () => {
       const ended = new AbortController();
       if (job.failure !== undefined) clock.sleep(recoveredMs, ended.signal).then(recover, () => {}); // the attempt ended first
       try {
-        await liveTask(context, Task);
+        await runTask(context, Task);
       } catch (error) {
-        failures = isManagerAway(error) ? 0 : failures + 1;
+        failures = isManagerUnavailable(error) ? 0 : failures + 1;
         // Containers can outlive the engine API, so a task is confirmed stopped only once its process is
         // gone.
         const hasExited = pid !== undefined && !processExists(pid);
         if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
-        if (failures >= mostFailures)
+        if (failures >= maxFailures)
           report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });
         throw error;
       } finally {
         ended.abort();
       }
     };
-    void job.retry(pace, live).then(() => this.#tasks.delete(Task));
+    void job.retry(backoff, attempt).then(() => this.#tasks.delete(Task));
   }
 
   /** Reports a task's status if it is new to the managers. Reports made during an RPC are batched. */
   #report(report: TaskReport): void {
-    const known = ownTask(this.#init.node.records, report.Task);
+    const known = localTask(this.#init.node.records, report.Task);
     if (known === undefined) return;
     this.#tasks.set(report.Task, report);
     const isKnown = mayReturn(known)
@@ -190,12 +191,12 @@ export class TaskAgent {
       : hasEnded(known) || (known.status.state === report.State && !isNewRemark(known, report));
     if ((isKnown && !confirmsEnd(known, report)) || deepEqual(this.#unsent.get(report.Task), report)) return;
     this.#unsent.set(report.Task, report);
-    void this.#lock.run("reports", () => this.#reportJob.retry(pace, () => this.#sendReports()));
+    void this.#lock.run("reports", () => this.#reportJob.retry(backoff, () => this.#sendReports()));
   }
 
   async #sendReports(): Promise<void> {
     const { node } = this.#init;
-    const Tasks = [...this.#unsent.values()].slice(0, mostReports);
+    const Tasks = [...this.#unsent.values()].slice(0, maxReports);
     if (Tasks.length > 0 && node.records.member !== undefined)
       await node.managers.call(reportTasks, { Tasks });
     for (const report of Tasks)

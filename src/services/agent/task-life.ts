@@ -1,6 +1,6 @@
 import type { VirtualService } from "../../balancer/index.ts";
-import { type ClusterNode, isManagerAway, weightOf } from "../../cluster/index.ts";
-import { deafness, Health, listenersIn, wholeCheck } from "../../containers/index.ts";
+import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
+import { HealthChecker, listenersIn, listenProblem, resolveCheck } from "../../containers/index.ts";
 import {
   type Clock,
   type ConcurrencyLimit,
@@ -16,7 +16,7 @@ import { canonicalName } from "../../images/index.ts";
 import type { SecretFiles } from "../../secrets/index.ts";
 import { gatewayNetworkOf } from "../gateway-network.ts";
 import type { FilledTask } from "../placeholders.ts";
-import { mostClosed, type TaskReport } from "../protocol.ts";
+import { maxClosed, type TaskReport } from "../protocol.ts";
 import {
   digestOf,
   hasEnded,
@@ -29,7 +29,7 @@ import {
 } from "../records.ts";
 import { fetchLogin } from "../routes.ts";
 import type { Executor, TaskContainer } from "./executor.ts";
-import { ownTask } from "./own-tasks.ts";
+import { localTask } from "./own-tasks.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
 import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
@@ -64,18 +64,18 @@ export interface TaskContext {
 /** Drain period, which lets other nodes learn of the backend's removal and short requests finish. */
 const drainMs = 2000;
 /** Polling interval and timeout for a starting task's networks and ports to become ready. */
-const checkStartEveryMs = 100;
-const readyWithinMs = 30_000;
+const startPollMs = 100;
+const readyTimeoutMs = 30_000;
 /** How often to recheck a task's listening ports, depending on whether any is missing. */
-const checkListenersEveryMs = { missing: 2000, present: 60_000 } as const;
+const listenerPollMs = { missing: 2000, present: 60_000 } as const;
 
 /**
  * Drives a task's lifecycle from start to container removal. Every step is idempotent, so this can be called
  * again after an error or crash. A container with no task record is stopped and removed.
  */
-export async function liveTask(context: TaskContext, id: string): Promise<void> {
+export async function runTask(context: TaskContext, id: string): Promise<void> {
   const { node, executor, signal, hostShutdown } = context;
-  const record = () => ownTask(node.records, id);
+  const record = () => localTask(node.records, id);
   const shouldRun = (task = record()) =>
     task?.spec.desiredState === "running" &&
     (!hasEnded(task) || mayReturn(task)) &&
@@ -121,7 +121,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
     } catch (error) {
       // These errors are not the task's fault. A node with a full disk reports it, and the manager
       // reschedules the task.
-      if (isManagerAway(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
+      if (isManagerUnavailable(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
       return { State: "rejected", Message: messageOf(error) };
     }
   }
@@ -153,7 +153,7 @@ async function prepareAndStart(context: TaskContext, task: FilledTask, signal: A
   const prepared = task.spec.isHeld && (await starts.run(prepare));
   if (prepared) {
     report({ State: "ready", Message: "", Storage });
-    await until(context, () => ownTask(node.records, task.id)?.spec.isHeld === undefined, signal);
+    await until(context, () => localTask(node.records, task.id)?.spec.isHeld === undefined, signal);
   }
   await starts.run(async () => {
     if ((await executor.find(task.id)) !== undefined) return;
@@ -168,8 +168,8 @@ async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTas
   if (Image === undefined) return;
   const pull = async () => {
     signal.throwIfAborted();
-    const answer = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
-    await executor.pull(Image, answer?.AuthConfig, signal);
+    const response = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
+    await executor.pull(Image, response?.AuthConfig, signal);
   };
   await unlessAborted(signal, pulls.run(canonicalName(Image), pull));
 }
@@ -193,14 +193,14 @@ async function whileHealthy(
   container: TaskContainer,
   signal: AbortSignal,
 ): Promise<string> {
-  const check = wholeCheck(task.health, container.health);
-  const health = check && new Health(container, check, context.clock);
+  const check = resolveCheck(task.health, container.health);
+  const health = check && new HealthChecker(container, check, context.clock);
   if (task.status.state !== "running" && !mayReturn(task)) {
     context.report({ State: "starting", Message: "" });
     const isConnected = () =>
       container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
       task.container.Networks.length;
-    const times = { withinMs: readyWithinMs, everyMs: checkStartEveryMs, signal };
+    const times = { timeoutMs: readyTimeoutMs, intervalMs: startPollMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
       return "its engine has not connected it to weft's networks";
     if (health !== undefined || portsOf(context, task).length > 0) await joinPeers(task, container);
@@ -209,7 +209,7 @@ async function whileHealthy(
     await untilListening(context, task, container, signal);
   }
   return Promise.race([
-    takeConnections(context, task, container, signal),
+    serveTraffic(context, task, container, signal),
     ...(health ? [health.untilUnhealthy(signal)] : []),
   ]);
 }
@@ -225,20 +225,17 @@ async function untilListening(
   signal: AbortSignal,
 ): Promise<void> {
   const { clock, report } = context;
-  const began = clock.monotonic();
+  const start = clock.monotonic();
   for (;;) {
-    const { Message, Listeners, isReady, isSilent } = checkListeners(context, task, container);
-    const isExcused = Listeners.closed.every((port) => task.spec.mustListen?.except.includes(port) ?? true);
-    const waitedMs = clock.monotonic() - began;
-    const isLate = waitedMs >= readyWithinMs;
-    if (isReady || (isLate && isExcused)) return;
+    const { Message, Listeners, isReady, noListeners } = checkListeners(context, task, container);
+    const isOptional = Listeners.closed.every((port) => task.spec.mustListen?.except.includes(port) ?? true);
+    const waitedMs = clock.monotonic() - start;
+    const isLate = waitedMs >= readyTimeoutMs;
+    if (isReady || (isLate && isOptional)) return;
     if (isLate) report({ State: "starting", Message, IsUnreachable: true });
-    else if (!isSilent && waitedMs >= checkListenersEveryMs.missing) report({ State: "starting", Message });
+    else if (!noListeners && waitedMs >= listenerPollMs.missing) report({ State: "starting", Message });
     // Poll less often for servers that are slow to start.
-    await clock.sleep(
-      isLate ? checkListenersEveryMs.missing : checkStartEveryMs * (waitedMs < 10_000 ? 1 : 5),
-      signal,
-    );
+    await clock.sleep(isLate ? listenerPollMs.missing : startPollMs * (waitedMs < 10_000 ? 1 : 5), signal);
   }
 }
 
@@ -246,14 +243,14 @@ function checkListeners(context: TaskContext, task: FilledTask, container: TaskC
   const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
   const ports = portsOf(context, task);
   const endpoints = container.endpoints();
-  const { why, closed, isReady, isSilent } = deafness(ports, endpoints, listeners);
+  const { why, closed, isReady, noListeners } = listenProblem(ports, endpoints, listeners);
   // An exiting container loses its endpoints before weft sees the exit. Treating it as ready would let a
   // rolling update stop its predecessor.
   const isGone = ports.length > 0 && endpoints.length === 0;
-  const Listeners = { checked: digestOf(ports), closed: closed.slice(0, mostClosed) };
+  const Listeners = { checked: digestOf(ports), closed: closed.slice(0, maxClosed) };
   return {
     isReady: isReady && !isGone,
-    isSilent: isSilent || isGone,
+    noListeners: noListeners || isGone,
     Listeners,
     Message: why === "" ? "" : `it ${why}`,
   };
@@ -269,7 +266,7 @@ async function joinPeers(task: FilledTask, container: TaskContainer): Promise<vo
 }
 
 /** Registers a container as a service backend and tracks the node's weight. Rejects on abort. */
-async function takeConnections(
+async function serveTraffic(
   context: TaskContext,
   task: FilledTask,
   container: TaskContainer,
@@ -293,12 +290,12 @@ async function takeConnections(
   }
 }
 
-/** Reports the task as running, with its listener status, until `isOver` is true. Rejects on abort. */
+/** Reports the task as running, with its listener status, until `isDone` is true. Rejects on abort. */
 async function reportRunning(
   context: TaskContext,
   task: FilledTask,
   container: TaskContainer,
-  isOver: () => boolean,
+  isDone: () => boolean,
   signal: AbortSignal,
 ): Promise<void> {
   do {
@@ -308,12 +305,12 @@ async function reportRunning(
     context.report({ State: "running", Message, Listeners, UnmountedVolumes });
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
-    const pauseMs = checkListenersEveryMs[Message === "" ? "present" : "missing"];
+    const pauseMs = listenerPollMs[Message === "" ? "present" : "missing"];
     await Promise.race([
-      until(context, () => isOver() || !deepEqual(ports, portsOf(context, task)), waiting),
+      until(context, () => isDone() || !deepEqual(ports, portsOf(context, task)), waiting),
       ...(ports.length === 0 ? [] : [context.clock.sleep(pauseMs, waiting)]),
     ]).finally(() => done.abort());
-  } while (!isOver());
+  } while (!isDone());
 }
 
 /** Removes a container from DNS and load balancing, then waits for clients to stop selecting it. */
@@ -341,17 +338,17 @@ function until(
   signal: AbortSignal,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
-    const look = () => {
+    const check = () => {
       if (!signal.aborted && !condition()) return;
       unsubscribe();
-      signal.removeEventListener("abort", look);
-      hostShutdown.removeEventListener("abort", look);
+      signal.removeEventListener("abort", check);
+      hostShutdown.removeEventListener("abort", check);
       if (signal.aborted) reject(signal.reason);
       else resolve();
     };
-    const unsubscribe = node.records.changes.subscribe(look);
-    signal.addEventListener("abort", look);
-    hostShutdown.addEventListener("abort", look);
-    look();
+    const unsubscribe = node.records.changes.subscribe(check);
+    signal.addEventListener("abort", check);
+    hostShutdown.addEventListener("abort", check);
+    check();
   });
 }

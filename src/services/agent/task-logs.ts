@@ -2,28 +2,28 @@ import { setMaxListeners } from "node:events";
 import type { Answerer, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
 import type { FilledTask } from "../placeholders.ts";
-import { type LogLine, type LogRequest, longestLine } from "../protocol.ts";
+import { type LogLine, type LogRequest, maxLineLength } from "../protocol.ts";
 import { isBeingPrepared } from "../records.ts";
 import { type Executors, executorFor } from "./executor.ts";
-import { ownTasks } from "./own-tasks.ts";
+import { localTasks } from "./own-tasks.ts";
 
-export interface TaskLogsParts {
+export interface TaskLogsDeps {
   readonly records: NodeRecords;
   readonly executors: Executors;
   readonly clock: Clock;
 }
 
 /** RPC handler for `weft service logs` on this node. Follow mode also picks up tasks started later. */
-export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
-  const { records } = parts;
+export function taskLogs(deps: TaskLogsDeps): Answerer<LogRequest, LogLine> {
+  const { records } = deps;
   return async (request, signal, send) => {
     setMaxListeners(0, signal);
     const sending = new Map<string, Promise<void>>();
     const sendOutput = async (task: FilledTask) => {
-      for await (const line of linesOf(parts, request, task, signal)) await send(line);
+      for await (const line of linesOf(deps, request, task, signal)) await send(line);
     };
-    const beginNewTasks = () => {
-      for (const task of ownTasks(records)) {
+    const streamNewTasks = () => {
+      for (const task of localTasks(records)) {
         const isEarly = request.follow && isBeingPrepared(task);
         if (task.service !== request.service || sending.has(task.id) || isEarly) continue;
         sending.set(
@@ -32,16 +32,16 @@ export function taskLogs(parts: TaskLogsParts): Answerer<LogRequest, LogLine> {
         );
       }
     };
-    beginNewTasks();
+    streamNewTasks();
     if (request.follow)
-      await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(beginNewTasks));
+      await unlessAborted(signal, new Promise(() => {})).finally(records.changes.subscribe(streamNewTasks));
     await Promise.all(sending.values());
     return [];
   };
 }
 
 async function* linesOf(
-  { executors, clock }: TaskLogsParts,
+  { executors, clock }: TaskLogsDeps,
   request: LogRequest,
   task: FilledTask,
   signal: AbortSignal,
@@ -49,8 +49,8 @@ async function* linesOf(
   try {
     const container = await executorFor(executors, task).find(task.id);
     for await (const line of container?.output(request, signal) ?? [])
-      for (let at = 0; at === 0 || at < line.Text.length; at += longestLine)
-        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + longestLine) };
+      for (let at = 0; at === 0 || at < line.Text.length; at += maxLineLength)
+        yield { ...line, Task: task.id, Text: line.Text.slice(at, at + maxLineLength) };
   } catch (error) {
     const Time = new Date(clock.now()).toISOString();
     yield { Task: task.id, Time, Stream: "stderr", Text: `weft: output is missing: ${messageOf(error)}` };

@@ -20,19 +20,19 @@ import type { TaskChange, TaskIndex } from "./task-index.ts";
 import { wholeService } from "./update.ts";
 
 /** Size limits for one orchestration pass. */
-export interface Slice {
+export interface BatchLimits {
   readonly slots: number;
   /** Maximum node evaluations per pass. Placing a service evaluates every node. */
-  readonly looksAtNodes: number;
+  readonly nodeVisits: number;
   /** How many tasks blocked for the same reason to retry per batch. More follow if any progresses. */
   readonly retries: number;
 }
 
 /** A pass of this size takes about 25 ms. */
-export const usualSlice: Slice = { slots: 250, looksAtNodes: 20_000, retries: 50 };
+export const defaultBatchLimits: BatchLimits = { slots: 250, nodeVisits: 20_000, retries: 50 };
 
 /** A timer that requeues a slot at `time`, in Unix ms. */
-interface Alarm {
+interface Timer {
   readonly time: number;
   readonly service: Id;
   readonly key: SlotKey;
@@ -50,16 +50,16 @@ interface Alarm {
  *
  * A new queue starts with every slot queued, so it does not need to be persisted.
  */
-export class Agenda {
+export class WorkQueue {
   readonly #store: Store;
   readonly #index: TaskIndex;
-  readonly #slice: Slice;
+  readonly #limits: BatchLimits;
   readonly #stops: readonly Unsubscribe[];
   /** Queued slots, in FIFO order. */
   readonly #due = new SlotMap<true>();
   /** Each slot's current timer. The heap also contains superseded timers. */
-  readonly #alarms = new SlotMap<Alarm>();
-  readonly #byTime = new Heap<Alarm>((a, b) => a.time - b.time);
+  readonly #timers = new SlotMap<Timer>();
+  readonly #byTime = new Heap<Timer>((a, b) => a.time - b.time);
   /** Slots with an unschedulable task; see Slot.waitsFor. A global slot waits for its own node. */
   readonly #unplaced = new SlotMap<string>();
   /** Nodes whose load or records have changed since the last pass. */
@@ -69,10 +69,10 @@ export class Agenda {
   readonly #globalServices = new Set<Id>();
 
   /** Watches the store until {@link close}. */
-  constructor(store: Store, index: TaskIndex, slice: Slice) {
+  constructor(store: Store, index: TaskIndex, limits: BatchLimits) {
     this.#store = store;
     this.#index = index;
-    this.#slice = slice;
+    this.#limits = limits;
     this.#onAll();
     let timeout = heartbeatTimeoutIn(store);
     this.#stops = [
@@ -99,57 +99,57 @@ export class Agenda {
 
   /** Returns when the next pass is due, in Unix ms: `now` if work is queued, or Infinity if idle. */
   nextDecision(now: number): number {
-    this.#ringAlarms(now);
+    this.#fireTimers(now);
     this.#retryUnplaced();
-    return this.#due.services.length > 0 ? now : (this.#byTime.least?.time ?? Number.POSITIVE_INFINITY);
+    return this.#due.services.length > 0 ? now : (this.#byTime.min?.time ?? Number.POSITIVE_INFINITY);
   }
 
   /** Dequeues a batch of slots. Does not read the store, so it is safe to call in a transaction. */
   take(now: number): readonly DueSlots[] {
     this.nextDecision(now);
-    const { slots, looksAtNodes } = this.#slice;
+    const { slots, nodeVisits } = this.#limits;
     const taken: DueSlots[] = [];
-    let room = slots;
+    let remaining = slots;
     for (const service of this.#due.services.slice(
       0,
-      Math.ceil(looksAtNodes / (this.#index.nodes.all.size + 1)),
+      Math.ceil(nodeVisits / (this.#index.nodes.all.size + 1)),
     )) {
-      if (room === 0) break;
-      const keys = this.#due.takeFirst(service, room);
-      room -= keys.length;
+      if (remaining === 0) break;
+      const keys = this.#due.takeFirst(service, remaining);
+      remaining -= keys.length;
       taken.push({ service, keys, isComplete: this.#due.of(service).size === 0 });
     }
     return taken;
   }
 
   /** Requeues the slots of a failed pass, which may or may not have been committed. */
-  putBack(taken: readonly DueSlots[]): void {
+  requeue(taken: readonly DueSlots[]): void {
     for (const { service, keys } of taken) for (const key of keys) this.#due.set(service, key, true);
   }
 
   /** Records a slot's next timer and blocking reason after a committed pass. */
-  note(slot: Slot): void {
+  track(slot: Slot): void {
     const { serviceId: service, key, due: time } = slot;
     const waitedFor = this.#unplaced.of(service).get(key);
     this.#unplaced.delete(service, key);
     if (slot.waitsFor !== "") this.#unplaced.set(service, key, slot.waitsFor);
     if (waitedFor !== undefined && (waitedFor !== slot.waitsFor || slot.tasks !== slot.stored))
       this.#retried.add(service);
-    if (time === Number.POSITIVE_INFINITY) this.#alarms.delete(service, key);
-    else if (time !== this.#alarms.of(service).get(key)?.time) {
-      const alarm = { time, service, key };
-      this.#alarms.set(service, key, alarm);
-      this.#byTime.push(alarm);
+    if (time === Number.POSITIVE_INFINITY) this.#timers.delete(service, key);
+    else if (time !== this.#timers.of(service).get(key)?.time) {
+      const timer = { time, service, key };
+      this.#timers.set(service, key, timer);
+      this.#byTime.push(timer);
     }
   }
 
-  #ringAlarms(now: number): void {
-    for (let alarm = this.#byTime.least; alarm !== undefined; alarm = this.#byTime.least) {
-      const { time, service, key } = alarm;
-      const counts = this.#alarms.of(service).get(key) === alarm;
-      if (counts && time > now) return;
+  #fireTimers(now: number): void {
+    for (let timer = this.#byTime.min; timer !== undefined; timer = this.#byTime.min) {
+      const { time, service, key } = timer;
+      const isCurrent = this.#timers.of(service).get(key) === timer;
+      if (isCurrent && time > now) return;
       this.#byTime.pop();
-      if (counts && this.#alarms.delete(service, key)) this.#due.set(service, key, true);
+      if (isCurrent && this.#timers.delete(service, key)) this.#due.set(service, key, true);
     }
   }
 
@@ -159,7 +159,7 @@ export class Agenda {
       const waiting = this.#unplaced.of(service);
       const keys = this.#globalServices.has(service)
         ? [...this.#changedNodes].filter((node) => waiting.has(node))
-        : someOfEach(waiting, this.#slice.retries);
+        : sampleByReason(waiting, this.#limits.retries);
       for (const key of keys) this.#due.set(service, key, true);
     }
     this.#changedNodes.clear();
@@ -168,10 +168,10 @@ export class Agenda {
 
   /** Queues every service, including removed ones that still have templates. */
   #onAll(): void {
-    const ofTemplates = templateTable.list(this.#store).map(({ service }) => service);
+    const withTemplates = templateTable.list(this.#store).map(({ service }) => service);
     for (const id of new Set([
       ...serviceTable.list(this.#store).map((service) => service.id),
-      ...ofTemplates,
+      ...withTemplates,
     ]))
       this.#onService(id);
   }
@@ -207,7 +207,7 @@ export class Agenda {
 }
 
 /** Returns up to `count` slots for each blocking reason. */
-function someOfEach(waiting: ReadonlyMap<SlotKey, string>, count: number): readonly SlotKey[] {
+function sampleByReason(waiting: ReadonlyMap<SlotKey, string>, count: number): readonly SlotKey[] {
   const chosen = new Map<string, SlotKey[]>();
   for (const [key, what] of waiting) {
     const keys = chosen.get(what) ?? [];

@@ -1,10 +1,10 @@
 import type { ServicePort } from "../../api/index.ts";
 import type { VirtualService } from "../../balancer/index.ts";
-import { compact, parseSelector, selectorPrefix, selectorsMayMeet, WeftError } from "../../core/index.ts";
+import { compact, parseSelector, selectorPrefix, selectorsMayOverlap, WeftError } from "../../core/index.ts";
 import type { ServiceRecord } from "../records.ts";
 
 /** The range for automatically assigned published ports, the same as Docker Swarm's. */
-const chosenPorts = { first: 30_000, last: 32_767 } as const;
+const dynamicPorts = { first: 30_000, last: 32_767 } as const;
 
 /** Normalizes a port's host address. Throws INVALID_PORT. */
 export function withCanonicalAddress({ HostAddress, ...port }: ServicePort): ServicePort {
@@ -13,11 +13,11 @@ export function withCanonicalAddress({ HostAddress, ...port }: ServicePort): Ser
 }
 
 /** Whether two published ports could conflict on some node. */
-export function portsMayMeet(one: ServicePort, other: ServicePort): boolean {
+export function portsOverlap(one: ServicePort, other: ServicePort): boolean {
   return (
     one.Published === other.Published &&
     one.Protocol === other.Protocol &&
-    selectorsMayMeet(one.HostAddress, other.HostAddress)
+    selectorsMayOverlap(one.HostAddress, other.HostAddress)
   );
 }
 
@@ -37,7 +37,7 @@ export function allocatePorts(
     for (const port of spec.Ports)
       holders.set(port.Published, [...(holders.get(port.Published) ?? []), { ...port, name: spec.Name }]);
   const holdersOf = (port: ServicePort) =>
-    (holders.get(port.Published) ?? []).filter((holder) => portsMayMeet(holder, port));
+    (holders.get(port.Published) ?? []).filter((holder) => portsOverlap(holder, port));
   const ports = desired.map(withCanonicalAddress);
   const own = [...ports];
   return ports.map((port) => {
@@ -52,7 +52,7 @@ export function allocatePorts(
       );
     }
     if (port.Published !== 0) return port;
-    const { first, last } = chosenPorts;
+    const { first, last } = dynamicPorts;
     const free = [
       ...previous.filter(({ Target }) => Target === port.Target).map(({ Published }) => Published),
       ...Array.from({ length: last - first + 1 }, (_, i) => first + i).filter(
@@ -60,7 +60,7 @@ export function allocatePorts(
       ),
     ]
       .map((Published) => ({ ...port, Published }))
-      .find((one) => holdersOf(one).length === 0 && !own.some((other) => portsMayMeet(one, other)));
+      .find((one) => holdersOf(one).length === 0 && !own.some((other) => portsOverlap(one, other)));
     if (free === undefined)
       throw new WeftError(
         "PORTS_EXHAUSTED",

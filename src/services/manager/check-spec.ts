@@ -4,7 +4,7 @@ import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.t
 import { parseImageName } from "../../images/index.ts";
 import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
 import { maxMounts } from "../protocol.ts";
-import { portsMayMeet, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
+import { portsOverlap, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
 import { parseConstraint } from "./constraints.ts";
 
 /** Service names must be usable as DNS labels (RFC 1035 §2.3.1). */
@@ -30,11 +30,11 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkHostname("domain name", Container.Domainname);
   if (Name !== previous.Name || Mode !== previous.Mode)
-    refuse("the name and the mode of a service cannot change: remove the service and create it again");
+    reject("the name and the mode of a service cannot change: remove the service and create it again");
   if (Mode === "global" && spec.Replicas !== 1)
-    refuse("a number of replicas has no effect with mode global: such a service has one task on each node");
+    reject("a number of replicas has no effect with mode global: such a service has one task on each node");
   if (Mode === "global" && spec.MaxReplicasPerNode > 0)
-    refuse(
+    reject(
       "a limit of replicas per node has no effect with mode global: such a service has one task on each node",
     );
   checkCommand(spec);
@@ -49,43 +49,43 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
  */
 function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
   if (spec.Container.Command.Mounts.length > maxMounts)
-    refuse(`a service can have at most ${maxMounts} mounts`);
+    reject(`a service can have at most ${maxMounts} mounts`);
   for (const { Source, Volume } of spec.Container.Command.Mounts) {
-    const former = previous.Container.Command.Mounts.find(
+    const prior = previous.Container.Command.Mounts.find(
       (mount) => mount.Source === Source && mount.Volume,
     )?.Volume;
-    if (Volume !== undefined && former !== undefined && !deepEqual(Volume.Options, former.Options))
-      refuse(`the options of volume ${Source} cannot change: give the volume another name`);
+    if (Volume !== undefined && prior !== undefined && !deepEqual(Volume.Options, prior.Options))
+      reject(`the options of volume ${Source} cannot change: give the volume another name`);
   }
 }
 
-function refuse(why: string): never {
+function reject(why: string): never {
   throw new WeftError("INVALID_REQUEST", why);
 }
 
 function checkCommand({ Health, Container: { Command, Networks } }: ServiceSpec): void {
   if (Command.Image === undefined) {
     if (Command.Args.length + (Command.Entrypoint?.length ?? 0) === 0)
-      refuse("a service needs an image, or a rootfs and a command");
+      reject("a service needs an image, or a rootfs and a command");
     if (Health !== undefined && Health.Args === undefined)
-      refuse("a health check needs a command, because the service has no image");
+      reject("a health check needs a command, because the service has no image");
     return;
   }
   parseImageName(Command.Image);
   // Container engines don't support these options, and any node may be using one.
   if (Networks.some(({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined))
-    refuse("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
+    reject("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
 }
 
 function checkPorts(all: ServiceSpec["Ports"]): void {
   const byNumber = new Map<number, ServiceSpec["Ports"]>();
   for (const port of all.map(withCanonicalAddress).filter(({ Published }) => Published !== 0)) {
     const earlier = byNumber.get(port.Published) ?? [];
-    const twin = earlier.find((one) => portsMayMeet(one, port));
-    if (twin !== undefined) {
-      const texts = new Set([twin, port].map(publishedText));
+    const duplicate = earlier.find((one) => portsOverlap(one, port));
+    if (duplicate !== undefined) {
+      const texts = new Set([duplicate, port].map(publishedText));
       const advice = texts.size > 1 ? " may be at the same address: remove one of them" : "";
-      refuse(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // the prefix matches Docker
+      reject(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // the prefix matches Docker
     }
     byNumber.set(port.Published, [...earlier, port]);
   }
@@ -95,22 +95,22 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
   const { NetworkMode } = Container;
   const has = (mode: string) => Ports.some((port) => port.Mode === mode);
   if (!["", "host", "none", "bridge"].includes(NetworkMode))
-    refuse(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
+    reject(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
   if (NetworkMode === "bridge" && has("ingress"))
-    refuse(
+    reject(
       "the routing mesh does not reach the network bridge: use an overlay network, or publish with mode=host",
     );
   if (["host", "none"].includes(NetworkMode) && Ports.length > 0)
-    refuse(`conflicting options: published ports have no effect with --network ${NetworkMode}`);
+    reject(`conflicting options: published ports have no effect with --network ${NetworkMode}`);
   checkPorts(Ports);
   if (EndpointMode === "dnsrr" && has("ingress"))
-    refuse(
+    reject(
       "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host", // matches Docker
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
-    refuse("conflicting options: --balance client has no effect on a service without a virtual IP");
+    reject("conflicting options: --balance client has no effect on a service without a virtual IP");
   if (Mode === "global" && has("host") && Update.Order === "start-first")
-    refuse(
+    reject(
       "a node cannot start a new task while the old task has its port of mode host: use --update-order stop-first",
     );
 }
@@ -118,23 +118,23 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
 function checkAddresses(spec: ServiceSpec): void {
   const { Container, Mode, Replicas, Update, EndpointMode } = spec;
   if (Container.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
-    refuse("a service cannot choose a MAC address or a link-local address: leave it out");
+    reject("a service cannot choose a MAC address or a link-local address: leave it out");
   for (const { IPv4Address, IPv6Address } of Container.Networks)
     for (const [family, address] of [
       [4, IPv4Address],
       [6, IPv6Address],
     ] as const)
       if (address !== undefined && familyOf(parseAddress(address)) !== family)
-        refuse(`${address} is no IPv${family} address`);
+        reject(`${address} is no IPv${family} address`);
   const [address] = taskAddresses(Container);
   if (address !== undefined && (Mode === "global" || Replicas > 1))
-    refuse(
+    reject(
       `the tasks of a service cannot share the address ${address}: use one replica, or a fixed virtual IP (--vip, x-weft-vip)`,
     );
   if (address !== undefined && Update.Order === "start-first")
-    refuse(
+    reject(
       `a new task cannot start while the old task has the address ${address}: use --update-order stop-first`,
     );
   if (fixedVips(spec).length > 0 && EndpointMode === "dnsrr")
-    refuse("conflicting options: a service with --endpoint-mode dnsrr has no virtual IP");
+    reject("conflicting options: a service with --endpoint-mode dnsrr has no virtual IP");
 }

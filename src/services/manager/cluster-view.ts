@@ -23,14 +23,14 @@ import { type TaskChange, type TaskIndex, templateFor } from "./task-index.ts";
 import { templateOf } from "./task-template.ts";
 
 /** Inputs to one orchestration pass, other than the store. */
-export interface OrchestratorFacts {
+export interface OrchestratorInput {
   /** The current time, in Unix ms. */
   readonly now: number;
   readonly newId: () => Id;
   /** When this manager became leader, in Unix ms. Earlier task reports may have been missed. */
   readonly leadsSince: number;
   /** Maximum number of slots in which one pass starts a rolling update step. */
-  readonly mostSlots: number;
+  readonly maxSlots: number;
 }
 
 /** Returns the cluster's heartbeat timeout in ms, or 0 if it is not set. */
@@ -42,7 +42,7 @@ const removed: NodeStatus = nodeStatus("removed");
 
 /** State shared by all slots in one orchestration pass: the time, nodes, load and templates. */
 export class ClusterView {
-  readonly facts: OrchestratorFacts;
+  readonly facts: OrchestratorInput;
   readonly index: TaskIndex;
   /** Node load, including this pass's changes. */
   readonly load: NodeLoad;
@@ -56,7 +56,7 @@ export class ClusterView {
   readonly #templates = new Map<Id, TaskTemplate>();
 
   /** `index` must be consistent with `reader`. */
-  constructor(reader: StoreReader, index: TaskIndex, facts: OrchestratorFacts) {
+  constructor(reader: StoreReader, index: TaskIndex, facts: OrchestratorInput) {
     this.facts = facts;
     this.index = index;
     this.load = new NodeLoad(index.load);

@@ -12,7 +12,10 @@ interface Constraint {
 const fields = new Map<string, Constraint["read"]>([
   ["node.id", ({ id }) => shortId(id)],
   // A host that joins with another node's name must not receive that node's tasks.
-  ["node.hostname", ({ hostname, isNamesake }, isEqual) => (isNamesake && isEqual ? undefined : hostname)],
+  [
+    "node.hostname",
+    ({ hostname, hasNameCollision }, isEqual) => (hasNameCollision && isEqual ? undefined : hostname),
+  ],
   ["node.role", ({ role }) => role],
   ["node.platform.os", () => "linux"],
   ["node.platform.arch", ({ machine }) => machine?.architecture],
@@ -34,7 +37,7 @@ export function parseConstraint(text: string): Constraint {
       "INVALID_REQUEST",
       `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with ${[...fields.keys()].join(", ")} or node.labels.KEY, and == or !=`,
     );
-  return { read, isEqual: operator === "==", value: usualSpelling(field, value) };
+  return { read, isEqual: operator === "==", value: normalize(field, value) };
 }
 
 function readerOf(key: string): Constraint["read"] | undefined {
@@ -43,7 +46,7 @@ function readerOf(key: string): Constraint["read"] | undefined {
   return has(engineLabelPrefix) ? () => undefined : fields.get(key.toLowerCase());
 }
 
-function usualSpelling(field: string, value: string): string {
+function normalize(field: string, value: string): string {
   if (field === "node.id") return isId(value) ? shortId(value) : value; // `weft node ls` prints short IDs
   if (field === "node.platform.arch") return architectureOf(value.toLowerCase());
   return field === "node.role" || field === "node.platform.os" ? value.toLowerCase() : value;
@@ -51,11 +54,11 @@ function usualSpelling(field: string, value: string): string {
 
 /** Whether a node satisfies a service's constraints and is not drained. */
 export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
-  return fulfils(node, spec.Constraints);
+  return isEligible(node, spec.Constraints);
 }
 
 /** Whether a node satisfies `constraints` and is not drained. */
-export function fulfils(node: NodeRecord, constraints: readonly string[]): boolean {
+export function isEligible(node: NodeRecord, constraints: readonly string[]): boolean {
   return node.availability !== "drain" && matches(node, constraints);
 }
 
@@ -67,6 +70,6 @@ export function matches(node: NodeRecord, constraints: readonly string[]): boole
 }
 
 /** Whether new tasks of a service can be scheduled on a node. */
-export function takesTasks(service: ServiceRecord, node: NodeRecord): boolean {
+export function acceptsTasks(service: ServiceRecord, node: NodeRecord): boolean {
   return node.availability === "active" && mayRunOn(service, node);
 }

@@ -1,19 +1,19 @@
-import { type ManagerParts, nodeTable, statusTables } from "../../cluster/index.ts";
+import { type ManagerDeps, nodeTable, statusTables } from "../../cluster/index.ts";
 import { closedPortTable, serviceTable, taskTable, virtualTable } from "../records.ts";
 
 /** The pause between iterations is `pauseFactor` times the last one's duration, or at least this. */
-const shortestPauseMs = 20;
+const minPauseMs = 20;
 const pauseFactor = 10;
 /** Yield this often even when idle, in case a monitor period ended or this host was demoted. */
 const idleMs = 500;
-const longestPauseMs = 5000;
+const maxPauseMs = 5000;
 
 /**
  * Yields immediately and then whenever services, tasks or nodes change, until `signal` aborts. Changes are
  * coalesced and throttled, so a waiting command uses little of a busy manager's time.
  */
 export async function* followChanges(
-  { store, clock }: ManagerParts,
+  { store, clock }: ManagerDeps,
   signal: AbortSignal,
 ): AsyncIterable<void> {
   let changed = new AbortController();
@@ -24,10 +24,10 @@ export async function* followChanges(
   try {
     while (!signal.aborted) {
       changed = new AbortController();
-      const began = clock.monotonic();
+      const started = clock.monotonic();
       yield;
-      const pauseMs = Math.max(shortestPauseMs, pauseFactor * (clock.monotonic() - began));
-      await clock.sleep(Math.min(pauseMs, longestPauseMs), signal);
+      const pauseMs = Math.max(minPauseMs, pauseFactor * (clock.monotonic() - started));
+      await clock.sleep(Math.min(pauseMs, maxPauseMs), signal);
       await clock.sleep(idleMs, changed.signal).catch(() => {}); // something has changed
     }
     signal.throwIfAborted();

@@ -18,7 +18,7 @@ import {
   taskTable,
   writesSharedStorage,
 } from "../records.ts";
-import { isIgnored } from "./silent-nodes.ts";
+import { isUnacked } from "./silent-nodes.ts";
 import { isWanted, ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
@@ -42,9 +42,9 @@ export function handOver(board: TaskBoard, slot: ServiceSlot): void {
 
   const leftovers = writersOfRemovedServices(board, task);
   if (leftovers.length > 0) slot.waitsFor += "a removed service\n";
-  const verdicts = [...predecessors, ...leftovers].map((old) => judge(slot, old));
+  const verdicts = [...predecessors, ...leftovers].map((old) => evaluate(slot, old));
   const blocked = verdicts.find((verdict) => verdict.kind === "blocked");
-  slot.setStatus(task, { message: blocked?.message ?? "", refusedVersion: blocked && service.version });
+  slot.setStatus(task, { message: blocked?.message ?? "", blockedVersion: blocked && service.version });
   if (blocked !== undefined) return;
 
   for (const old of predecessors) slot.stop(old);
@@ -105,14 +105,14 @@ function writersOfRemovedServices(board: TaskBoard, task: TaskRecord): readonly 
     .filter((old) => mayBeRunning(old) && isSameReplica(old) && sharesData(old));
 }
 
-function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
+function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
   const { cluster, service } = slot;
   const node = cluster.node(old.node);
   if (node === undefined) return { kind: "clear" }; // by removing the node, the operator vouches that it is off
   const { state, reason, code } = cluster.statusOf(node.id);
   const isUnreachable = code === "host-unreachable";
   if (!isExclusive(slot, old))
-    return { kind: state === "ready" && !isIgnored(old, cluster) ? "stopping" : "clear" };
+    return { kind: state === "ready" && !isUnacked(old, cluster) ? "stopping" : "clear" };
 
   const blocked = (advice: string): Verdict => ({
     kind: "blocked",
@@ -141,7 +141,7 @@ function judge(slot: ServiceSlot, old: TaskRecord): Verdict {
  * Throws NODE_IN_USE if removing a node would let a second writer start. A removed node's containers keep
  * running.
  */
-export function refuseRemovalWithWriters(
+export function assertNoWriters(
   reader: StoreReader,
   { id, hostname }: Pick<NodeRecord, "id" | "hostname">,
 ): void {

@@ -21,8 +21,8 @@ const hasFreePorts: Filter = ({ id }, { template, load }) =>
   hostPortsOf(template).some((port) => load.hasPort(id, port)) ? "has its published ports free" : undefined;
 
 const isBelowLimit: Filter = ({ id }, { service, spread }) => {
-  const most = service.spec.MaxReplicasPerNode;
-  return most > 0 && spread.count(id) >= most ? `is below the limit of ${most} replicas per node` : undefined;
+  const max = service.spec.MaxReplicasPerNode;
+  return max > 0 && spread.count(id) >= max ? `is below the limit of ${max} replicas per node` : undefined;
 };
 
 const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
@@ -35,18 +35,18 @@ const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>
     ? `has ${byteSizeText(reserved.Memory)} of memory left to reserve`
     : undefined;
 
-const hasProcessors: Filter = ({ id, machine }, { template: { reserved }, load }) =>
+const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
   reserved && machine && load.reserved(id, "processors") + reserved.NanoCpus > machine.cpus * 1e9
     ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
     : undefined;
 
 /** Returns the first requirement a node fails. Adding load never makes a failing node pass. */
-export function lackOf(node: NodeRecord, demand: Demand): string | undefined {
+export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
   return (
     hasFreePorts(node, demand) ??
     isBelowLimit(node, demand) ??
     hasMemory(node, demand) ??
-    hasProcessors(node, demand) ??
+    hasCpus(node, demand) ??
     isBelowShare(node, demand)
   );
 }

@@ -1,5 +1,5 @@
 import type { ServicePort } from "../../api/index.ts";
-import { type Id, selectorsMayMeet } from "../../core/index.ts";
+import { type Id, selectorsMayOverlap } from "../../core/index.ts";
 import {
   hasEnded,
   hostPortsOf,
@@ -52,7 +52,7 @@ export class NodeLoad {
     return [...this.#selectors].some(
       (HostAddress) =>
         this.#amount(publishedText({ ...port, HostAddress }), node) > 0 &&
-        selectorsMayMeet(HostAddress, port.HostAddress),
+        selectorsMayOverlap(HostAddress, port.HostAddress),
     );
   }
 

@@ -1,33 +1,33 @@
 import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../records.ts";
-import { fulfils, mayRunOn, takesTasks } from "./constraints.ts";
+import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
 import { handOver, isExclusive } from "./handover.ts";
 import { place } from "./placement.ts";
-import { endUnstopped, giveUpLost, moveWaiting, rejectUnstarted, settleOrphans } from "./silent-nodes.ts";
+import { markOrphans, moveWaiting, orphanUnstopped, rejectUnstarted, settleOrphans } from "./silent-nodes.ts";
 import { ServiceSlot, type Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { cancelPausedStep, continueUpdate } from "./update.ts";
 
 /** Task history limit per slot. */
-const keptTasks = 4;
+const historyLimit = 4;
 /** Bounds of the exponential restart backoff, in ms. */
-const shortestDelay = 100;
-const longestDelay = 300_000;
+const minDelay = 100;
+const maxDelay = 300_000;
 /** Delay before replacing a task that its node stopped without being asked, in ms. */
-const unaskedDelay = 1000;
+const selfStopDelay = 1000;
 
 /**
  * Creates, stops and schedules tasks to bring each slot on the board to its desired state. It keeps no state
- * of its own, so a manager can resume after a crash at any point. `Agenda` selects the slots.
+ * of its own, so a manager can resume after a crash at any point. `WorkQueue` selects the slots.
  */
 export function orchestrate(board: TaskBoard): void {
-  for (const slot of board.slots) giveUpLost(slot);
+  for (const slot of board.slots) markOrphans(slot);
   for (const slot of board.serviceSlots) {
     cancelPausedStep(slot);
     settleOrphans(slot);
     moveWaiting(slot);
     moveFromDrained(slot);
     replaceEnded(slot);
-    fillOrEmpty(slot);
+    scaleSlot(slot);
   }
   for (const service of board.completeServices) continueUpdate(board, service);
   for (const slot of board.serviceSlots) {
@@ -35,13 +35,13 @@ export function orchestrate(board: TaskBoard): void {
     stopReplaced(slot);
   }
   for (const slot of board.slots) {
-    endRemoved(slot);
-    endUnstopped(slot);
+    stopRemoved(slot);
+    orphanUnstopped(slot);
   }
   place(board);
   for (const slot of board.serviceSlots) {
     rejectUnstarted(slot);
-    forgetOld(slot);
+    pruneHistory(slot);
   }
 }
 
@@ -51,11 +51,11 @@ function moveFromDrained(slot: ServiceSlot): void {
   const isMisplaced = (task: TaskRecord) => {
     const node = cluster.node(task.node);
     if (node === undefined || hasEnded(task) || mayRunOn(service, node)) return false;
-    return !fulfils(node, cluster.templateOf(task).constraints); // updates handle new constraints
+    return !isEligible(node, cluster.templateOf(task).constraints); // updates handle new constraints
   };
   const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
   if (oldest === undefined || newest === undefined) return;
-  const isUnplaced = newest.status.state === "pending" && newest.status.refusedVersion === service.version;
+  const isUnplaced = newest.status.state === "pending" && newest.status.blockedVersion === service.version;
   const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.spec.failures > 0);
   for (const task of wanted.filter(isMisplaced))
     if (task.onlyNode !== undefined) slot.stop(task);
@@ -71,25 +71,25 @@ function replaceEnded(slot: ServiceSlot): void {
   if (task.status.state === "shutdown") {
     slot.stop(task);
     // The node stopped the task unprompted. Delay the restart so that it cannot cause constant churn.
-    slot.add(task, { notBefore: task.status.changed + unaskedDelay });
+    slot.add(task, { notBefore: task.status.changed + selfStopDelay });
     return;
   }
   const hasFailed = task.status.state !== "complete";
   if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
   // Reset the backoff if the task ran long enough.
-  const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > longestDelay;
+  const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > maxDelay;
   const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
   if (MaxAttempts > 0 && failures > MaxAttempts) return;
   const delay = Math.min(
-    Math.max(Delay * 1000, shortestDelay) * 2 ** Math.max(0, failures - 1),
-    Math.max(Delay * 1000, longestDelay),
+    Math.max(Delay * 1000, minDelay) * 2 ** Math.max(0, failures - 1),
+    Math.max(Delay * 1000, maxDelay),
   );
   slot.stop(task);
   slot.add(task, { failures, notBefore: task.status.changed + delay });
 }
 
 /** Adds a task to an empty slot, or stops the tasks in a slot that is no longer needed. */
-function fillOrEmpty(slot: ServiceSlot): void {
+function scaleSlot(slot: ServiceSlot): void {
   const { wanted } = slot;
   if (!needsTask(slot)) for (const task of wanted) slot.stop(task);
   else if (wanted.length === 0) slot.add(slot.tasks.findLast(mayReturn));
@@ -103,7 +103,7 @@ function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
   const hasTask = wanted.some((task) => task.node !== undefined);
   return hasTask
     ? state !== "down" && mayRunOn(service, node)
-    : state === "ready" && takesTasks(service, node);
+    : state === "ready" && acceptsTasks(service, node);
 }
 
 /** Stops tasks once their replacement is running. */
@@ -113,25 +113,25 @@ function stopReplaced(slot: Slot): void {
 }
 
 /** Stops and deletes the tasks of a removed service. */
-function endRemoved(slot: Slot): void {
+function stopRemoved(slot: Slot): void {
   if (slot instanceof ServiceSlot) return;
   for (const task of slot.tasks)
-    if (isForgettable(slot, task) || task.node === undefined) slot.remove(task);
+    if (isPrunable(slot, task) || task.node === undefined) slot.remove(task);
     else slot.stop(task);
 }
 
 /** Deletes finished tasks, keeping recent history for slots that still exist. */
-function forgetOld(slot: ServiceSlot): void {
+function pruneHistory(slot: ServiceSlot): void {
   const { cluster, service, key } = slot;
   const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
   for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
-  const ended = stopped.filter((task) => isForgettable(slot, task));
+  const ended = stopped.filter((task) => isPrunable(slot, task));
   const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
-  for (const task of exists ? ended.slice(0, -keptTasks) : ended) slot.remove(task);
+  for (const task of exists ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
 }
 
 /** Keeps the record of a writer that may still be running, since it blocks a second writer. */
-function isForgettable(slot: Slot, task: TaskRecord): boolean {
+function isPrunable(slot: Slot, task: TaskRecord): boolean {
   const isGuarding =
     isExclusive(slot, task) && mayBeRunning(task) && slot.cluster.node(task.node) !== undefined;
   return hasEnded(task) && !isGuarding;

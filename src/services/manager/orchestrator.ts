@@ -1,82 +1,82 @@
 import { setImmediate } from "node:timers/promises";
 import { KeyedLock } from "../../core/index.ts";
 import type { Store } from "../../store/index.ts";
-import { Agenda, type Slice, usualSlice } from "./agenda.ts";
+import { type BatchLimits, defaultBatchLimits, WorkQueue } from "./agenda.ts";
 import { orchestrate } from "./orchestrate.ts";
-import type { ServiceParts } from "./put-service.ts";
+import type { ServiceDeps } from "./put-service.ts";
 import { type DueSlots, TaskBoard } from "./task-board.ts";
 import { writeBoard } from "./write-board.ts";
 
 /** Runs orchestration on the leader, from its election until {@link close}. */
 export class Orchestrator {
   readonly #store: Store;
-  readonly #parts: ServiceParts;
-  readonly #slice: Slice;
-  readonly #agenda: Agenda;
+  readonly #deps: ServiceDeps;
+  readonly #limits: BatchLimits;
+  readonly #workQueue: WorkQueue;
   readonly #leadsSince: number;
   readonly #lock = new KeyedLock();
   #isClosed = false;
 
   constructor(
     store: Store,
-    parts: ServiceParts,
-    { slice = usualSlice, leadsSince = parts.clock.now() } = {},
+    deps: ServiceDeps,
+    { slice = defaultBatchLimits, leadsSince = deps.clock.now() } = {},
   ) {
     this.#store = store;
-    this.#parts = parts;
-    this.#slice = slice;
-    this.#agenda = new Agenda(store, parts.index, slice);
+    this.#deps = deps;
+    this.#limits = slice;
+    this.#workQueue = new WorkQueue(store, deps.index, slice);
     this.#leadsSince = leadsSince;
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#agenda.close();
+    this.#workQueue.close();
   }
 
   /** Drains the work queue. Returns when the next pass is due, in Unix ms. Propagates store errors. */
-  decideAll(): Promise<number> {
+  reconcile(): Promise<number> {
     return this.#lock.run("decisions", async () => {
-      let slotsOfTurn = 0;
+      let sinceYield = 0;
       for (;;) {
-        const now = this.#parts.clock.now();
-        const next = this.#agenda.nextDecision(now);
+        const now = this.#deps.clock.now();
+        const next = this.#workQueue.nextDecision(now);
         if (next > now || this.#isClosed) return next;
-        slotsOfTurn += await this.#decide();
+        sinceYield += await this.#reconcileBatch();
         // A pass with no writes does no I/O, so yield to the event loop explicitly.
-        if (slotsOfTurn < this.#slice.slots) continue;
-        slotsOfTurn = 0;
+        if (sinceYield < this.#limits.slots) continue;
+        sinceYield = 0;
         await setImmediate();
       }
     });
   }
 
   /** Reconciles one batch in a single transaction. Returns the number of slots processed. */
-  async #decide(): Promise<number> {
-    const { clock, newId, index } = this.#parts;
+  async #reconcileBatch(): Promise<number> {
+    const { clock, newId, index } = this.#deps;
     let due: readonly DueSlots[] = [];
     try {
       const { slots } = await this.#store.transact(
         (transaction) => {
-          this.#agenda.putBack(due); // the transaction is retried if another manager commits first
+          this.#workQueue.requeue(due); // the transaction is retried if another manager commits first
           const facts = {
             now: clock.now(),
             newId,
             leadsSince: this.#leadsSince,
-            mostSlots: this.#slice.slots,
+            maxSlots: this.#limits.slots,
           };
-          due = this.#agenda.take(facts.now);
+          due = this.#workQueue.take(facts.now);
           const board = new TaskBoard(transaction, index, due, facts);
           orchestrate(board);
-          writeBoard(transaction, board, this.#parts);
+          writeBoard(transaction, board, this.#deps);
           return board;
         },
         { afterWatchers: true },
       );
-      for (const slot of slots) this.#agenda.note(slot);
+      for (const slot of slots) this.#workQueue.track(slot);
       return slots.length;
     } catch (error) {
-      this.#agenda.putBack(due);
+      this.#workQueue.requeue(due);
       throw error;
     }
   }

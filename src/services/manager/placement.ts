@@ -2,9 +2,9 @@ import type { NodeRecord } from "../../cluster/index.ts";
 import { Heap, type Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../records.ts";
 import { mayPersistWrites } from "../storage.ts";
-import { takesTasks } from "./constraints.ts";
+import { acceptsTasks } from "./constraints.ts";
 import { awaitsOrphan, predecessorsOf } from "./handover.ts";
-import { type Demand, lackOf } from "./node-filters.ts";
+import { type Demand, unmetRequirement } from "./node-filters.ts";
 import type { KnownNode } from "./node-index.ts";
 import { NodeLoad } from "./node-load.ts";
 import { recoveryMs, recoveryShare } from "./recovery.ts";
@@ -45,8 +45,8 @@ export function place(board: TaskBoard): void {
     if (node === undefined) {
       const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
       const message = stranded ?? ranking.whyNone() + remedyFor(slot);
-      if (mayBeRecovering) slot.lookAgainAt(board.facts.leadsSince + recoveryMs);
-      slot.setStatus(task, { message, refusedVersion: service.version });
+      if (mayBeRecovering) slot.requeueAt(board.facts.leadsSince + recoveryMs);
+      slot.setStatus(task, { message, blockedVersion: service.version });
       slot.waitsFor += `${task.spec.template} ${message}\n`;
       continue;
     }
@@ -65,7 +65,7 @@ function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
   const { cluster } = slot;
   if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
   if (awaitsOrphan(slot)) return false;
-  slot.lookAgainAt(task.spec.notBefore);
+  slot.requeueAt(task.spec.notBefore);
   return task.spec.notBefore <= cluster.now;
 }
 
@@ -94,11 +94,11 @@ function vacancyOf(
 }
 
 function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
-  const isInTheWay = (task: TaskRecord) => {
+  const isBlocking = (task: TaskRecord) => {
     const node = cluster.node(task.node);
-    return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && takesTasks(service, node);
+    return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && acceptsTasks(service, node);
   };
-  return service.spec.Update.Order === "start-first" && wanted.some(isInTheWay)
+  return service.spec.Update.Order === "start-first" && wanted.some(isBlocking)
     ? ", and the task that it replaces still runs: use --update-order stop-first"
     : "";
 }
@@ -116,7 +116,7 @@ class Ranking {
   /** A paused or drained node that the task is pinned to. */
   readonly #inactive: NodeRecord | undefined;
   /** Active nodes that satisfy the constraints. */
-  readonly #fitting: readonly KnownNode[];
+  readonly #eligible: readonly KnownNode[];
   /** Ranks only worsen during a pass, so stale entries are updated lazily when they reach the top. */
   readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
   #whyNone: string | undefined;
@@ -135,8 +135,9 @@ class Ranking {
       .find(({ availability }) => availability !== "active");
     const { all } = board.index.nodes;
     const nodes = allowed?.flatMap((id) => all.get(id) ?? []) ?? [...all.values()];
-    this.#fitting = nodes.filter(({ node }) => takesTasks(demand.service, node));
-    for (const { node } of this.#fitting.filter(isReady)) this.#heap.push({ node, rank: this.#rankOf(node) });
+    this.#eligible = nodes.filter(({ node }) => acceptsTasks(demand.service, node));
+    for (const { node } of this.#eligible.filter(isReady))
+      this.#heap.push({ node, rank: this.#rankOf(node) });
   }
 
   /**
@@ -146,16 +147,17 @@ class Ranking {
   best(vacancy: Vacancy | undefined): NodeRecord | undefined {
     const best = this.#bestInHeap();
     const same =
-      vacancy && this.#fitting.find((known) => known.node.id === vacancy.node && isReady(known))?.node;
-    if (!vacancy || !same || lackOf(same, { ...this.#demand, load: vacancy.load }) !== undefined) return best;
+      vacancy && this.#eligible.find((known) => known.node.id === vacancy.node && isReady(known))?.node;
+    if (!vacancy || !same || unmetRequirement(same, { ...this.#demand, load: vacancy.load }) !== undefined)
+      return best;
     const spreadRank = (node: NodeRecord) => this.#rankOf(node).slice(0, 2);
     return best !== undefined && compareRanks(spreadRank(best), spreadRank(same)) < 0 ? best : same;
   }
 
   #bestInHeap(): NodeRecord | undefined {
-    for (let first = this.#heap.least; first !== undefined; first = this.#heap.least) {
+    for (let first = this.#heap.min; first !== undefined; first = this.#heap.min) {
       const { node } = first;
-      const [rank, passes] = [this.#rankOf(node), lackOf(node, this.#demand) === undefined];
+      const [rank, passes] = [this.#rankOf(node), unmetRequirement(node, this.#demand) === undefined];
       if (passes && compareRanks(rank, first.rank) === 0) return node;
       this.#heap.pop();
       if (passes) this.#heap.push({ node, rank });
@@ -170,14 +172,16 @@ class Ranking {
   }
 
   #explain(): string {
-    if (this.#inactive !== undefined && this.#fitting.length === 0) {
+    if (this.#inactive !== undefined && this.#eligible.length === 0) {
       const { hostname, availability } = this.#inactive;
       return `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
     }
-    const [first] = this.#fitting.toSorted((a, b) => a.node.number - b.node.number);
+    const [first] = this.#eligible.toSorted((a, b) => a.node.number - b.node.number);
     if (first === undefined) return "no node that takes tasks fulfils its constraints";
-    const lacks = new Set(this.#fitting.filter(isReady).map(({ node }) => lackOf(node, this.#demand)));
-    if (lacks.size > 0) return `no node that takes tasks ${[...lacks].sort().join(" and ")}`;
+    const unmet = new Set(
+      this.#eligible.filter(isReady).map(({ node }) => unmetRequirement(node, this.#demand)),
+    );
+    if (unmet.size > 0) return `no node that takes tasks ${[...unmet].sort().join(" and ")}`;
     const { node, status } = first;
     return `no node that fulfils its constraints is ready: node ${node.hostname} is ${status.state}: ${status.reason}`;
   }

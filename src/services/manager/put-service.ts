@@ -10,9 +10,9 @@ import {
 } from "../../cluster/index.ts";
 import { type Clock, compact, deepEqual, type IpAddress, stackLabel, WeftError } from "../../core/index.ts";
 import { overlayOption } from "../../drivers/index.ts";
-import { loginTable, type SecretParts } from "../../secrets/index.ts";
+import { loginTable, type SecretDeps } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
-import { gatewayNetworkOf, hasWayOut } from "../gateway-network.ts";
+import { gatewayNetworkOf, hasDefaultRoute } from "../gateway-network.ts";
 import { checkTaskHostname } from "../placeholders.ts";
 import {
   type ServiceRecord,
@@ -23,14 +23,14 @@ import {
 } from "../records.ts";
 import { allocatePorts, meshPortFields } from "./allocate-ports.ts";
 import { checkSpec } from "./check-spec.ts";
-import { assignServiceAddresses, checkVips, releaseChosen } from "./service-addresses.ts";
+import { assignServiceAddresses, checkVips, releaseStaticIps } from "./service-addresses.ts";
 import { withSecretVersions } from "./service-secrets.ts";
 import type { TaskIndex } from "./task-index.ts";
 import { taskSettings } from "./task-template.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** Dependencies for creating or updating a service. */
-export interface ServiceParts extends SecretParts {
+export interface ServiceDeps extends SecretDeps {
   readonly clock: Clock;
   /** Must be consistent with the transaction. */
   readonly index: TaskIndex;
@@ -61,7 +61,7 @@ const ingress: ClusterNetworkRequest = {
  */
 export function putService(
   transaction: Transaction,
-  parts: ServiceParts,
+  deps: ServiceDeps,
   desired: ServiceSpec,
   previous?: ServiceRecord,
 ): ServiceRecord {
@@ -70,7 +70,7 @@ export function putService(
   const isOther = ({ id }: ServiceRecord) => id !== previous?.id;
   if (serviceTable.find(transaction, "name", desired.Name.toLowerCase()).some(isOther))
     throw new WeftError("SERVICE_EXISTS", `service with name ${desired.Name} already exists`);
-  const networks = networksOf(transaction, parts, desired);
+  const networks = networksOf(transaction, deps, desired);
   checkVips(
     desired,
     networks.map(({ network }) => network),
@@ -84,18 +84,18 @@ export function putService(
     ),
     Container: { ...desired.Container, Networks: networks.map(({ endpoint }) => endpoint) },
   };
-  const now = parts.clock.now();
+  const now = deps.clock.now();
   if (previous !== undefined && deepEqual(spec, previous.spec) && !hasFailedUpdate(previous)) return previous;
   const service =
     previous === undefined
-      ? { id: parts.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
+      ? { id: deps.newId(), created: now, updated: now, version: 1, taskVersion: 1, spec }
       : changed(previous, spec, now);
-  if (previous !== undefined) releaseChosen(transaction, previous, spec, parts.chosenAddresses);
+  if (previous !== undefined) releaseStaticIps(transaction, previous, spec, deps.chosenAddresses);
   putVirtuals(
     transaction,
     service,
-    usedNetworks(networkTable.list(transaction), parts.index, service, parts.unindexedContainers),
-    parts.chosenAddresses,
+    usedNetworks(networkTable.list(transaction), deps.index, service, deps.unindexedContainers),
+    deps.chosenAddresses,
   );
   serviceTable.put(transaction, service.id, service);
   return service;
@@ -108,20 +108,20 @@ export function putService(
  */
 export function rollbackService(
   transaction: Transaction,
-  parts: ServiceParts,
+  deps: ServiceDeps,
   service: ServiceRecord,
   cause?: UpdateProgress,
 ): ServiceRecord {
   if (service.previous === undefined)
     throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
   const { spec, taskVersion } = service.previous;
-  const { previous: _, ...restored } = putService(transaction, parts, spec, service);
+  const { previous: _, ...restored } = putService(transaction, deps, spec, service);
   const update = {
     state: "rolling-back",
     message: cause?.message ?? "",
     failure: cause?.failure,
     since: restored.version,
-    changed: parts.clock.now(),
+    changed: deps.clock.now(),
   } as const;
   const rolledBack = { ...restored, taskVersion, update };
   serviceTable.put(transaction, service.id, rolledBack);
@@ -130,14 +130,14 @@ export function rollbackService(
 
 /** Deletes a service and frees its VIPs and ports. The orchestrator then stops its tasks. */
 export function deleteService(transaction: Transaction, service: ServiceRecord): void {
-  releaseChosen(transaction, service, undefined);
+  releaseStaticIps(transaction, service, undefined);
   putVirtuals(transaction, service, []);
   serviceTable.delete(transaction, service.id);
   loginTable.delete(transaction, service.id);
 }
 
 /** Throws NETWORK_HAS_ENDPOINTS if any service uses the network. */
-export function refuseUsedByServices(reader: StoreReader, { id, name }: ClusterNetwork): void {
+export function assertNoServices(reader: StoreReader, { id, name }: ClusterNetwork): void {
   const users = virtualTable.list(reader).filter(({ network }) => network === id);
   if (users.length > 0)
     throw new WeftError(
@@ -175,8 +175,8 @@ function changed(service: ServiceRecord, spec: ServiceSpec, now: number): Servic
     const taskVersion = haveSameTasks(spec, previous.spec) ? previous.taskVersion : version;
     return { ...next, previous, taskVersion, update };
   }
-  const triesAnotherWay = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
-  return triesAnotherWay ? { ...next, previous, update } : { ...next, previous };
+  const hasNewStrategy = service.update?.state === "paused" && !deepEqual(spec.Update, service.spec.Update);
+  return hasNewStrategy ? { ...next, previous, update } : { ...next, previous };
 }
 
 interface ServiceNetwork {
@@ -187,7 +187,7 @@ interface ServiceNetwork {
 /** Resolves a service's networks. Adds `ingress` if it has none, or none that can publish ports. */
 function networksOf(
   transaction: Transaction,
-  parts: ServiceParts,
+  deps: ServiceDeps,
   { Container, Ports }: ServiceSpec,
 ): readonly ServiceNetwork[] {
   if (Container.NetworkMode !== "") return [];
@@ -203,14 +203,14 @@ function networksOf(
     // IPv6 was not requested, so skip it if the MTU is too low, as it can be over a VPN.
     const network =
       found ??
-      parts.createNetwork(transaction, {
+      deps.createNetwork(transaction, {
         ...ingress,
         ipv6: mtuProblemIn(transaction, ingress) === undefined,
       });
     return { network, endpoint: { ...endpoint, Network: network.name } };
   };
   const networks = Container.Networks.map(attach);
-  const isClosed = () => Ports.length > 0 && networks.every(({ network }) => !hasWayOut(network));
+  const isClosed = () => Ports.length > 0 && networks.every(({ network }) => !hasDefaultRoute(network));
   if (networks.length === 0 || isClosed()) networks.push(attach({ Network: ingress.name }));
   if (isClosed())
     throw new WeftError(

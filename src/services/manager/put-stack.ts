@@ -1,18 +1,18 @@
 import type { AuthConfig, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
 import { checkName } from "../../cnm/index.ts";
-import { deepEqual, lengthOf, namingPart, stackLabel, WeftError } from "../../core/index.ts";
-import { isAnyOfSize, parseNetworkConfig } from "../../ipam/index.ts";
+import { deepEqual, lengthOf, stackLabel, WeftError, withErrorContext } from "../../core/index.ts";
+import { isSizeOnly, parseNetworkConfig } from "../../ipam/index.ts";
 import { putSecret } from "../../secrets/index.ts";
 import type { StoreReader, Transaction } from "../../store/index.ts";
 import { dockerStackLabel } from "../placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../records.ts";
-import { deleteService, putService, type ServiceParts } from "./put-service.ts";
-import { releaseChosen } from "./service-addresses.ts";
+import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
+import { releaseStaticIps } from "./service-addresses.ts";
 import { shareLogin } from "./service-secrets.ts";
 import { serviceWarnings } from "./service-warnings.ts";
 import { putStackPolicies, type StackPolicies } from "./stack-policies.ts";
-import { checkVolumePlacement, refuseRenamedWriter } from "./volume-checks.ts";
+import { checkRenamedWriter, checkVolumePlacement } from "./volume-checks.ts";
 
 /** The desired state of a stack. */
 export interface StackRequest {
@@ -36,7 +36,7 @@ export interface StackRequest {
  */
 export function putStack(
   transaction: Transaction,
-  parts: ServiceParts,
+  deps: ServiceDeps,
   stack: StackRequest,
 ): readonly StackChange[] {
   checkName("stack", stack.name);
@@ -55,7 +55,7 @@ export function putStack(
   const networks = stack.networks
     .toSorted((a, b) => b.subnets.length - a.subnets.length)
     .map((network) =>
-      changeOf("network", network.name, () => putNetwork(transaction, parts, stack.name, network)),
+      changeOf("network", network.name, () => putNetwork(transaction, deps, stack.name, network)),
     );
 
   const policies = stack.policies === undefined ? [] : putStackPolicies(transaction, stack, stack.policies);
@@ -63,17 +63,17 @@ export function putStack(
   // Services reference each secret's latest version, so a new version updates the service.
   const secrets = (["secret", "config"] as const).flatMap((kind) =>
     (stack[`${kind}s`] ?? []).map((secret) =>
-      changeOf(kind, secret.Name, () => putSecret(transaction, parts, kind, secret, stack.name).action),
+      changeOf(kind, secret.Name, () => putSecret(transaction, deps, kind, secret, stack.name).action),
     ),
   );
 
   // Release static addresses up front, since one may move to a service earlier in the list.
   for (const service of deployed.filter(stays))
-    releaseChosen(
+    releaseStaticIps(
       transaction,
       service,
       stack.services.find(({ Name }) => Name === service.spec.Name),
-      parts.chosenAddresses,
+      deps.chosenAddresses,
     );
   // Ports can move too, so remove their current owners from the store until they are processed.
   const holders = deployed.filter((service) => stays(service) && holdsPortOfOther(service, stack.services));
@@ -82,13 +82,13 @@ export function putStack(
     changeOf("service", spec.Name, () => {
       const previous = deployed.find((service) => service.spec.Name === spec.Name);
       if (previous === undefined && !stack.prune)
-        refuseRenamedWriter(
+        checkRenamedWriter(
           spec,
           deployed.filter((other) => !stays(other)),
         );
-      const service = putService(transaction, parts, asPartOf(stack.name, spec, previous), previous);
+      const service = putService(transaction, deps, withStackLabels(stack.name, spec, previous), previous);
       checkVolumePlacement(transaction, service);
-      shareLogin(transaction, parts.index, service, stack.logins ?? []);
+      shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
       if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
       return "unchanged";
@@ -104,7 +104,7 @@ export function putStack(
 }
 
 function changeOf(Kind: StackChange["Kind"], Name: string, work: () => StackChange["Action"]): StackChange {
-  return { Kind, Name, Action: namingPart(Kind, Name, work) };
+  return { Kind, Name, Action: withErrorContext(Kind, Name, work) };
 }
 
 function withWarnings(reader: StoreReader, change: StackChange): StackChange {
@@ -113,7 +113,7 @@ function withWarnings(reader: StoreReader, change: StackChange): StackChange {
   return { ...change, Version: service?.version, ...(Warnings.length > 0 && { Warnings }) };
 }
 
-function asPartOf(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {
+function withStackLabels(stack: string, spec: ServiceSpec, previous: ServiceRecord | undefined): ServiceSpec {
   return {
     ...spec,
     Labels: { ...spec.Labels, [stackLabel]: stack, [dockerStackLabel]: stack },
@@ -132,17 +132,17 @@ function holdsPortOfOther({ spec }: ServiceRecord, desired: readonly ServiceSpec
 
 function putNetwork(
   transaction: Transaction,
-  parts: ServiceParts,
+  deps: ServiceDeps,
   stack: string,
   network: ClusterNetworkRequest,
 ): StackChange["Action"] {
   const request = { ...network, labels: { ...network.labels, [stackLabel]: stack } };
   const previous = networkTable.list(transaction).find(({ name }) => name === request.name);
   if (previous === undefined) {
-    parts.createNetwork(transaction, request);
+    deps.createNetwork(transaction, request);
     return "created";
   }
-  if (fulfils(previous, request)) return "unchanged";
+  if (satisfies(previous, request)) return "unchanged";
   throw new WeftError(
     "NETWORK_EXISTS",
     previous.labels[stackLabel] === stack
@@ -151,7 +151,7 @@ function putNetwork(
   );
 }
 
-function fulfils(
+function satisfies(
   existing: ClusterNetwork,
   { ipv6, subnets, internal, options, labels }: ClusterNetworkRequest,
 ): boolean {
@@ -159,7 +159,7 @@ function fulfils(
   const desired = pools.map(({ family, subnet: chosen, ipRange, auxAddresses }, at) => {
     const own = existing.subnets[at]?.subnet;
     const isOfSize =
-      chosen !== undefined && own !== undefined && isAnyOfSize(chosen) && lengthOf(chosen) === lengthOf(own);
+      chosen !== undefined && own !== undefined && isSizeOnly(chosen) && lengthOf(chosen) === lengthOf(own);
     const subnet = isOfSize ? own : (chosen ?? own);
     return { family, subnet, range: ipRange ?? subnet, reserved: auxAddresses };
   });

@@ -1,5 +1,5 @@
 import { hasEnded, type ServiceRecord, type TaskRecord } from "../records.ts";
-import { takesTasks } from "./constraints.ts";
+import { acceptsTasks } from "./constraints.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { isUpdating } from "./update.ts";
 
@@ -23,7 +23,7 @@ export function recoveryShare(board: TaskBoard, service: ServiceRecord): number 
     hasEnded(task) && task.status.state !== "orphaned" && task.status.changed >= leadsSince;
   if (earlier.length === 0 || (earlier.some(hasSurvived) && !earlier.some(hasDied))) return undefined;
 
-  const nodes = [...board.index.nodes.all.values()].filter(({ node }) => takesTasks(service, node));
+  const nodes = [...board.index.nodes.all.values()].filter(({ node }) => acceptsTasks(service, node));
   if (nodes.every(({ status }) => status.state === "ready")) return undefined;
   return Math.ceil(service.spec.Replicas / nodes.length);
 }

@@ -2,11 +2,11 @@ import type { ServiceSpec } from "../../api/index.ts";
 import {
   assignAddresses,
   type ClusterNetwork,
-  fixAddresses,
   freeAll,
   networkTable,
-  takeAway,
-  unfixAddresses,
+  pinAddresses,
+  revokeAddress,
+  unpinAddresses,
 } from "../../cluster/index.ts";
 import { contains, type Id, type IpAddress, WeftError } from "../../core/index.ts";
 import type { Transaction } from "../../store/index.ts";
@@ -14,32 +14,32 @@ import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
 import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
 
 /** A VIP exists only in clients' NAT rules, so hosts on a physical network could not reach it. */
-function takesVips({ driver }: ClusterNetwork): boolean {
+function supportsVips({ driver }: ClusterNetwork): boolean {
   return driver !== "macvlan" && driver !== "ipvlan";
 }
 
 /** Throws INVALID_REQUEST unless each fixed VIP is in a distinct subnet that the service is on. */
 export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]): void {
-  const refusal = (why: string) => new WeftError("INVALID_REQUEST", why);
+  const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   const subnets = networks.flatMap((network) => network.subnets.map(({ subnet }) => ({ network, subnet })));
   const vips = fixedVips(spec);
   for (const vip of vips) {
     const { network, subnet } = subnets.find((one) => contains(one.subnet, vip)) ?? {};
     if (network === undefined || subnet === undefined) {
       const choices = subnets
-        .filter((one) => takesVips(one.network))
+        .filter((one) => supportsVips(one.network))
         .map((one) => one.subnet)
         .join(" or ");
-      throw refusal(
+      throw invalid(
         `virtual IP ${vip} is in none of the service's networks: ${choices ? `choose one of ${choices}` : "add an overlay network"}`,
       );
     }
-    if (!takesVips(network))
-      throw refusal(
+    if (!supportsVips(network))
+      throw invalid(
         `a service has no virtual IP on ${network.driver} network ${network.name}: give its only task the address with --network name=${network.name},ip=${vip}`,
       );
     if (vips.filter((other) => contains(subnet, other)).length > 1)
-      throw refusal(`a service has only one virtual IP in subnet ${subnet}: name one`);
+      throw invalid(`a service has only one virtual IP in subnet ${subnet}: name one`);
   }
 }
 
@@ -47,7 +47,7 @@ export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]
  * Releases the static addresses that `desired` no longer specifies. A VIP that is no longer fixed is kept,
  * unless this change has `chosen` it for something else.
  */
-export function releaseChosen(
+export function releaseStaticIps(
   transaction: Transaction,
   { id, spec }: ServiceRecord,
   desired: ServiceSpec | undefined,
@@ -55,21 +55,21 @@ export function releaseChosen(
 ): void {
   const keptByTask = desired === undefined ? [] : taskAddresses(desired.Container);
   const keptVips = fixedVips(desired ?? {});
-  const passed = fixedVips(spec).filter((vip) => chosen.includes(vip) && !keptVips.includes(vip));
+  const reassigned = fixedVips(spec).filter((vip) => chosen.includes(vip) && !keptVips.includes(vip));
   for (const network of virtualTable
     .list(transaction, id)
     .flatMap((virtual) => networkTable.get(transaction, virtual.network) ?? [])) {
-    unfixAddresses(transaction, network.id, id, keptByTask);
+    unpinAddresses(transaction, network.id, id, keptByTask);
     for (const { subnet } of network.subnets)
-      for (const vip of passed.filter((one) => contains(subnet, one)))
-        takeAway(transaction, network.id, id, subnet, vip);
+      for (const vip of reassigned.filter((one) => contains(subnet, one)))
+        revokeAddress(transaction, network.id, id, subnet, vip);
   }
 }
 
 /**
  * Reserves a service's static task addresses in a network and returns its VIPs there. VIPs are kept unless
  * the user specifies new ones. Services use the same allocator as nodes, so addresses cannot collide.
- * Propagates errors from `fixAddresses` and assignAddresses().
+ * Propagates errors from `pinAddresses` and assignAddresses().
  */
 export function assignServiceAddresses(
   transaction: Transaction,
@@ -81,17 +81,23 @@ export function assignServiceAddresses(
     const name = owner === id ? spec.Name : serviceTable.get(transaction, owner)?.spec.Name;
     return name && `service ${name}`;
   };
-  fixAddresses(transaction, network, id, taskAddresses(spec.Container, network.name), nameOf);
-  if (spec.EndpointMode !== "vip" || !takesVips(network)) {
+  pinAddresses(transaction, network, id, taskAddresses(spec.Container, network.name), nameOf);
+  if (spec.EndpointMode !== "vip" || !supportsVips(network)) {
     freeAll(transaction, network.id, id);
     return [];
   }
   return network.subnets.flatMap(({ subnet }) => {
     const chosen = fixedVips(spec).filter((vip) => contains(subnet, vip));
     // Claiming the latest revision makes the allocator free the old VIP, which is not in `kept`.
-    const wish =
+    const request =
       chosen.length > 0 ? { count: 0, revision: Number.MAX_SAFE_INTEGER } : { count: 1, revision: 0 };
-    return assignAddresses(transaction, network, id, { subnet, kept: [], chosen, avoided, nameOf, ...wish })
-      .addresses;
+    return assignAddresses(transaction, network, id, {
+      subnet,
+      kept: [],
+      chosen,
+      avoided,
+      nameOf,
+      ...request,
+    }).addresses;
   });
 }

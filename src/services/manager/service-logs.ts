@@ -1,6 +1,6 @@
 import type { TaskOutput } from "../../api/index.ts";
-import type { ManagerParts, Questions } from "../../cluster/index.ts";
-import { type LogRequest, logsQuestion } from "../protocol.ts";
+import type { ManagerDeps, Questions } from "../../cluster/index.ts";
+import { type LogRequest, logsRpc } from "../protocol.ts";
 import { type TaskRecord, taskKey, taskTable } from "../records.ts";
 
 /** How long to wait for an unresponsive node when not following the logs. */
@@ -8,17 +8,17 @@ const waitForNodeMs = 10_000;
 
 /** Streams the logs of `tasks`. With `follow`, includes future tasks and runs until aborted. */
 export async function* serviceLogs(
-  { store, clock }: Pick<ManagerParts, "store" | "clock">,
+  { store, clock }: Pick<ManagerDeps, "store" | "clock">,
   tasks: readonly TaskRecord[],
   questions: Pick<Questions, "ask" | "hostnameOf">,
   request: LogRequest,
   signal: AbortSignal,
 ): AsyncIterable<TaskOutput> {
   const known = new Map(tasks.map((task) => [taskKey(task), task]));
-  const asking = request.follow
+  const targets = request.follow
     ? ({ nodes: "all", silenceMs: Number.POSITIVE_INFINITY } as const)
     : { nodes: tasks.flatMap(({ node }) => node ?? []), silenceMs: waitForNodeMs };
-  for await (const { node, items, failure } of questions.ask(logsQuestion, request, { ...asking, signal })) {
+  for await (const { node, items, failure } of questions.ask(logsRpc, request, { ...targets, signal })) {
     const Node = questions.hostnameOf(node);
     for (const { Task: id, ...line } of items) {
       // Only accept logs for the node's own tasks.

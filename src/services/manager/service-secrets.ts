@@ -6,8 +6,8 @@ import { deepEqual, type Id, WeftError } from "../../core/index.ts";
 import { parseImageName } from "../../images/index.ts";
 import {
   dataTable,
-  forgetOldVersions,
   loginTable,
+  pruneOldVersions,
   resolveReferences,
   type SecretKind,
 } from "../../secrets/index.ts";
@@ -48,8 +48,8 @@ export function servicesWith(
 }
 
 /** Deletes old secret and config versions that no service uses or can roll back to. */
-export function forgetUnusedVersions(transaction: Transaction): void {
-  forgetOldVersions(transaction, () => {
+export function pruneUnusedVersions(transaction: Transaction): void {
+  pruneOldVersions(transaction, () => {
     const specs = serviceTable
       .list(transaction)
       .flatMap(({ spec, previous }) => [spec, previous?.spec ?? spec]);
@@ -89,9 +89,9 @@ export function loginFor(
 
 /** Returns a secret or config (base64) for a node's task. Throws TASK_NOT_FOUND or SECRET_NOT_FOUND. */
 export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id): string {
-  const isOfTask =
+  const isMounted =
     templateToStart(reader, node, task).secrets?.some((file) => file.secret === secret) === true;
-  const data = isOfTask ? dataTable.get(reader, secret) : undefined;
+  const data = isMounted ? dataTable.get(reader, secret) : undefined;
   if (data !== undefined) return data;
   throw new WeftError("SECRET_NOT_FOUND", "a secret or a config of the task has been removed");
 }

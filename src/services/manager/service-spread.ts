@@ -1,7 +1,7 @@
 import type { Id } from "../../core/index.ts";
 import { hasEnded, type TaskRecord } from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
-import { isIgnored } from "./silent-nodes.ts";
+import { isUnacked } from "./silent-nodes.ts";
 
 /** How long a node is deprioritized for a service after rejecting one of its tasks. */
 const avoidMs = 600_000;
@@ -26,12 +26,12 @@ export class ServiceSpread {
       for (const task of tasks)
         if (
           (task.status.state === "rejected" && cluster.now - task.status.changed < avoidMs) ||
-          isIgnored(task, cluster)
+          isUnacked(task, cluster)
         )
           this.#noteRejection(task);
     for (const tasks of slots) for (const task of tasks) this.add(task, tasks);
     for (const [version, { rejections }] of this.#attempts)
-      forgetOutdated(
+      clearOutdated(
         rejections,
         slots.flat().filter((task) => task.spec.version === version && task.status.state === "running"),
       );
@@ -89,7 +89,7 @@ export class ServiceSpread {
  * Clears all rejections that predate a recovery. If a node runs a task after rejecting one, the problem may
  * be fixed on the other nodes too.
  */
-function forgetOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
+function clearOutdated(rejections: Map<Id, number>, running: readonly TaskRecord[]): void {
   const recoveries = new Map<Id, number>();
   for (const { node, status } of running) {
     const { changed } = status;

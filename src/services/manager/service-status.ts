@@ -20,8 +20,8 @@ import {
   virtualTable,
 } from "../records.ts";
 import { statefulSlots } from "../storage.ts";
-import { mayRunOn, takesTasks } from "./constraints.ts";
-import { lackOf } from "./node-filters.ts";
+import { acceptsTasks, mayRunOn } from "./constraints.ts";
+import { unmetRequirement } from "./node-filters.ts";
 import { isWanted } from "./slot.ts";
 import { byAge, type TaskIndex } from "./task-index.ts";
 import { isUpdating } from "./update.ts";
@@ -89,10 +89,10 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
         Message: `a port is not fully open on node ${hostname}: ${Message}`,
       })),
   );
-  const isLackedByAll = ({ Service, Lacks }: ClosedPort) =>
+  const isMissingOnAll = ({ Service, Lacks }: ClosedPort) =>
     Lacks !== undefined &&
     reports.every(({ ports }) => ports.some((one) => one.Service === Service && one.Lacks === Lacks));
-  const nowhere = (reports[0]?.ports ?? []).filter(isLackedByAll).map(({ Service, Lacks }) => ({
+  const nowhere = (reports[0]?.ports ?? []).filter(isMissingOnAll).map(({ Service, Lacks }) => ({
     virtual: Service,
     Code: "no-matching-address" as const,
     Message: `a port is open nowhere, because no node has an address that matches ${Lacks}`,
@@ -108,11 +108,16 @@ function statusOfService(
   now: number,
 ): ServiceStatus {
   const { spec } = service;
-  const { running, served, culprits, isMoving } = surveyTasks(service, virtuals, index, nodes.ready);
+  const {
+    running,
+    served,
+    culprits,
+    isMoving: isConverging,
+  } = surveyTasks(service, virtuals, index, nodes.ready);
   const isAwaited = (node: NodeRecord) =>
-    (nodes.ready.has(node.id) && takesTasks(service, node)) || served.has(node.id);
+    (nodes.ready.has(node.id) && acceptsTasks(service, node)) || served.has(node.id);
   const desired = spec.Mode === "global" ? nodes.notDown.filter(isAwaited).length : spec.Replicas;
-  const isAtRest = !isUpdating(service) && !isMoving;
+  const isAtRest = !isUpdating(service) && !isConverging;
   const fitsNowhere = spec.Mode === "global" && !nodes.all.some((node) => mayRunOn(service, node));
   const ports = nodes.closedPorts
     .filter(({ virtual }) => virtuals.some(({ id }) => id === virtual))
@@ -155,7 +160,7 @@ function statusOfService(
       fitsNowhere && isAtRest
         ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
         : problems,
-    closedPorts: [...new Map(ports).values(), ...deafTasks(spec.Name, running)],
+    closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
   };
 }
 
@@ -169,12 +174,12 @@ function crowdedNode(
   if (running.length < 2 || running.some(({ node }) => node !== used)) return undefined;
   if (template === undefined || statefulSlots(service).length > 0) return undefined;
   const demand = { service, template, load: index.load, spread: { count: () => 0 } };
-  const hasRoom = (node: NodeRecord) =>
+  const hasCapacity = (node: NodeRecord) =>
     node.id !== used &&
     nodes.ready.has(node.id) &&
-    takesTasks(service, node) &&
-    lackOf(node, demand) === undefined;
-  return nodes.all.some(hasRoom) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
+    acceptsTasks(service, node) &&
+    unmetRequirement(node, demand) === undefined;
+  return nodes.all.some(hasCapacity) ? nodes.all.find(({ id }) => id === used)?.hostname : undefined;
 }
 
 /** Summarizes a service's tasks. Those in scaled-down slots already count as stopping. */
@@ -192,7 +197,7 @@ function surveyTasks(
   const [running, culprits]: [TaskRecord[], TaskRecord[]] = [[], []];
   /** Slots whose task is running or has completed. */
   const served = new Set<SlotKey>();
-  let isMoving = false;
+  let isConverging = false;
   for (const [key, tasks] of index.slotsOf(service.id)) {
     const exists = typeof key !== "number" || key <= service.spec.Replicas;
     for (const task of tasks) {
@@ -200,15 +205,15 @@ function surveyTasks(
       const runs = shouldRun && task.status.state === "running";
       if (runs) running.push(task);
       if (runs || (shouldRun && task.status.state === "complete")) served.add(key);
-      const isOnItsWay =
+      const isInTransition =
         !hasEnded(task) && (!runs || awaitsCheck(task, digests.get(task.spec.template) ?? ""));
       // Don't wait on nodes that are not ready, since they cannot stop their tasks.
-      isMoving ||= isOnItsWay && (task.node === undefined || ready.has(task.node));
+      isConverging ||= isInTransition && (task.node === undefined || ready.has(task.node));
     }
     const culprit = exists ? culpritOf(tasks, service, ready) : undefined;
     if (culprit !== undefined) culprits.push(culprit);
   }
-  return { running, served, culprits, isMoving };
+  return { running, served, culprits, isMoving: isConverging };
 }
 
 /** Returns the task that explains why a slot isn't running, unless it is just starting normally. */
@@ -219,7 +224,7 @@ function culpritOf(
 ): TaskRecord | undefined {
   const task = slot.findLast(isWanted);
   if (task === undefined) return undefined;
-  if (!hasEnded(task) && task.status.refusedVersion === service.version) return task;
+  if (!hasEnded(task) && task.status.blockedVersion === service.version) return task;
   const isStarting = !hasEnded(task) && task.status.state !== "running";
   const cannotMove = task.onlyNode !== undefined || task.status.state === "starting";
   if (isStarting && cannotMove && task.node !== undefined && !ready.has(task.node)) return task;
@@ -229,7 +234,7 @@ function culpritOf(
 }
 
 /** Explains why running tasks are unreachable on their published ports, grouped by reason. */
-function deafTasks(service: string, running: readonly TaskRecord[]): readonly PortProblem[] {
+function unreachableTasks(service: string, running: readonly TaskRecord[]): readonly PortProblem[] {
   const reasons = new Map<string, Pick<TaskRecord, "name" | "status"> & { readonly count: number }>();
   for (const { name, status } of running.filter((task) => task.status.message !== "").sort(byAge))
     reasons.set(status.message, { name, status, count: (reasons.get(status.message)?.count ?? 0) + 1 });

@@ -1,7 +1,7 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { mtuProblemIn, networkTable, nodeTable } from "../../cluster/index.ts";
 import {
-  defaultFolders,
+  defaultDirs,
   discoverySocketPath,
   isDiscoverySocket,
   isDockerSocket,
@@ -16,12 +16,12 @@ import { mayRunOn } from "./constraints.ts";
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {
   return [
     ...sharedNames(reader, service),
-    ...namesOfOtherStacks(reader, service),
+    ...crossStackNames(reader, service),
     ...unreadyPeers(service.spec),
-    ...narrowNetworks(reader, service),
+    ...mtuWarnings(reader, service),
     ...overlappingWriters(service.spec),
     ...unusedLogDriver(service.spec),
-    ...blindSockets(reader, service),
+    ...socketWarnings(reader, service),
   ];
 }
 
@@ -34,12 +34,12 @@ function overlappingWriters({ Name, Container, Update }: ServiceSpec): readonly 
 }
 
 /** Warns about mounted sockets that can't list services: Docker's own, or weft's on a worker. */
-function blindSockets(reader: StoreReader, service: ServiceRecord): readonly string[] {
+function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
   const { Name, Container } = service.spec;
   const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
   if (sources.some(isDockerSocket))
     return [
-      `service ${Name} mounts Docker's socket, which only nodes with Docker have, and which tells nothing of weft's services: if it runs Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultFolders.run)} in its place`,
+      `service ${Name} mounts Docker's socket, which only nodes with Docker have, and which tells nothing of weft's services: if it runs Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} in its place`,
     ];
   const mayRunOnWorker = () =>
     nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node));
@@ -57,7 +57,7 @@ function unusedLogDriver({ Name, Container: { LogConfig } }: ServiceSpec): reado
 }
 
 /** Warns about low MTUs, since a node with a low path MTU may have joined after network creation. */
-function narrowNetworks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
+function mtuWarnings(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   return virtualTable.list(reader, id).flatMap((virtual) => {
     const network = networkTable.get(reader, virtual.network);
     if (network === undefined || !spec.Container.Networks.some(({ Network }) => Network === network.name))
@@ -97,7 +97,7 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
 }
 
 /** Warns when an alias resolves to another stack, as the intended service shares no network. */
-function namesOfOtherStacks(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
+function crossStackNames(reader: StoreReader, { id, spec }: ServiceRecord): readonly string[] {
   const stack = spec.Labels[stackLabel];
   if (stack === undefined) return [];
   const networks = new Set(virtualTable.list(reader, id).map(({ network }) => network));

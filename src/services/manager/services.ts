@@ -2,18 +2,18 @@ import type { AuthConfig, ServiceSpec, StackChange } from "../../api/index.ts";
 import {
   addNetwork,
   type LeaderJob,
-  type ManagerParts,
+  type ManagerDeps,
   nodeTable,
   statusTables,
   withFreeAddresses,
 } from "../../cluster/index.ts";
-import { machinesIn } from "../../containers/index.ts";
+import { configuredIps } from "../../containers/index.ts";
 import {
   deepEqual,
   findByPrefix,
   type Id,
   newId,
-  refuseShortId,
+  rejectShortId,
   WeftError,
   waitUntil,
 } from "../../core/index.ts";
@@ -31,48 +31,48 @@ import {
 } from "../records.ts";
 import { bindingTable, type Claims, claimTable, putClaims } from "../storage.ts";
 import { Orchestrator } from "./orchestrator.ts";
-import { deleteService, putService, rollbackService, type ServiceParts } from "./put-service.ts";
+import { deleteService, putService, rollbackService, type ServiceDeps } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
-import { forgetUnusedVersions, shareLogin } from "./service-secrets.ts";
+import { pruneUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
 import { TaskIndex, templateFor } from "./task-index.ts";
 import { recordReport } from "./task-reports.ts";
 import { checkVolumePlacement } from "./volume-checks.ts";
 
 /** Maximum orchestrator sleep. Its timers use the wall clock, which can jump. */
-const checkClockEveryMs = 5000;
+const maxSleepMs = 5000;
 /** On host shutdown, how long a leader waits for replacement tasks, and the polling interval. */
-const successorsMs = 5000;
-const checkSuccessorsEveryMs = 200;
+const handoverTimeoutMs = 5000;
+const handoverPollMs = 200;
 
 /** One shared instance per manager, because each instance indexes every task. */
-const ofManagers = new WeakMap<ManagerParts, Services>();
+const instances = new WeakMap<ManagerDeps, Services>();
 
 /** Manager-side operations on services and tasks. */
 export class Services {
-  readonly #manager: ManagerParts;
+  readonly #manager: ManagerDeps;
   readonly #store: Store;
-  readonly #parts: ServiceParts;
+  readonly #deps: ServiceDeps;
   /** The orchestrator from this manager's most recent term as leader. */
   #orchestrator: Orchestrator | undefined;
 
   /** Builds the task index. Throws STORE. */
-  constructor(manager: ManagerParts, parts: Omit<ServiceParts, "index">) {
+  constructor(manager: ManagerDeps, deps: Omit<ServiceDeps, "index">) {
     this.#manager = manager;
     this.#store = manager.store;
-    this.#parts = { ...parts, index: new TaskIndex(manager.store) };
+    this.#deps = { ...deps, index: new TaskIndex(manager.store) };
   }
 
   /** Returns the shared instance for a manager. */
-  static of(manager: ManagerParts): Services {
+  static of(manager: ManagerDeps): Services {
     const services =
-      ofManagers.get(manager) ??
+      instances.get(manager) ??
       new Services(manager, {
         clock: manager.clock,
         newId: () => newId(manager.random),
         createNetwork: (transaction, request) => addNetwork(transaction, manager, request),
       });
-    ofManagers.set(manager, services);
+    instances.set(manager, services);
     return services;
   }
 
@@ -86,7 +86,7 @@ export class Services {
   }
 
   get index(): TaskIndex {
-    return this.#parts.index;
+    return this.#deps.index;
   }
 
   /** Returns a task with its template expanded. */
@@ -101,7 +101,7 @@ export class Services {
 
   /** Returns each service's status as shown in listings. */
   status(services = this.all()): readonly ServiceStatus[] {
-    return statusOfServices(this.#store, this.index, services, this.#parts.clock.now());
+    return statusOfServices(this.#store, this.index, services, this.#deps.clock.now());
   }
 
   /** Creates a service, whose tasks start asynchronously. See {@link putService} for errors. */
@@ -112,7 +112,7 @@ export class Services {
   ): Promise<ServiceRecord> {
     return this.#change((transaction) => {
       putClaims(transaction, claims);
-      const service = putService(transaction, this.#partsFor([spec]), spec);
+      const service = putService(transaction, this.#depsFor([spec]), spec);
       checkVolumePlacement(transaction, service);
       shareLogin(transaction, this.index, service, logins);
       return service;
@@ -138,7 +138,7 @@ export class Services {
           `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
         );
       putClaims(transaction, claims);
-      const updated = putService(transaction, this.#partsFor([spec]), spec, service);
+      const updated = putService(transaction, this.#depsFor([spec]), spec, service);
       checkVolumePlacement(transaction, updated);
       shareLogin(transaction, this.index, updated, logins);
       return updated;
@@ -148,7 +148,7 @@ export class Services {
   /** Restores the previous spec. Throws SERVICE_NOT_FOUND or {@link rollbackService} errors. */
   rollBack(reference: string): Promise<ServiceRecord> {
     return this.#change((transaction) => {
-      const service = rollbackService(transaction, this.#parts, findIn(transaction, reference));
+      const service = rollbackService(transaction, this.#deps, findIn(transaction, reference));
       checkVolumePlacement(transaction, service);
       return service;
     });
@@ -158,7 +158,7 @@ export class Services {
   remove(reference: string): Promise<void> {
     return this.#change((transaction) => {
       const service = findIn(transaction, reference);
-      refuseShortId("service", reference, service.spec.Name);
+      rejectShortId("service", reference, service.spec.Name);
       deleteService(transaction, service);
     });
   }
@@ -167,7 +167,7 @@ export class Services {
   deploy(stack: StackRequest, claims: Claims = new Map()): Promise<readonly StackChange[]> {
     return this.#change((transaction) => {
       putClaims(transaction, claims);
-      return putStack(transaction, this.#partsFor(stack.services), stack);
+      return putStack(transaction, this.#depsFor(stack.services), stack);
     });
   }
 
@@ -176,20 +176,20 @@ export class Services {
     return this.#store.transact((transaction) => {
       if (ClosedPorts !== undefined && !deepEqual(ClosedPorts, closedPortTable.get(transaction, node) ?? []))
         closedPortTable.put(transaction, node, ClosedPorts);
-      for (const report of Tasks) recordReport(transaction, node, report, this.#parts.clock.now());
+      for (const report of Tasks) recordReport(transaction, node, report, this.#deps.clock.now());
     });
   }
 
   /** Creates the orchestrator job for a new leader. `signal` aborts when leadership is lost. */
   orchestratorJob(signal: AbortSignal): LeaderJob {
-    const orchestrator = new Orchestrator(this.#store, this.#parts);
+    const orchestrator = new Orchestrator(this.#store, this.#deps);
     this.#orchestrator = orchestrator;
     signal.addEventListener("abort", () => orchestrator.close());
     const run: LeaderJob["run"] = async (job) =>
-      job.runAgainIn((await orchestrator.decideAll()) - this.#parts.clock.now());
+      job.runAgainIn((await orchestrator.reconcile()) - this.#deps.clock.now());
     return {
       name: "tasks",
-      pauseMs: checkClockEveryMs,
+      delayMs: maxSleepMs,
       watches: [serviceTable, taskTable, nodeTable, bindingTable, claimTable, ...statusTables],
       run,
     };
@@ -197,24 +197,24 @@ export class Services {
 
   /** Reschedules a stopping leader's tasks, and waits while replacements may need its addresses. */
   async handOver(reason: "restart" | "shutdown"): Promise<void> {
-    await this.#orchestrator?.decideAll();
+    await this.#orchestrator?.reconcile();
     const isPreparing = (task: TaskRecord) => task.spec.desiredState === "running" && isBeingPrepared(task);
-    const times = { withinMs: successorsMs, everyMs: checkSuccessorsEveryMs };
+    const times = { timeoutMs: handoverTimeoutMs, intervalMs: handoverPollMs };
     if (reason === "shutdown")
-      await waitUntil(this.#parts.clock, times, () => !this.tasks().some(isPreparing));
+      await waitUntil(this.#deps.clock, times, () => !this.tasks().some(isPreparing));
   }
 
   /**
    * Returns dependencies that keep new subnets from shadowing external hosts named in `specs`. Nodes only
    * report those hosts once the tasks are running.
    */
-  #partsFor(specs: readonly ServiceSpec[]): ServiceParts {
-    const machines = specs.flatMap(({ Container }) => machinesIn(Container));
+  #depsFor(specs: readonly ServiceSpec[]): ServiceDeps {
+    const machines = specs.flatMap(({ Container }) => configuredIps(Container));
     return {
-      ...this.#parts,
+      ...this.#deps,
       chosenAddresses: specs.flatMap((spec) => [...fixedVips(spec), ...taskAddresses(spec.Container)]),
       createNetwork: (transaction, request) =>
-        this.#parts.createNetwork(transaction, { ...request, machines }),
+        this.#deps.createNetwork(transaction, { ...request, machines }),
     };
   }
 
@@ -224,7 +224,7 @@ export class Services {
       this.#store.transact(
         (transaction) => {
           const result = work(transaction);
-          forgetUnusedVersions(transaction);
+          pruneUnusedVersions(transaction);
           return result;
         },
         { afterWatchers: true },

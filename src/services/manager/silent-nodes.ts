@@ -1,20 +1,20 @@
 // The orchestrate() steps that handle tasks on unresponsive nodes.
 import type { NodeRecord } from "../../cluster/index.ts";
-import { wholeCheck } from "../../containers/index.ts";
+import { resolveCheck } from "../../containers/index.ts";
 import { hasEnded, isBeingPrepared, mayReturn, type TaskRecord, type TaskTemplate } from "../records.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import { mayRunOn } from "./constraints.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
 
 /** Task start timeout, excluding the health check. Pulling a large image can take minutes. */
-const startingMs = 1_800_000;
+const startTimeoutMs = 1_800_000;
 /** Upper bound for an image-defined health check. Only the node knows and enforces the real one. */
 const imageCheckMs = 86_400_000;
 /** Extra time to stop beyond the grace period, since connections drain before the stop signal. */
-const stoppingMs = 30_000;
+const stopMarginMs = 30_000;
 
 /** Orphans tasks on down or removed nodes so they get replaced. Running ones may still recover. */
-export function giveUpLost(slot: Slot): void {
+export function markOrphans(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || hasEnded(task)) continue;
     const node = slot.cluster.node(task.node);
@@ -39,8 +39,8 @@ export function settleOrphans(slot: ServiceSlot): void {
     const { presumedEnd } = orphan.status;
     const outranksSuccessor = presumedEnd?.cause === "manager-isolated" && !isOutdated;
     const isReplaced = !outranksSuccessor && successors.some(({ status }) => status.state === "running");
-    const hasPlace = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
-    if (!hasPlace || isReplaced) slot.stop(orphan);
+    const isEligible = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
+    if (!isEligible || isReplaced) slot.stop(orphan);
     else if (presumedEnd?.isRefuted && cluster.statusOf(node.id).state !== "down") {
       slot.setStatus(orphan, { state: "running", message: "", presumedEnd: undefined });
       // An orphan that has missed an update keeps serving until its replacement is prepared.
@@ -70,7 +70,7 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
   if (task.status.state !== "assigned") return undefined;
   const { assignedMs } = cluster;
   const due = Math.max(task.status.changed, cluster.facts.leadsSince) + assignedMs;
-  slot.lookAgainAt(due);
+  slot.requeueAt(due);
   return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
 }
 
@@ -82,25 +82,25 @@ export function rejectUnstarted(slot: Slot): void {
     const node = cluster.node(task.node);
     if (node === undefined) continue;
     const isWaiting = task.spec.isHeld && task.status.state === "ready";
-    const startAsked =
-      cluster.isReady(node.id) && !isWaiting ? (task.status.startAsked ?? cluster.now) : undefined;
-    const startWithinMs = startingMs + healthCheckMs(task, cluster.templateOf(task));
-    const due = Math.max(startAsked ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + startWithinMs;
-    slot.lookAgainAt(due);
-    const minutes = Math.round(startWithinMs / 60_000);
+    const startRequested =
+      cluster.isReady(node.id) && !isWaiting ? (task.status.startRequested ?? cluster.now) : undefined;
+    const timeoutMs = startTimeoutMs + healthCheckMs(task, cluster.templateOf(task));
+    const due = Math.max(startRequested ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + timeoutMs;
+    slot.requeueAt(due);
+    const minutes = Math.round(timeoutMs / 60_000);
     if (cluster.now >= due)
       slot.setStatus(task, {
         state: "rejected",
         message: `node ${node.hostname} has not started it within ${minutes} minutes`,
         presumedEnd: { cause: "timeout" },
       });
-    else if (startAsked !== task.status.startAsked) slot.setStatus(task, { startAsked });
+    else if (startRequested !== task.status.startRequested) slot.setStatus(task, { startRequested });
   }
 }
 
 /** Returns how long a health check may delay a task's `running` state. */
 function healthCheckMs({ status: { state } }: TaskRecord, { health, container }: TaskTemplate): number {
-  const check = wholeCheck(health);
+  const check = resolveCheck(health);
   if (container.Command.Image === undefined || health?.Args?.length === 0)
     return check === undefined
       ? 0
@@ -109,27 +109,27 @@ function healthCheckMs({ status: { state } }: TaskRecord, { health, container }:
 }
 
 /** Orphans tasks that don't stop in time, so a worker can't keep its backends or stall an update. */
-export function endUnstopped(slot: Slot): void {
+export function orphanUnstopped(slot: Slot): void {
   const { cluster } = slot;
   for (const task of slot.tasks) {
     if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
-    const stopAsked = cluster.isReady(task.node) ? (task.status.stopAsked ?? cluster.now) : undefined;
+    const stopRequested = cluster.isReady(task.node) ? (task.status.stopRequested ?? cluster.now) : undefined;
     const { StopTimeout } = cluster.templateOf(task).container;
-    const due = (stopAsked ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stoppingMs;
-    slot.lookAgainAt(due);
-    if (task.status.state === "assigned") slot.lookAgainAt(task.status.changed + cluster.assignedMs); // see isIgnored()
+    const due = (stopRequested ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stopMarginMs;
+    slot.requeueAt(due);
+    if (task.status.state === "assigned") slot.requeueAt(task.status.changed + cluster.assignedMs); // see isUnacked()
     if (cluster.now >= due)
       slot.setStatus(task, {
         state: "orphaned",
         message: "its node has not stopped it in time",
         presumedEnd: { cause: "timeout" },
       });
-    else if (stopAsked !== task.status.stopAsked) slot.setStatus(task, { stopAsked });
+    else if (stopRequested !== task.status.stopRequested) slot.setStatus(task, { stopRequested });
   }
 }
 
 /** Whether a task is being stopped and its node failed to acknowledge it within the timeout. */
-export function isIgnored(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
+export function isUnacked(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
   const { state, changed } = task.status;
   const { desiredState } = task.spec;
   return state === "assigned" && desiredState === "shutdown" && now >= changed + assignedMs;

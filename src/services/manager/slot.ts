@@ -45,7 +45,7 @@ export class Slot {
   }
 
   /** Schedules another reconcile at `time`, in Unix ms. */
-  lookAgainAt(time: number): void {
+  requeueAt(time: number): void {
     if (time > this.cluster.now) this.#due = Math.min(this.#due, time);
   }
 
@@ -68,7 +68,7 @@ export class Slot {
   /** Assigns a pending task to a node, and returns the new record. */
   assign(task: TaskRecord, node: Id, fields: Partial<TaskSpec>): TaskRecord {
     const { now } = this.cluster;
-    const status = { state: "assigned", message: "", changed: now, startAsked: now } as const;
+    const status = { state: "assigned", message: "", changed: now, startRequested: now } as const;
     const assigned = { ...task, node, spec: { ...task.spec, ...fields }, status };
     this.put(task, assigned);
     return assigned;
@@ -101,18 +101,18 @@ export class ServiceSlot extends Slot {
   }
 
   /**
-   * Adds a task to replace `former`. It uses the current service spec, unless a paused update has not reached
-   * this slot: restarts must not spread a failed spec. The failure count and delay in `more` only apply when
-   * retrying the same spec.
+   * Adds a task to replace `previous`. It uses the current service spec, unless a paused update has not
+   * reached this slot: restarts must not spread a failed spec. The failure count and delay in `overrides`
+   * only apply when retrying the same spec.
    */
-  add(former?: TaskRecord, more: Partial<TaskSpec> = {}): void {
+  add(previous?: TaskRecord, overrides: Partial<TaskSpec> = {}): void {
     const { cluster, service, key } = this;
     const id = cluster.facts.newId();
     const slot = typeof key === "number" ? key : 0;
-    const isOutdated = former !== undefined && former.spec.version === service.previous?.taskVersion;
+    const isOutdated = previous !== undefined && previous.spec.version === service.previous?.taskVersion;
     const { template, version } =
       isOutdated && service.update?.state === "paused"
-        ? former.spec
+        ? previous.spec
         : { template: cluster.newTemplate(service).id, version: service.taskVersion };
     this.put(undefined, {
       id,
@@ -125,12 +125,12 @@ export class ServiceSlot extends Slot {
         template,
         version,
         serviceVersion: service.version,
-        mustListen: former && mustListen(service, former),
+        mustListen: previous && mustListen(service, previous),
         desiredState: "running",
         notBefore: 0,
         failures: 0,
-        ...more,
-        ...(former?.spec.version !== version && { notBefore: 0, failures: 0 }),
+        ...overrides,
+        ...(previous?.spec.version !== version && { notBefore: 0, failures: 0 }),
       },
       status: { state: "pending", message: "", changed: cluster.now },
     });
@@ -150,12 +150,14 @@ export function isWanted({ spec: { desiredState }, status: { state } }: TaskReco
 /** In an update, but not a rollback, a new task must listen on every port the old one did. */
 function mustListen(
   { spec, update, taskVersion }: ServiceRecord,
-  former: TaskRecord,
+  previous: TaskRecord,
 ): TaskSpec["mustListen"] {
   const isUpdating = update?.state === "updating" || update?.state === "paused";
   if (spec.Ports.length === 0 || !isUpdating) return undefined;
-  if (former.spec.version === taskVersion) return former.spec.mustListen;
+  if (previous.spec.version === taskVersion) return previous.spec.mustListen;
   const except =
-    former.status.state === "running" ? former.status.listeners?.closed : former.spec.mustListen?.except;
+    previous.status.state === "running"
+      ? previous.status.listeners?.closed
+      : previous.spec.mustListen?.except;
   return { except: except ?? [] };
 }

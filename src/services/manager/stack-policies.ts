@@ -2,11 +2,11 @@ import type { ServiceSpec, StackChange } from "../../api/index.ts";
 import { networkTable } from "../../cluster/index.ts";
 import {
   checkChange,
+  checkPolicySupport,
   clusterPolicies,
+  type PolicySurvey,
   policyTable,
-  refuseAll,
-  refuseByOptions,
-  type Survey,
+  throwOnIssues,
   writePolicies,
 } from "../../networks/index.ts";
 import { digestsOf, type Policy, selects } from "../../policy/index.ts";
@@ -15,7 +15,7 @@ import type { StoreReader, Transaction } from "../../store/index.ts";
 /** A stack's desired policies, and the node survey to validate them against. */
 export interface StackPolicies {
   readonly put: readonly Policy[];
-  readonly survey: Survey;
+  readonly survey: PolicySurvey;
 }
 
 /** Returns the names of a stack's policies that are not in `kept`. */
@@ -42,10 +42,10 @@ export function putStackPolicies(
   { put, survey }: StackPolicies,
 ): readonly StackChange[] {
   const networks = networkTable.list(transaction);
-  refuseAll(
+  throwOnIssues(
     put.flatMap(({ name: policy, network }) => {
-      const former = policyTable.get(transaction, policy);
-      if (former !== undefined && former.stack !== stack)
+      const previous = policyTable.get(transaction, policy);
+      if (previous !== undefined && previous.stack !== stack)
         return {
           policy,
           path: "name",
@@ -60,7 +60,7 @@ export function putStackPolicies(
           };
     }),
   );
-  refuseByOptions(put, networks);
+  checkPolicySupport(put, networks);
   const others = otherPolicies(transaction, stack, put);
   const change = { put, remove: prune ? others : [] };
   const { Changes, Warnings } = checkChange(
@@ -90,7 +90,7 @@ export function putStackPolicies(
 }
 
 /** Replaces the services' current tasks in a survey with the ones this deployment will create. */
-function withTasks(survey: Survey, stack: string, services: readonly ServiceSpec[]): Survey {
+function withTasks(survey: PolicySurvey, stack: string, services: readonly ServiceSpec[]): PolicySurvey {
   const selectors = services.map(({ Name }) => digestsOf({ service: Name }));
   const others = survey.containers.filter(
     ({ labels }) => !selectors.some((selector) => selects(selector, labels)),

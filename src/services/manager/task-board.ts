@@ -8,7 +8,7 @@ import {
   type UpdateProgress,
 } from "../records.ts";
 import type { Binding } from "../storage.ts";
-import { ClusterView, type OrchestratorFacts } from "./cluster-view.ts";
+import { ClusterView, type OrchestratorInput } from "./cluster-view.ts";
 import { ServiceSlot, Slot } from "./slot.ts";
 import type { TaskIndex } from "./task-index.ts";
 
@@ -32,7 +32,7 @@ export class TaskBoard extends ClusterView {
   readonly #all: Slot[] = [];
 
   /** `index` must be consistent with `reader`. */
-  constructor(reader: StoreReader, index: TaskIndex, due: readonly DueSlots[], facts: OrchestratorFacts) {
+  constructor(reader: StoreReader, index: TaskIndex, due: readonly DueSlots[], facts: OrchestratorInput) {
     super(reader, index, facts);
     for (const { service: id, keys, isComplete } of due) {
       const [service, stored] = [serviceTable.get(reader, id), index.slotsOf(id)];

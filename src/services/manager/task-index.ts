@@ -43,11 +43,11 @@ export class TaskIndex {
   /** Loads all tasks and watches them for as long as the store is open. Throws STORE. */
   constructor(store: Store) {
     this.#store = store;
-    for (const [key, task] of taskTable.entries(store)) this.#take(key, task); // first, so that an error leaks no watcher
+    for (const [key, task] of taskTable.entries(store)) this.#apply(key, task); // first, so that an error leaks no watcher
     this.nodes = new NodeIndex(store);
     taskTable.watch(store, (keys, values) => {
       for (const [at, key] of keys.entries())
-        this.#take(key, values[at] === undefined ? undefined : taskTable.read(key, values[at]));
+        this.#apply(key, values[at] === undefined ? undefined : taskTable.read(key, values[at]));
     });
   }
 
@@ -72,7 +72,7 @@ export class TaskIndex {
     return entries.filter(({ live }) => live > 0 || !onlyLive).map(({ template }) => template);
   }
 
-  #take(key: string, after: TaskRecord | undefined): void {
+  #apply(key: string, after: TaskRecord | undefined): void {
     const before = this.#tasks.get(key);
     if (after === undefined) this.#tasks.delete(key);
     else this.#tasks.set(key, after);
@@ -98,8 +98,9 @@ export class TaskIndex {
     else templates.set(task.spec.template, entry);
     this.load.count(task, entry.template, sign);
 
-    const former = slots.get(slotKey(task)) ?? [];
-    const tasks = sign === 1 ? [...former, task].sort(byAge) : former.toSpliced(former.indexOf(task), 1);
+    const previous = slots.get(slotKey(task)) ?? [];
+    const tasks =
+      sign === 1 ? [...previous, task].sort(byAge) : previous.toSpliced(previous.indexOf(task), 1);
     if (tasks.length === 0) slots.delete(slotKey(task));
     else slots.set(slotKey(task), tasks);
     if (slots.size === 0) this.#services.delete(task.service);

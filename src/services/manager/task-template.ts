@@ -3,7 +3,7 @@ import type { ServiceSpec } from "../../api/index.ts";
 import type { ClusterNetwork } from "../../cluster/index.ts";
 import { canonicalJson, type Id } from "../../core/index.ts";
 import { SecretFile } from "../../secrets/index.ts";
-import { namedLabels } from "../placeholders.ts";
+import { referencedLabels } from "../placeholders.ts";
 import { type ServiceRecord, shortServiceId, type TaskTemplate } from "../records.ts";
 
 /** Returns the fields of a service spec that require replacing tasks when they change. */
@@ -43,7 +43,7 @@ export function templateOf({ id, spec }: ServiceRecord, networks: readonly Clust
       .filter(isUsed)
       .map((network) => network.id)
       .sort(),
-    labels: namedLabels(spec),
+    labels: referencedLabels(spec),
   };
   const digest = createHash("sha256").update(canonicalJson(content)).digest("hex");
   return { id: `${shortServiceId(id)}${digest.slice(0, 32)}` as Id, ...content }; // 64 hexadecimal digits

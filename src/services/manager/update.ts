@@ -19,8 +19,8 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const { update, taskVersion, spec } = service;
   if (update === undefined || !isUpdating(service)) return;
   const { Parallelism, Delay, FailureAction, Monitor } = spec.Update;
-  const { leadsSince, mostSlots } = board.facts;
-  const isGoingBack = update.state === "rolling-back";
+  const { leadsSince, maxSlots } = board.facts;
+  const isRollback = update.state === "rolling-back";
   const isNew = ({ spec: { version, serviceVersion } }: TaskRecord) =>
     version === taskVersion && serviceVersion >= update.since;
   const slots = board.tasksBySlot(service.id);
@@ -39,8 +39,8 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
     message: `task ${failed.name} failed: ${failed.status.message}`,
     failure: { task: failed.name, version: service.version },
   };
-  if (failed !== undefined && (isGoingBack || FailureAction !== "continue")) {
-    const state = FailureAction === "rollback" && !isGoingBack ? "rolling-back" : "paused";
+  if (failed !== undefined && (isRollback || FailureAction !== "continue")) {
+    const state = FailureAction === "rollback" && !isRollback ? "rolling-back" : "paused";
     board.endUpdate(service, { ...update, ...outcome, state });
     return;
   }
@@ -64,9 +64,9 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   };
   const busy = watched.filter((task) => doneAt(task) > board.now);
   const whole = board.slot(service, wholeService);
-  for (const task of busy) whole.lookAgainAt(doneAt(task));
+  for (const task of busy) whole.requeueAt(doneAt(task));
   if (outdated.length + busy.length === 0)
-    board.endUpdate(service, { ...update, ...outcome, state: isGoingBack ? "rolled-back" : "completed" });
+    board.endUpdate(service, { ...update, ...outcome, state: isRollback ? "rolled-back" : "completed" });
 
   // Slots with no running task are updated immediately, regardless of parallelism.
   const serving = new Set(
@@ -79,7 +79,7 @@ export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
   const running = due.filter((task) => serving.has(slotKey(task)));
   const idle = due.filter((task) => !serving.has(slotKey(task)));
   const free = Parallelism === 0 ? running.length : Math.max(0, Parallelism - busy.length - idle.length);
-  for (const task of [...idle, ...running.slice(0, free)].slice(0, mostSlots)) {
+  for (const task of [...idle, ...running.slice(0, free)].slice(0, maxSlots)) {
     const slot = board.slot(service, slotKey(task));
     if (task.status.state !== "running") slot.stop(task);
     if (slot.wanted.at(-1)?.spec.version !== taskVersion) slot.add(task); // a rollback may find the old task still running

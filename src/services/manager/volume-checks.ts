@@ -27,7 +27,7 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
     for (const { name, isWritable } of localVolumes(service, slot)) {
       const isFound =
         bindingTable.find(reader, "volume", name).length > 0 || required.some((one) => one.name === name);
-      if (isWritable && !isFound) refuseUncheckedNodes(reader, service, name);
+      if (isWritable && !isFound) assertNodesChecked(reader, service, name);
     }
     for (const location of locations) {
       const { name, evidence, isWritable, isPerNode } = location;
@@ -54,7 +54,7 @@ export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord
 }
 
 /** Throws VOLUME_CONFLICT if an eligible node has not reported whether it has the volume. */
-export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord, volume: string): void {
+export function assertNodesChecked(reader: StoreReader, service: ServiceRecord, volume: string): void {
   const silent = claimants(reader, volume, "unknown").find((node) => mayRunOn(service, node));
   if (silent !== undefined)
     throw new WeftError(
@@ -67,7 +67,7 @@ export function refuseUncheckedNodes(reader: StoreReader, service: ServiceRecord
  * Throws VOLUME_CONFLICT if a new stack service looks like a rename that would leave two writers on the same
  * data. `leftovers` are running services that are no longer in the Compose files.
  */
-export function refuseRenamedWriter(
+export function checkRenamedWriter(
   { Name, Container }: ServiceSpec,
   leftovers: readonly ServiceRecord[],
 ): void {

@@ -11,7 +11,7 @@ import {
   type UpdateProgress,
 } from "../records.ts";
 import { bindingKey, bindingTable } from "../storage.ts";
-import { rollbackService, type ServiceParts } from "./put-service.ts";
+import { rollbackService, type ServiceDeps } from "./put-service.ts";
 import type { Slot } from "./slot.ts";
 import type { TaskBoard } from "./task-board.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
@@ -20,12 +20,12 @@ import { leaveUnusedNetworks } from "./used-networks.ts";
  * Commits an orchestration pass and cleans up templates and networks that earlier passes left unused. Every
  * task change triggers another pass, so nothing lingers.
  */
-export function writeBoard(transaction: Transaction, board: TaskBoard, parts: ServiceParts): void {
+export function writeBoard(transaction: Transaction, board: TaskBoard, deps: ServiceDeps): void {
   for (const service of board.services) {
-    forgetUnusedTemplates(transaction, board, service);
+    pruneTemplates(transaction, board, service);
     leaveUnusedNetworks(transaction, board.index, service);
   }
-  for (const [service, update] of board.endedUpdates) writeUpdate(transaction, parts, service, update);
+  for (const [service, update] of board.endedUpdates) writeUpdate(transaction, deps, service, update);
   for (const binding of board.bindings)
     bindingTable.put(transaction, bindingKey(binding.service, binding.slot, binding.volume), binding);
   for (const slot of board.slots) {
@@ -34,19 +34,19 @@ export function writeBoard(transaction: Transaction, board: TaskBoard, parts: Se
   }
 }
 
-function forgetUnusedTemplates(transaction: Transaction, { index }: TaskBoard, service: Id): void {
+function pruneTemplates(transaction: Transaction, { index }: TaskBoard, service: Id): void {
   const used = new Set(index.templatesOf(service).map(({ id }) => id));
   for (const { id } of templateTable.list(transaction, shortServiceId(service)))
     if (!used.has(id)) templateTable.delete(transaction, id);
 }
 
-function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, update: UpdateProgress): void {
+function writeUpdate(transaction: Transaction, deps: ServiceDeps, id: Id, update: UpdateProgress): void {
   const service = serviceTable.get(transaction, id);
   if (service === undefined) return;
   // This pass may have restarted the failed task, so keep its networks until the next pass.
-  const rollbackParts = { ...parts, unindexedContainers: [service.spec.Container] };
+  const rollbackDeps = { ...deps, unindexedContainers: [service.spec.Container] };
   try {
-    if (update.state === "rolling-back") rollbackService(transaction, rollbackParts, service, update);
+    if (update.state === "rolling-back") rollbackService(transaction, rollbackDeps, service, update);
     else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;
@@ -56,9 +56,9 @@ function writeUpdate(transaction: Transaction, parts: ServiceParts, id: Id, upda
 }
 
 function writeTasks(transaction: Transaction, { cluster, stored, tasks }: Slot): void {
-  for (const former of stored)
-    if (!tasks.some(({ id, node }) => id === former.id && node === former.node))
-      taskTable.delete(transaction, taskKey(former));
+  for (const previous of stored)
+    if (!tasks.some(({ id, node }) => id === previous.id && node === previous.node))
+      taskTable.delete(transaction, taskKey(previous));
   for (const task of tasks.filter((one) => !stored.includes(one))) {
     if (!templateTable.has(transaction, task.spec.template))
       templateTable.put(transaction, task.spec.template, cluster.templateOf(task));

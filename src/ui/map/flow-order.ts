@@ -66,7 +66,7 @@ function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
 }
 
 /** Networks shared by more groups than this, like a common proxy network, do not make groups related. */
-const mostGroupsOfNetwork = 3;
+const maxSharingGroups = 3;
 
 /** Chains each group to one that it sends traffic to or, failing that, shares a network with. */
 function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
@@ -80,7 +80,7 @@ function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
   const chainFrom = (group: Group): readonly Group[] => {
     waiting.delete(group);
     if (group.kind !== "network" && group.kind !== "clients") return [group];
-    const networks = group.items.filter((id) => (uses.get(id)?.length ?? 0) <= mostGroupsOfNetwork);
+    const networks = group.items.filter((id) => (uses.get(id)?.length ?? 0) <= maxSharingGroups);
     const others = [...waiting].filter(({ kind }) => kind === "network");
     const next =
       others.find(({ id }) => talks.has(`${group.id} ${id}`)) ??

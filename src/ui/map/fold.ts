@@ -4,8 +4,8 @@ import { groupBy } from "../../core/index.ts";
 import { type Card, isFailing, itemsOn, type Line } from "./graph.ts";
 
 /** Approximate display limits. Each group keeps a few cards, no matter how many groups there are. */
-const most = { cards: 120, cardsAside: 8, lines: 60 } as const;
-const leastCardsOfGroup = 3;
+const limits = { cards: 120, cardsAside: 8, lines: 60 } as const;
+const minGroupCards = 3;
 
 /** Collapses each large group's overflow into one card. Keeps `mustStay` cards, then failing ones. */
 export function foldCards(cards: readonly Card[], mustStay: (card: Card) => boolean): readonly Card[] {
@@ -14,12 +14,12 @@ export function foldCards(cards: readonly Card[], mustStay: (card: Card) => bool
   return [...groups].flatMap(([group, all]) => {
     // Collapse these groups early: many nodes would fill the first screen, and a crawler can contact any
     // number of servers.
-    const isCrowd = (group === "nodes" || group === "servers") && all.length > most.cardsAside;
-    const room = isCrowd ? leastCardsOfGroup : share;
+    const isCrowded = (group === "nodes" || group === "servers") && all.length > limits.cardsAside;
+    const limit = isCrowded ? minGroupCards : share;
     const failing = all.filter(isFailing);
-    const staying = new Set([...all.filter(mustStay), ...failing.slice(0, room)]);
-    for (const card of all) if (staying.size < room) staying.add(card);
-    const rest = all.filter((card) => !staying.has(card));
+    const kept = new Set([...all.filter(mustStay), ...failing.slice(0, limit)]);
+    for (const card of all) if (kept.size < limit) kept.add(card);
+    const rest = all.filter((card) => !kept.has(card));
     if (rest.length === 0) return all;
     const more: Card = {
       id: `${group} more`,
@@ -29,18 +29,18 @@ export function foldCards(cards: readonly Card[], mustStay: (card: Card) => bool
       engines: "",
       members: rest.flatMap(itemsOn),
       problems:
-        (failing.find((card) => !staying.has(card)) ?? rest.find(({ problems }) => problems.length > 0))
+        (failing.find((card) => !kept.has(card)) ?? rest.find(({ problems }) => problems.length > 0))
           ?.problems ?? [],
     };
-    return [...all.filter((card) => staying.has(card)), more];
+    return [...all.filter((card) => kept.has(card)), more];
   });
 }
 
 /** Returns the per-group card limit, redistributing small groups' unused share to larger ones. */
 function shareOf(sizes: readonly number[]): number {
   const total = (share: number) => sizes.reduce((sum, size) => sum + Math.min(size, share), 0);
-  let share: number = most.cards;
-  while (share > leastCardsOfGroup && total(share) > most.cards) share--;
+  let share: number = limits.cards;
+  while (share > minGroupCards && total(share) > limits.cards) share--;
   return share;
 }
 
@@ -49,7 +49,7 @@ export function mainLines(lines: readonly Line[], selected: ReadonlySet<string>)
   const rank = ({ from, to, kind }: Line) =>
     2 * Number(selected.has(from) || selected.has(to)) + Number(kind !== "allowed");
   const main = new Set(
-    lines.toSorted((a, b) => rank(b) - rank(a) || widthOf(b) - widthOf(a)).slice(0, most.lines),
+    lines.toSorted((a, b) => rank(b) - rank(a) || widthOf(b) - widthOf(a)).slice(0, limits.lines),
   );
   return lines.filter((line) => main.has(line));
 }

@@ -2,7 +2,7 @@
 // (https://mermaid.js.org/syntax/flowchart.html). Names are untrusted, so they appear only in escaped labels.
 
 import type { Fabric } from "../fabric.ts";
-import { harmless } from "../hostile-text.ts";
+import { sanitize } from "../hostile-text.ts";
 import { widthOf } from "./fold.ts";
 import { type Card, type Graph, graphOf, isFailing, type Line, type View } from "./graph.ts";
 
@@ -87,5 +87,5 @@ function labelOf({ kind, label }: Line): string {
 }
 
 function plain(text: string): string {
-  return harmless(text, 300).replaceAll("\n", " "); // Graphviz rejects very long labels
+  return sanitize(text, 300).replaceAll("\n", " "); // Graphviz rejects very long labels
 }

@@ -52,13 +52,13 @@ export interface View {
 export const byName = new Intl.Collator("en", { numeric: true }).compare;
 
 /** Maximum number of network groups when collapsing is enabled. */
-const mostNetworkGroups = 100;
+const maxNetworkGroups = 100;
 
 /** Every host has these networks. They are drawn only when they are in use. */
 const predefined = ["bridge", "host", "none", "ingress"];
 
 /** An item, the group it is drawn in, and the item whose card it appears on. */
-interface Place {
+interface Placement {
   readonly item: Item;
   readonly owner: Item;
   readonly group: Group;
@@ -71,13 +71,13 @@ export function graphOf(fabric: Fabric, view: View): Graph {
     .filter(({ id }) => view.only?.has(id) ?? true)
     .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
   const isByNetwork = view.groupBy === "network";
-  const mostGroups = view.fold === undefined ? Number.POSITIVE_INFINITY : mostNetworkGroups;
-  const groupOf = grouping(items, view.groupBy, mostGroups);
+  const maxGroups = view.fold === undefined ? Number.POSITIVE_INFINITY : maxNetworkGroups;
+  const groupOf = grouping(items, view.groupBy, maxGroups);
 
   // When grouping by node, a service gets a card on each node that runs its tasks instead of a single card.
   const withTasks = new Set(drawn.map(({ service }) => service));
   const hasPlace = ({ kind, id }: Item) => kind !== "network" && (isByNetwork || !withTasks.has(id));
-  const places = drawn.filter(hasPlace).map((item): Place => {
+  const places = drawn.filter(hasPlace).map((item): Placement => {
     const service = items.get(item.service ?? "");
     const owner = service === undefined || view.unfolded.has(service.id) ? item : service;
     return { item, owner, group: groupOf(isByNetwork ? (service ?? item) : item) };
@@ -104,7 +104,7 @@ function unusedNetworks(items: readonly Item[]): readonly Item[] {
   );
 }
 
-function cardsOf(places: readonly Place[], fabric: Fabric, view: View): readonly Card[] {
+function cardsOf(places: readonly Placement[], fabric: Fabric, view: View): readonly Card[] {
   const withWaitingTasks = new Set(places.flatMap(({ item }) => (item.isWaiting ? item.service : [])));
   const byCard = groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`);
   return Array.from(byCard, ([id, same]): Card => {

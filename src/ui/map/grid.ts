@@ -10,8 +10,8 @@ export interface Box {
 
 /** Sizes in pixels. Lines are routed through the gutters between columns and above each row. */
 const sizes = {
-  leastColumn: 250,
-  largestColumn: 340,
+  minColumn: 250,
+  maxColumn: 340,
   card: 72,
   columnGutter: 64,
   rowGutter: 22,
@@ -22,7 +22,7 @@ const sizes = {
 
 /** Returns the number of columns that fit in `width` pixels. */
 export function columnsIn(width: number): number {
-  return Math.max(1, Math.floor((width - 2 * sizes.margin) / sizes.leastColumn));
+  return Math.max(1, Math.floor((width - 2 * sizes.margin) / sizes.minColumn));
 }
 
 /** Converts layout cells to pixels. The map fills the window's width and grows downward. */
@@ -30,10 +30,7 @@ export class Grid {
   readonly #columnWidth: number;
 
   constructor(width: number) {
-    this.#columnWidth = Math.min(
-      sizes.largestColumn,
-      Math.floor((width - 2 * sizes.margin) / columnsIn(width)),
-    );
+    this.#columnWidth = Math.min(sizes.maxColumn, Math.floor((width - 2 * sizes.margin) / columnsIn(width)));
   }
 
   /** Returns the center of the gutter to the left of a column. */

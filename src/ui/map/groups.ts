@@ -9,19 +9,19 @@ export interface Group {
   readonly items: readonly string[];
 }
 
-/** Returns a function that maps items to groups. Network groups beyond `most` are merged into one. */
+/** Returns a function that maps items to groups. Network groups beyond `max` are merged into one. */
 export function grouping(
   items: ReadonlyMap<string, Item>,
   by: "network" | "node",
-  most: number,
+  max: number,
 ): (item: Item) => Group {
   const hasSeveralNodes = [...items.values()].filter(({ kind }) => kind === "node").length > 1;
-  const told = new Set<string>();
+  const seen = new Set<string>();
   return (item) => {
     const group = groupFor(item, by, items, hasSeveralNodes);
     if (group.kind !== "network") return group;
-    if (told.size < most) told.add(group.id);
-    return told.has(group.id)
+    if (seen.size < max) seen.add(group.id);
+    return seen.has(group.id)
       ? group
       : { id: "further", kind: "network", title: "on further networks", items: [] };
   };

@@ -39,7 +39,7 @@ export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout
   if (cells.size === graph.cards.length && graph.groups.every(hasFrame)) return { frames, cells };
 
   const { chains, cards } = inFlowOrder(graph);
-  const newcomers = groupBy(
+  const unplaced = groupBy(
     cards.filter(({ id }) => !cells.has(id)),
     ({ group }) => group,
   );
@@ -51,13 +51,13 @@ export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout
       .filter((cell) => !taken.has(keyOf(cell)));
   for (const chain of chains) {
     const wanted = chain.flatMap((group) => {
-      const lacking = (newcomers.get(group.id)?.length ?? 0) - freeCells(group.id).length;
-      const hasRoom = hasFrame(group) && (lacking <= 0 || growFrame(frames, group.id, lacking));
-      return hasRoom ? [] : newFrame(group, Math.max(1, lacking), columns, graph.groups.length);
+      const needed = (unplaced.get(group.id)?.length ?? 0) - freeCells(group.id).length;
+      const hasRoom = hasFrame(group) && (needed <= 0 || growFrame(frames, group.id, needed));
+      return hasRoom ? [] : newFrame(group, Math.max(1, needed), columns, graph.groups.length);
     });
     addSideBySide(frames, wanted, columns);
   }
-  for (const [group, waiting] of newcomers)
+  for (const [group, waiting] of unplaced)
     for (const [at, cell] of freeCells(group).entries())
       if (waiting[at] !== undefined) cells.set(waiting[at].id, cell);
   return { frames, cells };
@@ -66,12 +66,12 @@ export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout
 /** Trims empty trailing rows and drops empty frames, keeping at least one frame per group. */
 function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly Cell[]): Frame[] {
   return groups.flatMap(({ id }) => {
-    const own = frames.filter(({ group }) => group === id);
-    const used = own.flatMap((frame) => {
+    const groupFrames = frames.filter(({ group }) => group === id);
+    const used = groupFrames.flatMap((frame) => {
       const rows = cells.filter((cell) => hasCell(frame, cell)).map(({ row }) => row);
       return rows.length === 0 ? [] : { ...frame, rows: Math.max(...rows) - frame.row + 1 };
     });
-    return used.length > 0 ? used : own.slice(0, 1).map((frame) => ({ ...frame, rows: 1 }));
+    return used.length > 0 ? used : groupFrames.slice(0, 1).map((frame) => ({ ...frame, rows: 1 }));
   });
 }
 

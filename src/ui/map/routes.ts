@@ -9,7 +9,7 @@ import { type Cell, hasCell, type Layout } from "./layout.ts";
 export type Point = readonly [x: number, y: number];
 
 /** A line's path as a polyline from the edge of one card to the edge of another. */
-export interface Route {
+export interface LineRoute {
   readonly line: Line;
   readonly points: readonly Point[];
 }
@@ -34,7 +34,11 @@ interface Span {
 const tracks = { column: [0, -8, 8, -16, 16], row: [0, -7, 7] } as const;
 
 /** Routes each line, skipping those whose cards aren't in the layout. */
-export function routesOf(lines: readonly Line[], { cells, frames }: Layout, grid: Grid): readonly Route[] {
+export function routesOf(
+  lines: readonly Line[],
+  { cells, frames }: Layout,
+  grid: Grid,
+): readonly LineRoute[] {
   const spans = lines.flatMap((line) => {
     const [from, to] = [cells.get(line.from), cells.get(line.to)];
     return from === undefined || to === undefined ? [] : { line, from, to };
@@ -45,7 +49,7 @@ export function routesOf(lines: readonly Line[], { cells, frames }: Layout, grid
     Math.abs(from.row - to.row) === 1 &&
     frames.some((frame) => hasCell(frame, from) && hasCell(frame, to));
   return [
-    ...uprightRoutes(spans.filter(isStacked), grid),
+    ...verticalRoutes(spans.filter(isStacked), grid),
     ...gutterRoutes(
       spans.filter((span) => !isStacked(span)),
       grid,
@@ -54,10 +58,10 @@ export function routesOf(lines: readonly Line[], { cells, frames }: Layout, grid
 }
 
 /** Connects vertically adjacent cards with straight lines. */
-function uprightRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
+function verticalRoutes(spans: readonly Span[], grid: Grid): readonly LineRoute[] {
   const pairs = groupBy(spans, ({ from, to }) => `${from.column} ${Math.min(from.row, to.row)}`);
   return [...pairs.values()].flatMap((pair) =>
-    pair.map(({ line, from, to }, at): Route => {
+    pair.map(({ line, from, to }, at): LineRoute => {
       const [start, end] = [grid.card(from), grid.card(to)];
       const x = Math.round(start.left + (start.width * (at + 1)) / (pair.length + 1));
       const [firstY, lastY] =
@@ -73,13 +77,13 @@ function uprightRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
   );
 }
 
-function gutterRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
-  const ways = spans.map(({ line, from, to }) => {
+function gutterRoutes(spans: readonly Span[], grid: Grid): readonly LineRoute[] {
+  const paths = spans.map(({ line, from, to }) => {
     const isStraight = from.row === to.row && Math.abs(from.column - to.column) === 1;
     return { line, start: endAt(from, to), end: endAt(to, from), isStraight };
   });
   const yOf = spreadEnds(
-    ways.flatMap(({ start, end, isStraight }) => (isStraight ? [start] : [start, end])),
+    paths.flatMap(({ start, end, isStraight }) => (isStraight ? [start] : [start, end])),
     grid,
   );
   const xOf = ({ cell, gutter }: End) =>
@@ -92,7 +96,7 @@ function gutterRoutes(spans: readonly Span[], grid: Grid): readonly Route[] {
       [x, toY],
     ];
   };
-  return ways.map(({ line, start, end, isStraight }): Route => {
+  return paths.map(({ line, start, end, isStraight }): LineRoute => {
     const first: Point = [xOf(start), yOf(start)];
     const last: Point = [xOf(end), yOf(isStraight ? start : end)];
     if (isStraight) return { line, points: [first, last] };
@@ -115,21 +119,21 @@ function endAt(cell: Cell, other: Cell): End {
 
 /** Staggers line ends vertically, so that lines from adjacent cards don't appear to join. */
 function spreadEnds(ends: readonly End[], grid: Grid): (end: End) => number {
-  const placeOf = ({ cell, gutter }: End) => `${gutter} ${cell.row}`;
-  const places = groupBy(
+  const slotOf = ({ cell, gutter }: End) => `${gutter} ${cell.row}`;
+  const slots = groupBy(
     ends.toSorted((a, b) => a.otherRow - b.otherRow),
-    placeOf,
+    slotOf,
   );
   return (end) => {
     const { top, height } = grid.card(end.cell);
-    const all = places.get(placeOf(end)) ?? [end];
+    const all = slots.get(slotOf(end)) ?? [end];
     return Math.round(top + (height * (all.indexOf(end) + 0.5)) / all.length);
   };
 }
 
 /** Returns a function that assigns each segment to the gutter track with the fewest overlaps. */
 function trackChooser(): (kind: keyof typeof tracks, gutter: number, from: number, to: number) => number {
-  const stretches: {
+  const segments: {
     readonly gutter: string;
     readonly offset: number;
     readonly low: number;
@@ -137,12 +141,12 @@ function trackChooser(): (kind: keyof typeof tracks, gutter: number, from: numbe
   }[] = [];
   return (kind, number, from, to) => {
     const [gutter, low, high] = [`${kind} ${number}`, Math.min(from, to), Math.max(from, to)];
-    const beside = stretches.filter(
+    const overlapping = segments.filter(
       (other) => other.gutter === gutter && other.low <= high && low <= other.high,
     );
-    const load = (offset: number) => beside.filter((other) => other.offset === offset).length;
+    const load = (offset: number) => overlapping.filter((other) => other.offset === offset).length;
     const [offset = 0] = tracks[kind].toSorted((a, b) => load(a) - load(b));
-    stretches.push({ gutter, offset, low, high });
+    segments.push({ gutter, offset, low, high });
     return offset;
   };
 }

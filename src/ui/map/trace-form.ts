@@ -50,27 +50,27 @@ export function targetOf(
 
   // Prefer the name, which also tests DNS, unless the client is on the host network or the name is ambiguous.
   const isShared = (network: string) => start.networks.includes(network);
-  const hasNamesake = items.some(
+  const isAmbiguous = items.some(
     (other) => other !== server && other.traceTo === server.traceTo && other.networks.some(isShared),
   );
-  if (!isOnHost(start) && !hasNamesake) return target(server.traceTo);
-  const isForeign = (network: string) => start.node !== end.node && network.endsWith(`@${end.node}`);
-  if (end.networks.length > 0 && end.networks.every(isForeign))
+  if (!isOnHost(start) && !isAmbiguous) return target(server.traceTo);
+  const isOnOtherNode = (network: string) => start.node !== end.node && network.endsWith(`@${end.node}`);
+  if (end.networks.length > 0 && end.networks.every(isOnOtherNode))
     return {
       reason: `${server.name} is only on local networks of ${end.node}. From other nodes, trace to a published port of ${end.node}.`,
     };
   const [first = ""] = end.networks; // the network of addresses[0]
-  return target(!isForeign(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);
+  return target(!isOnOtherNode(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);
 }
 
 /** Guesses a port on `server` from observed flows, preferring those from `client`. Empty if none. */
 export function likelyPort({ items, traffic }: Fabric, client: Item | undefined, server: Item): string {
   const services = new Map(items.map(({ id, service }) => [id, service]));
-  const isLike = (id: string, item: Item | undefined) =>
+  const isSameWorkload = (id: string, item: Item | undefined) =>
     (services.get(id) ?? id) === (item?.service ?? item?.id);
-  const flows = traffic.filter(({ to, port }) => isLike(to, server) && /\/(tcp|udp)$/.test(port));
+  const flows = traffic.filter(({ to, port }) => isSameWorkload(to, server) && /\/(tcp|udp)$/.test(port));
   const flow =
-    flows.find(({ from }) => isLike(from, client)) ??
+    flows.find(({ from }) => isSameWorkload(from, client)) ??
     flows.find(({ verdict }) => verdict === "allowed") ??
     flows[0];
   return flow?.port.replace("/tcp", "") ?? "";

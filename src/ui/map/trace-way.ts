@@ -9,7 +9,7 @@ export function itemsAt({ Node, Namespace }: TraceHop): readonly string[] {
 }
 
 /** A trace's path as drawn on the map. */
-export interface TraceWay {
+export interface TracePath {
   /** IDs of the cards that the probe passed through, in order of first visit. */
   readonly cards: readonly string[];
   readonly lines: readonly Line[];
@@ -18,7 +18,7 @@ export interface TraceWay {
 }
 
 /** Maps hops onto cards and lines. Return hops that retrace the forward path add no extra line. */
-export function wayOf(hops: readonly TraceHop[], { cardOf }: Pick<Graph, "cardOf">): TraceWay {
+export function tracePathOf(hops: readonly TraceHop[], { cardOf }: Pick<Graph, "cardOf">): TracePath {
   const visits = hops.flatMap((hop) =>
     itemsAt(hop)
       .flatMap((id) => cardOf.get(id) ?? [])

@@ -6,7 +6,7 @@ import { focusMap, useShortcuts } from "./keyboard.ts";
 import { FabricMap } from "./map.tsx";
 import { Overview } from "./problems.tsx";
 import { useFabric } from "./requests.ts";
-import { firstSettings, type Settings, withUnfolded } from "./settings.ts";
+import { defaultSettings, type Settings, withUnfolded } from "./settings.ts";
 import { Tables } from "./tables.tsx";
 import { Toolbar } from "./toolbar.tsx";
 import { TracePanel } from "./trace-panel.tsx";
@@ -16,7 +16,7 @@ import { useTracer } from "./tracer.ts";
 export function App() {
   const fabric = useFabric();
   const tracer = useTracer(fabric);
-  const [settings, setSettings] = useState(firstSettings);
+  const [settings, setSettings] = useState(defaultSettings);
   const change = (fields: Partial<Settings>) => setSettings((before) => ({ ...before, ...fields }));
   const matches = matchesOf(fabric, settings);
   const selected = fabric.items.filter(({ id }) => settings.selected.includes(id));

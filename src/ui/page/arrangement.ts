@@ -7,7 +7,7 @@ import { type Layout, layoutOf } from "../map/layout.ts";
 import type { Settings } from "./settings.ts";
 
 /** The inputs that determine which cards are shown and where. */
-interface Wanted {
+interface LayoutInput {
   readonly fabric: Fabric;
   readonly settings: Settings;
   readonly matches: ReadonlySet<string> | undefined;
@@ -17,14 +17,14 @@ interface Wanted {
 }
 
 /** Computes the graph and layout. Layouts are cached per view, so clearing a search restores them. */
-export function useArrangement({ fabric, settings, matches, pinned, columns }: Wanted): {
+export function useArrangement({ fabric, settings, matches, pinned, columns }: LayoutInput): {
   readonly graph: Graph;
   readonly layout: Layout;
 } {
   const { groupBy, unfolded, search, scope, arrangement } = settings;
-  const whole = useMemo(() => new Map<string, Layout>(), [arrangement]);
+  const unfiltered = useMemo(() => new Map<string, Layout>(), [arrangement]);
   const filtered = useMemo(() => new Map<string, Layout>(), [arrangement, search, scope]);
-  const layouts = matches === undefined ? whole : filtered;
+  const layouts = matches === undefined ? unfiltered : filtered;
   // Expanding a group needs space next to its existing cards, so it triggers a new layout.
   const key = [groupBy, columns, ...[...unfolded].filter((id) => !id.startsWith("service:"))].join(" ");
   const before = layouts.get(key);

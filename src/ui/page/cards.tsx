@@ -3,7 +3,7 @@ import type { Item } from "../fabric.ts";
 import type { Card, Graph } from "../map/graph.ts";
 import type { Box, Grid } from "../map/grid.ts";
 import type { Layout } from "../map/layout.ts";
-import type { TraceWay } from "../map/trace-way.ts";
+import type { TracePath } from "../map/trace-way.ts";
 import { Icon } from "./icon.tsx";
 import type { Choose } from "./settings.ts";
 
@@ -14,10 +14,10 @@ interface TraceMark {
 }
 
 /** Numbers the cards along a traced path. Once `result` is known, the last one shows the outcome. */
-export function traceMarkOf({ id }: Card, way: TraceWay, result: Trace | undefined): TraceMark | undefined {
-  const number = way.cards.indexOf(id) + 1;
+export function traceMarkOf({ id }: Card, path: TracePath, result: Trace | undefined): TraceMark | undefined {
+  const number = path.cards.indexOf(id) + 1;
   if (number === 0) return undefined;
-  if (id !== way.last) return { text: `${number}`, look: "passed" };
+  if (id !== path.last) return { text: `${number}`, look: "passed" };
   if (result === undefined) return { text: `${number}`, look: "last" };
   return result.Reachable
     ? { text: `${number} · reachable`, look: "last" }
@@ -67,7 +67,7 @@ export function CardButton({
     >
       <span class="row">
         <Icon name={item?.kind ?? "more"} />
-        <strong class={title.length > most.largeName ? "long" : ""}>{shortened(title, most.name)}</strong>
+        <strong class={title.length > limits.largeName ? "long" : ""}>{shortened(title, limits.name)}</strong>
         {worst !== undefined && <Icon name={worst.Level === "problem" ? "problem" : "warning"} />}
       </span>
       <span class="row">
@@ -81,7 +81,7 @@ export function CardButton({
 }
 
 /** Limits on label length and task dots. Long labels switch to a smaller font before being truncated. */
-const most = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5 } as const;
+const limits = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5 } as const;
 
 /** Truncates in the middle, since long names often differ only in their suffix. */
 function shortened(name: string, length: number): string {
@@ -90,7 +90,7 @@ function shortened(name: string, length: number): string {
 
 /** Draws one dot per task. Tasks that aren't running are hollow and listed first. */
 function TaskDots({ tasks }: { readonly tasks: readonly Item[] }) {
-  const shown = tasks.toSorted((a, b) => Number(b.isWaiting) - Number(a.isWaiting)).slice(0, most.dots);
+  const shown = tasks.toSorted((a, b) => Number(b.isWaiting) - Number(a.isWaiting)).slice(0, limits.dots);
   return (
     <span class="dots" aria-hidden="true">
       {shown.map(({ id, isWaiting }) => (
@@ -122,13 +122,13 @@ export function Frames({
           class={`frame of-${kind}`}
           style={styleOf(grid.frame(frame))}
         >
-          <h2 title={title} class={title.length > most.largeTitle ? "long" : ""}>
+          <h2 title={title} class={title.length > limits.largeTitle ? "long" : ""}>
             {kind === "network" && items.length > 0 ? (
               <button type="button" tabIndex={-1} onClick={() => onChoose(...items)}>
-                {shortened(title, most.title)}
+                {shortened(title, limits.title)}
               </button>
             ) : (
-              <span>{shortened(title, most.title)}</span>
+              <span>{shortened(title, limits.title)}</span>
             )}
           </h2>
           {!graph.cards.some(({ group }) => group === id) && <small>no containers</small>}

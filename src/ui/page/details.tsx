@@ -47,7 +47,7 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
           </button>
         )}
       </p>
-      <Facts item={item} fabric={fabric} onChoose={onChoose} />
+      <Properties item={item} fabric={fabric} onChoose={onChoose} />
       <Table
         header={["Container", "Node", "Engine", "State"]}
         items={members}
@@ -64,12 +64,12 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
   );
 }
 
-function Facts({ item, fabric, onChoose }: Pick<DetailsProps, "item" | "fabric" | "onChoose">) {
+function Properties({ item, fabric, onChoose }: Pick<DetailsProps, "item" | "fabric" | "onChoose">) {
   const linksTo = (...ids: readonly (string | undefined)[]) => {
     const items = fabric.items.filter(({ id }) => id !== item.id && ids.includes(id));
     return items.length === 0 ? "" : <ItemLinks items={items} onChoose={onChoose} />;
   };
-  const facts = [
+  const properties = [
     [item.kind === "network" ? "Driver" : "State", item.state],
     ["Engine", item.engine ?? ""],
     ["Node", linksTo(itemId("node", item.node ?? ""))],
@@ -80,7 +80,7 @@ function Facts({ item, fabric, onChoose }: Pick<DetailsProps, "item" | "fabric" 
   ] as const;
   return (
     <dl>
-      {facts
+      {properties
         .filter(([, value]) => value !== "")
         .map(([title, value]) => (
           <Fragment key={title}>

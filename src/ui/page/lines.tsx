@@ -1,10 +1,10 @@
 import { byteSizeText } from "../../core/index.ts";
 import { widthOf } from "../map/fold.ts";
 import { type Graph, type Line, lineId } from "../map/graph.ts";
-import { type Point, pathOf, type Route } from "../map/routes.ts";
+import { type LineRoute, type Point, pathOf } from "../map/routes.ts";
 
 interface LinesProps {
-  readonly routes: readonly Route[];
+  readonly routes: readonly LineRoute[];
   readonly graph: Graph;
   /** IDs of the selected cards. If there are any, unrelated lines are dimmed. */
   readonly selected: ReadonlySet<string>;
@@ -16,12 +16,12 @@ export function Lines({ routes, graph, selected, isTracing }: LinesProps) {
   const titles = new Map(graph.cards.map(({ id, title }) => [id, title]));
   const isInFront = ({ from, to, kind }: Line) =>
     isTracing ? kind === "trace" : selected.size === 0 || selected.has(from) || selected.has(to);
-  const faultsLast = routes.toSorted(
+  const problemsLast = routes.toSorted(
     (a, b) => Number(a.line.kind !== "allowed") - Number(b.line.kind !== "allowed"),
   );
   return (
     <svg class="lines" aria-hidden="true">
-      {faultsLast.map(({ line, points }) => (
+      {problemsLast.map(({ line, points }) => (
         <g key={lineId(line)} class={`line ${line.kind} ${isInFront(line) ? "" : "faded"}`}>
           <title>
             {[
@@ -77,7 +77,7 @@ function Stroke({
   );
 }
 
-const meanings = [
+const legendEntries = [
   ["allowed", "flow"],
   ["denied", "denied"],
   ["audited", "would be denied"],
@@ -88,7 +88,7 @@ const meanings = [
 export function Legend({ drawn, all }: { readonly drawn: number; readonly all: number }) {
   return (
     <p class="legend">
-      {meanings.map(([kind, text]) => (
+      {legendEntries.map(([kind, text]) => (
         <span key={kind}>
           <svg class={`line ${kind}`} aria-hidden="true">
             <Stroke

@@ -4,7 +4,7 @@ import { mainLines } from "../map/fold.ts";
 import { type Card, itemsOn } from "../map/graph.ts";
 import { columnsIn, Grid } from "../map/grid.ts";
 import { routesOf } from "../map/routes.ts";
-import { itemsAt, wayOf } from "../map/trace-way.ts";
+import { itemsAt, tracePathOf } from "../map/trace-way.ts";
 import { useArrangement, useWidth } from "./arrangement.ts";
 import { CardButton, Frames, traceMarkOf } from "./cards.tsx";
 import { focusByArrow } from "./keyboard.ts";
@@ -33,7 +33,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
   const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
   // For a successful probe, omit the return path so that the highlight ends at the target.
-  const way = wayOf(
+  const path = tracePathOf(
     tracer.hops.filter(({ Direction }) => Direction === "forward" || !tracer.result?.Reachable),
     graph,
   );
@@ -43,7 +43,7 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
   // Roving tabindex: the map is a single tab stop, and arrow keys move within it.
   const [focused, setFocused] = useState("");
   const tabStop = layout.cells.has(focused) ? focused : graph.cards[0]?.id;
-  useEffect(() => showChoice(view.current), [chosen.join(), way.last, settings.groupBy]);
+  useEffect(() => scrollToSelection(view.current), [chosen.join(), path.last, settings.groupBy]);
 
   return (
     <div class="map">
@@ -51,10 +51,10 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
         <div class="sheet" style={{ height: `${height}px` }}>
           <Frames graph={graph} layout={layout} grid={grid} onChoose={onChoose} />
           <Lines
-            routes={routesOf([...lines, ...way.lines], layout, grid)}
+            routes={routesOf([...lines, ...path.lines], layout, grid)}
             graph={graph}
             selected={selected}
-            isTracing={way.last !== undefined}
+            isTracing={path.last !== undefined}
           />
           {graph.cards.map((card) => (
             <CardButton
@@ -64,10 +64,12 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
               isSelected={selected.has(card.id)}
               isPeer={matches !== undefined && !itemsOn(card).some(({ id }) => matches.has(id))}
               isTabStop={card.id === tabStop}
-              traceMark={traceMarkOf(card, way, tracer.result)}
+              traceMark={traceMarkOf(card, path, tracer.result)}
               onFocus={() => setFocused(card.id)}
               onClick={() =>
-                card.item === undefined ? onUnfold(card.group) : onChoose(meantBy(card, settings, tracer))
+                card.item === undefined
+                  ? onUnfold(card.group)
+                  : onChoose(clickedItemId(card, settings, tracer))
               }
             />
           ))}
@@ -80,12 +82,12 @@ export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfol
 }
 
 /** Picks the item for a clicked card. When tracing by node, a service means its task on that node. */
-function meantBy({ item, members }: Card, { groupBy }: Settings, { isOpen }: Tracer): string {
+function clickedItemId({ item, members }: Card, { groupBy }: Settings, { isOpen }: Tracer): string {
   const task = isOpen && groupBy === "node" ? members.find(({ isWaiting }) => !isWaiting) : undefined;
   return (task ?? item)?.id ?? "";
 }
 
-function showChoice(view: HTMLElement | null): void {
+function scrollToSelection(view: HTMLElement | null): void {
   const card = [".card.last", ".card[aria-pressed=true]:focus", ".card[aria-pressed=true]"]
     .map((selector) => view?.querySelector(selector))
     .find(Boolean);

@@ -1,7 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
 import type { PolicyMatrix } from "../../api/index.ts";
 import type { Fabric } from "../fabric.ts";
-import { type Answer, request } from "./requests.ts";
+import { type RequestState, request } from "./requests.ts";
 import { Table } from "./table.tsx";
 
 /** Shows a network's policy matrix, with a selector for the networks that have policies. */
@@ -35,20 +35,21 @@ export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) 
 }
 
 /** The matrix is polled because it changes along with policies and containers. */
-const againMs = 5000;
+const refreshMs = 5000;
 
 function Matrix({ network }: { readonly network: string }) {
-  const [answer, setAnswer] = useState<Answer<PolicyMatrix>>({ state: "waiting" });
+  const [response, setResponse] = useState<RequestState<PolicyMatrix>>({ state: "waiting" });
   useEffect(() => {
-    const ask = () => request<PolicyMatrix>(`matrix?network=${encodeURIComponent(network)}`).then(setAnswer);
+    const load = () =>
+      request<PolicyMatrix>(`matrix?network=${encodeURIComponent(network)}`).then(setResponse);
     // requestAnimationFrame doesn't fire in a hidden tab, which pauses polling.
-    const timer = setTimeout(() => requestAnimationFrame(ask), answer.state === "waiting" ? 0 : againMs);
+    const timer = setTimeout(() => requestAnimationFrame(load), response.state === "waiting" ? 0 : refreshMs);
     return () => clearTimeout(timer);
-  }, [network, answer]);
-  if (answer.state === "waiting") return <p class="quiet">Asking the nodes…</p>;
-  if (answer.state === "failed") return <p class="finding problem">{answer.reason}</p>;
+  }, [network, response]);
+  if (response.state === "waiting") return <p class="quiet">Asking the nodes…</p>;
+  if (response.state === "failed") return <p class="finding problem">{response.reason}</p>;
 
-  const { Groups, Ports, Warnings } = answer.value;
+  const { Groups, Ports, Warnings } = response.value;
   const names = Groups.map(({ Members }) =>
     Members.length > 3
       ? `${Members.slice(0, 2).join(", ")} and ${Members.length - 2} more`

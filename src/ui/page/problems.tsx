@@ -34,7 +34,7 @@ export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readon
   );
 }
 
-const mostProblems = 50;
+const maxProblems = 50;
 
 /** Lists problems with their cause, suggested fix, and links to the affected `items`. */
 export function ProblemList({
@@ -48,7 +48,7 @@ export function ProblemList({
 }) {
   return (
     <>
-      {problems.slice(0, mostProblems).map(({ Check, Level, Found, Advice, about }) => (
+      {problems.slice(0, maxProblems).map(({ Check, Level, Found, Advice, about }) => (
         <article key={`${Check} ${Found}`} class={`finding ${Level}`}>
           <h3>
             <Icon name={Level === "problem" ? "problem" : "warning"} /> {Check}
@@ -65,8 +65,8 @@ export function ProblemList({
           />
         </article>
       ))}
-      {problems.length > mostProblems && (
-        <p>And {problems.length - mostProblems} more: see weft doctor --all-nodes.</p>
+      {problems.length > maxProblems && (
+        <p>And {problems.length - maxProblems} more: see weft doctor --all-nodes.</p>
       )}
     </>
   );

@@ -6,8 +6,8 @@ import { emptyFabric, type Fabric } from "../fabric.ts";
 /** Live updates put load on the nodes, so they pause after the tab has been hidden for this long. */
 const hiddenMs = 300_000;
 
-const ended = "weft ui does not answer: if it has ended, start it again, and open its new address";
-const refused =
+const unreachable = "weft ui does not answer: if it has ended, start it again, and open its new address";
+const rejected =
   "weft ui has refused this page: it serves four pages at a time, and has a new address after each start";
 
 /** Subscribes to the live map data, re-rendering on each update. */
@@ -19,7 +19,8 @@ export function useFabric(): Fabric {
     if (!isWatched) return change({ outage: "the page was hidden, and is catching up" });
     const source = new EventSource("fabric"); // reconnects automatically
     source.onmessage = ({ data }) => change(JSON.parse(data));
-    source.onerror = () => change({ outage: source.readyState === EventSource.CLOSED ? refused : ended });
+    source.onerror = () =>
+      change({ outage: source.readyState === EventSource.CLOSED ? rejected : unreachable });
     return () => source.close();
   }, [isWatched]);
   return fabric;
@@ -29,20 +30,20 @@ function useIsWatched(): boolean {
   const [isWatched, setIsWatched] = useState(true);
   useEffect(() => {
     let timer: number | undefined;
-    const look = () => {
+    const update = () => {
       clearTimeout(timer);
       if (document.hidden) timer = window.setTimeout(() => setIsWatched(false), hiddenMs);
       else setIsWatched(true);
     };
-    look();
-    document.addEventListener("visibilitychange", look);
-    return () => document.removeEventListener("visibilitychange", look);
+    update();
+    document.addEventListener("visibilitychange", update);
+    return () => document.removeEventListener("visibilitychange", update);
   }, []);
   return isWatched;
 }
 
 /** The state of an asynchronous request. */
-export type Answer<T> =
+export type RequestState<T> =
   | { readonly state: "waiting" }
   | { readonly state: "done"; readonly value: T }
   | { readonly state: "failed"; readonly reason: string };
@@ -51,13 +52,13 @@ export type Answer<T> =
  * GETs `path`, or POSTs `body` to it. Never rejects. The response isn't validated, because the server and the
  * page come from the same build.
  */
-export async function request<T>(path: string, body?: object): Promise<Answer<T>> {
+export async function request<T>(path: string, body?: object): Promise<RequestState<T>> {
   try {
     const response = await fetch(path, body && { method: "POST", body: JSON.stringify(body) });
     return response.ok
       ? { state: "done", value: await response.json() }
       : { state: "failed", reason: await response.text() };
   } catch {
-    return { state: "failed", reason: ended }; // fetch errors carry no useful detail
+    return { state: "failed", reason: unreachable }; // fetch errors carry no useful detail
   }
 }

@@ -12,7 +12,7 @@ export interface Settings extends Filter {
   readonly arrangement: number;
 }
 
-export const firstSettings: Settings = {
+export const defaultSettings: Settings = {
   search: "",
   scope: "",
   groupBy: "network",

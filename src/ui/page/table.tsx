@@ -11,11 +11,11 @@ interface TableProps<T> {
 }
 
 /** Long tables are paginated because the page re-renders every second. */
-const rowsAtOnce = 100;
+const pageSize = 100;
 
 /** A paginated table with one row per item. */
 export function Table<T>({ header, items, keyOf, cellsOf, whenEmpty }: TableProps<T>) {
-  const [rows, setRows] = useState(rowsAtOnce);
+  const [rows, setRows] = useState(pageSize);
   if (items.length === 0) return <p class="quiet">{whenEmpty}</p>;
   return (
     <>
@@ -43,7 +43,7 @@ export function Table<T>({ header, items, keyOf, cellsOf, whenEmpty }: TableProp
       </table>
       {items.length > rows && (
         <p>
-          <button type="button" onClick={() => setRows(rows + rowsAtOnce)}>
+          <button type="button" onClick={() => setRows(rows + pageSize)}>
             Show more of {items.length}
           </button>
         </p>

@@ -2,7 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import type { Trace, TraceHop } from "../../api/index.ts";
 import type { Fabric, Item } from "../fabric.ts";
 import { likelyPort, type TraceForm, targetOf, traceRequestOf } from "../map/trace-form.ts";
-import { type Answer, request } from "./requests.ts";
+import { type RequestState, request } from "./requests.ts";
 
 interface TraceState {
   readonly isOpen: boolean;
@@ -11,7 +11,7 @@ interface TraceState {
   readonly isPortTyped: boolean;
   /** IDs of the items selected as source and target. */
   readonly chosen: readonly string[];
-  readonly answer: Answer<Trace> | undefined;
+  readonly answer: RequestState<Trace> | undefined;
 }
 
 /** State and actions for the trace panel. */
@@ -42,7 +42,7 @@ export function useTracer(fabric: Fabric): Tracer {
   const { form, isPortTyped, chosen, answer } = state;
   const trace = answer?.state === "done" ? answer.value : undefined;
   const hops = useHopByHop(trace);
-  const refuse = (reason: string) => setState({ ...state, answer: { state: "failed", reason } });
+  const fail = (reason: string) => setState({ ...state, answer: { state: "failed", reason } });
 
   const send = async (next: TraceState) => {
     const body = traceRequestOf(next.form);
@@ -54,7 +54,7 @@ export function useTracer(fabric: Fabric): Tracer {
   };
   const chooseStart = ({ id, name, traceFrom: from }: Item) => {
     if (from === undefined)
-      return refuse(`No probe can start at ${name}. Choose a container, a service or a node.`);
+      return fail(`No probe can start at ${name}. Choose a container, a service or a node.`);
     setState({
       isOpen: true,
       isPortTyped,
@@ -66,7 +66,7 @@ export function useTracer(fabric: Fabric): Tracer {
   const chooseTarget = (item: Item) => {
     const start = fabric.items.find(({ id }) => id === chosen[0]);
     const target = targetOf(fabric, start, item);
-    if ("reason" in target) return refuse(target.reason);
+    if ("reason" in target) return fail(target.reason);
     const port = isPortTyped ? form.port : likelyPort(fabric, start, item);
     void send({ ...state, form: { ...form, to: target.to, port }, chosen: [...chosen, item.id] });
   };
@@ -99,12 +99,12 @@ const hopMs = 180;
 
 /** Reveals hops one at a time, or all at once if the user prefers reduced motion. */
 function useHopByHop(trace: Trace | undefined): readonly TraceHop[] {
-  const [lit, setLit] = useState({ trace, count: 0 });
+  const [revealed, setRevealed] = useState({ trace, count: 0 });
   const all = trace?.Hops ?? [];
-  const count = lit.trace === trace ? lit.count : 1;
+  const count = revealed.trace === trace ? revealed.count : 1;
   useEffect(() => {
     const timer =
-      count < all.length ? setTimeout(() => setLit({ trace, count: count + 1 }), hopMs) : undefined;
+      count < all.length ? setTimeout(() => setRevealed({ trace, count: count + 1 }), hopMs) : undefined;
     return () => clearTimeout(timer);
   }, [trace, count]);
   return matchMedia("(prefers-reduced-motion: reduce)").matches ? all : all.slice(0, count);

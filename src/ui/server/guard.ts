@@ -15,7 +15,7 @@ const contentSecurityPolicy = [
   "trusted-types 'none'",
 ].join("; ");
 
-const answerHeaders = {
+const securityHeaders = {
   "Content-Security-Policy": contentSecurityPolicy,
   "Cross-Origin-Opener-Policy": "same-origin",
   "Cross-Origin-Resource-Policy": "same-origin",
@@ -25,16 +25,16 @@ const answerHeaders = {
 };
 
 /** Adds security headers to every response, including errors. */
-export const addStrictHeaders: MiddlewareHandler = async (context, next) => {
+export const addSecurityHeaders: MiddlewareHandler = async (context, next) => {
   await next();
-  for (const [name, value] of Object.entries(answerHeaders)) context.res.headers.set(name, value);
+  for (const [name, value] of Object.entries(securityHeaders)) context.res.headers.set(name, value);
 };
 
 /** Any port is allowed, because `ssh -L` may forward from a different one. */
 const loopbackHost = /^(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?$/i;
 
 /** Rejects cross-site requests (CSRF) and DNS rebinding attacks. */
-export const refuseOtherSites: MiddlewareHandler = async (context, next) => {
+export const rejectCrossSite: MiddlewareHandler = async (context, next) => {
   const {
     host = "",
     origin,
@@ -45,13 +45,13 @@ export const refuseOtherSites: MiddlewareHandler = async (context, next) => {
     return context.text("weft ui answers only as localhost, 127.0.0.1 or [::1]", 403);
   // Allow top-level navigation from any site, such as a link in a web-based terminal.
   const isLink = context.req.method === "GET" && destination === "document";
-  const isOwnSite = site === "none" || site === "same-origin" || isLink;
-  const isOwnOrigin = origin === undefined ? context.req.method === "GET" : origin === `http://${host}`;
-  return isOwnSite && isOwnOrigin ? next() : context.text("weft ui answers only its own page", 403);
+  const isSameSite = site === "none" || site === "same-origin" || isLink;
+  const isSameOrigin = origin === undefined ? context.req.method === "GET" : origin === `http://${host}`;
+  return isSameSite && isSameOrigin ? next() : context.text("weft ui answers only its own page", 403);
 };
 
 /** Compares a value with a secret in constant time. */
-export function isSecret(given: string, secret: string): boolean {
+export function secretEquals(given: string, secret: string): boolean {
   const digestOf = (text: string) => createHash("sha256").update(text).digest();
   return timingSafeEqual(digestOf(given), digestOf(secret));
 }

@@ -8,11 +8,11 @@ import { streamSSE } from "hono/streaming";
 import { z } from "zod";
 import type { WeftClient } from "../../api/client/index.ts";
 import { messageOf } from "../../core/index.ts";
-import { harmless, harmlessJson } from "../hostile-text.ts";
-import { askDaemon, type UiParts } from "../watch/ask-daemon.ts";
+import { sanitize, sanitizedJson } from "../hostile-text.ts";
+import { callDaemon, type UiDeps } from "../watch/ask-daemon.ts";
 import { FabricWatch } from "../watch/fabric-watch.ts";
-import { addStrictHeaders, isSecret, refuseOtherSites } from "./guard.ts";
-import { isFromOwnUser } from "./socket-owner.ts";
+import { addSecurityHeaders, rejectCrossSite, secretEquals } from "./guard.ts";
+import { isFromSameUser } from "./socket-owner.ts";
 
 /** The web UI's HTTP handler and entry URLs. */
 export interface PageServer {
@@ -24,17 +24,17 @@ export interface PageServer {
 }
 
 /** Creates the web UI server. It only queries the daemon while a page is open. */
-export function servePage(parts: UiParts): PageServer {
-  const newSecret = () => Buffer.from(parts.random.bytes(16)).toString("hex");
+export function servePage(deps: UiDeps): PageServer {
+  const newSecret = () => Buffer.from(deps.random.bytes(16)).toString("hex");
   const [token, ticket] = [newSecret(), newSecret()];
   let isTicketUsed = false;
 
   const app = new Hono<{ Bindings: HttpBindings }>()
-    .use(addStrictHeaders, refuseOtherSites)
+    .use(addSecurityHeaders, rejectCrossSite)
     .use(async (context, next) => {
       const [, given = ""] = context.req.path.split("/");
-      if (isSecret(given, token)) return next();
-      if (isTicketUsed || !isSecret(given, ticket) || !isFromOwnUser(context.env.incoming.socket))
+      if (secretEquals(given, token)) return next();
+      if (isTicketUsed || !secretEquals(given, ticket) || !isFromSameUser(context.env.incoming.socket))
         return context.text("this address lacks the token: open the address that weft ui has printed", 403);
       isTicketUsed = true;
       return context.redirect(`/${token}/`);
@@ -44,9 +44,9 @@ export function servePage(parts: UiParts): PageServer {
     .get("/:token/page.js", file("page.js", "text/javascript"))
     .get("/:token/page.css", file("page.css", "text/css"))
     .get("/:token/page.svg", file("page.svg", "image/svg+xml"))
-    .get("/:token/fabric", fabricStreams(parts))
+    .get("/:token/fabric", fabricStreams(deps))
     .get("/:token/matrix", (context) =>
-      relay(parts, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
+      relay(deps, context, (client) => client.policyMatrix(context.req.query("network") ?? "")),
     )
     .post(
       "/:token/trace",
@@ -54,10 +54,10 @@ export function servePage(parts: UiParts): PageServer {
       async (context) => {
         const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // fails validation
         if (data === undefined) return context.text("a trace needs a start and a target", 400);
-        return relay(parts, context, (client) => client.trace(data));
+        return relay(deps, context, (client) => client.trace(data));
       },
     )
-    .onError((error, context) => context.text(harmless(messageOf(error)), 502));
+    .onError((error, context) => context.text(sanitize(messageOf(error)), 502));
   return {
     listener: getRequestListener(app.fetch, { overrideGlobalObjects: false }),
     path: `/${token}/`,
@@ -82,25 +82,25 @@ function file(name: string, type: string) {
 }
 
 async function relay(
-  parts: UiParts,
+  deps: UiDeps,
   context: Context,
-  ask: (client: WeftClient) => Promise<object>,
+  call: (client: WeftClient) => Promise<object>,
 ): Promise<Response> {
-  const answer = await askDaemon(parts, { withinMs: 120_000, signal: context.req.raw.signal }, ask);
-  return context.body(harmlessJson(answer), 200, { "Content-Type": "application/json" });
+  const result = await callDaemon(deps, { timeoutMs: 120_000, signal: context.req.raw.signal }, call);
+  return context.body(sanitizedJson(result), 200, { "Content-Type": "application/json" });
 }
 
 /** Each open tab adds load on the nodes and holds one of the browser's six connections per host. */
-const mostPages = 4;
+const maxPages = 4;
 
 /** Ties each SSE stream to its socket, since the abort signal never fires for a pipelined request. */
-function fabricStreams(parts: UiParts): Handler<{ Bindings: HttpBindings }> {
+function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
   const pages = new Set<Socket>();
   return (context) => {
     const { socket, method } = context.env.incoming;
     if (method !== "GET" || socket.destroyed || pages.has(socket))
       return context.text("a connection can GET one stream", 400);
-    if (pages.size >= mostPages) return context.text("too many pages are open", 429);
+    if (pages.size >= maxPages) return context.text("too many pages are open", 429);
     const closed = new AbortController();
     pages.add(socket);
     socket.once("close", () => {
@@ -108,7 +108,7 @@ function fabricStreams(parts: UiParts): Handler<{ Bindings: HttpBindings }> {
       closed.abort();
     });
     return streamSSE(context, (stream) =>
-      sendFabric(parts, closed.signal, (data) => stream.writeSSE({ data })).finally(() => socket.destroy()),
+      sendFabric(deps, closed.signal, (data) => stream.writeSSE({ data })).finally(() => socket.destroy()),
     );
   };
 }
@@ -118,16 +118,16 @@ const firstMessageMs = 1500;
 
 /** Sends a full `Fabric` snapshot, then only the changed fields, until `signal` fires. */
 async function sendFabric(
-  parts: UiParts,
+  deps: UiDeps,
   signal: AbortSignal,
   send: (json: string) => Promise<void>,
 ): Promise<void> {
-  const watch = new FabricWatch(parts, signal);
+  const watch = new FabricWatch(deps, signal);
   const sent = new Set<string>();
   try {
-    for (await parts.clock.sleep(firstMessageMs, signal); ; await watch.untilChanged()) {
+    for (await deps.clock.sleep(firstMessageMs, signal); ; await watch.untilChanged()) {
       const fields = Object.entries(watch.snapshot()).map(
-        ([name, value]) => `"${name}":${harmlessJson(value)}`,
+        ([name, value]) => `"${name}":${sanitizedJson(value)}`,
       );
       const changed = fields.filter((field) => !sent.has(field));
       sent.clear();

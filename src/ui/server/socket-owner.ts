@@ -8,7 +8,7 @@ const established = "01";
  * Whether a loopback connection comes from the current user or root. This relies on /proc/net/tcp
  * (https://docs.kernel.org/networking/proc_net_tcp.html), so it is always true outside Linux.
  */
-export function isFromOwnUser({ remotePort, localPort }: Socket): boolean {
+export function isFromSameUser({ remotePort, localPort }: Socket): boolean {
   if (process.platform !== "linux") return true;
   const portOf = (address = "") => Number.parseInt(address.split(":")[1] ?? "", 16);
   // Reading /proc/net/tcp isn't atomic and can skip a row, so read it twice.

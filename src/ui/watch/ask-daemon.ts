@@ -3,7 +3,7 @@ import { type ClientOptions, WeftClient } from "../../api/client/index.ts";
 import { type Clock, type Random, WeftError, within } from "../../core/index.ts";
 
 /** Dependencies that the CLI provides to the web UI. */
-export interface UiParts {
+export interface UiDeps {
   /** Returns the daemon's address. Called per request, since a lab node's socket moves on restart. */
   readonly daemon: () => ClientOptions;
   readonly clock: Clock;
@@ -11,22 +11,25 @@ export interface UiParts {
 }
 
 /** Runs API calls that abort when `signal` fires. Throws client errors, or RESPONSE_LOST on timeout. */
-export async function askDaemon<T extends object>(
-  { daemon, clock }: UiParts,
-  { withinMs, signal }: { readonly withinMs: number; readonly signal: AbortSignal },
-  ask: (client: WeftClient) => Promise<T>,
+export async function callDaemon<T extends object>(
+  { daemon, clock }: UiDeps,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal },
+  call: (client: WeftClient) => Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted();
   const done = new AbortController();
   setMaxListeners(0, done.signal); // one listener per request
-  const end = () => done.abort();
-  signal.addEventListener("abort", end);
+  const abort = () => done.abort();
+  signal.addEventListener("abort", abort);
   try {
-    const answer = await within(clock, withinMs, ask(new WeftClient({ ...daemon(), signal: done.signal })));
-    if (answer !== undefined) return answer;
-    throw new WeftError("RESPONSE_LOST", `the daemon has not answered for ${withinMs / 1000} s: see its log`);
+    const result = await within(clock, timeoutMs, call(new WeftClient({ ...daemon(), signal: done.signal })));
+    if (result !== undefined) return result;
+    throw new WeftError(
+      "RESPONSE_LOST",
+      `the daemon has not answered for ${timeoutMs / 1000} s: see its log`,
+    );
   } finally {
-    signal.removeEventListener("abort", end);
-    end();
+    signal.removeEventListener("abort", abort);
+    abort();
   }
 }

@@ -3,7 +3,7 @@ import type { Clock } from "../../core/index.ts";
 import { type CountedFlow, FlowTable } from "./flow-table.ts";
 
 /** The flows reported by one node. */
-interface OfNode {
+interface NodeFlows {
   readonly table: FlowTable;
   /** The latest reason for missing flows, with a monotonic timestamp in ms. */
   gap?: { readonly text: string; readonly at: number } | undefined;
@@ -12,7 +12,7 @@ interface OfNode {
 /** Aggregates flows from all nodes, combining the live stream with periodic full listings. */
 export class ClusterFlows {
   readonly #clock: Pick<Clock, "monotonic">;
-  readonly #nodes = new Map<string, OfNode>();
+  readonly #nodes = new Map<string, NodeFlows>();
 
   constructor(clock: Pick<Clock, "monotonic">) {
     this.#clock = clock;
@@ -23,24 +23,24 @@ export class ClusterFlows {
     const complete = new Set<string>();
     for await (const report of reports) {
       if (report.Type === "complete") complete.add(report.Node);
-      const { table } = this.#add(report, complete.has(report.Node) ? "news" : "total");
+      const { table } = this.#add(report, complete.has(report.Node) ? "delta" : "total");
       // A restarted node resends its byte totals before reporting the gap, so discard the inflated rates.
-      if (report.Type === "missing") table.forgetRates();
+      if (report.Type === "missing") table.resetRates();
     }
   }
 
   /** Resyncs from a full listing, since the stream doesn't distinguish closed flows from idle ones. */
-  async renew(reports: AsyncIterable<FlowReport>): Promise<void> {
-    const began = this.#clock.monotonic();
-    const forget = (node: OfNode) => {
-      node.table.forgetBefore(began);
-      if (node.gap !== undefined && node.gap.at < began) node.gap = undefined;
+  async resync(reports: AsyncIterable<FlowReport>): Promise<void> {
+    const startedAt = this.#clock.monotonic();
+    const prune = (node: NodeFlows) => {
+      node.table.evictBefore(startedAt);
+      if (node.gap !== undefined && node.gap.at < startedAt) node.gap = undefined;
     };
     for await (const report of reports) {
       const node = this.#add(report, "total");
-      if (report.Type === "complete") forget(node); // don't wait for nodes that may hang
+      if (report.Type === "complete") prune(node); // don't wait for nodes that may hang
     }
-    for (const node of this.#nodes.values()) forget(node);
+    for (const node of this.#nodes.values()) prune(node);
   }
 
   list(): readonly CountedFlow[] {
@@ -54,13 +54,13 @@ export class ClusterFlows {
     );
   }
 
-  #add(report: FlowReport, figures: "news" | "total"): OfNode {
+  #add(report: FlowReport, mode: "delta" | "total"): NodeFlows {
     const node = this.#nodes.get(report.Node) ?? { table: new FlowTable(this.#clock) };
     const at = this.#clock.monotonic();
     this.#nodes.set(report.Node, node);
     if (report.Type === "missing") node.gap = { text: report.Reason, at };
     if (report.Type === "lost") node.gap = { text: `${report.Source} has too many`, at };
-    if (report.Type === "flow" && !node.table.add(report, figures))
+    if (report.Type === "flow" && !node.table.add(report, mode))
       node.gap = { text: "they are too many for the map", at };
     return node;
   }

@@ -1,14 +1,14 @@
 import { Events, groupBy, type Job, Jobs, messageOf, unlessAborted, within } from "../../core/index.ts";
 import { emptyFabric, type Fabric } from "../fabric.ts";
-import { askDaemon, type UiParts } from "./ask-daemon.ts";
+import { callDaemon, type UiDeps } from "./ask-daemon.ts";
 import { itemsOf, nodeName } from "./items.ts";
 import { NodeReports } from "./node-reports.ts";
 import { problemsOf } from "./problems.ts";
-import { type Records, readRecords } from "./records.ts";
+import { type DaemonRecords, readRecords } from "./records.ts";
 import { trafficOf } from "./traffic.ts";
 
 /** Polling intervals (idle, after an event, after a failure) and the request timeout. */
-const recordsMs = { usual: 5000, least: 200, failed: 1000, answer: 15_000 } as const;
+const pollMs = { idle: 5000, min: 200, failed: 1000, timeout: 15_000 } as const;
 /** Snapshots are also taken periodically, because flow rates change without any event. */
 const snapshotEveryMs = 1000;
 
@@ -17,29 +17,29 @@ const log = { info: () => {}, warn: () => {} };
 
 /** Maintains a live, read-only view of a daemon through its API, across daemon restarts. */
 export class FabricWatch {
-  readonly #parts: UiParts;
+  readonly #deps: UiDeps;
   readonly #jobs: Jobs;
-  readonly #reading: Job;
+  readonly #pollJob: Job;
   readonly #changes = new Events<void>();
   #reports: NodeReports | undefined;
 
   /** Watches until `signal` fires. */
-  constructor(parts: UiParts, signal: AbortSignal) {
-    this.#parts = parts;
-    this.#jobs = new Jobs({ ...parts, log }).group(signal);
-    this.#reading = this.#jobs.add("records");
+  constructor(deps: UiDeps, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#jobs = new Jobs({ ...deps, log }).group(signal);
+    this.#pollJob = this.#jobs.add("records");
     signal.addEventListener("abort", () => this.#reports?.close());
-    void this.#reading.repeat({ pauseMs: recordsMs.usual, longestPauseMs: recordsMs.failed }, async () => {
+    void this.#pollJob.repeat({ delayMs: pollMs.idle, maxDelayMs: pollMs.failed }, async () => {
       await this.#read();
-      this.#reading.succeed();
+      this.#pollJob.succeed();
       this.#changes.emit();
-      await parts.clock.sleep(recordsMs.least, signal);
+      await deps.clock.sleep(pollMs.min, signal);
     });
   }
 
   /** Returns the current state of the map. */
   snapshot(): Fabric {
-    const outage = this.#reading.failure === undefined ? "" : messageOf(this.#reading.failure);
+    const outage = this.#pollJob.failure === undefined ? "" : messageOf(this.#pollJob.failure);
     const reports = this.#reports;
     if (reports === undefined) return { ...emptyFabric, outage };
     const { records } = reports;
@@ -68,7 +68,7 @@ export class FabricWatch {
 
   /** Resolves once every initial request has completed or failed. Rejects if the watch is stopped. */
   async untilComplete(): Promise<void> {
-    while (this.#reading.failure === undefined && this.#reports?.isComplete !== true)
+    while (this.#pollJob.failure === undefined && this.#reports?.isComplete !== true)
       await this.untilChanged();
   }
 
@@ -78,14 +78,14 @@ export class FabricWatch {
     const changed = new Promise<void>((resolve) => {
       unsubscribe = this.#changes.subscribe(resolve);
     });
-    await unlessAborted(this.#jobs.signal, within(this.#parts.clock, snapshotEveryMs, changed)).finally(
+    await unlessAborted(this.#jobs.signal, within(this.#deps.clock, snapshotEveryMs, changed)).finally(
       unsubscribe,
     );
   }
 
   async #read(): Promise<void> {
     const { signal } = this.#jobs;
-    const records = await askDaemon(this.#parts, { withinMs: recordsMs.answer, signal }, readRecords);
+    const records = await callDaemon(this.#deps, { timeoutMs: pollMs.timeout, signal }, readRecords);
     signal.throwIfAborted();
     const before = this.#reports;
     if (before !== undefined && sessionOf(before.records) === sessionOf(records)) {
@@ -93,16 +93,16 @@ export class FabricWatch {
       return;
     }
     before?.close();
-    this.#reports = new NodeReports(this.#parts, this.#jobs, {
+    this.#reports = new NodeReports(this.#deps, this.#jobs, {
       records,
       earlier: before?.latest,
       onChange: () => this.#changes.emit(),
-      onEvent: () => this.#reading.wake(),
+      onEvent: () => this.#pollJob.wake(),
     });
   }
 }
 
 /** Streams are reopened when this key changes, since their node set and names are fixed at the start. */
-function sessionOf({ scope, info, nodes }: Records): string {
+function sessionOf({ scope, info, nodes }: DaemonRecords): string {
   return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
 }

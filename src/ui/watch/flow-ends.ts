@@ -1,14 +1,14 @@
 import type { FlowEnd, FlowReport } from "../../api/index.ts";
 import { contains, parseAddress, parsePrefix } from "../../core/index.ts";
 import { nodeName } from "./items.ts";
-import type { Records } from "./records.ts";
+import type { DaemonRecords } from "./records.ts";
 
 /**
  * Reclassifies addresses that a node reported as `outside` only because it has no record of them. Node
  * addresses become nodes, and addresses in an overlay subnet become (exited) containers. Bridge subnets are
  * left alone, since they may be a real LAN.
  */
-export function withKnownEnds(report: FlowReport, { nodes, networks }: Records): FlowReport {
+export function withKnownEnds(report: FlowReport, { nodes, networks }: DaemonRecords): FlowReport {
   const known = (end: FlowEnd, { Network }: FlowEnd): FlowEnd => {
     const { Kind, Address } = end;
     if (Kind !== "external" || Address === "") return end;

@@ -2,14 +2,17 @@ import type { ContainerSummary, Network, Node, NodeList, Service, Task } from ".
 import { hasEnded, shortTaskName } from "../../api/status/index.ts";
 import { serviceLabel, shortId, taskLabel } from "../../core/index.ts";
 import { type Item, itemId } from "../fabric.ts";
-import { harmless } from "../hostile-text.ts";
-import type { Records } from "./records.ts";
+import { sanitize } from "../hostile-text.ts";
+import type { DaemonRecords } from "./records.ts";
 
 /** Resolves a network name, as seen from a node, to its map item ID. */
 type NetworkIdOf = (name: string, node?: string) => string;
 
 /** Builds the deduplicated map items for nodes, networks, services and containers. */
-export function itemsOf(records: Records, lists: readonly NodeList<ContainerSummary>[]): readonly Item[] {
+export function itemsOf(
+  records: DaemonRecords,
+  lists: readonly NodeList<ContainerSummary>[],
+): readonly Item[] {
   const { info, networks, nodes, services, tasks } = records;
   const global = new Set(networks.filter(({ Scope }) => Scope === "global").map(({ Name }) => Name));
   const networkIdOf: NetworkIdOf = (name, node) =>
@@ -26,7 +29,7 @@ export function itemsOf(records: Records, lists: readonly NodeList<ContainerSumm
     ...services.map((service) => serviceItem(service, wantedTasks, networkIdOf)),
     ...containers.map((placed) => containerItem(placed, networkIdOf)),
     ...wantedTasks.map((task) => taskItem(task, networkIdOf)),
-    ...containers.flatMap(({ container, node }) => namedBy(container, node, networkIdOf)),
+    ...containers.flatMap(({ container, node }) => inferredItems(container, node, networkIdOf)),
   ];
   // For duplicate IDs, keep the first item, which is the most detailed.
   const items = new Map<string, Item>();
@@ -40,7 +43,7 @@ interface PlacedContainer {
   readonly node: string;
   readonly task: Task | undefined;
   /** True if this is stale data from before the node stopped responding. */
-  readonly isOld: boolean;
+  readonly isStale: boolean;
 }
 
 /** Omits containers of finished tasks. The manager's view is fresher, even if the node is down. */
@@ -55,11 +58,11 @@ function placedContainers(
         container,
         node,
         task: taskAt.get(`${container.Name}@${node}`),
-        isOld: Failure !== undefined,
+        isStale: Failure !== undefined,
       })),
     )
-    .filter(({ container, task, isOld }) =>
-      task === undefined ? !(isOld && serviceOf(container) !== undefined) : !hasEnded(task),
+    .filter(({ container, task, isStale }) =>
+      task === undefined ? !(isStale && serviceOf(container) !== undefined) : !hasEnded(task),
     );
 }
 
@@ -145,7 +148,7 @@ function serviceItem(service: Service, tasks: readonly Task[], networkIdOf: Netw
   };
 }
 
-function containerItem({ container, node, task, isOld }: PlacedContainer, networkIdOf: NetworkIdOf): Item {
+function containerItem({ container, node, task, isStale }: PlacedContainer, networkIdOf: NetworkIdOf): Item {
   const { Name, Engine, State, Status, Image, Ports, Labels } = container;
   const service = task?.Service ?? serviceOf(container);
   // weft doesn't run an external engine's containers, so its own state for them is meaningless.
@@ -153,13 +156,13 @@ function containerItem({ container, node, task, isOld }: PlacedContainer, networ
   return {
     ...plainItem("container", Name, node),
     ...(service !== undefined && { name: shortTaskName(Name), service: itemId("service", service) }),
-    state: isOld ? "its node is silent" : state,
+    state: isStale ? "its node is silent" : state,
     engine: Engine ?? "weft",
     isWaiting: state !== "running" && state !== "created",
     networks: networksOf(container).map((name) => networkIdOf(name, node)),
     addresses: container.IPAddresses,
     details: detailsOf({
-      Status: Engine === undefined && !isOld ? Status : undefined,
+      Status: Engine === undefined && !isStale ? Status : undefined,
       Message: task?.Message,
       Image: imageName(Image ?? task?.Image),
       Ports: Ports.replaceAll(", ", "\n"),
@@ -189,7 +192,7 @@ function taskItem(
 }
 
 /** Infers networks and services that the daemon can't list from the containers that use them. */
-function namedBy(container: ContainerSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
+function inferredItems(container: ContainerSummary, node: string, networkIdOf: NetworkIdOf): readonly Item[] {
   const networks = networksOf(container).map((name) => ({
     ...plainItem("network", name, node),
     id: networkIdOf(name, node),
@@ -214,7 +217,7 @@ function detailsOf(texts: Readonly<Record<string, string | undefined>>): Item["d
 /** Reverses the labels so that the user's come before the image's, since long text gets truncated. */
 function labelsText(labels: Readonly<Record<string, string>>): string {
   return Object.entries(labels)
-    .map(([key, value]) => harmless(`${key}=${value}`, 200))
+    .map(([key, value]) => sanitize(`${key}=${value}`, 200))
     .reverse()
     .join("\n");
 }

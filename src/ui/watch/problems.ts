@@ -3,40 +3,50 @@ import { checkOf, nodeFinding, serviceFindings } from "../../api/status/index.ts
 import { groupBy } from "../../core/index.ts";
 import { itemId, type Problem } from "../fabric.ts";
 import { nodeName } from "./items.ts";
-import type { Records } from "./records.ts";
+import type { DaemonRecords } from "./records.ts";
 
 /**
  * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
  * status come from the records instead, and packet loss between nodes from the pings.
  */
 export function problemsOf(
-  { info, nodes, services }: Records,
+  { info, nodes, services }: DaemonRecords,
   pings: readonly NodePing[],
   checks: readonly NodeList<Finding>[],
   containers: readonly NodeList<ContainerSummary>[] = [],
 ): readonly Problem[] {
-  const ofNodes = nodes
+  const nodeProblems = nodes
     .filter(({ Status }) => Status !== "ready")
     .map((node) => ({
       ...nodeFinding(node.Hostname, node.Status, node.Message),
       about: [itemId("node", nodeName(node))],
     }));
-  const ofServices = services.flatMap((service) =>
+  const serviceProblems = services.flatMap((service) =>
     serviceFindings(service).map((finding) => ({
       ...finding,
       about: [itemId("service", service.Spec.Name)],
     })),
   );
   // Take advice for packet loss only from the connected daemon, since other nodes are untrusted.
-  const ofPairs = lossesIn(pings, ofNodes, checks.find(({ Node }) => Node === info.Name)?.Items ?? []);
-  const ofHosts = checks.flatMap(({ Node, Items }) =>
-    Items.filter((finding) => isWrong(finding) && !isKnownSooner(finding)).map((finding) => ({
+  const pairProblems = lossesIn(
+    pings,
+    nodeProblems,
+    checks.find(({ Node }) => Node === info.Name)?.Items ?? [],
+  );
+  const hostProblems = checks.flatMap(({ Node, Items }) =>
+    Items.filter((finding) => isIssue(finding) && !isRedundant(finding)).map((finding) => ({
       ...finding,
       about: [subjectOf(finding, Node)],
     })),
   );
   const same = groupBy(
-    [...ofNodes, ...ofPairs, ...ofServices, ...containers.flatMap(sickContainers), ...ofHosts],
+    [
+      ...nodeProblems,
+      ...pairProblems,
+      ...serviceProblems,
+      ...containers.flatMap(unhealthyContainers),
+      ...hostProblems,
+    ],
     ({ Check, Found, Advice }) => JSON.stringify([Check, Found, Advice]),
   );
   return Array.from(same.values(), (all) => ({
@@ -52,7 +62,7 @@ function urgencyOf({ Level, Code, about }: Problem, host: string): number {
     : 0;
 }
 
-function sickContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): readonly Problem[] {
+function unhealthyContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): readonly Problem[] {
   return Items.filter(
     ({ State, Health }) => Failure === undefined && (State === "restarting" || Health === "unhealthy"),
   ).map(({ Name, State }) => ({
@@ -67,12 +77,12 @@ function sickContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): r
 /** Returns one problem per pair of nodes with failing probes. */
 function lossesIn(
   pings: readonly NodePing[],
-  ofNodes: readonly Problem[],
+  nodeProblems: readonly Problem[],
   findings: readonly Finding[],
 ): readonly Problem[] {
-  const unready = new Set(ofNodes.flatMap(({ about }) => about));
+  const unready = new Set(nodeProblems.flatMap(({ about }) => about));
   const reached = new Set(pings.filter(({ RoundTripMs }) => RoundTripMs !== undefined).map(({ To }) => To));
-  const textsOf = ({ From, To, RoundTripMs, Problems }: NodePing): readonly string[] => {
+  const messagesOf = ({ From, To, RoundTripMs, Problems }: NodePing): readonly string[] => {
     if (Problems[0]?.Code === "not-probed") return [];
     if (!unready.has(itemId("node", To)) || Problems.some(({ Code }) => Code === "packet-loss"))
       return Problems.map(({ Message }) => Message);
@@ -83,11 +93,11 @@ function lossesIn(
       : [];
   };
   const pairs = groupBy(
-    pings.filter((ping) => textsOf(ping).length > 0),
+    pings.filter((ping) => messagesOf(ping).length > 0),
     ({ From, To }) => [From, To].sort().join(" and "),
   );
   return Array.from(pairs, ([names, both]): Problem => {
-    const texts = [...new Set(both.flatMap(textsOf))];
+    const messages = [...new Set(both.flatMap(messagesOf))];
     const channels = both.flatMap(({ Problems }) => Problems.map(({ Channel }) => Channel));
     const known = findings.find(
       ({ Code, Subject }) => Code === "cluster-probes" && channels.includes(Subject),
@@ -95,23 +105,23 @@ function lossesIn(
     return {
       ...checkOf("node-connection", names),
       Level: "problem",
-      Found: texts.join("\n"),
-      Advice: known?.Advice ?? cutAdvice,
+      Found: messages.join("\n"),
+      Advice: known?.Advice ?? partitionAdvice,
       about: [both[0].From, both[0].To].sort().map((name) => itemId("node", name)),
       isLoss: true,
     };
   });
 }
 
-const cutAdvice =
+const partitionAdvice =
   "see whether the two hosts reach each other, and whether their firewalls let the cluster's ports through; a trace between two of their containers says where the packets end";
 
-function isWrong({ Level }: Finding): boolean {
+function isIssue({ Level }: Finding): boolean {
   return Level === "problem" || Level === "warning";
 }
 
 /** Whether a doctor finding duplicates one that the records or pings provide sooner. */
-function isKnownSooner({ Code }: Finding): boolean {
+function isRedundant({ Code }: Finding): boolean {
   const codes: Finding["Code"][] = [
     "cluster-node-state",
     "cluster-reachability",

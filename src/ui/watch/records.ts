@@ -3,7 +3,7 @@ import type { Info, Network, Node, PolicyInfo, Service, Task } from "../../api/i
 import { isWeftError } from "../../core/index.ts";
 
 /** State that the daemon serves from memory, so reading it never blocks on an unresponsive node. */
-export interface Records {
+export interface DaemonRecords {
   readonly info: Pick<Info, "Name" | "StartedAt">;
   /** What the daemon can see: the whole cluster, only its own node, or a standalone host. */
   readonly scope: "cluster" | "node" | "host";
@@ -16,7 +16,7 @@ export interface Records {
 }
 
 /** Fetches all records concurrently. Propagates API client errors. */
-export async function readRecords(client: WeftClient): Promise<Records> {
+export async function readRecords(client: WeftClient): Promise<DaemonRecords> {
   const [info, networks, policies, cluster] = await Promise.all([
     client.info(),
     client.networks(),
@@ -28,7 +28,7 @@ export async function readRecords(client: WeftClient): Promise<Records> {
 
 async function readCluster(
   client: WeftClient,
-): Promise<Pick<Records, "scope" | "nodes" | "services" | "tasks">> {
+): Promise<Pick<DaemonRecords, "scope" | "nodes" | "services" | "tasks">> {
   try {
     const [nodes, services, tasks] = await Promise.all([
       client.nodes(),

@@ -5,7 +5,7 @@ import type { CountedFlow } from "./flow-table.ts";
 import { plainItem } from "./items.ts";
 
 /** Maximum number of traffic rows sent to the browser per update. */
-const mostTraffic = 2000;
+const maxRows = 2000;
 
 /** Aggregates flows into traffic between map items, adding items that appear only in flows. */
 export function trafficOf(
@@ -18,17 +18,17 @@ export function trafficOf(
     known.filter(({ kind }) => kind === "container"),
     ({ traceTo }) => traceTo,
   );
-  const crowded = crowdedNodes(flows);
-  const strangers = new Map<string, Item>();
+  const noisy = noisyNodes(flows);
+  const discovered = new Map<string, Item>();
 
   const itemAt = (end: FlowEnd, flow: Flow): Item => {
     const container =
       end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
-    if (container !== undefined && !(crowded.has(flow.Node) && end.Service !== undefined)) return container;
+    if (container !== undefined && !(noisy.has(flow.Node) && end.Service !== undefined)) return container;
     const item = end === flow.From && end.Kind === "external" ? clientsItem : itemNamedBy(end);
     // If the daemon sees all containers, an unknown one must have exited, so don't add it.
     if (!items.has(item.id) && (end.Kind === "external" || (!seesAll && end.Name !== end.Address)))
-      strangers.set(item.id, item);
+      discovered.set(item.id, item);
     return item;
   };
   const nameOf = ({ name, node, kind }: Item) =>
@@ -56,42 +56,42 @@ export function trafficOf(
     groupBy(rows, ({ from, to, port, verdict }) => `${from} ${to} ${port} ${verdict}`).values(),
     sumOf,
   );
-  const traffic = mainRows(sums);
+  const traffic = topRows(sums);
   const ends = new Set(traffic.flatMap(({ from, to }) => [from, to]));
   return {
     traffic,
-    items: [...known, ...[...strangers.values()].filter(({ id }) => ends.has(id))],
+    items: [...known, ...[...discovered.values()].filter(({ id }) => ends.has(id))],
     gaps: [
-      ...(crowded.size > 0
+      ...(noisy.size > 0
         ? [
-            `there are over ${mostTraffic} flows, so those of many tasks are summed up by service, and have lines only by network`,
+            `there are over ${maxRows} flows, so those of many tasks are summed up by service, and have lines only by network`,
           ]
         : []),
-      ...(sums.length > mostTraffic ? ["the flows with the least traffic are left out: see weft flows"] : []),
+      ...(sums.length > maxRows ? ["the flows with the least traffic are left out: see weft flows"] : []),
     ],
   };
 }
 
 /** When there are too many flows, returns the nodes that exceed their fair share. */
-function crowdedNodes(flows: readonly CountedFlow[]): ReadonlySet<string> {
-  const nodes = groupBy(flows.length > mostTraffic ? flows : [], ({ flow }) => flow.Node);
-  return new Set([...nodes].flatMap(([node, { length }]) => (length > mostTraffic / nodes.size ? node : [])));
+function noisyNodes(flows: readonly CountedFlow[]): ReadonlySet<string> {
+  const nodes = groupBy(flows.length > maxRows ? flows : [], ({ flow }) => flow.Node);
+  return new Set([...nodes].flatMap(([node, { length }]) => (length > maxRows / nodes.size ? node : [])));
 }
 
 /** A traffic row tagged with the node that reported it. */
 type Row = Traffic & { readonly reporter: string };
 
 /** Selects rows round-robin across nodes for fairness, taking denied flows first, then the busiest. */
-function mainRows(rows: readonly Row[]): readonly Traffic[] {
+function topRows(rows: readonly Row[]): readonly Traffic[] {
   const sorted = rows.toSorted(
     (a, b) =>
       Number(a.verdict === "allowed") - Number(b.verdict === "allowed") ||
       b.bytesPerSecond - a.bytesPerSecond,
   );
   return [...groupBy(sorted, ({ reporter }) => reporter).values()]
-    .flatMap((ofNode) => ofNode.map(({ reporter: _, ...traffic }, turn) => ({ traffic, turn })))
+    .flatMap((nodeRows) => nodeRows.map(({ reporter: _, ...traffic }, rank) => ({ traffic, turn: rank })))
     .sort((a, b) => a.turn - b.turn)
-    .slice(0, mostTraffic)
+    .slice(0, maxRows)
     .map(({ traffic }) => traffic);
 }
 
@@ -103,12 +103,12 @@ const clientsItem: Item = {
 
 /** Disambiguates same-named containers, which can even share an IP on different nodes' local networks. */
 function findContainer(
-  namesakes: readonly Item[],
+  candidates: readonly Item[],
   { Address, Network = "" }: FlowEnd,
   reporter: string,
 ): Item | undefined {
   const networks = [itemId("network", Network), itemId("network", Network, reporter)];
-  const members = namesakes.filter((item) => item.networks.some((id) => networks.includes(id)));
+  const members = candidates.filter((item) => item.networks.some((id) => networks.includes(id)));
   const exact = members.filter(({ addresses }) => addresses.includes(Address));
   return exact.find(({ node }) => node === reporter) ?? exact[0] ?? members[0];
 }
@@ -122,6 +122,6 @@ function itemNamedBy({ Kind, Name, Service, Network, Address }: FlowEnd): Item {
 }
 
 function sumOf(rows: readonly [Row, ...Row[]]): Row {
-  const sum = (figure: "count" | "bytesPerSecond") => rows.reduce((total, row) => total + row[figure], 0);
+  const sum = (counter: "count" | "bytesPerSecond") => rows.reduce((total, row) => total + row[counter], 0);
   return { ...rows[0], count: sum("count"), bytesPerSecond: sum("bytesPerSecond") };
 }

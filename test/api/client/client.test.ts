@@ -5,25 +5,25 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { describe, it } from "node:test";
-import { Connection } from "../../../src/api/client/connection.ts";
+import { ApiConnection } from "../../../src/api/client/connection.ts";
 import { PlanningClient, WeftClient } from "../../../src/api/client/index.ts";
 import { linesOf } from "../../../src/api/client/lines.ts";
 import { requestOf } from "../../../src/api/client/request-of.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
-import { everythingOf, fakeService, inTurn } from "../fake-service.ts";
-import { withFolder, withServer } from "../http-fixture.ts";
+import { repositoryDir } from "../../fixture-file.ts";
+import { collectAll, fakeService, toAsync } from "../fake-service.ts";
+import { withDir, withServer } from "../http-fixture.ts";
 
 describe("WeftClient when the daemon is unreachable", () => {
   it("reports the socket path and suggests running weft up", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "weft.sock");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "weft.sock");
       const message = `cannot reach the daemon at ${socketPath}: is it running? start it with \`weft up\``;
       const client = new WeftClient({ socketPath });
       await assert.rejects(client.version(), { code: "DAEMON_UNREACHABLE", message });
       await assert.rejects(client.removeNetwork("web"), { code: "DAEMON_UNREACHABLE", message });
-      await assert.rejects(everythingOf(client.events()), { code: "DAEMON_UNREACHABLE", message });
-      await assert.rejects(new WeftClient({ socketPath: folder }).ping(), { code: "DAEMON_UNREACHABLE" });
+      await assert.rejects(collectAll(client.events()), { code: "DAEMON_UNREACHABLE", message });
+      await assert.rejects(new WeftClient({ socketPath: dir }).ping(), { code: "DAEMON_UNREACHABLE" });
     }));
 
   it("reports permission denied on the socket", () =>
@@ -38,10 +38,10 @@ describe("WeftClient when the daemon is unreachable", () => {
       const child = spawn(process.execPath, ["--input-type=module", "-e", program], {
         stdio: ["ignore", "pipe", "inherit"],
       });
-      let told = "";
-      for await (const chunk of child.stdout) told += chunk;
+      let output = "";
+      for await (const chunk of child.stdout) output += chunk;
       assert.equal(
-        told,
+        output,
         `DAEMON_FORBIDDEN permission denied for the socket of the daemon at ${socketPath}: run as root, or join the group that owns the socket\n`,
       );
     }));
@@ -54,7 +54,7 @@ it("throws MANAGER_UNREACHABLE whether the manager resolves to one address or se
   ];
   for (const found of [both, both.slice(1)]) {
     const lookup: net.LookupFunction = (_host, _options, done) => done(null, found);
-    const connection = new Connection({ host: "node1", port: 1, tls: { lookup } }, false);
+    const connection = new ApiConnection({ host: "node1", port: 1, tls: { lookup } }, false);
     await assert.rejects(connection.send({ Method: "GET", Path: "/" }, undefined), {
       code: "MANAGER_UNREACHABLE",
       message: /^no manager answers at node1, port 1: connect /,
@@ -64,23 +64,23 @@ it("throws MANAGER_UNREACHABLE whether the manager resolves to one address or se
 
 describe("WeftClient with keep-alive", () => {
   /** Simulates the keep-alive race: the daemon closes each connection as its second request arrives. */
-  async function withHastyDaemon(work: (client: WeftClient, asked: readonly string[]) => Promise<void>) {
-    await withFolder(async (folder) => {
-      const asked: string[] = [];
+  async function withClosingDaemon(work: (client: WeftClient, methods: readonly string[]) => Promise<void>) {
+    await withDir(async (dir) => {
+      const methods: string[] = [];
       const sockets = new Set<net.Socket>();
       const server = net.createServer((socket) => {
         sockets.add(socket.on("error", () => {}));
         socket.once("data", (first) => {
-          asked.push(String(first).split(" ", 1)[0] ?? "");
+          methods.push(String(first).split(" ", 1)[0] ?? "");
           socket.once("data", () => socket.destroy());
           socket.write("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n[]");
         });
       });
-      const socketPath = path.join(folder, "weft.sock");
+      const socketPath = path.join(dir, "weft.sock");
       await once(server.listen(socketPath), "listening");
       const client = new WeftClient({ socketPath, keepAlive: true });
       try {
-        await work(client, asked);
+        await work(client, methods);
       } finally {
         client.close();
         for (const socket of sockets) socket.destroy();
@@ -90,22 +90,22 @@ describe("WeftClient with keep-alive", () => {
   }
 
   it("retries a GET when the daemon closes the connection", () =>
-    withHastyDaemon(async (client, asked) => {
+    withClosingDaemon(async (client, methods) => {
       for (let i = 0; i < 3; i++) assert.deepEqual(await client.networks(), []);
-      assert.deepEqual(asked, ["GET", "GET", "GET"]);
+      assert.deepEqual(methods, ["GET", "GET", "GET"]);
     }));
 
   it("uses a new connection for each write, since writes can't be retried", () =>
-    withHastyDaemon(async (client, asked) => {
+    withClosingDaemon(async (client, methods) => {
       assert.deepEqual(await client.networks(), []);
       await client.removeNetwork("one");
       await client.removeNetwork("two");
-      assert.deepEqual(asked, ["GET", "DELETE", "DELETE"]);
+      assert.deepEqual(methods, ["GET", "DELETE", "DELETE"]);
     }));
 });
 
 describe("WeftClient given a bad response", () => {
-  const answers: readonly (readonly [what: string, answer: string, code: string, message: string])[] = [
+  const cases: readonly (readonly [what: string, answer: string, code: string, message: string])[] = [
     [
       "closes without responding",
       "",
@@ -128,42 +128,42 @@ describe("WeftClient given a bad response", () => {
     ["does not respond with HTTP", "SSH-2.0-OpenSSH_9\r\n", "RESPONSE_LOST", ""],
     [
       "does not respond with JSON",
-      answerOf(200, "<html>"),
+      httpResponse(200, "<html>"),
       "INVALID_RESPONSE",
       "the daemon's answer is not valid JSON",
     ],
     [
       "returns an error status with an HTML body",
-      answerOf(502, "<html>"),
+      httpResponse(502, "<html>"),
       "INVALID_RESPONSE",
       "the daemon answered with status 502, but without an error message",
     ],
     [
       "returns a malformed error body",
-      answerOf(500, '{"message":7}'),
+      httpResponse(500, '{"message":7}'),
       "INVALID_RESPONSE",
       "the daemon answered with status 500, but without an error message",
     ],
     [
       "returns an unknown error code",
-      answerOf(400, '{"message":"no moon","code":"NO_MOON"}'),
+      httpResponse(400, '{"message":"no moon","code":"NO_MOON"}'),
       "INVALID_RESPONSE",
       "no moon",
     ],
     [
       "returns an Object.prototype key as the error code",
-      answerOf(400, '{"message":"no","code":"toString"}'),
+      httpResponse(400, '{"message":"no","code":"toString"}'),
       "INVALID_RESPONSE",
       "no",
     ],
   ];
-  for (const [what, answer, code, message] of answers)
+  for (const [what, response, code, message] of cases)
     it(`throws ${code} when the daemon ${what}`, () =>
-      withFolder(async (folder) => {
-        const socketPath = path.join(folder, "s");
+      withDir(async (dir) => {
+        const socketPath = path.join(dir, "s");
         const server = net.createServer((socket) => {
           socket.on("error", () => {});
-          socket.once("data", () => socket.end(answer));
+          socket.once("data", () => socket.end(response));
         });
         await once(server.listen(socketPath), "listening");
         try {
@@ -244,7 +244,7 @@ describe("WeftClient", () => {
   });
 
   it("is up to date with the route definitions", () => {
-    execFileSync(process.execPath, [path.join(repositoryFolder(), "scripts/write-client.mjs"), "--check"]);
+    execFileSync(process.execPath, [path.join(repositoryDir(), "scripts/write-client.mjs"), "--check"]);
   });
 
   it("imports only Node built-ins", () => {
@@ -261,7 +261,7 @@ describe("WeftClient", () => {
         if (target.startsWith(".")) visit(path.resolve(path.dirname(file), target));
         else outside.add(target);
     };
-    visit(path.join(repositoryFolder(), "dist/bundle/client.js"));
+    visit(path.join(repositoryDir(), "dist/bundle/client.js"));
     for (const name of outside) assert.match(name, /^node:/);
   });
 });
@@ -270,14 +270,14 @@ describe("linesOf", () => {
   it("splits lines correctly at any chunk boundary", async () => {
     const bytes = Buffer.from('{"a":"ü"}\n\n\n{"b":"€😀"}\nlast');
     for (let size = 1; size <= bytes.length; size++) {
-      const pieces = Array.from({ length: Math.ceil(bytes.length / size) }, (_, n) =>
+      const chunks = Array.from({ length: Math.ceil(bytes.length / size) }, (_, n) =>
         bytes.subarray(n * size, (n + 1) * size),
       );
-      assert.deepEqual(await everythingOf(linesOf(inTurn(pieces))), ['{"a":"ü"}', '{"b":"€😀"}', "last"]);
+      assert.deepEqual(await collectAll(linesOf(toAsync(chunks))), ['{"a":"ü"}', '{"b":"€😀"}', "last"]);
     }
   });
 });
 
-function answerOf(status: number, body: string): string {
+function httpResponse(status: number, body: string): string {
   return `HTTP/1.1 ${status} X\r\nContent-Type: application/json\r\nContent-Length: ${body.length}\r\n\r\n${body}`;
 }

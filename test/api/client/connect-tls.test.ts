@@ -27,10 +27,10 @@ async function connected(t: TestContext): Promise<readonly [client: TLSSocket, s
 test("delivers a large response in full even if the server closes before it is read", async (t) => {
   for (const bytes of [20_000, 4_000_000]) {
     const [client, server] = await connected(t);
-    const answer = Buffer.alloc(bytes, "answer");
-    server.end(answer);
+    const response = Buffer.alloc(bytes, "answer");
+    server.end(response);
     await once(client, "readable");
-    assert.ok((await buffer(client)).equals(answer));
+    assert.ok((await buffer(client)).equals(response));
   }
 });
 

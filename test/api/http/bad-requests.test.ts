@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { fakeService } from "../fake-service.ts";
-import { allOf, ask, connectTo, withServer } from "../http-fixture.ts";
+import { connectTo, rawRequest, readToEnd, withServer } from "../http-fixture.ts";
 
 interface BadRequest {
   readonly request: readonly [method: string, target: string, body?: string | Buffer];
@@ -194,12 +194,12 @@ describe("request validation", () => {
     it(`rejects ${method} ${target} ${String(body ?? "").slice(0, 80)} without calling the service`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ socketPath, log }) => {
-        const answer = await ask(socketPath, method, target, body, headers);
-        const told = JSON.parse(answer.text);
-        const words = message.endsWith("expected JSON, ")
-          ? told.message.slice(0, message.length)
-          : told.message;
-        assert.deepEqual([answer.status, told.code, words], [status, code, message]);
+        const response = await rawRequest(socketPath, method, target, body, headers);
+        const error = JSON.parse(response.text);
+        const actual = message.endsWith("expected JSON, ")
+          ? error.message.slice(0, message.length)
+          : error.message;
+        assert.deepEqual([response.status, error.code, actual], [status, code, message]);
         assert.deepEqual(calls, []);
         assert.deepEqual(
           log.map((line) => [line.level, line.fields.status]),
@@ -211,16 +211,16 @@ describe("request validation", () => {
 
   it("lists the supported methods in the Allow header", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
-      const { headers } = await ask(socketPath, "PUT", "/v1/containers/db");
+      const { headers } = await rawRequest(socketPath, "PUT", "/v1/containers/db");
       assert.equal(headers.allow, "GET, DELETE");
-      const head = await ask(socketPath, "HEAD", "/v1/events");
+      const head = await rawRequest(socketPath, "HEAD", "/v1/events");
       assert.deepEqual([head.status, head.headers.allow], [405, "GET"]);
     });
   });
 
   it("includes per-field errors in the error details", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
-      const { text } = await ask(socketPath, "POST", "/v1/networks", '{"Name":1,"Driver":2}');
+      const { text } = await rawRequest(socketPath, "POST", "/v1/networks", '{"Name":1,"Driver":2}');
       assert.deepEqual(JSON.parse(text).details, {
         fields: { Name: "expected a string, not 1", Driver: "expected a string, not 2" },
       });
@@ -249,9 +249,9 @@ describe("request validation", () => {
       await withServer(service, async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
         socket.write(text);
-        const answer = await allOf(socket);
+        const response = await readToEnd(socket);
         socket.destroy();
-        assert.match(answer, new RegExp(`^HTTP/1.1 ${status} .*"code":"${code}"`, "s"));
+        assert.match(response, new RegExp(`^HTTP/1.1 ${status} .*"code":"${code}"`, "s"));
         assert.deepEqual(calls, []);
       });
     });
@@ -260,7 +260,7 @@ describe("request validation", () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
       socket.write("GET /v1/_ping HTTP/1.0\r\n\r\n");
-      assert.match(await allOf(socket), /^HTTP\/1\.1 200 OK.*OK$/s);
+      assert.match(await readToEnd(socket), /^HTTP\/1\.1 200 OK.*OK$/s);
     });
   });
 });

@@ -5,7 +5,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { WeftClient } from "../../../src/api/client/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { fakeService, sampleNetwork } from "../fake-service.ts";
-import { allOf, ask, connectTo, sendUntilRefused, withServer } from "../http-fixture.ts";
+import { connectTo, rawRequest, readToEnd, sendUntilRejected, withServer } from "../http-fixture.ts";
 
 const hundredMegabytes = 100 * 1024 * 1024;
 
@@ -17,7 +17,10 @@ describe("HTTP connection handling", () => {
       async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
         socket.write("GET /v1/_ping HTTP/1.1\r\nHos");
-        assert.match(await allOf(socket), /^HTTP\/1.1 408 .*Connection: close.*"code":"REQUEST_TIMEOUT"/s);
+        assert.match(
+          await readToEnd(socket),
+          /^HTTP\/1.1 408 .*Connection: close.*"code":"REQUEST_TIMEOUT"/s,
+        );
         assert.deepEqual(calls, []);
       },
       { limits: { headersMs: 30, checkMs: 10 } },
@@ -33,7 +36,10 @@ describe("HTTP connection handling", () => {
         socket.write(
           `POST /v1/networks HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 14\r\n\r\n{"Name":`,
         );
-        assert.match(await allOf(socket), /^HTTP\/1.1 408 .*Connection: close.*"code":"REQUEST_TIMEOUT"/s);
+        assert.match(
+          await readToEnd(socket),
+          /^HTTP\/1.1 408 .*Connection: close.*"code":"REQUEST_TIMEOUT"/s,
+        );
         assert.deepEqual(calls, []);
       },
       { limits: { headersMs: 20, bodyMs: 20, checkMs: 10 } },
@@ -48,7 +54,7 @@ describe("HTTP connection handling", () => {
         `POST /v1/networks HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 14\r\n\r\n{"Name":`,
       );
       socket.end();
-      await allOf(socket);
+      await readToEnd(socket);
       socket.destroy();
       while (server.connections > 0) await turn();
       assert.deepEqual(calls, []);
@@ -69,8 +75,8 @@ describe("HTTP connection handling", () => {
       await withServer(service, async ({ socketPath }) => {
         const socket = await connectTo(socketPath);
         socket.write(`POST /v1/networks HTTP/1.1\r\nContent-Type: application/json\r\n${head}\r\n\r\n`);
-        const answer = allOf(socket);
-        const sent = await sendUntilRefused(socket, {
+        const answer = readToEnd(socket);
+        const sent = await sendUntilRejected(socket, {
           chunk: frame(Buffer.alloc(65_536, 0x20)),
           bytes: hundredMegabytes,
           answer,
@@ -88,7 +94,7 @@ describe("HTTP connection handling", () => {
       socket.write(
         `POST /v1/networks HTTP/1.1\r\nContent-Type: application/json\r\nExpect: 100-continue\r\nContent-Length: ${hundredMegabytes}\r\n\r\n`,
       );
-      assert.match(await allOf(socket), /^HTTP\/1.1 413 /);
+      assert.match(await readToEnd(socket), /^HTTP\/1.1 413 /);
       socket.destroy();
     });
   });
@@ -104,7 +110,7 @@ describe("HTTP connection handling", () => {
       await once(socket, "readable");
       assert.equal(socket.read().toString(), "HTTP/1.1 100 Continue\r\n\r\n");
       socket.write(body);
-      assert.match(await allOf(socket), /^HTTP\/1.1 201 /);
+      assert.match(await readToEnd(socket), /^HTTP\/1.1 201 /);
       assert.equal(calls.length, 1);
       socket.destroy();
     });
@@ -112,21 +118,21 @@ describe("HTTP connection handling", () => {
 
   it("serves 500 concurrent connections", async () => {
     let waiting = 0;
-    let letGo = () => {};
+    let release = () => {};
     const all = new Promise<void>((resolve) => {
-      letGo = resolve;
+      release = resolve;
     });
     const { service } = fakeService({
       network: async () => {
-        if (++waiting === 500) letGo();
+        if (++waiting === 500) release();
         await all;
         return sampleNetwork;
       },
     });
     await withServer(service, async ({ client, server }) => {
-      const answers = await Promise.all(Array.from({ length: 500 }, (_, n) => client.network(`net${n}`)));
-      assert.equal(answers.length, 500);
-      assert.ok(answers.every(({ Name }) => Name === "web"));
+      const responses = await Promise.all(Array.from({ length: 500 }, (_, n) => client.network(`net${n}`)));
+      assert.equal(responses.length, 500);
+      assert.ok(responses.every(({ Name }) => Name === "web"));
       while (server.connections > 0) await turn();
     });
   });
@@ -141,7 +147,7 @@ describe("HTTP connection handling", () => {
           await connectTo(socketPath),
         ];
         const fourth = await connectTo(socketPath);
-        assert.match(await allOf(fourth), /^HTTP\/1.1 503 .*"code":"TOO_MANY_CONNECTIONS"/s);
+        assert.match(await readToEnd(fourth), /^HTTP\/1.1 503 .*"code":"TOO_MANY_CONNECTIONS"/s);
         await assert.rejects(client.ping(), { code: "TOO_MANY_CONNECTIONS" });
         fourth.destroy();
         sockets.pop()?.destroy();
@@ -156,7 +162,7 @@ describe("HTTP connection handling", () => {
   it("keeps the connection alive after an error unless the request body is unread", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
       const socket = await connectTo(socketPath);
-      const answer = allOf(socket);
+      const answer = readToEnd(socket);
       socket.write("GET /v1/nothing HTTP/1.1\r\n\r\nPUT /v1/networks HTTP/1.1\r\n\r\n");
       socket.write("PUT /v1/networks HTTP/1.1\r\nContent-Length: 9\r\n\r\n{");
       const statuses = [...(await answer).matchAll(/HTTP\/1.1 (\d+)|^Connection: (.*)$/gim)];
@@ -183,18 +189,18 @@ describe("HTTP connection handling", () => {
 
 describe("client disconnects", () => {
   it("completes a write after the client disconnects", async () => {
-    let letGo = () => {};
+    let release = () => {};
     const gate = new Promise<void>((resolve) => {
-      letGo = resolve;
+      release = resolve;
     });
-    let asked = () => {};
-    const begun = new Promise<void>((resolve) => {
-      asked = resolve;
+    let onCalled = () => {};
+    const started = new Promise<void>((resolve) => {
+      onCalled = resolve;
     });
     let done = false;
     const { service } = fakeService({
       createNetwork: async () => {
-        asked();
+        onCalled();
         await gate;
         done = true;
         return { Id: "1f", Warnings: [] };
@@ -204,12 +210,12 @@ describe("client disconnects", () => {
       const abort = new AbortController();
       const client = new WeftClient({ socketPath, signal: abort.signal });
       const answer = client.createNetwork({ Name: "web" });
-      await begun;
+      await started;
       abort.abort(new Error("gave up"));
       await assert.rejects(answer, { code: "ABORTED", message: "aborted: gave up" });
       while (server.connections > 0) await turn();
       assert.equal(done, false);
-      letGo();
+      release();
       while (!done) await turn();
       assert.deepEqual(
         log.map(({ level, fields }) => [level, fields.answered]),
@@ -262,7 +268,7 @@ describe("service errors", () => {
           );
           return true;
         });
-        assert.equal((await ask(socketPath, "DELETE", "/v1/networks/web")).status, status);
+        assert.equal((await rawRequest(socketPath, "DELETE", "/v1/networks/web")).status, status);
         const logged = log.filter(({ level }) => level === "error").map(({ fields }) => fields.err);
         assert.deepEqual(logged, status >= 500 ? [thrown, thrown] : []);
       });

@@ -91,7 +91,7 @@ describe("in-process dispatch", () => {
     ]);
   });
 
-  const refused: readonly (readonly [PlanRequest, number, string])[] = [
+  const rejected: readonly (readonly [PlanRequest, number, string])[] = [
     [
       { Method: "POST", Path: "/v1/plan", Body: { Method: "POST", Path: "/v1/plan" } },
       400,
@@ -121,7 +121,7 @@ describe("in-process dispatch", () => {
       "/v1/networks/web does not support POST: use GET, DELETE",
     ],
   ];
-  for (const [request, status, message] of refused)
+  for (const [request, status, message] of rejected)
     it(`rejects ${request.Method} ${request.Path}`, async () => {
       const { service, calls } = fakeService();
       const { Status, Response } = await hostApplication.dispatch(service, request);

@@ -3,7 +3,7 @@ import { describe, it } from "node:test";
 import { routes } from "../../../src/api/http/routes/index.ts";
 import { openApi } from "../../../src/api/index.ts";
 import { fakeService } from "../fake-service.ts";
-import { ask, withServer } from "../http-fixture.ts";
+import { rawRequest, withServer } from "../http-fixture.ts";
 
 interface Parameter {
   readonly name: string;
@@ -77,7 +77,7 @@ describe("the OpenAPI description", () => {
 
   it("is served at /v1/openapi.json", async () => {
     await withServer(fakeService().service, async ({ socketPath }) => {
-      const { status, text } = await ask(socketPath, "GET", "/v1/openapi.json");
+      const { status, text } = await rawRequest(socketPath, "GET", "/v1/openapi.json");
       assert.equal(status, 200);
       assert.deepEqual(JSON.parse(text), JSON.parse(JSON.stringify(document)));
     });

@@ -60,13 +60,13 @@ import {
 import { WeftError } from "../../../src/core/index.ts";
 import {
   type Call,
-  everythingOf,
+  collectAll,
   fakeService,
   sampleEvent,
   sampleToken,
   sampleWebService,
 } from "../fake-service.ts";
-import { ask, type LogLine, type TestServer, withServer } from "../http-fixture.ts";
+import { type LogLine, rawRequest, type TestServer, withServer } from "../http-fixture.ts";
 
 interface Case {
   readonly operation: string;
@@ -75,7 +75,7 @@ interface Case {
   readonly answer?: z.ZodType;
 }
 
-const login = { Registry: "docker.io", Username: "me", Password: "mine" };
+const credentials = { Registry: "docker.io", Username: "me", Password: "mine" };
 
 const networkDefaults = {
   Driver: "bridge",
@@ -88,7 +88,7 @@ const networkDefaults = {
 
 const attach = { Container: "ad42", Name: "web", Netns: "/run/netns/web", Endpoint: { Network: "front" } };
 
-const closed = { name: "db", network: "app", select: {}, ingress: [] };
+const denyAll = { name: "db", network: "app", select: {}, ingress: [] };
 
 const cases: readonly Case[] = [
   { operation: "ping", ask: (client) => client.ping() },
@@ -239,7 +239,7 @@ const cases: readonly Case[] = [
   {
     operation: "logs",
     ask: async (client) => {
-      const lines = await everythingOf(logLinesOf(client.logs("db", { tail: 5, since: "10", follow: true })));
+      const lines = await collectAll(logLinesOf(client.logs("db", { tail: 5, since: "10", follow: true })));
       assert.deepEqual(
         lines.map(({ stream, text }) => [stream, Buffer.from(text).toString("latin1")]),
         [
@@ -252,7 +252,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "logs",
-    ask: (client) => everythingOf(client.logs("db")),
+    ask: (client) => collectAll(client.logs("db")),
     call: ["logs", "db", { follow: false }],
   },
   {
@@ -348,7 +348,7 @@ const cases: readonly Case[] = [
   {
     operation: "events",
     ask: async (client) => {
-      const events = await everythingOf(client.events({ since: "7", until: "2026-11-21T17:00:00Z" }));
+      const events = await collectAll(client.events({ since: "7", until: "2026-11-21T17:00:00Z" }));
       assert.deepEqual(events, [sampleEvent(1), sampleEvent(2)]);
       return events;
     },
@@ -363,7 +363,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "capture",
-    ask: (client) => everythingOf(client.capture("web", { port: 80 })),
+    ask: (client) => collectAll(client.capture("web", { port: 80 })),
     call: ["capture", "web", { port: 80 }],
   },
   { operation: "stats", ask: (client) => client.stats(), call: ["stats"], answer: ContainerStats.array() },
@@ -399,8 +399,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "backup",
-    ask: async (client) =>
-      assert.equal(Buffer.concat(await everythingOf(client.backup())).toString(), "store"),
+    ask: async (client) => assert.equal(Buffer.concat(await collectAll(client.backup())).toString(), "store"),
     call: ["backup"],
   },
   {
@@ -410,7 +409,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "backupCluster",
-    ask: (client) => everythingOf(client.backupCluster()),
+    ask: (client) => collectAll(client.backupCluster()),
     call: ["backupCluster"],
   },
   {
@@ -441,13 +440,13 @@ const cases: readonly Case[] = [
   { operation: "tasks", ask: (client) => client.tasks("web"), call: ["tasks", "web"], answer: Task.array() },
   {
     operation: "serviceProgress",
-    ask: (client) => everythingOf(client.serviceProgress({ Services: ["web"] })),
+    ask: (client) => collectAll(client.serviceProgress({ Services: ["web"] })),
     call: ["serviceProgress", ["web"]],
     answer: ServiceProgress.array(),
   },
   {
     operation: "serviceLogs",
-    ask: (client) => everythingOf(client.serviceLogs("web", { tail: 3, since: "1m", follow: true })),
+    ask: (client) => collectAll(client.serviceLogs("web", { tail: 3, since: "1m", follow: true })),
     call: ["serviceLogs", "web", { tail: 3, since: "1m", follow: true }],
     answer: TaskOutput.array(),
   },
@@ -478,8 +477,8 @@ const cases: readonly Case[] = [
   },
   {
     operation: "applyPolicies",
-    ask: (client) => client.applyPolicies({ Policies: [closed] }),
-    call: ["applyPolicies", { Policies: [closed], DryRun: false }],
+    ask: (client) => client.applyPolicies({ Policies: [denyAll] }),
+    call: ["applyPolicies", { Policies: [denyAll], DryRun: false }],
     answer: PolicyReport,
   },
   {
@@ -527,7 +526,7 @@ const cases: readonly Case[] = [
   },
   {
     operation: "pullImage",
-    ask: (client) => everythingOf(client.pullImage({ Name: "nginx" })),
+    ask: (client) => collectAll(client.pullImage({ Name: "nginx" })),
     call: ["pullImage", { Name: "nginx", IfMissing: false }],
     answer: PullProgress.array(),
   },
@@ -560,7 +559,11 @@ const cases: readonly Case[] = [
     call: ["pruneImages", { all: true }],
     answer: ImageRemoval,
   },
-  { operation: "checkAuth", ask: (client) => client.checkAuth(login), call: ["checkAuth", login] },
+  {
+    operation: "checkAuth",
+    ask: (client) => client.checkAuth(credentials),
+    call: ["checkAuth", credentials],
+  },
   {
     operation: "createVolume",
     ask: (client) => client.createVolume({ Name: "data" }),
@@ -638,11 +641,11 @@ const cases: readonly Case[] = [
 ];
 
 describe("API routes", () => {
-  for (const { operation, ask, call, answer } of cases)
+  for (const { operation, ask: rawRequest, call, answer } of cases)
     it(`${operation} calls ${call === undefined ? "nothing" : JSON.stringify(call)}`, async () => {
       const { service, calls } = fakeService();
       await withServer(service, async ({ client, log }) => {
-        const result = await ask(client);
+        const result = await rawRequest(client);
         if (answer !== undefined) answer.parse(result);
         assert.deepEqual(calls, call === undefined ? [] : [call]);
         assert.deepEqual(
@@ -653,9 +656,9 @@ describe("API routes", () => {
     });
 
   it("has a test case for every route", () => {
-    const tried = new Set(cases.map(({ operation }) => operation));
-    const others = routes.map(({ operation }) => operation).filter((operation) => !tried.has(operation));
-    assert.deepEqual(others, []);
+    const covered = new Set(cases.map(({ operation }) => operation));
+    const untested = routes.map(({ operation }) => operation).filter((operation) => !covered.has(operation));
+    assert.deepEqual(untested, []);
   });
 
   it("records outcome and duration metrics, except for lists, streams, waits and trivial reads", async () => {
@@ -697,8 +700,8 @@ describe("API routes", () => {
   it("accepts all supported forms of a boolean query parameter", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
-      for (const word of ["verbose", "verbose=", "verbose=1", "verbose=true", "verbose=0", "verbose=false"])
-        assert.equal((await ask(socketPath, "GET", `/v1/networks/web?${word}`)).status, 200);
+      for (const param of ["verbose", "verbose=", "verbose=1", "verbose=true", "verbose=0", "verbose=false"])
+        assert.equal((await rawRequest(socketPath, "GET", `/v1/networks/web?${param}`)).status, 200);
     });
     const verbose = calls.map(([, , options]) => (options as { verbose: boolean }).verbose); // network() options
     assert.deepEqual(verbose, [true, true, true, true, false, false]);
@@ -707,7 +710,7 @@ describe("API routes", () => {
   it("accepts `tail=all`", async () => {
     const { service, calls } = fakeService();
     await withServer(service, async ({ socketPath }) => {
-      await ask(socketPath, "GET", "/v1/containers/db/logs?tail=all");
+      await rawRequest(socketPath, "GET", "/v1/containers/db/logs?tail=all");
       assert.deepEqual(calls, [["logs", "db", { tail: undefined, follow: false }]]);
     });
   });
@@ -728,7 +731,7 @@ describe("API routes", () => {
         ["HEAD", "/v1/_ping"],
         ["HEAD", "/v1/networks"],
       ] as const) {
-        const { status, headers } = await ask(socketPath, method, target, content);
+        const { status, headers } = await rawRequest(socketPath, method, target, content);
         heads.push(`${method} ${target}: ${status} ${headers["content-type"]}`);
       }
       assert.deepEqual(heads, [

@@ -12,7 +12,7 @@ import { logLinesOf, WeftClient } from "../../../src/api/client/index.ts";
 import { type HttpOptions, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { fakeService } from "../fake-service.ts";
-import { allOf, connectTo, type LogLine, logTo, withFolder, withServer } from "../http-fixture.ts";
+import { connectTo, type LogLine, logTo, readToEnd, withDir, withServer } from "../http-fixture.ts";
 
 function serve(socketPath: string, options: Partial<HttpOptions> = {}) {
   return serveHttp(fakeService().service, { listen: { socketPath }, log: logTo([]), ...options });
@@ -33,10 +33,10 @@ describe("API socket", () => {
     ["owned by root's group if the host has no group file", undefined, {}, 0o660, 0],
   ] as const)
     it(`is ${what}`, () =>
-      withFolder(async (folder) => {
-        const groupFile = path.join(folder, "group");
+      withDir(async (dir) => {
+        const groupFile = path.join(dir, "group");
         if (groups !== undefined) writeFileSync(groupFile, groups);
-        const socketPath = path.join(folder, "s");
+        const socketPath = path.join(dir, "s");
         const server = await serve(socketPath, { groupFile, ...options });
         try {
           const stat = statSync(socketPath);
@@ -44,23 +44,23 @@ describe("API socket", () => {
         } finally {
           await server.close(0);
         }
-        assert.deepEqual(readdirSync(folder), groups === undefined ? [] : ["group"]);
+        assert.deepEqual(readdirSync(dir), groups === undefined ? [] : ["group"]);
       }));
 
   it("replaces a stale socket left by a crashed daemon", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
-      await leaveDeadSocket(socketPath);
-      await leaveDeadSocket(`${socketPath}.new`); // crashed before renaming its socket
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
+      await createStaleSocket(socketPath);
+      await createStaleSocket(`${socketPath}.new`); // crashed before renaming its socket
       const server = await serve(socketPath);
       await new WeftClient({ socketPath }).ping();
       await server.close(0);
-      assert.deepEqual(readdirSync(folder), []);
+      assert.deepEqual(readdirSync(dir), []);
     }));
 
   it("does not replace the socket of a running daemon", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
       const server = await serve(socketPath);
       await assert.rejects(serve(socketPath), {
         code: "SOCKET_IN_USE",
@@ -71,8 +71,8 @@ describe("API socket", () => {
     }));
 
   it("does not replace a file that is not a socket", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
       writeFileSync(socketPath, "precious");
       await assert.rejects(serve(socketPath), {
         code: "INVALID_SOCKET_PATH",
@@ -82,10 +82,10 @@ describe("API socket", () => {
     }));
 
   it("leaves the socket file on shutdown if another daemon has replaced it", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
       const first = await serve(socketPath);
-      renameSync(socketPath, path.join(folder, "elsewhere"));
+      renameSync(socketPath, path.join(dir, "elsewhere"));
       const second = await serve(socketPath);
       await first.close(0);
       await new WeftClient({ socketPath }).ping();
@@ -93,8 +93,8 @@ describe("API socket", () => {
     }));
 
   it("rejects a path too long for sun_path", () =>
-    withFolder(async (folder) => {
-      const longest = path.join(folder, "s".repeat(103 - folder.length - 1));
+    withDir(async (dir) => {
+      const longest = path.join(dir, "s".repeat(103 - dir.length - 1));
       await (await serve(longest)).close(0);
       await assert.rejects(serve(`${longest}s`), {
         code: "INVALID_SOCKET_PATH",
@@ -103,8 +103,8 @@ describe("API socket", () => {
     }));
 
   it("fails if the socket's directory doesn't exist", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "none", "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "none", "s");
       await assert.rejects(serve(socketPath), {
         code: "INVALID_SOCKET_PATH",
         message: `cannot create the socket ${socketPath}: the directory ${path.dirname(socketPath)} does not exist`,
@@ -112,8 +112,8 @@ describe("API socket", () => {
     }));
 
   it("serves on an inherited listening socket", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
       const listener = net.createServer().listen(socketPath);
       await once(listener, "listening");
       const { fd } = (listener as unknown as { _handle: { fd: number } })._handle; // Node has no public API for the fd
@@ -137,30 +137,30 @@ describe("API socket", () => {
 
 describe("graceful shutdown", () => {
   it("finishes in-flight requests, aborts streams and stops accepting connections", async () => {
-    let letGo = () => {};
+    let release = () => {};
     const gate = new Promise<void>((resolve) => {
-      letGo = resolve;
+      release = resolve;
     });
-    let begun = 0;
-    const waits = (signal: AbortSignal) =>
+    let started = 0;
+    const untilAborted = (signal: AbortSignal) =>
       new Promise<never>((_resolve, reject) => {
-        begun++;
+        started++;
         signal.addEventListener("abort", () => reject(signal.reason));
       });
     const { service } = fakeService({
       createNetwork: async () => {
-        begun++;
+        started++;
         await gate;
         return { Id: "1f", Warnings: [] };
       },
-      waitContainer: (_reference, { signal }) => waits(signal),
+      waitContainer: (_reference, { signal }) => untilAborted(signal),
       async *logs(_reference, { signal }) {
         yield Buffer.from("2026-11-21T16:07:06Z stdout F one\n");
-        await waits(signal);
+        await untilAborted(signal);
       },
     });
     await withServer(service, async ({ client, server, socketPath, log }) => {
-      const made = client.createNetwork({ Name: "web" });
+      const created = client.createNetwork({ Name: "web" });
       const waited = assert.rejects(client.waitContainer("db"), {
         code: "ABORTED",
         message: "the daemon is shutting down",
@@ -171,13 +171,13 @@ describe("graceful shutdown", () => {
         },
         { code: "RESPONSE_LOST" },
       );
-      while (begun < 3) await turn();
+      while (started < 3) await turn();
       const closed = server.close();
       await Promise.all([waited, logged]);
       assert.equal(existsSync(socketPath), false);
       await assert.rejects(client.ping(), { code: "DAEMON_UNREACHABLE" });
-      letGo();
-      assert.deepEqual(await made, { Id: "1f", Warnings: [] });
+      release();
+      assert.deepEqual(await created, { Id: "1f", Warnings: [] });
       await closed;
       while (server.connections > 0) await turn();
       assert.ok(log.every(({ level }) => level === "debug"));
@@ -193,7 +193,7 @@ describe("graceful shutdown", () => {
         half.write("GET /v1/_ping HTTP/1.1\r\nHo");
         while (server.connections < 2) await turn();
         await server.close(hour);
-        await Promise.all([allOf(silent), allOf(half)]);
+        await Promise.all([readToEnd(silent), readToEnd(half)]);
         silent.destroy();
         half.destroy();
       },
@@ -204,18 +204,18 @@ describe("graceful shutdown", () => {
   it("does not wait longer than the grace period", async () => {
     const { service } = fakeService({ createNetwork: () => new Promise(() => {}) });
     await withServer(service, async ({ client, server }) => {
-      const made = assert.rejects(client.createNetwork({ Name: "web" }), { code: "RESPONSE_LOST" });
+      const created = assert.rejects(client.createNetwork({ Name: "web" }), { code: "RESPONSE_LOST" });
       while (server.connections === 0) await turn();
       await server.close(10);
-      await made;
+      await created;
     });
   });
 
   it("sends an error response for requests aborted at the end of the grace period", async () => {
     const closing = new AbortController();
-    let begun = false;
+    let started = false;
     const stopContainer = () => {
-      begun = true;
+      started = true;
       return new Promise<void>((_, reject) =>
         closing.signal.addEventListener("abort", () => reject(closing.signal.reason)),
       );
@@ -226,7 +226,7 @@ describe("graceful shutdown", () => {
         code: "ABORTED",
         message: "the daemon is shutting down",
       });
-      while (!begun) await turn();
+      while (!started) await turn();
       await server.close(10, () => closing.abort(new WeftError("ABORTED", "the daemon is shutting down")));
       await stopped;
     });
@@ -267,8 +267,8 @@ describe("metrics port", () => {
   });
 
   it("fails to start if the metrics port is in use", () =>
-    withFolder(async (folder) => {
-      const socketPath = path.join(folder, "s");
+    withDir(async (dir) => {
+      const socketPath = path.join(dir, "s");
       const taken = net.createServer().listen(0, "127.0.0.1");
       await once(taken, "listening");
       const { port } = taken.address() as net.AddressInfo; // TCP listener
@@ -280,14 +280,14 @@ describe("metrics port", () => {
 
 async function get(port: number | undefined, target: string, method = "GET"): Promise<[number, string]> {
   const request = http.request({ host: "127.0.0.1", port, path: target, method, agent: false }).end();
-  const [answer] = (await once(request, "response")) as [http.IncomingMessage]; // `once` returns untyped arguments
+  const [response] = (await once(request, "response")) as [http.IncomingMessage]; // `once` returns untyped arguments
   let text = "";
-  for await (const chunk of answer) text += chunk;
-  return [answer.statusCode ?? 0, text];
+  for await (const chunk of response) text += chunk;
+  return [response.statusCode ?? 0, text];
 }
 
 /** Creates a socket file with no listener, as a killed daemon would leave behind. */
-async function leaveDeadSocket(socketPath: string): Promise<void> {
+async function createStaleSocket(socketPath: string): Promise<void> {
   const server = net.createServer().listen(`${socketPath}.before`);
   await once(server, "listening");
   renameSync(`${socketPath}.before`, socketPath);

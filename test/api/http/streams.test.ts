@@ -5,8 +5,8 @@ import { setImmediate as turn } from "node:timers/promises";
 import { WeftClient } from "../../../src/api/client/index.ts";
 import { type Event, type EventQuery, type Network, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { everythingOf, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
-import { ask, logTo, withServer } from "../http-fixture.ts";
+import { collectAll, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
+import { logTo, rawRequest, withServer } from "../http-fixture.ts";
 
 describe("list responses", () => {
   it("streams a long list in full, with backpressure", async () => {
@@ -17,11 +17,11 @@ describe("list responses", () => {
     );
     const { service } = fakeService({ networks: () => networks });
     await withServer(service, async ({ socketPath }) => {
-      const answer = await headOf(socketPath, "/v1/networks");
+      const response = await headOf(socketPath, "/v1/networks");
       while (read === 0) await turn();
       for (let n = 0; n < 50; n++) await turn();
       assert.ok(read < total / 5, `${read} of ${total} were read ahead`);
-      const text = (await everythingOf(answer)).join("");
+      const text = (await collectAll(response)).join("");
       assert.deepEqual(
         JSON.parse(text).map(({ Name }: Network) => Name),
         networks.map(({ Name }) => Name),
@@ -35,8 +35,8 @@ describe("list responses", () => {
     const networks = Array.from({ length: total }, () => counted(sampleNetwork, () => read++));
     const { service } = fakeService({ networks: () => networks });
     await withServer(service, async ({ socketPath, server, log }) => {
-      const answer = await headOf(socketPath, "/v1/networks");
-      answer.destroy();
+      const response = await headOf(socketPath, "/v1/networks");
+      response.destroy();
       while (server.connections > 0) await turn();
       await turn();
       assert.ok(read < total / 5);
@@ -92,9 +92,9 @@ describe("event stream", () => {
     await withServer(
       service,
       async ({ socketPath, client }) => {
-        const answer = await headOf(socketPath, "/v1/events");
+        const response = await headOf(socketPath, "/v1/events");
         let text = "";
-        for await (const chunk of answer) {
+        for await (const chunk of response) {
           text += chunk;
           if (text.length > 3) break;
         }
@@ -135,8 +135,8 @@ describe("streaming responses", () => {
       },
     });
     await withServer(service, async ({ client, socketPath }) => {
-      await assert.rejects(everythingOf(client.logs("db")), { code: "CONTAINER_NOT_FOUND" });
-      assert.equal((await ask(socketPath, "GET", "/v1/containers/db/logs")).status, 404);
+      await assert.rejects(collectAll(client.logs("db")), { code: "CONTAINER_NOT_FOUND" });
+      assert.equal((await rawRequest(socketPath, "GET", "/v1/containers/db/logs")).status, 404);
     });
   });
 
@@ -165,31 +165,31 @@ describe("streaming responses", () => {
   });
 
   it("sends response headers even if the stream has no data yet", async () => {
-    const { service } = fakeService({ logs: (_reference, { signal }) => silence(signal) });
+    const { service } = fakeService({ logs: (_reference, { signal }) => idleStream(signal) });
     await withServer(
       service,
       async ({ socketPath }) => {
-        const answer = await headOf(socketPath, "/v1/containers/db/logs?follow");
-        assert.equal(answer.statusCode, 200);
-        answer.destroy();
+        const response = await headOf(socketPath, "/v1/containers/db/logs?follow");
+        assert.equal(response.statusCode, 200);
+        response.destroy();
       },
       { limits: { firstItemMs: 1 } },
     );
   });
 
   it("applies backpressure to byte streams", async () => {
-    let given = 0;
+    let produced = 0;
     const { service } = fakeService({
       async *logs() {
-        for (; given < 300; given++) yield Buffer.alloc(65_536, given % 256);
+        for (; produced < 300; produced++) yield Buffer.alloc(65_536, produced % 256);
       },
     });
     await withServer(service, async ({ socketPath }) => {
-      const answer = await headOf(socketPath, "/v1/containers/db/logs");
+      const response = await headOf(socketPath, "/v1/containers/db/logs");
       for (let n = 0; n < 100; n++) await turn();
-      assert.ok(given < 100, `${given} of 300 chunks were read ahead`);
+      assert.ok(produced < 100, `${produced} of 300 chunks were read ahead`);
       let length = 0;
-      for await (const chunk of answer) length += chunk.length;
+      for await (const chunk of response) length += chunk.length;
       assert.equal(length, 300 * 65_536);
     });
   });
@@ -203,28 +203,28 @@ function headOf(socketPath: string, path: string): Promise<http.IncomingMessage>
   });
 }
 
-/** Returns a copy of `network` that calls `told` whenever it is serialized. */
-function counted(network: Network, told: () => void): Network {
+/** Returns a copy of `network` that calls `onSerialize` whenever it is serialized. */
+function counted(network: Network, onSerialize: () => void): Network {
   const toJSON = () => {
-    told();
+    onSerialize();
     return network;
   };
   return Object.defineProperty({ ...network }, "toJSON", { value: toJSON });
 }
 
-async function* silence(signal: AbortSignal): AsyncGenerator<Uint8Array> {
+async function* idleStream(signal: AbortSignal): AsyncGenerator<Uint8Array> {
   await new Promise((resolve) => signal.addEventListener("abort", resolve));
 }
 
 /** An in-memory stand-in for the daemon's event log, with sequential IDs and no expiry. */
 class EventJournal {
   readonly #events: Event[] = [];
-  readonly #sleepers = new Set<() => void>();
+  readonly #waiters = new Set<() => void>();
   readers = 0;
 
   append(): void {
     this.#events.push(sampleEvent(this.#events.length + 1));
-    for (const wake of this.#sleepers) wake();
+    for (const wake of this.#waiters) wake();
   }
 
   async *events({ since, signal }: EventQuery): AsyncGenerator<Event> {
@@ -233,7 +233,7 @@ class EventJournal {
       let at = since === undefined ? this.#events.length : Number(since);
       while (!signal.aborted) {
         const event = this.#events[at];
-        if (event === undefined) await this.#more(signal);
+        if (event === undefined) await this.#waitForEvent(signal);
         else {
           at++;
           yield event;
@@ -244,14 +244,14 @@ class EventJournal {
     }
   }
 
-  #more(signal: AbortSignal): Promise<void> {
+  #waitForEvent(signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {
-        this.#sleepers.delete(wake);
+        this.#waiters.delete(wake);
         signal.removeEventListener("abort", wake);
         resolve();
       };
-      this.#sleepers.add(wake);
+      this.#waiters.add(wake);
       signal.addEventListener("abort", wake);
     });
   }

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { WeftError } from "../../../src/core/index.ts";
 import { until } from "../../e2e/until.ts";
 import { fakeService } from "../fake-service.ts";
-import { allOf, ask, connectTo, withServer } from "../http-fixture.ts";
+import { connectTo, rawRequest, readToEnd, withServer } from "../http-fixture.ts";
 
 const head = "POST /v1/tasks/web/stream HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: weft-channel\r\n\r\n";
 const echo = fakeService({
@@ -15,13 +15,13 @@ const echo = fakeService({
 test("passes early data to the upgraded connection and closes it on server shutdown", () =>
   withServer(echo, async ({ socketPath, server }) => {
     const socket = await connectTo(socketPath);
-    let heard = "";
+    let received = "";
     socket.on("data", (chunk) => {
-      heard += chunk;
+      received += chunk;
     });
     socket.write(`${head}early`);
-    await until("the echo is received", () => heard.endsWith("\r\n\r\nearly"));
-    assert.match(heard, /^HTTP\/1.1 101 .*Upgrade: weft-channel\r\nweft-peer: task%20w%C3%A9b%0D%0A\r\n/s);
+    await until("the echo is received", () => received.endsWith("\r\n\r\nearly"));
+    assert.match(received, /^HTTP\/1.1 101 .*Upgrade: weft-channel\r\nweft-peer: task%20w%C3%A9b%0D%0A\r\n/s);
     await Promise.all([server.close(600_000), once(socket, "close")]);
   }));
 
@@ -33,7 +33,7 @@ test("returns a normal HTTP error and closes the connection when an upgrade is r
     await assert.rejects(client.taskStream("web"), { code: "TASK_NOT_RUNNING", message: "no" });
     const socket = await connectTo(socketPath);
     socket.write(head);
-    assert.match(await allOf(socket), /^HTTP\/1.1 409 /);
+    assert.match(await readToEnd(socket), /^HTTP\/1.1 409 /);
   });
 });
 
@@ -59,11 +59,11 @@ test("requires the exact upgrade headers, and ignores Upgrade on other routes un
     const h2c = { Connection: "Upgrade", Upgrade: "h2c" };
     for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])
       assert.match(
-        (await ask(socketPath, "POST", "/v1/tasks/web/stream", undefined, headers)).text,
+        (await rawRequest(socketPath, "POST", "/v1/tasks/web/stream", undefined, headers)).text,
         /it needs the headers/,
       );
-    assert.equal((await ask(socketPath, "GET", "/v1/networks", undefined, h2c)).status, 200);
-    const { status, text } = await ask(socketPath, "POST", "/v1/networks", '{"Name":"web"}', h2c);
+    assert.equal((await rawRequest(socketPath, "GET", "/v1/networks", undefined, h2c)).status, 200);
+    const { status, text } = await rawRequest(socketPath, "POST", "/v1/networks", '{"Name":"web"}', h2c);
     assert.deepEqual([status, /cannot have the header Upgrade/.test(text)], [400, true]);
   }));
 
@@ -72,7 +72,7 @@ test("closes the connection if an upgrade is pipelined behind a pending request"
   return withServer(service, async ({ socketPath }) => {
     const socket = await connectTo(socketPath);
     socket.write(`GET /v1/doctor HTTP/1.1\r\n\r\n${head}`);
-    assert.equal(await allOf(socket), "");
+    assert.equal(await readToEnd(socket), "");
     assert.ok(!calls.some(([operation]) => operation === "taskStream"));
   });
 });

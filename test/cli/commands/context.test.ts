@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withFolder } from "../../api/http-fixture.ts";
-import { type Use, weftAt } from "../cli-fixture.ts";
+import { withDir } from "../../api/http-fixture.ts";
+import { type CliTestOptions, weftAt } from "../cli-fixture.ts";
 
-type Run = (line: string, env?: Use["env"]) => ReturnType<typeof weftAt>;
+type Run = (line: string, env?: CliTestOptions["env"]) => ReturnType<typeof weftAt>;
 
 /** Runs `work` with contexts east (current) and west. `context` runs a `weft context` subcommand. */
 function withContexts(work: (context: Run) => Promise<void>): Promise<void> {
-  return withFolder(async (HOME) => {
+  return withDir(async (HOME) => {
     const context: Run = (line, env) =>
       weftAt("", ["context", ...line.split(" ")], { env: { HOME, ...env } });
     for (const line of ["create east --host ssh://east", "create west --host ssh://west", "use east"])

@@ -91,7 +91,7 @@ for (const [line, field, value] of translations)
     assert.deepEqual(sent(spec.Services[0], field), value);
   });
 
-const remarks = {
+const diagnostics = {
   warnings: [
     ["build: .", "4: services.web.build: weft ignores this key"],
     [
@@ -140,7 +140,7 @@ const remarks = {
   ],
 } as const;
 for (const level of ["warnings", "errors"] as const)
-  for (const [line, start] of remarks[level])
+  for (const [line, start] of diagnostics[level])
     test(`reports ${JSON.stringify(line)} under ${level}`, async () => {
       const result = await read(withLine(line));
       const all = [...result.errors, ...result.warnings];
@@ -168,14 +168,10 @@ test("doesn't create networks marked external", async () => {
 });
 
 test("resolves env_file relative to the Compose file, and lets environment override it", async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, "web.env"), "# comment\nA=file\n\nB=file\n");
-  writeFileSync(join(folder, "compose.yaml"), withLine("environment: [B=own]\n    env_file: web.env"));
-  const { spec } = await readComposeFiles(
-    "app",
-    { composeFile: [join(folder, "compose.yaml")] },
-    environment(),
-  );
+  const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  writeFileSync(join(dir, "web.env"), "# comment\nA=file\n\nB=file\n");
+  writeFileSync(join(dir, "compose.yaml"), withLine("environment: [B=own]\n    env_file: web.env"));
+  const { spec } = await readComposeFiles("app", { composeFile: [join(dir, "compose.yaml")] }, environment());
   assert.deepEqual(sent(spec.Services[0], "Container.Command.Env"), ["A=file", "B=own"]);
 });

@@ -23,7 +23,7 @@ test("reads policies from YAML documents or lists, keeping values verbatim", () 
 });
 
 /** Each snippet is appended to {@link head}, so it starts on line 4. */
-const mistakes: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
+const invalidCases: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
   ["", /:1: .*neither ingress nor egress/],
   ["ingress:", /:4: ingress: it is empty: it should be a list.*write \[\] for no rule/],
   ["ingres: []", /:1: .*neither/, /:4: ingres: a policy has no such key/],
@@ -74,7 +74,7 @@ const mistakes: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
 ];
 
 test("reports every policy file error with its line number", () => {
-  for (const [text, ...patterns] of mistakes) {
+  for (const [text, ...patterns] of invalidCases) {
     const { errors } = read(head + text);
     assert.equal(errors.length, patterns.length, `${text}\n${errors.join("\n")}`);
     for (const [at, pattern] of patterns.entries()) assert.match(errors[at] ?? "", pattern);
@@ -96,26 +96,26 @@ const stack = (text: string) =>
   );
 
 test("prefixes stack-local names in policies with the stack name", async () => {
-  const { spec, errors, places } = await stack(`x-weft-policies:
+  const { spec, errors, locations } = await stack(`x-weft-policies:
   - name: db
     network: back
     select: { service: db }
     ingress: [{ from: [{ service: db }, { service: other_api }], ports: [$PORT] }]
     egress: [{ to: [{ service: db }] }]
     tests: [{ from: { service: db }, to: { service: db }, expect: deny }]`);
-  const own = { service: "shop_db" };
+  const db = { service: "shop_db" };
   assert.deepEqual(errors, []);
   assert.deepEqual(spec.Policies, [
     {
       name: "shop_db",
       network: "shop_back",
-      select: own,
-      ingress: [{ from: [own, { service: "other_api" }], ports: [80] }],
-      egress: [{ to: [own] }],
-      tests: [{ from: own, to: own, expect: "deny" }],
+      select: db,
+      ingress: [{ from: [db, { service: "other_api" }], ports: [80] }],
+      egress: [{ to: [db] }],
+      tests: [{ from: db, to: db, expect: "deny" }],
     },
   ]);
-  assert.equal(places.get("policy shop_db: tests.0"), "stdin:9");
+  assert.equal(locations.get("policy shop_db: tests.0"), "stdin:9");
 });
 
 test("rejects a misspelled x-weft-* key instead of ignoring it as an extension", async () => {

@@ -11,19 +11,21 @@ import { type ProjectOptions, readComposeFiles } from "../../../src/cli/compose/
 
 /** Writes `files` to a temp directory (shown as `/srv`) and loads the .yml ones, in order, as a stack. */
 async function read(files: Readonly<Record<string, string>>, options: ProjectOptions = {}) {
-  const folder = mkdtempSync(join(tmpdir(), "weft-compose-"));
+  const dir = mkdtempSync(join(tmpdir(), "weft-compose-"));
   try {
     for (const [name, content] of Object.entries(files)) {
-      mkdirSync(dirname(join(folder, name)), { recursive: true });
-      writeFileSync(join(folder, name), content);
+      mkdirSync(dirname(join(dir, name)), { recursive: true });
+      writeFileSync(join(dir, name), content);
     }
-    const environment = { cwd: () => folder, env: { SHELL_VALUE: "shell" }, stdin: Readable.from([]) };
+    const environment = { cwd: () => dir, env: { SHELL_VALUE: "shell" }, stdin: Readable.from([]) };
     const composeFile = Object.keys(files).filter((name) => name.endsWith(".yml"));
-    const { spec, warnings, errors, places, text } = await readComposeFiles(
-      "app",
-      { composeFile, ...options },
-      environment,
-    );
+    const {
+      spec,
+      warnings,
+      errors,
+      locations: places,
+      text,
+    } = await readComposeFiles("app", { composeFile, ...options }, environment);
     const whole = errors.length === 0 ? StackSpec.parse(spec) : undefined;
     if (whole !== undefined) {
       const again = await readComposeFiles(
@@ -38,12 +40,12 @@ async function read(files: Readonly<Record<string, string>>, options: ProjectOpt
       );
     }
     const data = JSON.parse(
-      JSON.stringify({ whole, remarks: [...errors, ...warnings] }).replaceAll(folder, "/srv"),
+      JSON.stringify({ whole, remarks: [...errors, ...warnings] }).replaceAll(dir, "/srv"),
     );
     const at = (path: string): unknown => path.split(".").reduce((part, key) => part?.[key], data.whole);
     return { at, remarks: String(data.remarks.join("\n")), places };
   } finally {
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
@@ -177,7 +179,7 @@ test("applies common Compose keys without warnings", async () => {
   }
 });
 
-const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: true])[] = [
+const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccepted?: true])[] = [
   [
     "volumes: [a:/b]\nvolumes:\n  a:\n    driver: rexray",
     /^a.yml:7: volumes.a.driver: weft has only the volume driver local/,
@@ -213,9 +215,9 @@ const remarked: readonly (readonly [line: string, remark: RegExp, isAccepted?: t
 ];
 
 test("reports unsupported settings with a line number and reason", async () => {
-  for (const [line, remark, isAccepted = false] of remarked) {
+  for (const [line, pattern, isAccepted = false] of diagnosticCases) {
     const { at, remarks } = await read({ "a.yml": web(line), quoted: 'A="b"' });
-    assert.match(remarks, remark);
+    assert.match(remarks, pattern);
     assert.equal(at("Services") !== undefined, isAccepted, line);
   }
 });

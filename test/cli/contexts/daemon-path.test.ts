@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hostProgram } from "../../../src/cli/commands/image-or-program.ts";
+import { hostExecutable } from "../../../src/cli/commands/image-or-program.ts";
 import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
-import { remotePathRemark } from "../../../src/cli/contexts/daemon-path.ts";
+import { checkRemotePath } from "../../../src/cli/contexts/daemon-path.ts";
 import { commandFields } from "../../../src/cli/options/container-options.ts";
 import { weftAt } from "../cli-fixture.ts";
 
@@ -21,10 +21,10 @@ for (const line of [
 
 test("warns about an absolute path only if it is under the user's directory", () => {
   const levels = ["/home/me", "/home/me/site", "/home/meg", "/srv"].map(
-    (path) => remotePathRemark(path, "/home/me")?.level,
+    (path) => checkRemotePath(path, "/home/me")?.level,
   );
   assert.deepEqual(levels, ["warning", "warning", undefined, undefined]);
-  assert.equal(remotePathRemark("/srv", "/"), undefined);
+  assert.equal(checkRemotePath("/srv", "/"), undefined);
 });
 
 test("rejects client-relative bind mounts in a stack for a remote daemon", async () => {
@@ -50,5 +50,5 @@ test("doesn't use the local working directory or PATH for a remote daemon", asyn
   const context = new CliContext(processEnvironment);
   context.daemon.host = "ssh://east";
   assert.equal(commandFields(["sh"], { Rootfs: "/" }, context.environment).WorkingDir, undefined);
-  assert.equal(await hostProgram("sh", context.environment), undefined);
+  assert.equal(await hostExecutable("sh", context.environment), undefined);
 });

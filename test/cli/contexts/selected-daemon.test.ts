@@ -5,16 +5,16 @@ import { test } from "node:test";
 import { processEnvironment } from "../../../src/cli/context.ts";
 import { SelectedDaemon } from "../../../src/cli/contexts/selected-daemon.ts";
 import { runPlugin } from "../../../src/cli/plugins.ts";
-import { type Use, weftAt } from "../cli-fixture.ts";
+import { type CliTestOptions, weftAt } from "../cli-fixture.ts";
 import { type FakeSsh, withFakeSsh } from "../ssh/fake-ssh.ts";
 
-type Weft = (line: string, use?: Use) => ReturnType<typeof weftAt>;
+type Weft = (line: string, options?: CliTestOptions) => ReturnType<typeof weftAt>;
 
 /** Runs `work` with contexts east (current) and west. SSH always fails, so errors reveal the host. */
 function withContexts(work: (weft: Weft, ssh: FakeSsh) => Promise<void>): Promise<void> {
   return withFakeSsh("exit 255", async (ssh) => {
-    const weft: Weft = (line, use) =>
-      weftAt("", line.split(" "), { ...use, env: { ...ssh.env, ...use?.env } });
+    const weft: Weft = (line, options) =>
+      weftAt("", line.split(" "), { ...options, env: { ...ssh.env, ...options?.env } });
     for (const line of [
       "create east --host ssh://me@east",
       "create west --host ssh://west --description far",
@@ -76,24 +76,26 @@ test("lists, inspects, completes and removes contexts without connecting over SS
   }));
 
 test("fails on a corrupt contexts file instead of falling back to the local daemon", () =>
-  withContexts(async (weft, { folder }) => {
+  withContexts(async (weft, { dir }) => {
     for (const content of ["{", '{"Current":"east","Contexts":[{"Name":"east"}]}']) {
-      writeFileSync(path.join(folder, ".config/weft/contexts.json"), content);
+      writeFileSync(path.join(dir, ".config/weft/contexts.json"), content);
       assert.match((await weft("rm web")).stderr, /^weft: cannot read the contexts in .*contexts.json/);
     }
   }));
 
 test("local-only commands reject a remote context and suggest the equivalent ssh command", () =>
   withContexts(async (weft, { logins }) => {
-    for (const words of [
+    for (const command of [
       "up --config /no/file",
       "down --run /no/folder",
       "store check",
       "store restore /no/file",
     ]) {
-      const { status, stderr } = await weft(words);
+      const { status, stderr } = await weft(command);
       assert.ok(
-        stderr.endsWith(`run \`ssh me@east weft ${words}\`; for this machine, use weft --context default\n`),
+        stderr.endsWith(
+          `run \`ssh me@east weft ${command}\`; for this machine, use weft --context default\n`,
+        ),
         stderr,
       );
       assert.equal(status, 1);
@@ -106,12 +108,9 @@ test("local-only commands reject a remote context and suggest the equivalent ssh
   }));
 
 test("the daemon, lab and engine plugin commands ignore the current context", () =>
-  withContexts(async (weft, { logins, folder }) => {
+  withContexts(async (weft, { logins, dir }) => {
     assert.match((await weft("daemon --check-config")).stderr, /needs --config/);
-    assert.match(
-      (await weft("lab ps", { env: { WEFT_LAB: path.join(folder, "lab") } })).stderr,
-      /weft lab up/,
-    );
+    assert.match((await weft("lab ps", { env: { WEFT_LAB: path.join(dir, "lab") } })).stderr, /weft lab up/);
     const input = JSON.stringify({ cniVersion: "1.1.0", name: "web", type: "weft-cni" });
     const { stdout } = await weft("cni", { run: runPlugin, input, env: { CNI_COMMAND: "STATUS" } });
     assert.doesNotMatch(stdout, /east/);
@@ -119,8 +118,8 @@ test("the daemon, lab and engine plugin commands ignore the current context", ()
   }));
 
 test("writes the contexts file with mode 0600", () =>
-  withContexts(async (_weft, { folder }) => {
-    assert.equal(statSync(path.join(folder, ".config/weft/contexts.json")).mode & 0o777, 0o600);
+  withContexts(async (_weft, { dir }) => {
+    assert.equal(statSync(path.join(dir, ".config/weft/contexts.json")).mode & 0o777, 0o600);
   }));
 
 test("a running command keeps its daemon when the current context changes", () =>

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import path from "node:path";
 import { test } from "node:test";
 import { ServiceManager } from "../../../src/cli/daemon-process/service-manager.ts";
-import { withFolder } from "../../api/http-fixture.ts";
+import { withDir } from "../../api/http-fixture.ts";
 import { NotifySocket } from "../../notify-socket.ts";
 
 for (const kind of ["path", "abstract name"]) {
   test(`sends sd_notify messages to NOTIFY_SOCKET (${kind})`, () =>
-    withFolder(async (folder) => {
-      const address = kind === "path" ? path.join(folder, "notify") : `@weft-test-${process.pid}`;
+    withDir(async (dir) => {
+      const address = kind === "path" ? path.join(dir, "notify") : `@weft-test-${process.pid}`;
       const socket = new NotifySocket(address);
       try {
         const env: Record<string, string> = { NOTIFY_SOCKET: address, PATH: "/bin" };
@@ -18,7 +18,7 @@ for (const kind of ["path", "abstract name"]) {
         manager.status("one\n  and two");
         manager.ready("serving");
         manager.stopping("ending");
-        assert.deepEqual(socket.heard(), [
+        assert.deepEqual(socket.received(), [
           "STATUS=one; and two",
           "READY=1\nSTATUS=serving",
           "STOPPING=1\nSTATUS=ending",
@@ -31,7 +31,7 @@ for (const kind of ["path", "abstract name"]) {
 }
 
 test("does nothing without NOTIFY_SOCKET, and logs send failures instead of throwing", async () => {
-  for (const [address, words] of [
+  for (const [address, expected] of [
     [undefined, undefined],
     ["", undefined],
     ["/no/such/socket", "cannot notify the service manager: connect /no/such/socket: ENOENT"],
@@ -42,6 +42,6 @@ test("does nothing without NOTIFY_SOCKET, and logs send failures instead of thro
     const env = address === undefined ? {} : { NOTIFY_SOCKET: address };
     const manager = await ServiceManager.of(env, (message) => errors.push(message));
     manager.ready("serving");
-    assert.deepEqual(errors, words === undefined ? [] : [words]);
+    assert.deepEqual(errors, expected === undefined ? [] : [expected]);
   }
 });

@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
-import type { Upgrade } from "../../../src/api/index.ts";
+import type { UpgradeHandler } from "../../../src/api/index.ts";
 import { ForwardTarget } from "../../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../../src/core/index.ts";
 import { type AllOperations, fakeService, sampleContainer } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { channelTo, serverFor } from "../../channels/fake-target.ts";
 
-const refuse = (code: ErrorCode) => (): never => {
+const throwing = (code: ErrorCode) => (): never => {
   throw new WeftError(code, code);
 };
 
@@ -28,7 +28,7 @@ function withTarget(
 }
 
 /** Wraps an upgrade, adding a promise that resolves when its connection closes. */
-function watched({ peer, take }: Upgrade): Upgrade & { readonly closed: Promise<unknown> } {
+function watched({ peer, take }: UpgradeHandler): UpgradeHandler & { readonly closed: Promise<unknown> } {
   const events = new EventTarget();
   return {
     peer,
@@ -39,13 +39,13 @@ function watched({ peer, take }: Upgrade): Upgrade & { readonly closed: Promise<
 
 test("reconnects once when concurrent connections fail, and closes the old session", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end("two"));
-  const stopped = watched(channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"));
+  const stopped = watched(channelTo({ connect: async () => throwing("TASK_NOT_RUNNING")() }, "task 1"));
   const channels = [stopped, channelTo({ connect }, "task 2")];
   const taskStream = async () => channels.shift() ?? assert.fail("unexpected third session");
   await withTarget("web", { taskStream }, async (target) => {
     await target.open();
-    const answers = [80, 81].map(async (port) => text((await target.connect(port)).end()));
-    assert.deepEqual(await Promise.all(answers), ["two", "two"]);
+    const replies = [80, 81].map(async (port) => text((await target.connect(port)).end()));
+    assert.deepEqual(await Promise.all(replies), ["two", "two"]);
     await stopped.closed;
   });
 });
@@ -53,8 +53,8 @@ test("reconnects once when concurrent connections fail, and closes the old sessi
 test("retries a missing service instead of falling back to a container with the same name", async (t) => {
   const connect = await serverFor(t, (socket) => socket.resume().end());
   const steps = [
-    () => channelTo({ connect: async () => refuse("TASK_NOT_RUNNING")() }, "task 1"),
-    refuse("SERVICE_NOT_FOUND"),
+    () => channelTo({ connect: async () => throwing("TASK_NOT_RUNNING")() }, "task 1"),
+    throwing("SERVICE_NOT_FOUND"),
     () => channelTo({ connect }, "task 2"),
   ];
   const taskStream = async () => (steps.shift() ?? assert.fail())();
@@ -69,12 +69,12 @@ test("retries a missing service instead of falling back to a container with the 
 test("replaces the session after many resets, and prints a notice only if the task changes", async () => {
   const first = watched(channelTo({}, "task 1"));
   const channels = [first];
-  const connect = async () => refuse("CONNECTION_FAILED")();
+  const connect = async () => throwing("CONNECTION_FAILED")();
   const taskStream = async () => channels.shift() ?? channelTo({ connect }, "task 2");
   await withTarget("web", { taskStream }, async (target, printed) => {
     await target.open();
     for (let round = 0; round < 2; round++) {
-      for (let count = 0; count < 500; count++) target.noteReset();
+      for (let count = 0; count < 500; count++) target.recordReset();
       await assert.rejects(target.connect(80), { code: "CONNECTION_FAILED" });
     }
     await first.closed;
@@ -84,7 +84,7 @@ test("replaces the session after many resets, and prints a notice only if the ta
 
 test("resolves a container by name or by an ID prefix of at least four characters", async () => {
   const operations = {
-    taskStream: refuse("NOT_IN_CLUSTER"),
+    taskStream: throwing("NOT_IN_CLUSTER"),
     container: async () => ({ ...sampleContainer, Name: "db" }),
     containerStream: (name: string) => channelTo({}, name),
   };

@@ -7,13 +7,13 @@ test("detects the detach keys across chunk boundaries and forwards all other inp
   const sequence = detachSequence("ctrl-p,ctrl-p,q");
   const bytes = fc.array(fc.constantFrom(16, 113, 97), { maxLength: 30 });
   fc.assert(
-    fc.property(bytes, fc.array(fc.integer({ min: 1, max: 4 })), (typed, cuts) => {
+    fc.property(bytes, fc.array(fc.integer({ min: 1, max: 4 })), (typed, chunkSizes) => {
       const whole = new DetachFilter(sequence).read(Uint8Array.from(typed));
       const filter = new DetachFilter(sequence);
       const input: number[] = [];
       let isDetached = false;
-      for (let at = 0, turn = 0; at < typed.length && !isDetached; turn++) {
-        const step = cuts[turn] ?? 1;
+      for (let at = 0, i = 0; at < typed.length && !isDetached; i++) {
+        const step = chunkSizes[i] ?? 1;
         const read = filter.read(Uint8Array.from(typed.slice(at, at + step)));
         input.push(...read.input);
         isDetached = read.isDetached;

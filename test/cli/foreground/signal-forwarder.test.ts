@@ -16,7 +16,7 @@ test("cancels the start if a signal arrives before the container is running", ()
   withForwarder((forwarder) => {
     process.emit("SIGTERM", "SIGTERM");
     process.emit("SIGHUP", "SIGHUP");
-    assert.equal(forwarder.isCancelled, true);
+    assert.equal(forwarder.isCanceled, true);
     assert.throws(
       () => forwarder.forwardTo(() => assert.fail("no signal should be forwarded")),
       new ExitError(143),
@@ -30,7 +30,7 @@ test("forwards signals to the container once it has started", () =>
     process.emit("SIGHUP", "SIGHUP");
     process.emit("SIGTERM", "SIGTERM");
     assert.deepEqual(received, ["SIGHUP", "SIGTERM"]);
-    assert.equal(forwarder.isCancelled, false);
+    assert.equal(forwarder.isCanceled, false);
   }));
 
 test("removes its signal handlers when closed", () => {

@@ -13,7 +13,7 @@ import { withServer } from "../../api/http-fixture.ts";
 import { weft } from "../cli-fixture.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
-interface Scene {
+interface Fixture {
   /** Overrides for the inspection results, which default to a fresh Debian host. */
   readonly found?: Readonly<Record<string, string>>;
   /** Canned output for the other scripts, keyed by description. */
@@ -33,38 +33,38 @@ const ok: Finding = {
 };
 
 /** Runs `weft node add east OPTIONS`. Every package reports version 2.0.0. */
-async function add(t: TestContext, options: string, scene: Scene = {}) {
-  const found = { machine: "x86_64", free: "9000000", apt: "/usr/bin/apt-get", ...scene.found };
+async function add(t: TestContext, options: string, fixture: Fixture = {}) {
+  const found = { machine: "x86_64", free: "9000000", apt: "/usr/bin/apt-get", ...fixture.found };
   const scripts = new Map<string, string>();
   const answer = async (what: string, script: string) => {
     scripts.set(what, script);
-    if (what.startsWith("run ")) return `weft version 2.0.0\n${JSON.stringify([scene.finding ?? ok])}`;
+    if (what.startsWith("run ")) return `weft version 2.0.0\n${JSON.stringify([fixture.finding ?? ok])}`;
     if (what === "inspect the system")
       return Object.entries(found)
         .map((pair) => pair.join("="))
         .join("\n");
-    return { "look for systemd": "yes", ...scene.answers }[what] ?? "";
+    return { "look for systemd": "yes", ...fixture.answers }[what] ?? "";
   };
-  const { service, calls } = fakeService(scene.daemon);
+  const { service, calls } = fakeService(fixture.daemon);
   let outcome: Awaited<ReturnType<typeof weft>> | undefined;
   await withServer(service, ({ socketPath }) =>
-    withFakeSsh('[ "$1" = -G ] && echo hostname 203.0.113.7; exit', async ({ env, folder }) => {
+    withFakeSsh('[ "$1" = -G ] && echo hostname 203.0.113.7; exit', async ({ env, dir }) => {
       t.mock.method(RootShell.prototype, "login", async () => {});
       t.mock.method(RootShell.prototype, "run", answer);
-      t.mock.method(RootShell.prototype, "temporaryFolder", async () => "/staging");
+      t.mock.method(RootShell.prototype, "temporaryDir", async () => "/staging");
       t.mock.method(RootShell.prototype, "upload", () => answer("upload", ""));
-      t.mock.method(RootShell.prototype, "becomeConnection", () => ({
+      t.mock.method(RootShell.prototype, "connectToDaemon", () => ({
         connect: async () => net.connect(socketPath),
       }));
-      const words = options
+      const args = options
         .split(" ")
         .filter(Boolean)
-        .map((word) => {
-          if (!word.startsWith("weft")) return word;
-          writeFileSync(path.join(folder, word), "");
-          return `--package=${path.join(folder, word)}`;
+        .map((arg) => {
+          if (!arg.startsWith("weft")) return arg;
+          writeFileSync(path.join(dir, arg), "");
+          return `--package=${path.join(dir, arg)}`;
         });
-      outcome = await weft(["node", "add", "east", ...words], { env, service: scene.manager ?? {} });
+      outcome = await weft(["node", "add", "east", ...args], { env, service: fixture.manager ?? {} });
       t.mock.restoreAll();
     }),
   );
@@ -141,7 +141,7 @@ const problem: Finding = {
   Advice: "mount them",
 };
 
-for (const [options, scene, message] of [
+for (const [options, fixture, message] of [
   ["--wireguard", {}, /--wireguard needs --init/],
   [deb, { manager: { nodes: noCluster } }, /no cluster to join: add --init/],
   [deb, { answers: { "look for systemd": "" } }, /does not run Linux with systemd/],
@@ -160,9 +160,9 @@ for (const [options, scene, message] of [
     { finding: problem },
     /problems on east, so weft was not installed: cgroups: read-only \(mount them\)/,
   ],
-] as const satisfies readonly (readonly [string, Scene, RegExp])[])
+] as const satisfies readonly (readonly [string, Fixture, RegExp])[])
   test(`doesn't install or join on error: ${message.source}`, async (t) => {
-    const { status, stderr, scripts, changes } = await add(t, options, scene);
+    const { status, stderr, scripts, changes } = await add(t, options, fixture);
     assert.match(stderr, message);
     assert.deepEqual([status > 0, scripts.has("install weft"), changes], [true, false, []]);
   });
@@ -178,7 +178,7 @@ test("--ignore-problems installs anyway and prints doctor findings as warnings",
 
 test("doesn't rejoin an existing member or update a node based on its self-reported ID", async (t) => {
   const { Id } = sampleNode;
-  const scene = {
+  const fixture = {
     found: member(Id),
     daemon: daemonOf(Id),
     manager: { node: async () => ({ ...sampleNode, Role: "worker" as const }) },
@@ -189,7 +189,7 @@ test("doesn't rejoin an existing member or update a node based on its self-repor
     ["--advertise-addr eth1", 0, /keeps its addresses: .* --advertise-addr eth1/],
     ["--manager", 1, /run weft node promote/],
   ] as const) {
-    const { status, stderr, changes, calls } = await add(t, options, scene);
+    const { status, stderr, changes, calls } = await add(t, options, fixture);
     assert.deepEqual([status, changes, calls.filter(([name]) => name === "updateNode")], [expected, [], []]);
     assert.match(stderr, message);
   }
@@ -209,12 +209,12 @@ test("requires WireGuard support in a WireGuard cluster, and advertises the SSH 
     Check: "kernel: WireGuard",
     Level: "note",
   } as const;
-  for (const [options, scene, isInstalled] of [
+  for (const [options, fixture, isInstalled] of [
     [deb, { finding, manager }, false],
     [`${deb} --init --wireguard`, { finding }, false],
     [deb, { finding }, true],
   ] as const)
-    assert.equal((await add(t, options, scene)).scripts.has("install weft"), isInstalled);
+    assert.equal((await add(t, options, fixture)).scripts.has("install weft"), isInstalled);
   const advertised = async (options: string) =>
     Object((await add(t, options, { manager })).changes[0]?.[1]).AdvertiseAddr;
   assert.deepEqual([await advertised(deb), await advertised(`${deb} --manager`)], [undefined, "203.0.113.7"]);
@@ -225,9 +225,9 @@ test("extracts archives as root, ignoring the stored file ownership", async (t) 
 });
 
 test("retries while the manager has no quorum", async (t) => {
-  let asked = 0;
+  let attempts = 0;
   const node = async () =>
-    asked++ === 0 ? Promise.reject(new WeftError("NO_QUORUM", "not yet")) : sampleNode;
+    attempts++ === 0 ? Promise.reject(new WeftError("NO_QUORUM", "not yet")) : sampleNode;
   assert.equal((await add(t, deb, { manager: { node } })).status, 0);
 });
 

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { Finding } from "../../../src/api/index.ts";
 import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
 import { type InspectedHost, takeInstallLock } from "../../../src/cli/node-add/inspect-host.ts";
-import { installPrograms, installWeft, startDaemon } from "../../../src/cli/node-add/install-weft.ts";
+import { installDependencies, installWeft, startDaemon } from "../../../src/cli/node-add/install-weft.ts";
 import type { WeftPackage } from "../../../src/cli/node-add/weft-package.ts";
 import { ownNetns, runProgram } from "../../peers/programs.ts";
 
@@ -14,7 +14,7 @@ const stderr = new Writable({ write: (_chunk, _encoding, done) => done() });
 const context = new CliContext(Object.create(processEnvironment, { stderr: { value: stderr } }));
 const fakes = ["apt_get", "cp", "dpkg", "journalctl", "lock", "mv", "rm", "sync", "systemctl"];
 
-interface Scene {
+interface Fixture {
   /** Additional binaries installed on the host. */
   readonly programs?: readonly string[];
   /** Shell pattern matching the commands that should fail. */
@@ -24,7 +24,7 @@ interface Scene {
 }
 
 /** Returns a shell that records its commands. PATH has no binaries, so nothing real can run. */
-function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }: Scene = {}) {
+function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }: Fixture = {}) {
   const commands: string[] = [];
   const functions = [...fakes, ...programs].map(
     (name) => `${name}() { echo "+ ${name} $*"; case "${name} $*" in ${failing}) return 1; esac; }`,
@@ -46,7 +46,7 @@ function fakeShell({ programs = [], failing = "nothing", doctor = findings({}) }
     if (status !== "0") throw new Error(`cannot ${what}`);
     return lines.join("\n");
   };
-  return { host: "east", run, temporaryFolder: async () => "/staging", upload: async () => {}, commands };
+  return { host: "east", run, temporaryDir: async () => "/staging", upload: async () => {}, commands };
 }
 
 function findings(changes: Partial<Record<keyof Finding, string>>): string {
@@ -64,8 +64,8 @@ function findings(changes: Partial<Record<keyof Finding, string>>): string {
 }
 
 /** Installs a 1,000-byte package on a new host in a WireGuard cluster. Returns the commands run. */
-async function install(format: WeftPackage["format"], scene: Scene = {}, freeBytes = 400_001_000) {
-  const shell = fakeShell(scene);
+async function install(format: WeftPackage["format"], fixture: Fixture = {}, freeBytes = 400_001_000) {
+  const shell = fakeShell(fixture);
   const unknown = { version: undefined, architecture: "amd64" };
   const host: InspectedHost = { ...unknown, freeBytes, hasApt: true, hasDeb: false, membership: {} };
   const source = { ...unknown, name: "weft", format, bytes: 1000, read: () => Readable.from([]) };
@@ -116,7 +116,7 @@ test("includes the host name in the error when doctor output can't be parsed", a
 test("installs only missing dependencies and doesn't disable a preexisting etcd", async () => {
   const installed = async (programs: readonly string[], isManager: boolean) => {
     const shell = fakeShell({ programs });
-    await installPrograms(context, shell, isManager);
+    await installDependencies(context, shell, isManager);
     return shell.commands.at(-1)?.replace(/^apt_get install .* --no-install-recommends /, "");
   };
   const enough = ["crun", "conmon", "skopeo", "tini_static"];

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { reachedAddress } from "../../../src/cli/node-add/reached-address.ts";
+import { publicAddress } from "../../../src/cli/node-add/reached-address.ts";
 import { parseSshAddress } from "../../../src/cli/ssh/ssh-address.ts";
 import { withFakeSsh } from "../ssh/fake-ssh.ts";
 
@@ -12,5 +12,5 @@ for (const [configuration, address] of [
 ] as const)
   test(`resolves SSH config ${JSON.stringify(configuration)} to ${address ?? "no usable address"}`, () =>
     withFakeSsh(`echo 'user me\n${configuration}'; exit`, async (ssh) => {
-      assert.equal(await reachedAddress(parseSshAddress("ssh://east"), ssh), address);
+      assert.equal(await publicAddress(parseSshAddress("ssh://east"), ssh), address);
     }));

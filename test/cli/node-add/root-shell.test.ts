@@ -31,8 +31,8 @@ test("stops a script at its first error, isolates its stdin, and keeps the shell
   }));
 
 test("uploads a large file in chunks and removes the staging directory when the shell exits", () =>
-  withShell(async (shell, { folder }) => {
-    const staging = await shell.temporaryFolder(`${folder}/staging.XXXXXX`);
+  withShell(async (shell, { dir }) => {
+    const staging = await shell.temporaryDir(`${dir}/staging.XXXXXX`);
     const chunks = [Buffer.alloc(17_000_000, "exit\n"), randomBytes(1000)];
     await shell.upload(Readable.from(chunks), `${staging}/file`);
     assert.ok(readFileSync(`${staging}/file`).equals(Buffer.concat(chunks)));
@@ -41,13 +41,13 @@ test("uploads a large file in chunks and removes the staging directory when the 
   }));
 
 test("doesn't execute the rest of an upload as commands when the disk fills up", () =>
-  withShell(async (shell, { folder }) => {
-    const content = Buffer.alloc(1_000_000, `\n: > ${folder}/ran\n`);
+  withShell(async (shell, { dir }) => {
+    const content = Buffer.alloc(1_000_000, `\n: > ${dir}/ran\n`);
     await assert.rejects(
       shell.upload(Readable.from(content), "/dev/full"),
       /cannot copy the package on east: its disk is full/,
     );
-    assert.equal(existsSync(path.join(folder, "ran")), false);
+    assert.equal(existsSync(path.join(dir, "ran")), false);
   }));
 
 test("suggests rerunning the command when the SSH connection drops", () =>

@@ -4,8 +4,8 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
-import { isOlder, ownPackage, packageFile, programFile } from "../../../src/cli/node-add/weft-package.ts";
-import { withFolder } from "../../api/http-fixture.ts";
+import { entryPoint, isOlder, localPackage, packageFile } from "../../../src/cli/node-add/weft-package.ts";
+import { withDir } from "../../api/http-fixture.ts";
 import { weftProgram } from "../weft-program.ts";
 
 test("orders versions by semver", () => {
@@ -15,10 +15,10 @@ test("orders versions by semver", () => {
 });
 
 test("parses the version and architecture from a package filename when present", () =>
-  withFolder(async (folder) => {
+  withDir(async (dir) => {
     const read = (name: string) => {
-      writeFileSync(path.join(folder, name), "");
-      const { format, version, architecture } = packageFile(path.join(folder, name));
+      writeFileSync(path.join(dir, name), "");
+      const { format, version, architecture } = packageFile(path.join(dir, name));
       return [format, version, architecture];
     };
     assert.deepEqual(read("weft_0.2.0_arm64.deb"), ["deb", "0.2.0", "arm64"]);
@@ -29,11 +29,11 @@ test("parses the version and architecture from a package filename when present",
   }));
 
 test("repackages itself only when installed from a package, and includes only weft's files", () =>
-  withFolder(async (folder) => {
-    assert.equal(ownPackage(weftProgram), undefined);
-    mkdirSync(path.dirname(folder + programFile), { recursive: true });
-    for (const file of [programFile, "/usr/lib/other"]) writeFileSync(folder + file, "");
-    const input = await buffer(ownPackage(folder + programFile)?.read() ?? assert.fail());
+  withDir(async (dir) => {
+    assert.equal(localPackage(weftProgram), undefined);
+    mkdirSync(path.dirname(dir + entryPoint), { recursive: true });
+    for (const file of [entryPoint, "/usr/lib/other"]) writeFileSync(dir + file, "");
+    const input = await buffer(localPackage(dir + entryPoint)?.read() ?? assert.fail());
     const files = execFileSync("tar", ["-tz"], { input, encoding: "utf8" }).match(/^.*[^/\n]$/gm);
-    assert.deepEqual(files, [`.${programFile}`]);
+    assert.deepEqual(files, [`.${entryPoint}`]);
   }));

@@ -38,16 +38,16 @@ test("--publish accepts Docker's short and long syntax", () => {
     assert.throws(() => publishedPorts(text), /should/, text);
 });
 
-const former = ServiceSpec.parse({
+const previous = ServiceSpec.parse({
   Name: "web",
   Ports: publishedPorts("80-81:80-81"),
   Container: { Networks: [{ Network: "a" }], Command: { Args: ["httpd"], Env: ["A=1", "B=2", "C=3"] } },
 });
 const changed = (given: ServiceValues) =>
-  ServiceSpec.parse(JSON.parse(JSON.stringify(changedSpec(former, [], given))));
+  ServiceSpec.parse(JSON.parse(JSON.stringify(changedSpec(previous, [], given))));
 
 test("service update preserves fields that aren't specified", () => {
-  assert.deepEqual(changed({}), former);
+  assert.deepEqual(changed({}), previous);
   const { Container, Ports } = changed({
     Env: ["A=9"],
     RemovedEnv: ["C"],
@@ -65,7 +65,7 @@ test("rejects update options that would have no effect", () => {
 });
 
 test("distinguishes ports by host address, and removes all matches if no address is given", () => {
-  const bound = { ...former, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
+  const bound = { ...previous, Ports: ["[::1]:80:80", "eth0:80:80", "81:81"].flatMap(publishedPorts) };
   const after = (given: ServiceValues) => portsText(ServiceSpec.parse(changedSpec(bound, [], given)).Ports);
   assert.equal(after({ RemovedPorts: ["eth0:80:80"] }), "[::1]:80->80/tcp, *:81->81/tcp");
   assert.equal(after({ RemovedPorts: ["80:80"] }), "*:81->81/tcp");

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Mount, ServiceSpec } from "../../../src/api/index.ts";
 import { publishedPorts } from "../../../src/cli/options/service-options.ts";
-import { shellWords } from "../../../src/cli/options/shell-words.ts";
+import { shellSplit } from "../../../src/cli/options/shell-words.ts";
 import { sampleWebService } from "../../api/fake-service.ts";
 import { weft } from "../cli-fixture.ts";
 
-const former = ServiceSpec.parse({
+const previous = ServiceSpec.parse({
   Name: "web",
   Constraints: ["node.role == worker"],
   Ports: ["8080:80", "53:53/udp", "81:82", "82:83"].flatMap(publishedPorts),
@@ -33,10 +33,10 @@ const former = ServiceSpec.parse({
 
 /** Runs `weft service update` with the options in `line`. Returns the new spec, or stderr on error. */
 async function updated(line: string): Promise<ServiceSpec | string> {
-  let spec = former;
-  const { stderr } = await weft(["service", "update", "-d", ...(shellWords(line) ?? []), "web"], {
+  let spec = previous;
+  const { stderr } = await weft(["service", "update", "-d", ...(shellSplit(line) ?? []), "web"], {
     service: {
-      service: async () => ({ ...sampleWebService, Spec: former }),
+      service: async () => ({ ...sampleWebService, Spec: previous }),
       updateService: async (_name, { Registries: _, ...changed }) => {
         spec = changed;
         return { Id: sampleWebService.Id, Version: sampleWebService.Version, Warnings: [] };
@@ -96,7 +96,7 @@ for (const [line, expected] of [
 ] as const)
   test(`service update ${line} changes only the specified fields`, async () => {
     const spec = await updated(line);
-    assert.deepEqual(typeof spec === "string" ? spec : changes(former, spec), expected);
+    assert.deepEqual(typeof spec === "string" ? spec : changes(previous, spec), expected);
   });
 
 for (const [line, message] of [

@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
-import { withFolder } from "../../api/http-fixture.ts";
+import { withDir } from "../../api/http-fixture.ts";
 import { weftProgram } from "../weft-program.ts";
 
 /** A fake `ssh` binary that runs the remote command locally. */
 export interface FakeSsh {
   /** Temporary directory used as HOME. */
-  readonly folder: string;
+  readonly dir: string;
   /** Environment that puts the fake on PATH. */
   readonly env: { readonly PATH: string; readonly HOME: string };
   /** Returns the PID and arguments of each ssh invocation. */
@@ -17,8 +17,8 @@ export interface FakeSsh {
 
 /** Runs `work` with a fake ssh. `before` is a shell snippet that the fake runs first; it may exit. */
 export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void>): Promise<void> {
-  return withFolder(async (folder) => {
-    const [bin, log] = [path.join(folder, "bin"), path.join(folder, "logins")];
+  return withDir(async (dir) => {
+    const [bin, log] = [path.join(dir, "bin"), path.join(dir, "logins")];
     mkdirSync(bin);
     const addProgram = (name: string, script: string) =>
       writeFileSync(path.join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
@@ -32,6 +32,6 @@ export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void
         pid: Number.parseInt(line, 10),
         args: line.replace(/^\d+ /, ""),
       }));
-    await work({ folder, env: { PATH: `${bin}:/usr/bin:/bin`, HOME: folder }, logins, addProgram });
+    await work({ dir, env: { PATH: `${bin}:/usr/bin:/bin`, HOME: dir }, logins, addProgram });
   });
 }

@@ -13,7 +13,7 @@ for (const [text, line] of [
   });
 
 test("rejects malformed addresses and those that could inject ssh options or shell commands", () => {
-  const wrong = [
+  const invalid = [
     "",
     "-oProxyCommand=x",
     "-l@east",
@@ -28,7 +28,7 @@ test("rejects malformed addresses and those that could inject ssh options or she
     "::1",
     "a?x",
   ];
-  for (const text of wrong) assert.throws(() => parseSshAddress(`ssh://${text}`), /invalid address/, text);
+  for (const text of invalid) assert.throws(() => parseSshAddress(`ssh://${text}`), /invalid address/, text);
 });
 
 test("rejects a password in the URL without echoing it", () => {

@@ -20,8 +20,8 @@ function withConnection(
   socket: string | undefined,
   work: (connection: SshConnection, socket: string, ssh: SshProcess) => Promise<void>,
 ) {
-  return withFakeSsh("echo Welcome; printf 'no line end'", async ({ env, folder, logins }) => {
-    const socketPath = socket ?? path.join(folder, "socket");
+  return withFakeSsh("echo Welcome; printf 'no line end'", async ({ env, dir, logins }) => {
+    const socketPath = socket ?? path.join(dir, "socket");
     const address = parseSshAddress(`ssh://me@east${socketPath}`);
     const environment = { env, stderr: new PassThrough(), terminals: () => ({ stderr: false }) };
     const ssh = new SshProcess(address, connectCommand(address), environment);

@@ -14,7 +14,7 @@ import { weftAt } from "../cli-fixture.ts";
 import { weftProgram } from "../weft-program.ts";
 import { withFakeSsh } from "./fake-ssh.ts";
 
-function hasEnded(pid: number | undefined): boolean {
+function hasExited(pid: number | undefined): boolean {
   try {
     return /\) Z /.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
   } catch {
@@ -47,7 +47,7 @@ test("stops a pending ssh login when weft is interrupted", () =>
     await until("ssh has started", () => logins().length > 0);
     weft.kill("SIGINT");
     assert.deepEqual(await once(weft, "exit"), [null, "SIGINT"]);
-    await until("ssh has exited", () => hasEnded(logins()[0]?.pid));
+    await until("ssh has exited", () => hasExited(logins()[0]?.pid));
   }));
 
 test("keeps the SSH connection open on Ctrl-C if the command handles SIGINT", () => {
@@ -65,7 +65,7 @@ test("keeps the SSH connection open on Ctrl-C if the command handles SIGINT", ()
       assert.match(String(await once(weft.stderr, "data")), /watching network/);
       process.kill(-(weft.pid ?? Number.NaN), "SIGINT");
       assert.deepEqual(await exit, [0, null], await output);
-      await until("ssh has exited", () => hasEnded(logins()[0]?.pid));
+      await until("ssh has exited", () => hasExited(logins()[0]?.pid));
     }),
   );
 });
@@ -87,7 +87,7 @@ for (const [what, configuration, errors, attempts] of [
       read -r _ _ _ _ _ session _ < /proc/$$/stat
       { [ $session = $$ ] && printf detached || printf foreground; case "$*" in *BatchMode=yes*) printf ' batch';; esac; echo; } >> $HOME/attempts
       echo '${errors}' >&2; exit 255`;
-    return withFakeSsh(script, async ({ env, folder }) => {
+    return withFakeSsh(script, async ({ env, dir }) => {
       const environment = {
         env,
         stderr: new PassThrough(),
@@ -96,12 +96,12 @@ for (const [what, configuration, errors, attempts] of [
       };
       const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment);
       await assert.rejects(ssh.login("hello").finally(ssh.close), { code: "SSH_FAILED" });
-      assert.deepEqual(readFileSync(`${folder}/attempts`, "utf8").trim().split("\n"), attempts);
+      assert.deepEqual(readFileSync(`${dir}/attempts`, "utf8").trim().split("\n"), attempts);
     });
   });
 
 test("disables ControlMaster unless ControlPersist is set", async () => {
-  for (const [persist, isKeptOut] of [
+  for (const [persist, isDisabled] of [
     ["no", true],
     ["600", false],
   ] as const)
@@ -116,7 +116,7 @@ test("disables ControlMaster unless ControlPersist is set", async () => {
         };
         const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment);
         await assert.rejects(ssh.login("hello").finally(ssh.close));
-        assert.equal(logins()[1]?.args.includes("ControlMaster=no"), isKeptOut);
+        assert.equal(logins()[1]?.args.includes("ControlMaster=no"), isDisabled);
       },
     );
 });
@@ -137,12 +137,12 @@ test("sends credentials over SSH only for an explicit image, and drops shell-uns
     };
   });
   return withServer(service, ({ socketPath }) =>
-    withFakeSsh("", async ({ env, folder }) => {
+    withFakeSsh("", async ({ env, dir }) => {
       writeFileSync(
-        `${folder}/config.json`,
+        `${dir}/config.json`,
         JSON.stringify({ auths: { "ghcr.io": { auth: btoa("me:secret") } } }),
       );
-      const use = { env: { ...env, DOCKER_CONFIG: folder } };
+      const use = { env: { ...env, DOCKER_CONFIG: dir } };
       const sends = async (...options: readonly string[]) => {
         const { status, stderr } = await weftAt(
           `ssh://east${socketPath}`,

@@ -41,7 +41,7 @@ test("hides an optional column unless it has a value or --format requests it", (
     value: (item: readonly string[]) => item[i] ?? "",
   }));
   const headers = (items: readonly string[][], format?: string) =>
-    listingRenderer({ columns, shown: ["C0", "C1"], shownIfFilled: ["C1"] }, { format })(items, 0).match(
+    listingRenderer({ columns, shown: ["C0", "C1"], hiddenIfEmpty: ["C1"] }, { format })(items, 0).match(
       /H\d/g,
     );
   assert.deepEqual(headers([[""]]), ["H0"]);

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Task } from "../../../src/api/index.ts";
 import { sampleTask, sampleWebService } from "../../api/fake-service.ts";
-import { type Use, weft } from "../cli-fixture.ts";
+import { type CliTestOptions, weft } from "../cli-fixture.ts";
 
 const task = (Slot: number, fields: Partial<Task>): Task => ({
   ...sampleTask,
@@ -10,15 +10,15 @@ const task = (Slot: number, fields: Partial<Task>): Task => ({
   Name: `web.${Slot}`,
   ...fields,
 });
-const former = task(9, { State: "failed", DesiredState: "shutdown" });
+const previous = task(9, { State: "failed", DesiredState: "shutdown" });
 const steps = [
-  [former, task(1, {}), task(2, { State: "pending", Node: "", Message: "why\x1b[2J" })],
-  [former, task(1, {}), task(2, { Node: "west" })],
+  [previous, task(1, {}), task(2, { State: "pending", Node: "", Message: "why\x1b[2J" })],
+  [previous, task(1, {}), task(2, { Node: "west" })],
 ];
 
 /** Runs a command whose service converges on the second task poll. Returns stderr. */
-async function progressOf(line: string, use: Use = {}): Promise<string> {
-  let looks = 0;
+async function progressOf(line: string, use: CliTestOptions = {}): Promise<string> {
+  let polls = 0;
   const { status, stderr } = await weft(line.split(" "), {
     ...use,
     input: "services: { web: { x-weft-rootfs: /, command: serve } }",
@@ -26,10 +26,10 @@ async function progressOf(line: string, use: Use = {}): Promise<string> {
       service: async () => ({
         ...sampleWebService,
         Desired: 2,
-        Running: looks + 1,
-        Settled: looks > 0 || line.includes("-q"),
+        Running: polls + 1,
+        Settled: polls > 0 || line.includes("-q"),
       }),
-      clusterTasks: async () => steps[looks++] ?? [],
+      clusterTasks: async () => steps[polls++] ?? [],
     },
   });
   assert.equal(status, 0, stderr);

@@ -4,7 +4,7 @@ import type { TaskOutput } from "../../../src/api/index.ts";
 import { weft } from "../cli-fixture.ts";
 
 const Time = "2026-11-21T16:07:06.123456789Z";
-const honest: TaskOutput = { Task: "web.1", Node: "east", Time, Stream: "stdout", Text: "a\tb é" };
+const sample: TaskOutput = { Task: "web.1", Node: "east", Time, Stream: "stdout", Text: "a\tb é" };
 
 /** Runs `weft service logs -t` on a single log line. `terminal` selects which stream is a TTY. */
 async function shown(change: Partial<TaskOutput>, terminal?: TaskOutput["Stream"]): Promise<string> {
@@ -12,7 +12,7 @@ async function shown(change: Partial<TaskOutput>, terminal?: TaskOutput["Stream"
     terminal: { stdin: false, stdout: terminal === "stdout", stderr: terminal === "stderr" },
     service: {
       async *serviceLogs() {
-        yield { ...honest, ...change };
+        yield { ...sample, ...change };
       },
     },
   });

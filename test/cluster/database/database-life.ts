@@ -7,23 +7,23 @@ import { setTimeout as delay } from "node:timers/promises";
 import { until } from "../../e2e/until.ts";
 import { postgresImage } from "../../peers/debian-images.ts";
 import { withExample } from "../example-stacks.ts";
-import type { ClusterScene, TestNode } from "../test-cluster.ts";
+import type { ClusterFixture, TestNode } from "../test-cluster.ts";
 import { runningTasks, settled } from "../test-services.ts";
 
 /** Inserts numbered rows through the routing mesh. */
 class Client {
   readonly committed: string[] = [];
   readonly errors = new Set<string>();
-  readonly #scene: ClusterScene;
+  readonly #fixture: ClusterFixture;
   #isStopped = false;
   #writing = Promise.resolve();
 
-  constructor(scene: ClusterScene) {
-    this.#scene = scene;
+  constructor(fixture: ClusterFixture) {
+    this.#fixture = fixture;
   }
 
   sql(statement: string): Promise<string> {
-    const { outside, nodes } = this.#scene;
+    const { outside, nodes } = this.#fixture;
     return outside.exec(
       "timeout",
       "5",
@@ -83,22 +83,22 @@ interface Setup {
 }
 
 /** Deploys examples/database and checks that it survives each disruption. */
-export function liveWithDatabase(
-  scene: ClusterScene,
+export function runDatabaseScenario(
+  fixture: ClusterFixture,
   { sharedDirectory, afterBoot }: Setup = {},
 ): Promise<void> {
-  const { lab, nodes } = scene;
+  const { lab, nodes } = fixture;
   const [manager] = nodes;
-  return withExample("database", scene, async ({ registry, folder, weft, override }) => {
+  return withExample("database", fixture, async ({ registry, dir, weft, override }) => {
     const image = await registry.push("postgres:1", postgresImage());
-    writeFileSync(join(folder, "db_password"), "secret\n");
+    writeFileSync(join(dir, "db_password"), "secret\n");
     const storage = sharedDirectory && {
       volumes: [`${sharedDirectory}:/var/lib/postgresql/data`],
       "x-weft-failover": "manual",
     };
-    const quickly = { update_config: { monitor: "0s" }, restart_policy: { delay: "0s" } };
+    const noDelays = { update_config: { monitor: "0s" }, restart_policy: { delay: "0s" } };
     const deploy = (more = {}) => {
-      override({ services: { db: { image, ports: ["5432:5432"], deploy: quickly, ...storage, ...more } } });
+      override({ services: { db: { image, ports: ["5432:5432"], deploy: noDelays, ...storage, ...more } } });
       return weft("stack deploy -q --with-registry-auth -c compose.yaml -c test.yaml app".split(" "));
     };
     const setAvailability = ({ name }: TestNode, to: string) =>
@@ -124,7 +124,7 @@ export function liveWithDatabase(
     await setAvailability(manager, "pause");
     assert.match(await deploy(), sharedDirectory ? /created\n$/ : /will not fail over/);
     if (!sharedDirectory) await setAvailability(manager, "active");
-    const client = new Client(scene);
+    const client = new Client(fixture);
     await until(
       "the database is reachable",
       async () => (await client.sql("select 1").catch(String)) === "1",

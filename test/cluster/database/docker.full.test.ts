@@ -1,8 +1,8 @@
 import { addDocker, shell, startDocker } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
-import { liveWithDatabase } from "./database-life.ts";
+import { runDatabaseScenario } from "./database-life.ts";
 
-clusterTests()("PostgreSQL loses no commits with Docker", async (scene) => {
-  await Promise.all(scene.nodes.map((node) => addDocker(scene.lab, node)));
-  await liveWithDatabase(scene, { afterBoot: (node) => shell(scene.lab, node, startDocker()) });
+clusterTests()("PostgreSQL loses no commits with Docker", async (fixture) => {
+  await Promise.all(fixture.nodes.map((node) => addDocker(fixture.lab, node)));
+  await runDatabaseScenario(fixture, { afterBoot: (node) => shell(fixture.lab, node, startDocker()) });
 });

@@ -1,11 +1,11 @@
 import { addPodman, podman5Release, startPodmanApi } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
-import { liveWithDatabase } from "./database-life.ts";
+import { runDatabaseScenario } from "./database-life.ts";
 
-clusterTests()("PostgreSQL loses no commits with Podman", async (scene) => {
-  for (const node of scene.nodes) {
-    await addPodman(scene.lab, node, podman5Release);
-    await startPodmanApi(scene.lab, node);
+clusterTests()("PostgreSQL loses no commits with Podman", async (fixture) => {
+  for (const node of fixture.nodes) {
+    await addPodman(fixture.lab, node, podman5Release);
+    await startPodmanApi(fixture.lab, node);
   }
-  await liveWithDatabase(scene, { afterBoot: (node) => startPodmanApi(scene.lab, node) });
+  await runDatabaseScenario(fixture, { afterBoot: (node) => startPodmanApi(fixture.lab, node) });
 });

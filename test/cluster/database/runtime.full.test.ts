@@ -1,4 +1,4 @@
 import { clusterTests } from "../test-cluster.ts";
-import { liveWithDatabase } from "./database-life.ts";
+import { runDatabaseScenario } from "./database-life.ts";
 
-clusterTests()("PostgreSQL loses no commits with weft's runtime", (scene) => liveWithDatabase(scene));
+clusterTests()("PostgreSQL loses no commits with weft's runtime", (fixture) => runDatabaseScenario(fixture));

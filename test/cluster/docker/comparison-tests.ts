@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import path from "node:path";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { DockerApi } from "../../peers/docker-api.ts";
-import { type DockerScene, type DockerTests, serve } from "./docker-scene.ts";
+import { type DockerFixture, type DockerTests, serve } from "./docker-scene.ts";
 
 /** Fields that are expected to differ, each with a phrase from its note in docs/guides/docker.md. */
 const knownDifferences: readonly (readonly [RegExp, string])[] = [
@@ -29,7 +29,7 @@ const containers = {
 };
 
 /** Runs the scenario with the given driver flags. Returns Docker's view, with random values masked. */
-async function observe({ sh, nodes: [one] }: DockerScene, driver: string): Promise<Map<string, string>> {
+async function observe({ sh, nodes: [one] }: DockerFixture, driver: string): Promise<Map<string, string>> {
   const api = new DockerApi(`/proc/${one.pid}/root/run/docker.sock`);
   const subnets = "--subnet 10.66.0.0/24 --gateway 10.66.0.1 --ipv6 --subnet fd66::/64 --gateway fd66::1";
   await sh(`docker network create ${driver} ${subnets} app`);
@@ -67,30 +67,30 @@ async function observe({ sh, nodes: [one] }: DockerScene, driver: string): Promi
   return new Map(leavesOf(seen, ""));
 }
 
-function leavesOf(value: unknown, place: string): (readonly [string, string])[] {
+function leavesOf(value: unknown, field: string): (readonly [string, string])[] {
   if (typeof value === "object" && value !== null && Object.keys(value).length > 0)
     return Object.entries(value).flatMap(([key, inner]) =>
-      leavesOf(inner, place === "" ? key : `${place}.${key}`),
+      leavesOf(inner, field === "" ? key : `${field}.${key}`),
     );
   const text = (JSON.stringify(value) ?? "")
     .replaceAll(/\b[0-9a-f]{64}\b|(?<=\b|\\t)[0-9a-f]{12}\b/g, "ID")
     .replaceAll(/(?!02:11:22)\b([0-9a-f]{2}:){5}[0-9a-f]{2}/g, "MAC")
     .replaceAll(/\b(32|49)\d{3}\b/g, "PORT");
-  return [[place, text]];
+  return [[field, text]];
 }
 
 export const comparisonTests: DockerTests = {
-  async "the API reports the same data for a weft network as for a native bridge"(scene) {
-    const own = await observe(scene, "--driver bridge");
-    const wefts = await observe(scene, "--driver weft --ipam-driver weft");
-    const unknown = [...new Set([...own.keys(), ...wefts.keys()])]
-      .filter((place) => own.get(place) !== wefts.get(place))
-      .filter((place) => !knownDifferences.some(([pattern]) => pattern.test(place)))
-      .map((place) => `${place}: ${own.get(place)} on Docker's bridge, ${wefts.get(place)} on weft's`);
+  async "the API reports the same data for a weft network as for a native bridge"(fixture) {
+    const native = await observe(fixture, "--driver bridge");
+    const onWeft = await observe(fixture, "--driver weft --ipam-driver weft");
+    const unknown = [...new Set([...native.keys(), ...onWeft.keys()])]
+      .filter((field) => native.get(field) !== onWeft.get(field))
+      .filter((field) => !knownDifferences.some(([pattern]) => pattern.test(field)))
+      .map((field) => `${field}: ${native.get(field)} on Docker's bridge, ${onWeft.get(field)} on weft's`);
     assert.deepEqual(unknown, []);
-    assert.match(wefts.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
-    const page = readFileSync(path.join(repositoryFolder(), "docs/guides/docker.md"), "utf8");
-    for (const [, words] of knownDifferences)
-      assert.ok(page.includes(words), `docs/guides/docker.md doesn't mention: ${words}`);
+    assert.match(onWeft.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
+    const page = readFileSync(path.join(repositoryDir(), "docs/guides/docker.md"), "utf8");
+    for (const [, phrase] of knownDifferences)
+      assert.ok(page.includes(phrase), `docs/guides/docker.md doesn't mention: ${phrase}`);
   },
 };

@@ -4,23 +4,23 @@ import { fileURLToPath } from "node:url";
 import { until } from "../../e2e/until.ts";
 import { type DockerRelease, versionOf } from "../../peers/docker-releases.ts";
 import { addDocker, removeDocker, shell } from "../engines.ts";
-import { type ClusterScene, clusterTests, outsideAddresses, type TestNode } from "../test-cluster.ts";
+import { type ClusterFixture, clusterTests, outsideAddresses, type TestNode } from "../test-cluster.ts";
 
 /** A lab with Docker Engine on its first node. */
-export interface DockerScene extends ClusterScene {
+export interface DockerFixture extends ClusterFixture {
   readonly release: DockerRelease;
   /** The Engine's major version. */
   readonly major: number;
   /** Runs a shell script on a node (default: the first) and returns its output. Throws on failure. */
-  sh(lines: string, node?: TestNode): Promise<string>;
+  sh(script: string, node?: TestNode): Promise<string>;
   /** Creates a weft network on the first node and waits until Docker lists it. Returns its weft ID. */
   createNetwork(name: string, ...options: readonly string[]): Promise<string>;
   /** Reruns a script until its output matches `pattern`, ignoring the exit code. */
-  eventually(lines: string, pattern: RegExp, node?: TestNode): Promise<void>;
+  eventually(script: string, pattern: RegExp, node?: TestNode): Promise<void>;
 }
 
 /** Test functions, keyed by title. */
-export type DockerTests = Readonly<Record<string, (scene: DockerScene) => Promise<void>>>;
+export type DockerTests = Readonly<Record<string, (fixture: DockerFixture) => Promise<void>>>;
 
 /** Registers tests for one Docker release. Each gets a fresh Engine and must leave no drift behind. */
 export function runDockerTests(release: DockerRelease, tests: DockerTests, { joined = true } = {}): void {
@@ -33,7 +33,7 @@ export function runDockerTests(release: DockerRelease, tests: DockerTests, { joi
       await shell(lab, one, `echo nameserver ${outsideAddresses.ipv4} > /etc/resolv.conf`); // queries fail fast
       await addDocker(lab, one, release);
       try {
-        await work(sceneOf(cluster, release, Number.parseInt(version, 10)));
+        await work(fixtureOf(cluster, release, Number.parseInt(version, 10)));
         await until("weft has no drift", async () => (await one.client.drift()).length === 0);
       } finally {
         for (const node of nodes) {
@@ -50,21 +50,21 @@ export function runDockerTests(release: DockerRelease, tests: DockerTests, { joi
     });
 }
 
-function sceneOf(cluster: ClusterScene, release: DockerRelease, major: number): DockerScene {
+function fixtureOf(cluster: ClusterFixture, release: DockerRelease, major: number): DockerFixture {
   const { lab, nodes } = cluster;
-  const eventually = async (lines: string, pattern: RegExp, node = nodes[0]) => {
+  const eventually = async (script: string, pattern: RegExp, node = nodes[0]) => {
     let output = "";
     const matches = async () => {
-      output = await shell(lab, node, `{ ${lines}; } 2>&1 || true`);
+      output = await shell(lab, node, `{ ${script}; } 2>&1 || true`);
       return pattern.test(output);
     };
-    await until(`${lines} prints ${pattern}`, matches, () => output);
+    await until(`${script} prints ${pattern}`, matches, () => output);
   };
   return {
     ...cluster,
     release,
     major,
-    sh: (lines, node = nodes[0]) => shell(lab, node, `set -e\n${lines}`),
+    sh: (script, node = nodes[0]) => shell(lab, node, `set -e\n${script}`),
     eventually,
     async createNetwork(name, ...options) {
       const id = await nodes[0].ok("network", "create", ...options, name);

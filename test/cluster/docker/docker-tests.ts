@@ -1,8 +1,13 @@
 import { comparisonTests } from "./comparison-tests.ts";
 import type { DockerTests } from "./docker-scene.ts";
-import { lifeTests } from "./life-tests.ts";
+import { lifecycleTests } from "./life-tests.ts";
 import { networkTests } from "./network-tests.ts";
 import { traceTests } from "./trace-tests.ts";
 
 /** Tests that every Docker release must pass, in addition to `crashTests`. */
-export const dockerTests: DockerTests = { ...comparisonTests, ...networkTests, ...lifeTests, ...traceTests };
+export const dockerTests: DockerTests = {
+  ...comparisonTests,
+  ...networkTests,
+  ...lifecycleTests,
+  ...traceTests,
+};

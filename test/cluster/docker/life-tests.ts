@@ -1,17 +1,17 @@
 // Tests starts, stops and crashes of Docker and weft in every order.
 import assert from "node:assert/strict";
 import { until } from "../../e2e/until.ts";
-import { addDocker, addPodman, endDocker, shell, startDocker } from "../engines.ts";
-import { type DockerScene, type DockerTests, serve, startNameServer, wait } from "./docker-scene.ts";
+import { addDocker, addPodman, shell, startDocker, stopDocker } from "../engines.ts";
+import { type DockerFixture, type DockerTests, serve, startNameServer, wait } from "./docker-scene.ts";
 
 const page = (container: string, host = "web") =>
   `docker exec ${container} timeout 2 wget -qO- http://${host}/passwd`;
 const restartDocker = (signal: "KILL" | "TERM", options = "") =>
-  `${endDocker(signal)}\n${startDocker(options)}`;
+  `${stopDocker(signal)}\n${startDocker(options)}`;
 
-export const lifeTests: DockerTests = {
-  async "Docker and weft containers reach each other by name on an overlay network"(scene) {
-    const { lab, nodes, release, sh, eventually, createNetwork } = scene;
+export const lifecycleTests: DockerTests = {
+  async "Docker and weft containers reach each other by name on an overlay network"(fixture) {
+    const { lab, nodes, release, sh, eventually, createNetwork } = fixture;
     const [one, two, three] = nodes;
     await addDocker(lab, two, release);
     await createNetwork("app", "-d", "overlay", "--ipv6");
@@ -45,7 +45,7 @@ export const lifeTests: DockerTests = {
       /^web docker \S+ 0.0.0.0:8080->80\/tcp/,
     );
     // A container's first DNS query arrives before Docker has notified weft about the container.
-    for (let turn = 0; turn < 5; turn++)
+    for (let i = 0; i < 5; i++)
       assert.match(await sh("docker run --rm --network app box wget -qO- http://web/passwd", two), /^root:/);
 
     // After a crash, the Engine restarts its containers without ever reporting that they stopped.
@@ -60,8 +60,8 @@ export const lifeTests: DockerTests = {
     assert.deepEqual(await two.client.drift(), []);
   },
 
-  async "README example: Docker, Podman and weft share a network on three hosts"(scene) {
-    const { lab, nodes, sh, eventually, createNetwork } = scene;
+  async "README example: Docker, Podman and weft share a network on three hosts"(fixture) {
+    const { lab, nodes, sh, eventually, createNetwork } = fixture;
     const [, two, three] = nodes;
     await startNameServer(three);
     await sh(`echo nameserver ${three.ipv4} > /etc/resolv.conf`);
@@ -76,9 +76,9 @@ export const lifeTests: DockerTests = {
   },
 
   async "resolves external names via a loopback DNS server, with published ports, and while weft is down"(
-    scene,
+    fixture,
   ) {
-    const { lab, nodes, sh, eventually, createNetwork } = scene;
+    const { lab, nodes, sh, eventually, createNetwork } = fixture;
     const [one] = nodes;
     await startNameServer(one);
     await sh("echo nameserver 127.0.0.1 > /etc/resolv.conf");
@@ -95,7 +95,7 @@ export const lifeTests: DockerTests = {
     };
     await resolveOutside();
     // Docker 20.10 forwards queries to the host's DNS servers even on internal networks.
-    if (scene.major >= 26)
+    if (fixture.major >= 26)
       await assert.rejects(sh("docker run --rm --network inner box nslookup -type=a www.example.com"));
 
     await lab.ok("kill", one.name);
@@ -131,8 +131,8 @@ export const lifeTests: DockerTests = {
 
 /** Crash recovery tests. Each takes several minutes. */
 export const crashTests: DockerTests = {
-  async "20 containers on three networks recover from a crash of both daemons and from a reboot"(scene) {
-    const { lab, nodes, sh, eventually, createNetwork } = scene;
+  async "20 containers on three networks recover from a crash of both daemons and from a reboot"(fixture) {
+    const { lab, nodes, sh, eventually, createNetwork } = fixture;
     const [one, two] = nodes;
     await createNetwork("app", "-d", "overlay");
     await createNetwork("front");
@@ -142,7 +142,7 @@ export const crashTests: DockerTests = {
       docker create --name $name --network app --restart always ${serve}
       docker network connect front $name; docker network connect back $name
     done; docker start ${names.join(" ")}`);
-    const areBack = async () => {
+    const untilRecovered = async () => {
       await eventually(
         "weft ps --format '{{.Names}}' | sort | xargs",
         new RegExp(`^${names.toSorted().join(" ")}$`),
@@ -159,22 +159,22 @@ export const crashTests: DockerTests = {
           node,
         );
     };
-    await areBack();
+    await untilRecovered();
     await lab.ok("kill", one.name);
-    await sh(endDocker("KILL"));
+    await sh(stopDocker("KILL"));
     await lab.ok("start", one.name);
     await sh(startDocker());
-    await areBack();
+    await untilRecovered();
     await lab.ok("reboot", one.name);
     await sh(startDocker());
-    await areBack();
+    await untilRecovered();
   },
 
   "Docker and weft stay in sync through daemon crashes and a reboot under container churn": agreeAfterFaults,
 };
 
 /** Script that starts and removes Docker containers in a loop, even while weft is down. */
-const comeAndGo = `
+const churn = `
 for i in $(seq 20); do
   timeout 180 sh -c 'until docker version; do sleep 0.1; done' || break
   docker run --detach --name c$i --network app --restart always --publish 80 ${wait}
@@ -195,7 +195,7 @@ async function agreeAfterFaults({
   sh,
   eventually,
   createNetwork,
-}: DockerScene): Promise<void> {
+}: DockerFixture): Promise<void> {
   await createNetwork("app");
   const running = async () => (await sh("docker ps --format '{{.Names}}' | sort | xargs")).split(" ").sort();
   const connected = async () =>
@@ -210,7 +210,7 @@ async function agreeAfterFaults({
     },
     "both died": async () => {
       await lab.ok("kill", one.name);
-      await sh(endDocker("KILL"));
+      await sh(stopDocker("KILL"));
       await lab.ok("start", one.name);
       await sh(startDocker());
     },
@@ -219,14 +219,14 @@ async function agreeAfterFaults({
       await sh(startDocker());
     },
   };
-  const weftsLinks =
+  const weftLinks =
     "ip -brief link show group 30565 type veth; ip -brief link | grep ^weft'[0-9a-f]\\{11\\}'; echo end";
   let views = "";
-  for (const [fault, happens] of Object.entries(faults)) {
+  for (const [fault, inject] of Object.entries(faults)) {
     await sh(`docker run --detach --name web --network app --restart always ${serve}`);
-    const loop = shell(lab, one, comeAndGo).catch(() => {}); // killed by a reboot
+    const loop = shell(lab, one, churn).catch(() => {}); // killed by a reboot
     await until("several containers are running", async () => (await connected()).length > 2);
-    await happens();
+    await inject();
     await loop;
     const agree = async () => {
       const [docker, weft] = [(await running()).join(), (await connected()).join()];
@@ -242,6 +242,6 @@ async function agreeAfterFaults({
     await eventually(page("web"), /^root:/);
     await sh("docker ps --all --quiet | xargs -r docker rm --force");
     await until("weft lists no containers", async () => (await connected()).length === 0);
-    await eventually(weftsLinks, /^end$/);
+    await eventually(weftLinks, /^end$/);
   }
 }

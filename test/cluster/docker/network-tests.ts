@@ -120,20 +120,20 @@ export const networkTests: DockerTests = {
     await eventually("docker ps --all --quiet | wc -l", /^0/);
   },
 
-  async "keeps aliases and addresses across a network prune, and updates DNS on rename"(scene) {
-    const { nodes, sh, createNetwork, eventually } = scene;
+  async "keeps aliases and addresses across a network prune, and updates DNS on rename"(fixture) {
+    const { nodes, sh, createNetwork, eventually } = fixture;
     const [one] = nodes;
     await createNetwork("front", "--subnet", "10.67.0.0/24");
     await createNetwork("back", "--subnet", "10.68.0.0/24");
-    const isFound = (network: string, name: string, address: RegExp) =>
+    const resolves = (network: string, name: string, address: RegExp) =>
       eventually(`weft run --rm --network ${network} --rootfs / busybox nslookup ${name}.`, address);
     await sh(`docker run --detach --name web --network front --network-alias www --ip 10.67.0.9 ${wait}`);
-    await isFound("front", "www", /10\.67\.0\.9/);
+    await resolves("front", "www", /10\.67\.0\.9/);
     await sh("docker network connect --alias shop --ip 10.68.0.9 back web");
-    await isFound("back", "shop", /10\.68\.0\.9/);
+    await resolves("back", "shop", /10\.68\.0\.9/);
     await sh("docker network disconnect back web; docker stats --no-stream web");
     assert.deepEqual(Object.keys((await one.client.container("web")).Networks), ["front"]);
-    assert.match(await one.refusal("network", "connect", "back", "web"), /use docker network connect/);
+    assert.match(await one.fails("network", "connect", "back", "web"), /use docker network connect/);
 
     const networkId = () =>
       sh("docker inspect --format '{{range .NetworkSettings.Networks}}id {{.NetworkID}}{{end}}' web");
@@ -141,9 +141,9 @@ export const networkTests: DockerTests = {
     await sh("docker stop web; docker network prune --force");
     await until("weft has reconnected the container", async () => !["", pruned].includes(await networkId()));
     await sh("docker start web; docker rename web site");
-    for (const name of ["www", "site"]) await isFound("front", name, /10\.67\.0\.9/);
+    for (const name of ["www", "site"]) await resolves("front", name, /10\.67\.0\.9/);
     await eventually("weft ps --format '{{.Names}}'", /^site$/);
-    await isFound("front", "web", /can't find/);
+    await resolves("front", "web", /can't find/);
   },
 
   async "published ports work with any mix of Docker and weft networks"({
@@ -159,7 +159,7 @@ export const networkTests: DockerTests = {
       eventually(`timeout 2 busybox wget -qO- http://${one.ipv4}:${port}/passwd`, /^root:/, two);
     // Docker attaches a container's networks in random order.
     await sh(`docker create --name both --network own -p 9100:80 ${serve}; docker network connect app both`);
-    for (let turn = 0; turn < 5; turn++) await sh("docker restart both");
+    for (let i = 0; i < 5; i++) await sh("docker restart both");
     await fromOutside(9100);
     await sh("docker network disconnect own both");
     await fromOutside(9100);
@@ -168,10 +168,7 @@ export const networkTests: DockerTests = {
     // A port conflict fails the start, including between Docker and weft containers.
     const taken = /already (allocated|in use)/;
     await assert.rejects(sh(`docker run -d --network app -p 9100:80 -p 9150:80 ${serve}`), taken);
-    assert.match(
-      await one.refusal("run", "--rm", "-p", "9100:80", "--rootfs", "/", "busybox", "true"),
-      /9100/,
-    );
+    assert.match(await one.fails("run", "--rm", "-p", "9100:80", "--rootfs", "/", "busybox", "true"), /9100/);
     await one.run("first", "-p", "9200:80");
     await assert.rejects(sh(`docker run -d --network app -p 9200:80 ${serve}`), taken);
     await one.remove();

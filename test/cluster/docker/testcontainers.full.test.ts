@@ -4,7 +4,7 @@ import path from "node:path";
 import { needsKernel } from "../../needs-kernel.ts";
 import { npmEnvironment } from "../../npm-environment.ts";
 import { newestDocker } from "../../peers/docker-releases.ts";
-import { cacheFolder, keptFolder } from "../../vm/kept-folder.ts";
+import { cacheDir, cachedDir } from "../../vm/kept-folder.ts";
 import { runDockerTests } from "./docker-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -21,7 +21,7 @@ new GenericContainer("box").withNetworkMode("app").withCommand(["httpd", "-f", "
 
 runDockerTests(newestDocker, {
   async "Testcontainers for Node gets a mapped port and connects"({ sh, createNetwork }) {
-    const folder = keptFolder(path.join(cacheFolder(), testcontainers), (empty) =>
+    const dir = cachedDir(path.join(cacheDir(), testcontainers), (empty) =>
       execFileSync(
         "npm",
         ["install", "--prefix", empty, "--ignore-scripts", "--loglevel=error", testcontainers],
@@ -31,7 +31,7 @@ runDockerTests(newestDocker, {
     await createNetwork("app");
     // Disable the Ryuk cleanup container, whose image would have to be pulled from the internet.
     const page = await sh(
-      `cd '${folder}'; TESTCONTAINERS_RYUK_DISABLED=true '${process.execPath}' -e '${program}'`,
+      `cd '${dir}'; TESTCONTAINERS_RYUK_DISABLED=true '${process.execPath}' -e '${program}'`,
     );
     assert.match(page, /^root:/);
   },

@@ -14,20 +14,20 @@ export const traceTests: DockerTests = {
       `docker run -d --name web --network app -p 8080:80 ${serve}; docker run -d --name client --network app ${wait}`,
     );
     await (await two.run("far", "--network", "app")).agent;
-    const verdict = async (words: string) => {
+    const verdict = async (args: string) => {
       const { Reachable, Verdict } = JSON.parse(
-        (await one.weft("trace", "--format", "json", ...words.split(" "))).stdout,
+        (await one.weft("trace", "--format", "json", ...args.split(" "))).stdout,
       );
       return `${Reachable}: ${Verdict}`;
     };
-    for (const words of [
+    for (const args of [
       "client web:80",
       "far web:80 -6",
       "client far:7777/udp",
       "client far:7777 -6",
       "node2 node1:8080",
     ])
-      assert.match(await verdict(words), /^true: \S+ reaches (web|far) at /, words);
+      assert.match(await verdict(args), /^true: \S+ reaches (web|far) at /, args);
     assert.equal(await verdict("far web:81"), "false: web listens on 80, not on 81.");
     await sh("nsenter -n -t $(docker inspect -f '{{.State.Pid}}' web) iptables -A INPUT -p tcp -j DROP");
     assert.match(

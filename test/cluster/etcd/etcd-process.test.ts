@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withAdvice } from "../../../src/cluster/etcd/etcd-process.ts";
+import { explainEtcdError } from "../../../src/cluster/etcd/etcd-process.ts";
 
 test("suggests demoting and promoting a manager whose etcd data was rolled back to a snapshot", () => {
   assert.match(
-    withAdvice("tocommit(124) is out of range [lastIndex(115)]."),
+    explainEtcdError("tocommit(124) is out of range [lastIndex(115)]."),
     /weft node demote .* weft node promote$/,
   );
-  assert.equal(withAdvice("no space left on device"), "no space left on device");
+  assert.equal(explainEtcdError("no space left on device"), "no space left on device");
 });

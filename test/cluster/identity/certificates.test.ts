@@ -79,7 +79,7 @@ test("never passes untrusted text to the library's PEM parser, which can hang on
     });
 });
 
-async function foreignRequest(
+async function customCsr(
   algorithm: webcrypto.EcKeyGenParams | webcrypto.RsaHashedKeyGenParams,
   more: Partial<Pkcs10CertificateRequestCreateParams> = {},
 ): Promise<string> {
@@ -90,7 +90,7 @@ async function foreignRequest(
 }
 
 test("ignores the subject and extensions requested in a CSR", async () => {
-  const request = await foreignRequest(
+  const request = await customCsr(
     { name: "ECDSA", namedCurve: "P-256" },
     {
       name: "OU=manager, CN=somebody else",
@@ -110,7 +110,7 @@ test("rejects a CSR whose key isn't ECDSA P-256", async () => {
     { ...rsa, modulusLength: 1024 },
     { name: "ECDSA", namedCurve: "P-521" },
   ])
-    await assert.rejects(signRequest(ca, await foreignRequest(algorithm), node, systemClock), {
+    await assert.rejects(signRequest(ca, await customCsr(algorithm), node, systemClock), {
       code: "INVALID_REQUEST",
       message: /no ECDSA key of the curve P-256/,
     });

@@ -47,7 +47,7 @@ async function withLongOid(): Promise<Omit<NodeCredentials, "ca">> {
 }
 
 /** Starts a fake manager that presents `chain` and replies to every request with a status. */
-async function serving(t: TestContext, key: string, ...chain: readonly string[]) {
+async function fakeManager(t: TestContext, key: string, ...chain: readonly string[]) {
   const server = createServer({ key, cert: chain.join("\n") }, (_request, response) =>
     response.end(JSON.stringify({ HasQuorum: true, Restored: 0 })),
   ).listen(0, "127.0.0.1");
@@ -60,23 +60,23 @@ async function serving(t: TestContext, key: string, ...chain: readonly string[])
 test("a manager rejects an untrusted client certificate without parsing its fields", () =>
   withManager(async (server) => {
     const { credentials, client } = await join(server, 1);
-    const stranger = new ManagerClient(
+    const untrusted = new ManagerClient(
       server.address,
       { ...credentials, ...(await withLongOid()) },
       isRemoved,
     );
-    await assert.rejects(stranger.call(managerRoutes.status), /not of this cluster/);
+    await assert.rejects(untrusted.call(managerRoutes.status), /not of this cluster/);
     assert.equal((await client.call(managerRoutes.status)).HasQuorum, true);
   }));
 
 test("a node doesn't parse the fields of extra certificates in a server's chain", async (t) => {
   const added = await withLongOid();
-  const { client, host, port } = await serving(t, worker.key, worker.certificate, added.certificate);
+  const { client, host, port } = await fakeManager(t, worker.key, worker.certificate, added.certificate);
   await assert.rejects(client.call(managerRoutes.status), { code: "NOT_A_MANAGER" });
-  await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
+  await assert.rejects(client.call(managerRoutes.lastSeen), { code: "NOT_A_MANAGER" });
   const token = createJoinToken(ca.certificate, 4789, systemRandom);
   await assert.rejects(fetchCa(token, host, port, t.signal), { code: "CERTIFICATE_REJECTED" });
-  const alone = await serving(t, added.key, added.certificate);
+  const alone = await fakeManager(t, added.key, added.certificate);
   await assert.rejects(alone.client.call(managerRoutes.status), { code: "CERTIFICATE_REJECTED" });
   await assert.rejects(fetchCa(token, host, alone.port, t.signal), { code: "CERTIFICATE_REJECTED" });
 });
@@ -86,7 +86,7 @@ test("client and server both reject non-P-256 certificates before OpenSSL sees t
     const algorithm = { name: "ECDSA", namedCurve: "P-384", hash: "SHA-256" };
     const keys = await webcrypto.subtle.generateKey(algorithm, true, ["sign", "verify"]);
     const odd = (await X509CertificateGenerator.createSelfSigned({ name: "CN=odd", keys })).toString("pem");
-    const { client } = await serving(t, manager.key, manager.certificate, odd);
+    const { client } = await fakeManager(t, manager.key, manager.certificate, odd);
     await assert.rejects(client.call(managerRoutes.status), {
       code: "CERTIFICATE_REJECTED",
       message: /not of the curve P-256/,
@@ -105,10 +105,10 @@ test("client and server both reject non-P-256 certificates before OpenSSL sees t
 
 test("accepts a manager chain with two CAs but rejects an oversized chain", async (t) => {
   const withCas = (count: number) =>
-    serving(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
+    fakeManager(t, manager.key, manager.certificate, ...Array.from({ length: count }, () => ca.certificate));
   assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
   const { client } = await withCas(9);
-  for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.heard)])
+  for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.lastSeen)])
     await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /more than 5000 bytes/ });
 });
 

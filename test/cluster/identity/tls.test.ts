@@ -71,7 +71,7 @@ function startManager(credentials: NodeCredentials): Promise<number> {
 }
 
 /** Sends a request to a manager and returns the response body. */
-async function ask(
+async function send(
   port: number,
   client: Parameters<typeof clientTls>[0],
   path = "/worker",
@@ -86,8 +86,8 @@ async function ask(
 const port = await startManager(manager);
 
 test("a manager identifies the calling node by its certificate", async () => {
-  assert.equal(await ask(port, worker, "/worker"), worker.id);
-  assert.equal(await ask(port, manager, "/worker"), manager.id);
+  assert.equal(await send(port, worker, "/worker"), worker.id);
+  assert.equal(await send(port, manager, "/worker"), manager.id);
 });
 
 test("a manager rejects missing, untrusted, expired and not-yet-valid certificates with a reason", async () => {
@@ -102,7 +102,7 @@ test("a manager rejects missing, untrusted, expired and not-yet-valid certificat
     [await newNode(ca, "manager", clockIn(-91)), /^CERTIFICATE_REJECTED: .* has expired/],
     [await newNode(ca, "manager", clockIn(1)), /^CERTIFICATE_REJECTED: .* not valid yet/],
   ] as const;
-  for (const [client, answer] of cases) assert.match(await ask(port, { ...client, ...trusting }), answer);
+  for (const [client, answer] of cases) assert.match(await send(port, { ...client, ...trusting }), answer);
 });
 
 test("rejects a node on an open connection once its certificate expires or its CA is rotated", async (t) => {
@@ -126,7 +126,7 @@ test("a node rejects a server that is not a manager of its cluster", async () =>
   ] as const;
   for (const [server, code] of cases) {
     const port = await startManager(server);
-    await assert.rejects(ask(port, worker), { code });
+    await assert.rejects(send(port, worker), { code });
   }
 });
 
@@ -134,10 +134,10 @@ test("a node that joins with a token gets the token's role", async () => {
   const signal = AbortSignal.timeout(10_000);
   const trusted = await fetchCa(tokens.worker, host, port, signal);
   const { key, request } = await createSigningRequest();
-  const join = (token: string) => ask(port, { ca: trusted }, "/join", JSON.stringify({ token, request }));
+  const join = (token: string) => send(port, { ca: trusted }, "/join", JSON.stringify({ token, request }));
   assert.match(await join(createJoinToken(ca.certificate, 4789, systemRandom)), /^JOIN_TOKEN_REJECTED/);
   const node = { key, certificate: await join(tokens.worker), ca: trusted };
-  assert.match(await ask(port, node), /^[0-9a-f]{64}$/);
+  assert.match(await send(port, node), /^[0-9a-f]{64}$/);
   assert.equal(roleIn(node.certificate), "worker");
 });
 

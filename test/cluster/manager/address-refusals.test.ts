@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
+  assertAssignable,
   fixedForOther,
   inUse,
   isAssignable,
-  lacking,
-  refuseUnassignable,
+  shortageError,
   subnetWith,
 } from "../../../src/cluster/manager/address-refusals.ts";
 import { ClusterNetwork } from "../../../src/cluster/manager/records.ts";
@@ -44,8 +44,8 @@ test("all addresses in a subnet are assignable except the reserved ones", () => 
     const found = [...allowed, ...refused].filter((one) => isAssignable(subnet, parseAddress(one)));
     assert.deepEqual(found, allowed, subnet.subnet);
   }
-  refuseUnassignable(network, lan, parseAddress("10.0.0.2"));
-  assert.throws(() => refuseUnassignable(network, lan, parseAddress("10.0.0.1")), {
+  assertAssignable(network, lan, parseAddress("10.0.0.2"));
+  assert.throws(() => assertAssignable(network, lan, parseAddress("10.0.0.1")), {
     message: "address 10.0.0.1 is not an address for containers of network app",
   });
 });
@@ -58,28 +58,31 @@ test("rejects an address outside the network and lists the valid subnets", () =>
 });
 
 test("address conflict errors report the owner, and include the network ID only if reclaiming could help", () => {
-  const [address, holder] = [parseAddress("10.0.0.5"), newId(systemRandom)];
+  const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
   const recall = { network: network.id };
   const cases = [
-    [inUse(new MemoryStore(), network, address, holder, () => "service web"), "by service web", recall],
-    [inUse(new MemoryStore(), network, address, holder), `weft inspect ${shortId(holder)}`, recall],
-    [fixedForOther(network, address, holder, () => "service web"), "is fixed for service web", {}],
+    [inUse(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
+    [inUse(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
+    [fixedForOther(network, address, owner, () => "service web"), "is fixed for service web", {}],
     [fixedForOther(network, address, network.id), "a container that still has it", recall],
   ] as const;
-  for (const [error, words, details] of cases) {
-    assert.ok(error.message.includes(words), error.message);
+  for (const [error, text, details] of cases) {
+    assert.ok(error.message.includes(text), error.message);
     assert.deepEqual({ ...error.details }, details);
   }
 });
 
 test("address exhaustion errors include the allocation request only for IPAM plugin networks", () => {
-  const ofPlugin = { ...network, ipam: { driver: "acme", options: {} } };
+  const withPlugin = { ...network, ipam: { driver: "acme", options: {} } };
   const any = { subnet: lan.subnet, chosen: [], count: 2 };
-  assert.deepEqual(lacking(network, any).details, { network: network.id });
-  assert.deepEqual(lacking(ofPlugin, any).details, { network: network.id, ...any });
-  assert.equal(lacking(ofPlugin, any).message, "subnet 10.0.0.0/24 of network app has no free address");
+  assert.deepEqual(shortageError(network, any).details, { network: network.id });
+  assert.deepEqual(shortageError(withPlugin, any).details, { network: network.id, ...any });
   assert.equal(
-    lacking(ofPlugin, { ...any, chosen: [parseAddress("10.0.0.5")] }).message,
+    shortageError(withPlugin, any).message,
+    "subnet 10.0.0.0/24 of network app has no free address",
+  );
+  assert.equal(
+    shortageError(withPlugin, { ...any, chosen: [parseAddress("10.0.0.5")] }).message,
     "plugin acme has not given address 10.0.0.5 of network app",
   );
 });

@@ -225,7 +225,7 @@ test("a lost response leaks no addresses, and released addresses can be realloca
 test("a node keeps its addresses and can allocate more after the manager is restored from an old backup", async () => {
   const store = new MemoryStore();
   const overlay = await create(store, 1, { subnets: [{ subnet: "10.1.0.0/24" }] });
-  const given = await store.transact((transaction) =>
+  const assigned = await store.transact((transaction) =>
     assignAddresses(transaction, overlay, id(1), {
       subnet: parsePrefix("10.1.0.0/24"),
       kept: addresses("10.1.0.1", "10.1.0.2"),
@@ -234,7 +234,7 @@ test("a node keeps its addresses and can allocate more after the manager is rest
       revision: 7,
     }),
   );
-  assert.deepEqual(given.addresses, ["10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4"]);
+  assert.deepEqual(assigned.addresses, ["10.1.0.1", "10.1.0.2", "10.1.0.3", "10.1.0.4"]);
 });
 
 test("never allocates an address to two nodes, despite lost responses and delayed requests", () =>
@@ -281,11 +281,11 @@ test("never allocates an address to two nodes, despite lost responses and delaye
             store.transact((transaction) => assignAddresses(transaction, overlay, id(node), wanted));
           sent.push(assign);
           try {
-            const { addresses: given, revision } = await assign();
-            assert.ok(mine.every((address) => given.some((one) => one === address)));
-            assert.ok(given.length > mine.length || count === 0);
+            const { addresses: assigned, revision } = await assign();
+            assert.ok(mine.every((address) => assigned.some((one) => one === address)));
+            assert.ok(assigned.length > mine.length || count === 0);
             if (isLost) continue;
-            held.set(node, given);
+            held.set(node, assigned);
             revisions.set(node, revision);
           } catch (error) {
             if (!isWeftError(error)) throw error;

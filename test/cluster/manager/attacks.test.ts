@@ -7,12 +7,17 @@ import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { z } from "zod";
 import { check } from "../../../src/api/http/checked-request.ts";
-import { Connection } from "../../../src/api/index.ts";
-import { clientTls, createSigningRequest, keyOf, signRequest } from "../../../src/cluster/identity/index.ts";
+import { ApiConnection } from "../../../src/api/index.ts";
+import {
+  clientTls,
+  createSigningRequest,
+  keyFingerprint,
+  signRequest,
+} from "../../../src/cluster/identity/index.ts";
 import { holdersOf } from "../../../src/cluster/manager/addresses.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
-import { RefusalLog } from "../../../src/cluster/manager/refusal-log.ts";
+import { createSessionDeps, NodeSession } from "../../../src/cluster/manager/node-session.ts";
+import { RejectionLog } from "../../../src/cluster/manager/refusal-log.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
@@ -22,9 +27,9 @@ import { parseConstraint } from "../../../src/services/manager/constraints.ts";
 import { TaskReports } from "../../../src/services/protocol.ts";
 import { reportTasks } from "../../../src/services/routes.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
-import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
+import { front, heartbeat, isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
-function asking(socket: Socket): Socket {
+function requestRecords(socket: Socket): Socket {
   socket.write(
     'POST /v1/records HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{"Known":""}',
   );
@@ -36,16 +41,16 @@ function asking(socket: Socket): Socket {
  * can take that long on a loaded machine. Avoids the heartbeat route, where a fast machine would hit the
  * quota before the connection limit.
  */
-function busy(socket: Socket): Socket {
+function stall(socket: Socket): Socket {
   socket.write("POST /v1/node HTTP/1.1\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n");
   return socket.resume();
 }
 
 /** Opens connections one at a time until the server closes the first, then returns them all. */
-async function openUntilClosed(open: () => Socket, event: string, most: number): Promise<readonly Socket[]> {
+async function openUntilClosed(open: () => Socket, event: string, max: number): Promise<readonly Socket[]> {
   const sockets: Socket[] = [];
   let isClosed = false;
-  while (!isClosed && sockets.length < most) {
+  while (!isClosed && sockets.length < max) {
     const socket = open().on("error", () => {}); // the server may reset it
     if (sockets.length === 0) socket.once("close", () => (isClosed = true));
     sockets.push(socket);
@@ -64,7 +69,7 @@ test("evicts the oldest connections of a client over its limit without affecting
     const tls = clientTls(one.credentials, isRemoved);
     const sockets = [
       ...(await openUntilClosed(() => connect(address), "connect", 400)),
-      ...(await openUntilClosed(() => busy(connectTls({ ...address, ...tls })), "secureConnect", 100)),
+      ...(await openUntilClosed(() => stall(connectTls({ ...address, ...tls })), "secureConnect", 100)),
     ];
     assert.ok(sockets.length > 320 && sockets.length < 350, `${sockets.length} connections`);
     await join(server, 3);
@@ -80,12 +85,12 @@ test("an unauthenticated client gets at most one response per connection", () =>
     for (const head of [...heads, "GET /x HTTP/1.1\r\nExpect: more\r\n\r\n"])
       for (const count of [1, 500]) {
         const socket = connectTls({ ...address, rejectUnauthorized: false });
-        let answers = "";
-        socket.on("error", () => {}).on("data", (data) => (answers += data)); // the server may reset it
+        let responses = "";
+        socket.on("error", () => {}).on("data", (data) => (responses += data)); // the server may reset it
         socket.write(head.repeat(count));
         await new Promise((resolve) => socket.once("close", resolve));
-        if (count > 1 || head.includes("Expect")) assert.equal(answers, "", head);
-        else assert.match(answers, /^HTTP\/1.1 4.*connection: close/is, head);
+        if (count > 1 || head.includes("Expect")) assert.equal(responses, "", head);
+        else assert.match(responses, /^HTTP\/1.1 4.*connection: close/is, head);
       }
   }));
 
@@ -112,21 +117,21 @@ const requests: readonly (readonly [string, unknown, string])[] = [
     { Question: heartbeat.Run, Items: [], Last: true, Failure: "x".repeat(501) },
     "INVALID_REQUEST",
   ],
-  ["/v1/heartbeat", { ...heartbeat, Hindrance: "x".repeat(501) }, "INVALID_REQUEST"],
+  ["/v1/heartbeat", { ...heartbeat, NotReadyReason: "x".repeat(501) }, "INVALID_REQUEST"],
   ["/v1/heartbeat", { ...heartbeat, Released: ["../nodes"] }, "INVALID_REQUEST"],
   [
     "/v1/goodbye",
     { Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(1025).fill({}) },
     "INVALID_REQUEST",
   ],
-  ["/v1/node", { ...facts(1), DataAddress: facts(2).Address }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), DataAddress: nodeInfo(2).Address }, "INVALID_REQUEST"],
   ["/v1/certificate", { SigningRequest: "x".repeat(10_000) }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Subnets: many(2000) }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Version: "\u001b[2J" }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Hostname: "x".repeat(65) }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Address: "127.0.0.1" }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), Address: "224.0.0.1" }, "INVALID_REQUEST"],
-  ["/v1/node", { ...facts(1), DataAddress: "2001:db8::1" }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), Subnets: many(2000) }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), Version: "\u001b[2J" }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), Hostname: "x".repeat(65) }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), Address: "127.0.0.1" }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), Address: "224.0.0.1" }, "INVALID_REQUEST"],
+  ["/v1/node", { ...nodeInfo(1), DataAddress: "2001:db8::1" }, "INVALID_REQUEST"],
 ];
 
 test("rejects malicious worker requests without changing state", () =>
@@ -136,7 +141,7 @@ test("rejects malicious worker requests without changing state", () =>
     await join(server, 2);
     const { id } = await manager.createNetwork(front);
     const before = manager.nodes();
-    const worker = new Connection({ ...address, tls: clientTls(credentials, isRemoved) }, false);
+    const worker = new ApiConnection({ ...address, tls: clientTls(credentials, isRemoved) }, false);
     for (const [path, body, code] of requests) {
       const request = { Method: "POST", Path: path.replace("ID", id), Body: body } as const;
       await assert.rejects(
@@ -182,16 +187,19 @@ test("malicious values in any request field cause only a validation error", () =
 test("strips control characters from worker messages and denies workers access to heartbeat data", () =>
   withManager(async (server) => {
     const { node, client } = await join(server, 1);
-    await client.call(managerRoutes.heartbeat, { ...heartbeat, Hindrance: "full\u001b[2J\nnode2 ready" });
+    await client.call(managerRoutes.heartbeat, {
+      ...heartbeat,
+      NotReadyReason: "full\u001b[2J\nnode2 ready",
+    });
     assert.equal(server.manager.statusOf(node).reason, "full [2J node2 ready");
-    await assert.rejects(client.call(managerRoutes.heard), { code: "NOT_A_MANAGER" });
+    await assert.rejects(client.call(managerRoutes.lastSeen), { code: "NOT_A_MANAGER" });
   }));
 
 test("rate limits a flooding worker without affecting its heartbeats or other workers", () =>
   withManager(
     async (server) => {
       const [one, two] = [await join(server, 1), await join(server, 2)];
-      const untilRefused = async (request: () => Promise<unknown>) => {
+      const untilRejected = async (request: () => Promise<unknown>) => {
         let count = 0;
         await assert.rejects(
           async () => {
@@ -201,21 +209,21 @@ test("rate limits a flooding worker without affecting its heartbeats or other wo
         );
         return count;
       };
-      assert.equal(await untilRefused(() => one.client.call(managerRoutes.update, facts(1))), 30);
+      assert.equal(await untilRejected(() => one.client.call(managerRoutes.update, nodeInfo(1))), 30);
       assert.equal(
-        await untilRefused(() =>
-          one.client.call(managerRoutes.goodbye, { Run: one.node, Reason: "restart", Endpoints: [] }),
+        await untilRejected(() =>
+          one.client.call(managerRoutes.shutdownNotice, { Run: one.node, Reason: "restart", Endpoints: [] }),
         ),
         30,
       );
       const Lines = new Array(15).fill({ ...line, Text: "x".repeat(8000) });
       assert.ok(
-        (await untilRefused(() =>
-          one.client.call(managerRoutes.answer, { Question: one.node, Items: Lines, Last: true }),
+        (await untilRejected(() =>
+          one.client.call(managerRoutes.respond, { Question: one.node, Items: Lines, Last: true }),
         )) < 100,
       );
-      assert.equal(await untilRefused(() => one.client.call(managerRoutes.heartbeat, heartbeat)), 50);
-      await two.client.call(managerRoutes.update, facts(2));
+      assert.equal(await untilRejected(() => one.client.call(managerRoutes.heartbeat, heartbeat)), 50);
+      await two.client.call(managerRoutes.update, nodeInfo(2));
     },
     { clock: { ...systemClock, monotonic: () => 0, sleep: async () => {} } },
   ));
@@ -223,15 +231,15 @@ test("rate limits a flooding worker without affecting its heartbeats or other wo
 test("CA rotation revokes a stolen certificate, even on open connections", () =>
   withManager(async (server) => {
     const { manager } = server;
-    const { node, credentials, client: thief } = await join(server, 1);
-    const stream = thief.records(new AbortController().signal)[Symbol.asyncIterator]();
+    const { node, credentials, client: attacker } = await join(server, 1);
+    const stream = attacker.records(new AbortController().signal)[Symbol.asyncIterator]();
     await stream.next();
-    await thief.call(managerRoutes.heartbeat, heartbeat); // this connection stays open
-    await manager.rotation.turnCa(true);
+    await attacker.call(managerRoutes.heartbeat, heartbeat); // this connection stays open
+    await manager.rotation.advanceCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await manager.authority.renew({ id: node }, (await createSigningRequest()).request, "127.0.0.1"); // as the real node does
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 2 });
-    await manager.rotation.turnKeys(() => true);
+    await manager.rotation.advanceKeys(() => true);
     assert.equal(
       manager.rotation.keys().keyring.keys.length,
       2,
@@ -239,7 +247,7 @@ test("CA rotation revokes a stolen certificate, even on open connections", () =>
     );
     for (let next = await stream.next(); next.done !== true; next = await stream.next())
       assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().keyring.keys[1] ?? ""));
-    await assert.rejects(thief.call(managerRoutes.heartbeat, heartbeat), {
+    await assert.rejects(attacker.call(managerRoutes.heartbeat, heartbeat), {
       code: "CERTIFICATE_REJECTED",
       message: /CA was replaced/,
     });
@@ -274,7 +282,7 @@ test("unknown source addresses get a lower TLS handshake limit than node address
     async (server) => {
       await (await join(server, 1)).client.call(managerRoutes.status);
       const tls = clientTls({ ca: server.manager.authority.ca }, isRemoved);
-      const shaken = async (localAddress: string) => {
+      const handshakes = async (localAddress: string) => {
         let count = 0;
         for (let i = 0; i < 55; i++) {
           const socket = connectTls({ ...tls, socket: connect({ ...server.address, localAddress }) });
@@ -286,7 +294,7 @@ test("unknown source addresses get a lower TLS handshake limit than node address
         }
         return count;
       };
-      assert.deepEqual([await shaken("127.0.0.9"), await shaken("127.0.0.1")], [50, 55]);
+      assert.deepEqual([await handshakes("127.0.0.9"), await handshakes("127.0.0.1")], [50, 55]);
     },
     { clock: { ...systemClock, monotonic: () => 0 } },
   ));
@@ -296,32 +304,35 @@ test("hostname constraints match the older of two same-named nodes, and only an 
     const { manager, address } = server;
     const first = await join(server, 1);
     const second = await joinCluster(address, manager.authority.joinToken("worker"), {
-      ...facts(2),
+      ...nodeInfo(2),
       Hostname: "host1",
     });
-    const fitting = (constraint: string) => {
+    const matching = (constraint: string) => {
       const { read, isEqual, value } = parseConstraint(constraint);
       return manager
         .nodes()
         .filter((node) => (read(node, isEqual) === value) === isEqual)
         .map(({ id }) => id);
     };
-    await first.client.call(managerRoutes.update, { ...facts(1), Hostname: "other" });
-    assert.deepEqual([fitting("node.hostname==host1"), fitting("node.hostname!=host1")], [[first.node], []]);
+    await first.client.call(managerRoutes.update, { ...nodeInfo(1), Hostname: "other" });
+    assert.deepEqual(
+      [matching("node.hostname==host1"), matching("node.hostname!=host1")],
+      [[first.node], []],
+    );
     await manager.updateNode(first.node, { hostname: "other" });
     assert.deepEqual(
-      fitting("node.hostname==host1"),
+      matching("node.hostname==host1"),
       [],
       "the second node could be an impostor waiting for the name",
     );
-    await joinCluster(address, manager.authority.joinToken("worker"), { ...facts(3), Hostname: "host1" });
+    await joinCluster(address, manager.authority.joinToken("worker"), { ...nodeInfo(3), Hostname: "host1" });
     assert.deepEqual(
-      fitting("node.hostname==host1"),
+      matching("node.hostname==host1"),
       [],
       "a node that joins later does not inherit the name either",
     );
     await manager.updateNode(second.node, { hostname: "host1" });
-    assert.deepEqual(fitting("node.hostname==host1"), [second.node]);
+    assert.deepEqual(matching("node.hostname==host1"), [second.node]);
     await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
     await assert.rejects(join(server, 1), /node other has its address 192.0.2.1/);
   }));
@@ -330,7 +341,7 @@ test("drops an oversized certificate chain before OpenSSL parses it", () =>
   withManager(async (server) => {
     const { credentials } = await join(server, 1);
     const answer = async (certificate: string) => {
-      const socket = asking(
+      const socket = requestRecords(
         connectTls({ ...server.address, ...clientTls({ ...credentials, certificate }, isRemoved) }),
       );
       const said = new Promise((resolve) =>
@@ -355,9 +366,9 @@ test("a stolen key cannot exhaust the node's quota, and renewal from a new addre
     const { node, credentials } = await join(server, 1);
     let now = Date.now();
     const clock = { now: () => now, monotonic: () => 0, sleep: async () => {} };
-    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
-    const peer = { id: node, key: keyOf(credentials.certificate) };
-    const from = (source: string) => new NodeSession(parts, { source, peer: () => peer });
+    const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const peer = { id: node, key: keyFingerprint(credentials.certificate) };
+    const from = (source: string) => new NodeSession(deps, { source, peer: () => peer });
     const head = { token: "", bodyBytes: 0 };
     await from("192.0.2.66").admitNode(head, { tokens: 3000 });
     await assert.rejects(from("192.0.2.67").admitNode(head), { code: "QUOTA_EXCEEDED" });
@@ -365,14 +376,14 @@ test("a stolen key cannot exhaust the node's quota, and renewal from a new addre
     const updateFrom = async (source: string) => {
       const session = from(source);
       await session.admitHeartbeat({ token: "", bodyBytes: 0 });
-      await session.update(facts(1));
+      await session.update(nodeInfo(1));
     };
     for (let i = 0; i < 30; i++) await updateFrom("192.0.2.66");
     await assert.rejects(updateFrom("192.0.2.66"), /changes its addresses or its MTU too often/);
     await updateFrom("127.0.0.1");
 
     const later = new Manager(store, clock, systemRandom, [serviceFeature]);
-    await later.rotation.turnCa(true);
+    await later.rotation.advanceCa(true);
     await later.heartbeat(node, { ...heartbeat, CasRevision: 1 });
     await later.authority.renew(peer, (await createSigningRequest()).request, "192.0.2.66");
     await later.heartbeat(node, { ...heartbeat, CasRevision: 2 });
@@ -380,36 +391,38 @@ test("a stolen key cannot exhaust the node's quota, and renewal from a new addre
     await from("127.0.0.1").admitNode(head, { anyKey: true });
     now += 86_400_000;
     await from("127.0.0.1").admitNode(head, { anyKey: true }); // the quota survives a day offline
-    await later.rotation.turnCa();
+    await later.rotation.advanceCa();
     assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await assert.rejects(
       later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.67") }),
       /did not go to/,
     );
     await later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.66") });
-    await later.rotation.turnCa();
+    await later.rotation.advanceCa();
     assert.ok(!later.authority.ca.includes(credentials.ca.trim()));
   }));
 
 test("after renewal, the previous key cannot change node addresses or complete a CA rotation", () =>
   withManager(async (server) => {
     const { manager, address } = server;
-    const { node, client: thief } = await join(server, 1);
-    await manager.rotation.turnCa(true);
-    await thief.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 1 });
+    const { node, client: attacker } = await join(server, 1);
+    await manager.rotation.advanceCa(true);
+    await attacker.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 1 });
     const { key, request } = await createSigningRequest();
-    const { Certificate: certificate } = await thief.call(managerRoutes.renew, { SigningRequest: request });
-    await assert.rejects(thief.call(managerRoutes.update, { ...facts(1), DataAddress: "192.0.2.66" }), {
+    const { Certificate: certificate } = await attacker.call(managerRoutes.renew, {
+      SigningRequest: request,
+    });
+    await assert.rejects(attacker.call(managerRoutes.update, { ...nodeInfo(1), DataAddress: "192.0.2.66" }), {
       code: "CERTIFICATE_REPLACED",
     });
-    await thief.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 2 });
+    await attacker.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 2 });
     assert.deepEqual(
       manager.rotation.awaitedNodes()?.map((one) => one.node.id),
       [node],
     );
 
     const owner = new ManagerClient(address, { ca: manager.authority.ca, certificate, key }, isRemoved);
-    await owner.call(managerRoutes.update, facts(1));
+    await owner.call(managerRoutes.update, nodeInfo(1));
     await owner.call(managerRoutes.heartbeat, { ...heartbeat, CasRevision: 2 });
     assert.equal(manager.rotation.awaitedNodes(), undefined);
   }));
@@ -431,18 +444,18 @@ test("a stolen manager certificate cannot obtain node or etcd certificates from 
     const { node, credentials } = await joinCluster(
       address,
       manager.authority.joinToken("manager"),
-      facts(1),
+      nodeInfo(1),
     );
-    const thief = new ManagerClient(address, credentials, isRemoved);
+    const attacker = new ManagerClient(address, credentials, isRemoved);
     const { request } = await createSigningRequest();
-    await thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }); // baseline
-    await manager.rotation.turnCa(true);
+    await attacker.call(managerRoutes.certifyEtcd, { SigningRequest: request }); // baseline
+    await manager.rotation.advanceCa(true);
     await manager.heartbeat(node, { ...heartbeat, CasRevision: 1 });
-    await assert.rejects(thief.call(managerRoutes.certifyEtcd, { SigningRequest: request }), {
+    await assert.rejects(attacker.call(managerRoutes.certifyEtcd, { SigningRequest: request }), {
       code: "CERTIFICATE_REJECTED",
     });
     await assert.rejects(
-      thief.call(managerRoutes.renew, { SigningRequest: request }),
+      attacker.call(managerRoutes.renew, { SigningRequest: request }),
       /a manager signs its own/,
     );
   }));
@@ -452,7 +465,7 @@ test("a manager without quorum records a heartbeat but responds with NO_QUORUM",
     async (server) => {
       const { node, client } = await join(server, 1);
       await assert.rejects(client.call(managerRoutes.heartbeat, heartbeat), { code: "NO_QUORUM" });
-      assert.deepEqual([server.manager.watch.heard()[0]?.Node, server.log], [node, []]);
+      assert.deepEqual([server.manager.liveness.lastSeen()[0]?.Node, server.log], [node, []]);
     },
     { quorum: () => AbortSignal.abort() },
   ));
@@ -460,7 +473,7 @@ test("a manager without quorum records a heartbeat but responds with NO_QUORUM",
 test("logs each rejected host once, at most one line per second", () => {
   const lines: unknown[] = [];
   const clock = new TestClock();
-  const log = new RefusalLog({ warn: ({ address }) => lines.push(address) }, clock);
+  const log = new RejectionLog({ warn: ({ address }) => lines.push(address) }, clock);
   const error = new WeftError("JOIN_TOKEN_REJECTED", "no such token");
   for (let round = 0; round < 5; round++) {
     for (const address of ["192.0.2.1", "192.0.2.2", "192.0.2.3"]) log.add(address, error);
@@ -474,38 +487,40 @@ test("a node's keys share one quota, and address allocations are charged before 
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
-    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
-    const former = { id: node, key: keyOf(credentials.certificate) };
+    const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const previous = { id: node, key: keyFingerprint(credentials.certificate) };
     const { Certificate } = await manager.authority.renew(
-      former,
+      previous,
       (await createSigningRequest()).request,
       "127.0.0.1",
     );
     const sessionOf = (key: string) =>
-      new NodeSession(parts, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
+      new NodeSession(deps, { source: "127.0.0.1", peer: () => ({ id: node, key }) });
     const head = { token: "", bodyBytes: 0 };
-    const session = sessionOf(keyOf(Certificate));
+    const session = sessionOf(keyFingerprint(Certificate));
     const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.0.0.0/22" }] });
-    const ask = (third: number, count: number, Revision: number) => {
+    const allocate = (third: number, count: number, Revision: number) => {
       const Kept = Array.from({ length: count }, (_, i) => `10.0.${third}.${i + 1}`);
       const request = { Subnet: "10.0.0.0/22", Kept, Chosen: [], Count: 0, Recall: false, Revision };
       return session.assignAddresses(id, request);
     };
     await session.admitNode(head, { tokens: 2895 }); // 105 tokens are left
-    await ask(0, 128, 0); // 2 for the list, and 32 for new addresses
-    await ask(1, 128, 1); // 2 for the list, 64 for new and freed addresses
-    await ask(1, 0, 0); // 2 for the reply
-    await assert.rejects(ask(2, 128, 3), { code: "QUOTA_EXCEEDED" }); // 2 for the list
+    await allocate(0, 128, 0); // 2 for the list, and 32 for new addresses
+    await allocate(1, 128, 1); // 2 for the list, 64 for new and freed addresses
+    await allocate(1, 0, 0); // 2 for the reply
+    await assert.rejects(allocate(2, 128, 3), { code: "QUOTA_EXCEEDED" }); // 2 for the list
     assert.equal(holdersOf(manager.store, id).get(node), 128);
     assert.equal(manager.store.get(`taken/${id}/10.0.2.1`), undefined);
-    await sessionOf(former.key).admitNode(head, { anyKey: true });
-    await assert.rejects(sessionOf(former.key).admitNode(head, { anyKey: true }), { code: "QUOTA_EXCEEDED" });
+    await sessionOf(previous.key).admitNode(head, { anyKey: true });
+    await assert.rejects(sessionOf(previous.key).admitNode(head, { anyKey: true }), {
+      code: "QUOTA_EXCEEDED",
+    });
   }));
 
 test("drops requests with chunked encoding, which is expensive to parse", () =>
   withManager(async (server) => {
     const { credentials } = await join(server, 1);
-    const answerTo = async (framing: string) => {
+    const responseTo = async (framing: string) => {
       const socket = connectTls({ ...server.address, ...clientTls(credentials, isRemoved) });
       let answer = "";
       socket.on("error", () => {}).on("data", (data) => (answer += data)); // the server may reset it
@@ -515,8 +530,8 @@ test("drops requests with chunked encoding, which is expensive to parse", () =>
       await new Promise((resolve) => socket.once("close", resolve));
       return answer;
     };
-    assert.match(await answerTo('Content-Length: 12\r\n\r\n{"Tasks":[]}'), /^HTTP.1.1 204/);
-    assert.equal(await answerTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
+    assert.match(await responseTo('Content-Length: 12\r\n\r\n{"Tasks":[]}'), /^HTTP.1.1 204/);
+    assert.equal(await responseTo('Transfer-Encoding: chunked\r\n\r\nc\r\n{"Tasks":[]}\r\n0\r\n\r\n'), "");
   }));
 
 test("a node's fourth record stream closes its first, and a large shutdown notice costs extra quota", () =>
@@ -524,10 +539,10 @@ test("a node's fourth record stream closes its first, and a large shutdown notic
     const { manager } = server;
     const { node, credentials } = await join(server, 1);
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
-    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
-    const session = new NodeSession(parts, {
+    const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const session = new NodeSession(deps, {
       source: "127.0.0.1",
-      peer: () => ({ id: node, key: keyOf(credentials.certificate) }),
+      peer: () => ({ id: node, key: keyFingerprint(credentials.certificate) }),
     });
     await session.admitHeartbeat({ token: "", bodyBytes: 0 });
     const streams = [1, 2, 3, 4].map(() =>
@@ -535,17 +550,17 @@ test("a node's fourth record stream closes its first, and a large shutdown notic
     );
     for (const stream of streams) await stream.next();
     const entry = { Network: node, Key: node, Value: "x".repeat(8000) };
-    const goodbye = () =>
-      session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(32).fill(entry) });
-    for (let i = 0; i < 3; i++) await goodbye();
-    await assert.rejects(goodbye(), { code: "QUOTA_EXCEEDED" });
+    const shutdownNotice = () =>
+      session.shutdownNotice({ Run: heartbeat.Run, Reason: "restart", Endpoints: new Array(32).fill(entry) });
+    for (let i = 0; i < 3; i++) await shutdownNotice();
+    await assert.rejects(shutdownNotice(), { code: "QUOTA_EXCEEDED" });
     const next = await Promise.all(streams.map((stream) => stream.next()));
     assert.deepEqual(
       next.map(({ done }) => done),
       [true, false, false, false],
     );
     for (const stream of streams) await stream.return?.();
-    assert.equal(parts.streams.size, 0);
+    assert.equal(deps.streams.size, 0);
   }));
 
 test("limits how many pipelined requests are parsed from an unauthenticated client", () =>
@@ -566,15 +581,15 @@ test("limits how many pipelined requests are parsed from an unauthenticated clie
 test("limits joins per source address and charges rejected joins to a quota", () =>
   withManager(async ({ manager }) => {
     const clock = { now: () => Date.now(), monotonic: () => 0, sleep: async () => {} };
-    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const deps = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);
     const { request: SigningRequest } = await createSigningRequest();
     const admitted = async (source: string) => {
-      const session = new NodeSession(parts, { source, peer: () => assert.fail() });
+      const session = new NodeSession(deps, { source, peer: () => assert.fail() });
       await session.admitJoiner({ token: manager.authority.joinToken("worker"), bodyBytes: 80 * 4096 });
       return session;
     };
     const joinFrom = async (source: string, number: number) =>
-      (await admitted(source)).join({ SigningRequest, Node: facts(number) });
+      (await admitted(source)).join({ SigningRequest, Node: nodeInfo(number) });
     for (let number = 1; number <= 16; number++) await joinFrom("192.0.2.66", number);
     await assert.rejects(joinFrom("192.0.2.66", 17), /16 nodes have joined from 192.0.2.66/);
     for (let count = 17; count < 20; count++) await admitted("192.0.2.66");

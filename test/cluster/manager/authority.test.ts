@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
-import { keyOf } from "../../../src/cluster/identity/certificates.ts";
+import { keyFingerprint } from "../../../src/cluster/identity/certificates.ts";
 import { createSigningRequest, type Role } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
-import { facts } from "./manager-fixture.ts";
+import { nodeInfo } from "./manager-fixture.ts";
 
 const newRequest = async () => (await createSigningRequest()).request;
 
@@ -15,13 +15,13 @@ async function newCluster() {
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const { authority } = manager;
   const join = async (role: Role, number: number) =>
-    authority.join(authority.joinToken(role), { SigningRequest: await newRequest(), Node: facts(number) });
+    authority.join(authority.joinToken(role), { SigningRequest: await newRequest(), Node: nodeInfo(number) });
   return { manager, authority, join, first: await join("manager", 1) };
 }
 
 test("rejects a join if the token is rotated while the certificate is being signed", async () => {
   const { manager, authority } = await newCluster();
-  const request = { SigningRequest: await newRequest(), Node: facts(2) };
+  const request = { SigningRequest: await newRequest(), Node: nodeInfo(2) };
   const joining = authority.join(authority.joinToken("worker"), request);
   await Promise.all([
     assert.rejects(joining, { code: "JOIN_TOKEN_REJECTED" }),
@@ -32,14 +32,14 @@ test("rejects a join if the token is rotated while the certificate is being sign
 
 test("rotating one role's join token leaves the other valid", async () => {
   const { authority } = await newCluster();
-  const ofManagers = authority.joinToken("manager");
+  const managerToken = authority.joinToken("manager");
   assert.equal(authority.roleOfToken(await authority.rotateToken("worker")), "worker");
-  assert.equal(authority.roleOfToken(ofManagers), "manager");
+  assert.equal(authority.roleOfToken(managerToken), "manager");
 });
 
 test("a manager certificate can only be renewed locally, not by a remote caller with its key", async () => {
   const { authority, first } = await newCluster();
-  const holder = { id: first.Node, key: keyOf(first.Certificate) };
+  const holder = { id: first.Node, key: keyFingerprint(first.Certificate) };
   await assert.rejects(authority.renew(holder, await newRequest()), { code: "CERTIFICATE_REJECTED" });
   await authority.renew({ id: first.Node }, await newRequest());
 });

@@ -2,28 +2,28 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { backupOf } from "../../../src/cluster/index.ts";
+import { createBackup } from "../../../src/cluster/index.ts";
 import { readBackup } from "../../../src/cluster/manager/backup.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { taskTable } from "../../../src/services/index.ts";
-import { MemoryStore, type Store, writeInPieces } from "../../../src/store/index.ts";
+import { MemoryStore, type Store, writeBatched } from "../../../src/store/index.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
-import { ServiceScene } from "../node/service-scene.ts";
+import { ServiceFixture } from "../node/service-scene.ts";
 
 /** Backs up a store without validating its records. */
-async function fileOf(store: Store): Promise<Buffer> {
-  return Buffer.concat(await backupOf(store, []));
+async function rawBackup(store: Store): Promise<Buffer> {
+  return Buffer.concat(await createBackup(store, []));
 }
 
 /** Creates a cluster with two workers, takes a backup, then kills the only manager. */
 async function withoutManager(seed: number, lostMs: number) {
   const cluster = new MemoryCluster(seed);
-  const [lost, heir, worker] = [await cluster.add(), await cluster.add(), await cluster.add()];
+  const [lost, target, worker] = [await cluster.add(), await cluster.add(), await cluster.add()];
   await cluster.time.run(2000);
-  const backup = await fileOf(lost.node.manager.store);
+  const backup = await rawBackup(lost.node.manager.store);
   await lost.kill();
   await cluster.time.run(lostMs);
-  return { cluster, backup, lost, heir, worker };
+  return { cluster, backup, lost, target, worker };
 }
 
 function stateOf(manager: MemoryHost, { node }: MemoryHost) {
@@ -33,13 +33,13 @@ function stateOf(manager: MemoryHost, { node }: MemoryHost) {
 for (const lostMs of [0, 3000, 60_000])
   test(`a restored manager marks a node ready only after it reconnects (${lostMs} ms outage)`, async () => {
     for (const seed of [1, 2, 3]) {
-      const { cluster, backup, heir, worker } = await withoutManager(seed, lostMs);
+      const { cluster, backup, target, worker } = await withoutManager(seed, lostMs);
       cluster.block(worker);
-      await cluster.during(heir.node.restore(backup, {}));
-      assert.deepEqual([stateOf(heir, heir), stateOf(heir, worker)], ["ready", "disconnected"]);
+      await cluster.during(target.node.restore(backup, {}));
+      assert.deepEqual([stateOf(target, target), stateOf(target, worker)], ["ready", "disconnected"]);
 
       cluster.heal();
-      for (let waitedMs = 0; stateOf(heir, worker) !== "ready"; waitedMs += 50) {
+      for (let waitedMs = 0; stateOf(target, worker) !== "ready"; waitedMs += 50) {
         assert.ok(waitedMs < 8000, `seed ${seed}: the worker did not reconnect`);
         await cluster.time.run(50);
       }
@@ -49,16 +49,16 @@ for (const lostMs of [0, 3000, 60_000])
   });
 
 test("the previous manager rejoins the restored cluster as a worker", async () => {
-  const { cluster, backup, lost, heir } = await withoutManager(1, 0);
-  await cluster.during(heir.node.restore(backup, {}));
+  const { cluster, backup, lost, target } = await withoutManager(1, 0);
+  await cluster.during(target.node.restore(backup, {}));
   await cluster.during(lost.start());
   await cluster.time.run(30_000);
-  assert.equal(stateOf(heir, lost), "ready");
+  assert.equal(stateOf(target, lost), "ready");
   assert.throws(() => lost.node.manager, { code: "NOT_A_MANAGER" });
 });
 
 test("restoring on a new host with the lost manager's address and name replaces that node, and workers reconnect", async () => {
-  const { cluster, backup, heir, worker } = await withoutManager(1, 0);
+  const { cluster, backup, target, worker } = await withoutManager(1, 0);
   const fresh = new MemoryHost(cluster, 1);
   cluster.hosts[0] = fresh;
   await cluster.during(fresh.start());
@@ -67,25 +67,25 @@ test("restoring on a new host with the lost manager's address and name replaces 
   assert.deepEqual(
     fresh.node.manager
       .nodes()
-      .flatMap(({ hostname, isNamesake }) => (isNamesake ? [] : hostname))
+      .flatMap(({ hostname, hasNameCollision }) => (hasNameCollision ? [] : hostname))
       .sort(),
     ["host1", "host2", "host3"],
   );
   assert.equal(fresh.node.manager.nodes().length, 3);
-  assert.deepEqual([stateOf(fresh, heir), stateOf(fresh, worker)], ["ready", "ready"]);
+  assert.deepEqual([stateOf(fresh, target), stateOf(fresh, worker)], ["ready", "ready"]);
 });
 
 test("marks dead hosts down within the heartbeat timeout after a restore, even if no node is reachable", async () => {
-  const { cluster, backup, lost, heir, worker } = await withoutManager(1, 0);
-  const dead = heir.node.records.nodes.filter(({ hostname }) => hostname !== heir.name);
+  const { cluster, backup, lost, target, worker } = await withoutManager(1, 0);
+  const dead = target.node.records.nodes.filter(({ hostname }) => hostname !== target.name);
   await lost.powerOff();
   await worker.powerOff();
-  const began = cluster.time.monotonic();
-  await cluster.during(heir.node.restore(backup, {}));
-  assert.ok(cluster.time.monotonic() - began < 5000, "restore must not wait for powered-off hosts");
+  const start = cluster.time.monotonic();
+  await cluster.during(target.node.restore(backup, {}));
+  assert.ok(cluster.time.monotonic() - start < 5000, "restore must not wait for powered-off hosts");
   await cluster.time.run(10_000);
   assert.deepEqual(
-    dead.map(({ id }) => heir.node.manager.statusOf(id).state),
+    dead.map(({ id }) => target.node.manager.statusOf(id).state),
     ["down", "down"],
   );
 });
@@ -96,7 +96,7 @@ test("after a restore, a down node stays down and an unreachable node's status m
   const [offId, blockedId] = [off.node.records.joined.node, blocked.node.records.joined.node];
   await off.stop("shutdown");
   cluster.block(blocked);
-  await cluster.during(manager.node.restore(await fileOf(manager.node.manager.store), {}));
+  await cluster.during(manager.node.restore(await rawBackup(manager.node.manager.store), {}));
   assert.deepEqual(manager.node.manager.statusOf(offId), {
     state: "down",
     code: "shutdown",
@@ -107,15 +107,18 @@ test("after a restore, a down node stays down and an unreachable node's status m
 });
 
 test("rejects a restore with a corrupt file, a changed advertise address or a host from another cluster", async () => {
-  const { cluster, backup, heir } = await withoutManager(1, 0);
-  await assert.rejects(cluster.during(heir.node.restore(backup.subarray(0, 40), {})), /the file is damaged/);
+  const { cluster, backup, target } = await withoutManager(1, 0);
   await assert.rejects(
-    cluster.during(heir.node.restore(backup, { advertise: "eth1" })),
+    cluster.during(target.node.restore(backup.subarray(0, 40), {})),
+    /the file is damaged/,
+  );
+  await assert.rejects(
+    cluster.during(target.node.restore(backup, { advertise: "eth1" })),
     /keeps its addresses/,
   );
   const late = await new MemoryCluster("another cluster").add();
   await assert.rejects(cluster.during(late.node.restore(backup, {})), /not a node in the backup/);
-  assert.throws(() => heir.node.manager, { code: "NOT_A_MANAGER" });
+  assert.throws(() => target.node.manager, { code: "NOT_A_MANAGER" });
 });
 
 /** Creates a two-node cluster with enough records to span several backup chunks. */
@@ -123,30 +126,30 @@ async function withManyRecords() {
   const cluster = new MemoryCluster(1);
   const [manager, worker] = [await cluster.add(), await cluster.add()];
   const records = Array.from({ length: 2500 }, (_, i) => ({ key: `filling/${i}`, value: i }));
-  await cluster.during(writeInPieces(manager.node.manager.store, records));
+  await cluster.during(writeBatched(manager.node.manager.store, records));
   return { cluster, manager, worker };
 }
 
 test("a backup is a point-in-time snapshot, and truncation at a chunk boundary is detected", async () => {
   const { store } = (await withManyRecords()).manager.node.manager;
   const all = [...store.range("")];
-  const [pieces] = await Promise.all([
-    backupOf(store, []),
-    writeInPieces(store, [{ key: "filling/999", value: -1 }]),
+  const [chunks] = await Promise.all([
+    createBackup(store, []),
+    writeBatched(store, [{ key: "filling/999", value: -1 }]),
   ]);
-  assert.equal(pieces.length, 4);
-  assert.deepEqual([...(await readBackup(Buffer.concat(pieces), [])).range("")], all);
-  await assert.rejects(readBackup(Buffer.concat(pieces.slice(0, 3)), []), /the file is damaged/);
+  assert.equal(chunks.length, 4);
+  assert.deepEqual([...(await readBackup(Buffer.concat(chunks), [])).range("")], all);
+  await assert.rejects(readBackup(Buffer.concat(chunks.slice(0, 3)), []), /the file is damaged/);
 });
 
-for (const who of ["manager", "worker"] as const)
-  test(`restore is atomic and leaves no stale records when a ${who} is killed after any commit`, async () => {
+for (const role of ["manager", "worker"] as const)
+  test(`restore is atomic and leaves no stale records when a ${role} is killed after any commit`, async () => {
     const outcomes = new Set<string>();
     for (let commits = 1; commits <= 6; commits++) {
-      const scene = await withManyRecords();
-      const { cluster, manager, [who]: host } = scene;
-      const backup = await fileOf(manager.node.manager.store);
-      await cluster.during(writeInPieces(manager.node.manager.store, [{ key: "filling/later", value: 1 }]));
+      const fixture = await withManyRecords();
+      const { cluster, manager, [role]: host } = fixture;
+      const backup = await rawBackup(manager.node.manager.store);
+      await cluster.during(writeBatched(manager.node.manager.store, [{ key: "filling/later", value: 1 }]));
       if (host !== manager) await manager.kill();
       const killed = new Promise((resolve) => {
         let left = commits;
@@ -177,63 +180,65 @@ for (const who of ["manager", "worker"] as const)
 
 test("limits chunks by byte size and fails a backup that would be too large to restore", async () => {
   const store = new MemoryStore();
-  await writeInPieces(
+  await writeBatched(
     store,
     Array.from({ length: 9 }, (_, i) => ({ key: `large/${i}`, value: "x".repeat(400_000) })),
   );
   assert.equal(store.revision, 3);
-  const pieces = await backupOf(store, []);
-  assert.equal(pieces.length, 4);
-  for (const most of [
+  const chunks = await createBackup(store, []);
+  assert.equal(chunks.length, 4);
+  for (const limits of [
     { plain: 3e6, packed: 1e9 },
-    { plain: 1e9, packed: Buffer.concat(pieces).length - 1 },
+    { plain: 1e9, packed: Buffer.concat(chunks).length - 1 },
   ])
-    await assert.rejects(backupOf(store, [], most), /too large for a backup/);
+    await assert.rejects(createBackup(store, [], limits), /too large for a backup/);
 });
 
 test("a manager with a corrupt task record starts, reports it, and can be restored only from a valid backup", async () => {
-  const scene = await ServiceScene.create(1);
-  const { cluster } = scene;
-  const host = scene.host(1);
-  const good = await fileOf(scene.manager.store);
+  const fixture = await ServiceFixture.create(1);
+  const { cluster } = fixture;
+  const host = fixture.host(1);
+  const good = await rawBackup(fixture.manager.store);
   await host.kill();
-  await writeInPieces(host.store, [{ key: `manager/${taskTable.folder}waiting/damaged`, value: { id: 1 } }]);
+  await writeBatched(host.store, [
+    { key: `manager/${taskTable.keyPrefix}waiting/damaged`, value: { id: 1 } },
+  ]);
   await cluster.during(host.start());
-  await scene.pass(1);
+  await fixture.pass(1);
   assert.match(host.failingJobs().join(), /the manager's records/);
-  await assert.rejects(backupOf(scene.manager.store, [taskTable]), /waiting\/damaged/);
-  const bad = await fileOf(scene.manager.store);
+  await assert.rejects(createBackup(fixture.manager.store, [taskTable]), /waiting\/damaged/);
+  const bad = await rawBackup(fixture.manager.store);
   await assert.rejects(cluster.during(host.node.restore(bad, {})), /the file is damaged/);
   await cluster.during(host.node.restore(good, {}));
-  await scene.pass(5);
+  await fixture.pass(5);
   assert.deepEqual(host.failingJobs(), []);
 });
 
 test("leader jobs recover once a corrupt task record is deleted", async () => {
-  const scene = await ServiceScene.create(1);
-  const host = scene.host(1);
-  const key = `${taskTable.folder}waiting/damaged`;
+  const fixture = await ServiceFixture.create(1);
+  const host = fixture.host(1);
+  const key = `${taskTable.keyPrefix}waiting/damaged`;
   await host.kill();
-  await writeInPieces(host.store, [{ key: `manager/${key}`, value: { id: 1 } }]);
-  await scene.cluster.during(host.start());
-  await scene.pass(1);
+  await writeBatched(host.store, [{ key: `manager/${key}`, value: { id: 1 } }]);
+  await fixture.cluster.during(host.start());
+  await fixture.pass(1);
   assert.match(host.failingJobs().join(), /the leader's jobs/);
-  await scene.cluster.during(writeInPieces(scene.manager.store, [{ key, value: undefined }]));
-  await scene.pass(5);
+  await fixture.cluster.during(writeBatched(fixture.manager.store, [{ key, value: undefined }]));
+  await fixture.pass(5);
   assert.deepEqual(host.failingJobs(), []);
 });
 
 test("discards leftovers of an interrupted restore on the next restore or standalone startup", async () => {
-  const { cluster, backup, heir } = await withoutManager(1, 0);
-  const rest = [{ key: "manager-2/rest", value: "secret" }];
-  await writeInPieces(heir.store, rest);
-  await cluster.during(heir.node.restore(backup, {}));
+  const { cluster, backup, target } = await withoutManager(1, 0);
+  const leftovers = [{ key: "manager-2/rest", value: "secret" }];
+  await writeBatched(target.store, leftovers);
+  await cluster.during(target.node.restore(backup, {}));
   const fresh = new MemoryHost(cluster, 9);
   cluster.hosts.push(fresh);
   await cluster.during(fresh.start());
   await fresh.kill();
-  await writeInPieces(fresh.store, rest);
+  await writeBatched(fresh.store, leftovers);
   await cluster.during(fresh.start());
   await cluster.time.run(100);
-  for (const { store } of [heir, fresh]) assert.equal(store.get("manager-2/rest"), undefined);
+  for (const { store } of [target, fresh]) assert.equal(store.get("manager-2/rest"), undefined);
 });

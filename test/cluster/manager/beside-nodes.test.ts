@@ -2,7 +2,7 @@
 // left.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { besideNodes } from "../../../src/cluster/manager/beside-nodes.ts";
+import { avoidNodePrefixes } from "../../../src/cluster/manager/beside-nodes.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { overlaps, parseAddress, parsePrefix, WeftError } from "../../../src/core/index.ts";
 import { parseAddressPools } from "../../../src/ipam/index.ts";
@@ -15,9 +15,9 @@ function node(
   address = "192.0.2.1",
   vtep = address,
 ) {
-  const those = (isRoute: boolean) =>
+  const select = (isRoute: boolean) =>
     prefixes.filter((one) => one.endsWith(">") === isRoute).map((one) => parsePrefix(one.replace(">", "")));
-  const used = { taken: those(false), routed: those(true) };
+  const used = { taken: select(false), routed: select(true) };
   const part: Partial<NodeRecord> = {
     hostname,
     role,
@@ -25,14 +25,14 @@ function node(
     address: parseAddress(address),
     vtep: parseAddress(vtep),
   };
-  return part as NodeRecord; // besideNodes() reads no other field
+  return part as NodeRecord; // avoidNodePrefixes() reads no other field
 }
 
 /** Picks one of the four /24s in 10.0.0.0/22. The first `held` are already allocated. */
 function choose(nodes: readonly NodeRecord[], held = 0): string {
   const pools = parseAddressPools([{ base: "10.0.0.0/22", size: 24 }])[4];
   const subnets = [0, 1, 2, 3].slice(held).map((third) => parsePrefix(`10.0.${third}.0/24`));
-  return besideNodes(nodes, pools, ({ taken, routed }) => {
+  return avoidNodePrefixes(nodes, pools, ({ taken, routed }) => {
     const free = subnets.find((subnet) => ![...taken, ...routed].some((one) => overlaps(one, subnet)));
     if (free === undefined) throw new WeftError("POOLS_EXHAUSTED", "none is free");
     return free;
@@ -40,9 +40,9 @@ function choose(nodes: readonly NodeRecord[], held = 0): string {
 }
 
 test("avoids each node's prefixes, routes, address and VTEP address", () => {
-  const boss = node("boss", "manager", ["10.0.0.2/32"]);
-  assert.equal(choose([boss, node("a", "worker", ["10.0.1.128/25>"])]), "10.0.2.0/24");
-  assert.equal(choose([boss, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
+  const manager = node("boss", "manager", ["10.0.0.2/32"]);
+  assert.equal(choose([manager, node("a", "worker", ["10.0.1.128/25>"])]), "10.0.2.0/24");
+  assert.equal(choose([manager, node("a", "worker", [], "10.0.1.1", "10.0.2.1")]), "10.0.3.0/24");
 });
 
 test("when the pool is exhausted, ignores only the worker that blocks the most subnets", () => {
@@ -51,9 +51,9 @@ test("when the pool is exhausted, ignores only the worker that blocks the most s
 });
 
 test("never ignores the prefixes of a manager, or of a worker that blocks only half the pool", () => {
-  const boss = node("boss", "manager", ["10.0.0.0/22"]);
+  const manager = node("boss", "manager", ["10.0.0.0/22"]);
   assert.throws(
-    () => choose([node("a", "worker", ["10.0.0.2/32"]), boss]),
+    () => choose([node("a", "worker", ["10.0.0.2/32"]), manager]),
     /node boss is connected to 10.0.0.0\/22/,
   );
   const half = node("a", "worker", ["10.0.2.1/32", "10.0.2.2/32", "10.0.3.1/32"]);

@@ -1,23 +1,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { removeNodesAt } from "../../../src/cluster/manager/backup.ts";
-import { checkedFacts, parseWireguardSubnet } from "../../../src/cluster/manager/checked-facts.ts";
+import { parseWireguardSubnet, validateNodeInfo } from "../../../src/cluster/manager/checked-facts.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { addNode } from "../../../src/cluster/manager/nodes.ts";
-import { NodeFacts } from "../../../src/cluster/protocol.ts";
+import { NodeInfo } from "../../../src/cluster/protocol.ts";
 import { type Id, newId, parsePrefix, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
-import { facts } from "./manager-fixture.ts";
+import { nodeInfo } from "./manager-fixture.ts";
 
 const wireguardSubnet = parsePrefix("198.19.0.0/16");
 const fabric = { wireguardSubnet, dataPort: 4789, gossipPort: 7946 };
 const keyOf = (number: number) => Buffer.alloc(32, number).toString("base64");
 
 /** Builds node info for a node behind NAT. By default, all of them share one private address. */
-function hidden(number: number, fields: Partial<NodeFacts> = {}, Addresses = ["192.168.1.2"]): NodeFacts {
+function behindNat(number: number, fields: Partial<NodeInfo> = {}, Addresses = ["192.168.1.2"]): NodeInfo {
   const Wireguard = { Key: keyOf(number), Port: 51820, Addresses };
   return {
-    ...facts(number),
+    ...nodeInfo(number),
     Address: "192.168.1.2",
     DataAddress: "192.168.1.2",
     Wireguard,
@@ -36,12 +36,13 @@ async function withNodes(count: number, usesWireguard = true) {
     ...(usesWireguard && { wireguardSubnet }),
   });
   const ids: Id[] = [];
-  const add = async (said: NodeFacts) => {
+  const add = async (info: NodeInfo) => {
     const identity = { id: newId(systemRandom), role: ids.length === 0 ? "manager" : "worker" } as const;
-    await manager.store.transact((transaction) => addNode(transaction, identity, said, "", systemClock));
+    await manager.store.transact((transaction) => addNode(transaction, identity, info, "", systemClock));
     ids.push(identity.id);
   };
-  for (let number = 1; number <= count; number++) await add(usesWireguard ? hidden(number) : facts(number));
+  for (let number = 1; number <= count; number++)
+    await add(usesWireguard ? behindNat(number) : nodeInfo(number));
   const idOf = (number: number) => ids[number - 1] ?? assert.fail();
   return {
     manager,
@@ -53,7 +54,7 @@ async function withNodes(count: number, usesWireguard = true) {
 
 test("with WireGuard, derives tunnel addresses from the node number and allows duplicate host addresses", async () => {
   const { manager, add, node } = await withNodes(2);
-  await add(hidden(3, { Address: "2001:db8::3" }, ["2001:db8::3"]));
+  await add(behindNat(3, { Address: "2001:db8::3" }, ["2001:db8::3"]));
   assert.deepEqual(
     [1, 2, 3].map((number) => [node(number)?.address, node(number)?.vtep].join()),
     [1, 2, 3].map((n) => `198.19.0.${n},198.19.0.${n}`),
@@ -70,31 +71,32 @@ test("with WireGuard, derives tunnel addresses from the node number and allows d
 
 test("rejects another node's WireGuard key, overlap with the tunnel subnet, and invalid endpoints", async () => {
   const { manager, add, idOf } = await withNodes(2);
-  const rows: readonly (readonly [NodeFacts, RegExp])[] = [
-    [facts(3), /end with -wg: copy the whole token/],
-    [hidden(2), /key of WireGuard is not its own/],
-    [hidden(3, { Subnets: ["198.18.0.0/15"] }), /198.18.0.0\/15 overlaps 198.19.0.0\/16/],
-    [hidden(3, { Used: { taken: ["198.19.0.53/32"], routed: [] } }), /198.19.0.53\/32 overlaps/],
+  const rows: readonly (readonly [NodeInfo, RegExp])[] = [
+    [nodeInfo(3), /end with -wg: copy the whole token/],
+    [behindNat(2), /key of WireGuard is not its own/],
+    [behindNat(3, { Subnets: ["198.18.0.0/15"] }), /198.18.0.0\/15 overlaps 198.19.0.0\/16/],
+    [behindNat(3, { Used: { taken: ["198.19.0.53/32"], routed: [] } }), /198.19.0.53\/32 overlaps/],
     [
-      hidden(3, { Used: { taken: [], routed: ["198.18.0.0/15", "198.19.0.0/16"] } }),
+      behindNat(3, { Used: { taken: [], routed: ["198.18.0.0/15", "198.19.0.0/16"] } }),
       /subnet 198.19.0.0\/16 overlaps/,
     ],
-    [hidden(3, {}, ["198.19.0.1"]), /198.19.0.1 is inside WireGuard/],
-    [hidden(3, { Address: "198.19.16.1" }), /198.19.16.1 is inside WireGuard/],
-    [hidden(3, {}, ["127.0.0.1"]), /cannot reach its address 127.0.0.1/],
-    [hidden(3, {}, ["192.168.1.2", "ff02::1"]), /cannot reach its address ff02::1/],
+    [behindNat(3, {}, ["198.19.0.1"]), /198.19.0.1 is inside WireGuard/],
+    [behindNat(3, { Address: "198.19.16.1" }), /198.19.16.1 is inside WireGuard/],
+    [behindNat(3, {}, ["127.0.0.1"]), /cannot reach its address 127.0.0.1/],
+    [behindNat(3, {}, ["192.168.1.2", "ff02::1"]), /cannot reach its address ff02::1/],
   ];
-  for (const [said, message] of rows) await assert.rejects(add(said), { code: "INVALID_REQUEST", message });
-  await assert.rejects(manager.updateFacts(idOf(2), hidden(9)), /key of WireGuard is not its own/);
-  await manager.updateFacts(idOf(2), hidden(2, { Subnets: [wireguardSubnet] }));
-  const asNumber = (number: number) => checkedFacts(hidden(3), { node: { number }, others: [], fabric });
+  for (const [info, message] of rows) await assert.rejects(add(info), { code: "INVALID_REQUEST", message });
+  await assert.rejects(manager.updateNodeInfo(idOf(2), behindNat(9)), /key of WireGuard is not its own/);
+  await manager.updateNodeInfo(idOf(2), behindNat(2, { Subnets: [wireguardSubnet] }));
+  const asNumber = (number: number) =>
+    validateNodeInfo(behindNat(3), { node: { number }, others: [], fabric });
   assert.equal(asNumber(4094).address, "198.19.15.254");
   assert.throws(() => asNumber(4095), { code: "CLUSTER_FULL" });
 });
 
 test("accepts only the canonical base64 encoding of a key", () => {
   const withKey = (Key: string) =>
-    NodeFacts.safeParse({ ...facts(1), Wireguard: { Key, Port: 1, Addresses: [] } }).success;
+    NodeInfo.safeParse({ ...nodeInfo(1), Wireguard: { Key, Port: 1, Addresses: [] } }).success;
   assert.deepEqual(
     [keyOf(0), keyOf(255), keyOf(0).replace("A=", "B="), keyOf(0).slice(0, -1), ""].map(withKey),
     [true, true, false, false, false],
@@ -141,7 +143,7 @@ test("restoring on a new host removes the manager at that address, but not a NAT
 
 test("rejects WireGuard and probe ports that conflict with other weft ports", () => {
   const check = (Port: number, ports = {}) =>
-    checkedFacts(hidden(1, { Wireguard: { Key: keyOf(1), Port, Addresses: [] } }), {
+    validateNodeInfo(behindNat(1, { Wireguard: { Key: keyOf(1), Port, Addresses: [] } }), {
       node: { number: 1 },
       others: [],
       fabric: { ...fabric, ...ports },

@@ -7,19 +7,19 @@ import type { Admission, ManagerAddress } from "../../../src/cluster/node/member
 import { isWeftError, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { LmdbStore } from "../../../src/store/index.ts";
-import { Program } from "../../store/child-process.ts";
-import { temporaryFolder } from "../../store/temporary-folder.ts";
-import { facts, isRemoved } from "./manager-fixture.ts";
+import { TestProcess } from "../../store/child-process.ts";
+import { temporaryDir } from "../../store/temporary-folder.ts";
+import { isRemoved, nodeInfo } from "./manager-fixture.ts";
 
 const nodes = 10;
-const addressesOfNode = 10;
+const addressesPerNode = 10;
 /** The response counts at which the manager is killed. */
 const kills = [20, 50, 80];
 
 test("no address is duplicated or leaked when the manager is killed three times during 100 allocations", {
   timeout: 120_000,
 }, async (t) => {
-  const path = temporaryFolder(t);
+  const path = temporaryDir(t);
   const inStore = async <T>(read: (manager: Manager, store: LmdbStore) => T): Promise<T> => {
     const store = await LmdbStore.open({ path, schema: { version: 1, migrations: [] } });
     try {
@@ -28,9 +28,9 @@ test("no address is duplicated or leaked when the manager is killed three times 
       await store.close();
     }
   };
-  const start = () => new Program(t, "../cluster/manager/serving-manager", [path]);
-  const addressOf = async (program: Program): Promise<ManagerAddress> => {
-    await program.wrote(1);
+  const start = () => new TestProcess(t, "../cluster/manager/serving-manager", [path]);
+  const addressOf = async (program: TestProcess): Promise<ManagerAddress> => {
+    await program.waitForLines(1);
     return { host: "127.0.0.1", port: Number(program.lines[0]) };
   };
   let program = start();
@@ -50,11 +50,11 @@ test("no address is duplicated or leaked when the manager is killed three times 
     };
   });
 
-  let answers = 0;
+  let responses = 0;
   const allocate = async ({ credentials }: Admission): Promise<readonly string[]> => {
     let held: readonly string[] = [];
     let revision = 0;
-    while (held.length < addressesOfNode) {
+    while (held.length < addressesPerNode) {
       t.signal.throwIfAborted(); // stop retrying once the test has failed
       const client = new ManagerClient(await address, credentials, isRemoved);
       const needed = { Chosen: [], Count: 1, Recall: false };
@@ -72,16 +72,16 @@ test("no address is duplicated or leaked when the manager is killed three times 
         if (!isWeftError(error, "RESPONSE_LOST") && !isWeftError(error, "MANAGER_UNREACHABLE")) throw error;
         continue;
       }
-      if (kills.includes(++answers)) address = restart();
+      if (kills.includes(++responses)) address = restart();
     }
     return held;
   };
   // Join all nodes first, because killing the manager would abort an in-flight join.
-  const join = async (number: number) => joinCluster(await address, token, facts(number));
+  const join = async (number: number) => joinCluster(await address, token, nodeInfo(number));
   const members = await Promise.all(Array.from({ length: nodes }, (_, i) => join(i + 1)));
   const held = (await Promise.all(members.map(allocate))).flat();
-  assert.ok(answers >= Math.max(...kills));
-  assert.equal(new Set(held).size, nodes * addressesOfNode);
+  assert.ok(responses >= Math.max(...kills));
+  assert.equal(new Set(held).size, nodes * addressesPerNode);
   await program.kill();
   const taken = await inStore((_, store) =>
     [...store.range("taken/")].map(({ key }) => key.split("/").at(-1)),

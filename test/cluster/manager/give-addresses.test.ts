@@ -8,7 +8,7 @@ import { type Id, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
-import { facts, front } from "./manager-fixture.ts";
+import { front, nodeInfo } from "./manager-fixture.ts";
 
 const { request: SigningRequest } = await createSigningRequest();
 
@@ -18,12 +18,16 @@ async function network() {
   ]);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const join = async (number: number, role: Role) =>
-    (await manager.authority.join(manager.authority.joinToken(role), { SigningRequest, Node: facts(number) }))
-      .Node;
-  const [boss, worker] = [await join(1, "manager"), await join(2, "worker")];
+    (
+      await manager.authority.join(manager.authority.joinToken(role), {
+        SigningRequest,
+        Node: nodeInfo(number),
+      })
+    ).Node;
+  const [leader, worker] = [await join(1, "manager"), await join(2, "worker")];
   const subnets = [{ subnet: "10.0.0.0/24" }, { subnet: "fd00::/64" }];
   const { id } = await manager.createNetwork({ ...front, ipv6: true, subnets });
-  const ask = async (node: Id, more: Partial<AddressesRequest>, mayRecall = true) => {
+  const assign = async (node: Id, more: Partial<AddressesRequest>, mayRecall = true) => {
     const request = {
       Subnet: "10.0.0.0/24",
       Kept: [],
@@ -36,17 +40,17 @@ async function network() {
     return (await manager.assignAddresses(node, id, request, { mayRecall: () => mayRecall })).Addresses
       .length;
   };
-  return { manager, boss, worker, ask };
+  return { manager, leader, worker, assign };
 }
 
 const whole = Array.from({ length: 254 }, (_, i) => `10.0.0.${i + 1}`);
 
 test("limits a worker to half of a subnet plus one address per task", async () => {
-  const { manager, boss, worker, ask } = await network();
-  assert.equal(await ask(worker, { Kept: whole }), 128);
-  assert.equal(await ask(worker, { Kept: whole.toReversed() }), 128, "with a stale revision");
+  const { manager, leader, worker, assign } = await network();
+  assert.equal(await assign(worker, { Kept: whole }), 128);
+  assert.equal(await assign(worker, { Kept: whole.toReversed() }), 128, "with a stale revision");
   for (const more of [{ Chosen: ["10.0.0.250"] }, { Kept: whole, Count: 1 }])
-    await assert.rejects(ask(worker, more), {
+    await assert.rejects(assign(worker, more), {
       code: "QUOTA_EXCEEDED",
       message: /has 128 addresses .* larger subnet/,
     });
@@ -57,36 +61,36 @@ test("limits a worker to half of a subnet plus one address per task", async () =
   await Services.of(manager)
     .orchestratorJob(new AbortController().signal)
     .run({ runAgainIn: () => {} });
-  assert.equal(await ask(worker, { Kept: whole }), 130);
-  assert.equal(await ask(boss, { Kept: whole }), 124, "a manager can allocate the rest");
+  assert.equal(await assign(worker, { Kept: whole }), 130);
+  assert.equal(await assign(leader, { Kept: whole }), 124, "a manager can allocate the rest");
   await assert.rejects(
-    ask(boss, { Kept: whole, Count: 1 }),
+    assign(leader, { Kept: whole, Count: 1 }),
     /no free address: node host2 has the most, 130$/,
   );
-  await ask(boss, { Revision: 1 });
+  await assign(leader, { Revision: 1 });
   const own = Services.of(manager)
     .tasks()
     .filter(({ node }) => node === worker);
   await Services.of(manager).report(worker, {
     Tasks: own.map(({ id }) => ({ Task: id, State: "shutdown", Message: "" })),
   });
-  assert.equal(await ask(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);
-  assert.equal(await ask(worker, { Kept: whole }), 128, "stopped tasks do not count");
+  assert.equal(await assign(worker, { Kept: whole.slice(0, 100), Revision: 3 }), 100);
+  assert.equal(await assign(worker, { Kept: whole }), 128, "stopped tasks do not count");
 });
 
 test("limits a node to 2048 addresses in a large subnet, even with a stale revision", async () => {
-  const { worker, ask } = await network();
+  const { worker, assign } = await network();
   for (const round of [1, 2]) {
     const Kept = Array.from({ length: 2048 }, (_, i) => `fd00::${round}:${i.toString(16)}`);
-    assert.equal(await ask(worker, { Subnet: "fd00::/64", Kept }), 2048);
+    assert.equal(await assign(worker, { Subnet: "fd00::/64", Kept }), 2048);
   }
 });
 
 test("reclaims addresses from other nodes only if the requester is allowed to trigger that", async () => {
-  const { manager, boss, worker, ask } = await network();
-  await ask(boss, { Kept: whole });
+  const { manager, leader, worker, assign } = await network();
+  await assign(leader, { Kept: whole });
   for (const mayRecall of [false, true]) {
-    await assert.rejects(ask(worker, { Count: 1, Recall: true }, mayRecall), {
+    await assert.rejects(assign(worker, { Count: 1, Recall: true }, mayRecall), {
       code: "NO_AVAILABLE_ADDRESSES",
     });
     assert.equal(manager.networks()[0]?.recalls, Number(mayRecall));

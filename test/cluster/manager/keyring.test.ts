@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isSettled, newKeyring, restarted, rotated } from "../../../src/cluster/manager/keyring.ts";
+import { isSettled, newKeyring, resetKeyring, rotated } from "../../../src/cluster/manager/keyring.ts";
 
 test("rotation adds a key, makes it primary, then removes the old key", () => {
   let keyring = newKeyring("a", 0);
@@ -13,7 +13,7 @@ test("rotation adds a key, makes it primary, then removes the old key", () => {
 });
 
 test("a restored keyring is not mid-rotation and has a higher revision than any earlier one", () => {
-  const [earlier, later] = [restarted("a", 1000), restarted("b", 1001)];
+  const [earlier, later] = [resetKeyring("a", 1000), resetKeyring("b", 1001)];
   assert.ok(isSettled(earlier) && isSettled(later));
   assert.ok(later.revision > rotated(rotated(earlier, "c", 0), "no", 0).revision);
 });

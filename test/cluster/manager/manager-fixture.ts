@@ -27,7 +27,7 @@ export interface TestManager {
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
 /** Returns the node info for the test node with this number. */
-export const facts = (number: number) => ({
+export const nodeInfo = (number: number) => ({
   Hostname: `host${number}`,
   Version: "1",
   Address: `192.0.2.${number}`,
@@ -65,7 +65,7 @@ export async function withManager(
       ...options,
     };
     const server = await (netns === undefined ? serveManager(all) : netns.run(() => serveManager(all)));
-    await Promise.all(servers.splice(0).map((former) => former.close(0)));
+    await Promise.all(servers.splice(0).map((previous) => previous.close(0)));
     servers.push(server);
     return {
       manager,
@@ -86,7 +86,7 @@ export async function withManager(
 
 /** Joins a worker to the cluster and returns its membership and client. */
 export async function join({ manager, address }: TestManager, number: number) {
-  const membership = await joinCluster(address, manager.authority.joinToken("worker"), facts(number));
+  const membership = await joinCluster(address, manager.authority.joinToken("worker"), nodeInfo(number));
   return { ...membership, client: new ManagerClient(address, membership.credentials, isRemoved) };
 }
 
@@ -98,5 +98,5 @@ export const heartbeat = {
   KeysRevision: 0,
   CasRevision: 0,
   Released: [],
-  Hindrance: "",
+  NotReadyReason: "",
 };

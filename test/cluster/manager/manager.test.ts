@@ -4,15 +4,18 @@ import { test } from "node:test";
 import { createSigningRequest, serverTls } from "../../../src/cluster/identity/index.ts";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
-import type { NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
+import type { NodeInfo, RecordChanges } from "../../../src/cluster/protocol.ts";
 import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
 import { newNode } from "../identity/cluster-fixture.ts";
-import { facts, front, heartbeat, isRemoved, join, withManager } from "./manager-fixture.ts";
+import { front, heartbeat, isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;
 
 /** Opens the record stream and returns a function that waits for the next message. */
-function follow(client: ManagerClient, signal = new AbortController().signal): () => Promise<RecordChanges> {
+function subscribe(
+  client: ManagerClient,
+  signal = new AbortController().signal,
+): () => Promise<RecordChanges> {
   const changes = client.records(signal)[Symbol.asyncIterator]();
   return async () => ((await changes.next()) as IteratorYieldResult<RecordChanges>).value; // endless stream
 }
@@ -25,7 +28,7 @@ test("nodes join with a token, stream records and get unique addresses", () =>
     const roles = manager.nodes().map(({ hostname, role }) => `${hostname} ${role}`);
     assert.deepEqual(roles.sort(), ["host1 worker", "host2 worker"]);
     const stop = new AbortController();
-    const next = follow(one.client, stop.signal);
+    const next = subscribe(one.client, stop.signal);
     const all = await next();
     assert.equal(all.Complete, true);
     // The CA key and join tokens are never sent to workers.
@@ -54,9 +57,9 @@ test("nodes join with a token, stream records and get unique addresses", () =>
     assert.ok(assigned.delete(`subscriptions/${one.node}/${id}`));
     assert.ok([...assigned].every((key) => key.startsWith(`assigned/${id}/`)));
 
-    await two.client.call(managerRoutes.update, facts(2)); // unchanged, so not published
+    await two.client.call(managerRoutes.update, nodeInfo(2)); // unchanged, so not published
     await two.client.call(managerRoutes.heartbeat, { ...heartbeat, KeysRevision: 1 }); // not published to workers
-    await two.client.call(managerRoutes.update, { ...facts(2), Address: "192.0.2.22" });
+    await two.client.call(managerRoutes.update, { ...nodeInfo(2), Address: "192.0.2.22" });
     assert.deepEqual(Object.keys((await next()).Records), [`nodes/${two.node}`]);
     for (const [i, { client }] of [one, two].entries())
       await client.call(
@@ -79,11 +82,11 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
     const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.1.0.0/30" }] });
     const request = { Subnet: "10.1.0.0/30", Kept: [], Chosen: [], Count: 2, Recall: false, Revision: 0 };
     await client.call(managerRoutes.assignAddresses, request, id);
-    const next = follow(client);
+    const next = subscribe(client);
     await next();
     await manager.removeNode(node);
     assert.equal(await next(), undefined); // the stream is closed
-    await assert.rejects(client.call(managerRoutes.update, facts(1)), { code: "NODE_REMOVED" });
+    await assert.rejects(client.call(managerRoutes.update, nodeInfo(1)), { code: "NODE_REMOVED" });
     const { request: signingRequest } = await createSigningRequest();
     await assert.rejects(client.call(managerRoutes.renew, { SigningRequest: signingRequest }), {
       code: "NODE_REMOVED",
@@ -91,8 +94,8 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
 
     const restarted = await server.restart();
     const returned = new ManagerClient(restarted.address, credentials, isRemoved);
-    await assert.rejects(returned.call(managerRoutes.update, facts(1)), { code: "NODE_REMOVED" });
-    await assert.rejects(follow(returned)(), { code: "NODE_REMOVED" });
+    await assert.rejects(returned.call(managerRoutes.update, nodeInfo(1)), { code: "NODE_REMOVED" });
+    await assert.rejects(subscribe(returned)(), { code: "NODE_REMOVED" });
     assert.match(restarted.log[0] ?? "", /^a machine was refused: node .* was removed from the cluster: /);
     const given = await (await join(restarted, 2)).client.call(managerRoutes.assignAddresses, request, id);
     assert.equal(given.Addresses.length, 2);
@@ -101,14 +104,14 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
 test("publishes removed managers so that nodes can reject them", () =>
   withManager(async (server) => {
     const { address, manager } = server;
-    const former = await joinCluster(address, manager.authority.joinToken("manager"), facts(1));
+    const previous = await joinCluster(address, manager.authority.joinToken("manager"), nodeInfo(1));
     const { client } = await join(server, 2);
-    const next = follow(client);
+    const next = subscribe(client);
     await next();
-    await manager.removeNode(former.node);
-    const expected = { [`nodes/${former.node}`]: null, [`removed-managers/${former.node}`]: true };
+    await manager.removeNode(previous.node);
+    const expected = { [`nodes/${previous.node}`]: null, [`removed-managers/${previous.node}`]: true };
     assert.deepEqual((await next()).Records, expected);
-    assert.equal((await follow(client)()).Records[`removed-managers/${former.node}`], true);
+    assert.equal((await subscribe(client)()).Records[`removed-managers/${previous.node}`], true);
   }));
 
 test("rejects a rotated token, and requests from a host that has not joined", () =>
@@ -116,15 +119,15 @@ test("rejects a rotated token, and requests from a host that has not joined", ()
     const { address, manager } = server;
     const token = manager.authority.joinToken("worker");
     const { request } = await createSigningRequest();
-    const early = manager.authority.join(token, { SigningRequest: request, Node: facts(1) }); // races with rotation
+    const early = manager.authority.join(token, { SigningRequest: request, Node: nodeInfo(1) }); // races with rotation
     await manager.authority.rotateToken("worker");
     await assert.rejects(early, { code: "JOIN_TOKEN_REJECTED" });
-    await assert.rejects(joinCluster(address, token, facts(1)), { code: "JOIN_TOKEN_REJECTED" });
+    await assert.rejects(joinCluster(address, token, nodeInfo(1)), { code: "JOIN_TOKEN_REJECTED" });
     const { credentials } = await join(server, 1);
     const { ca } = credentials;
-    const stranger = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // no client certificate
-    await assert.rejects(stranger.call(managerRoutes.update, facts(1)), { code: "CERTIFICATE_REJECTED" });
-    await assert.rejects(follow(stranger)(), { code: "CERTIFICATE_REJECTED" });
+    const anonymous = new ManagerClient(address, { ca } as typeof credentials, isRemoved); // no client certificate
+    await assert.rejects(anonymous.call(managerRoutes.update, nodeInfo(1)), { code: "CERTIFICATE_REJECTED" });
+    await assert.rejects(subscribe(anonymous)(), { code: "CERTIFICATE_REJECTED" });
   }));
 
 test("reports PORT_IN_USE when the manager port is taken", () =>
@@ -139,12 +142,12 @@ test("a manager serves its renewed certificate without dropping open connections
   withManager(async (server) => {
     const { manager, address, ca } = server;
     const { client } = await join(server, 1);
-    const next = follow(client);
+    const next = subscribe(client);
     await next();
     const renewed = await newNode(ca, "manager");
     server.server.setTls(serverTls(renewed));
-    const refusing = new ManagerClient(address, renewed, (id) => id === renewed.id);
-    await assert.rejects(refusing.call(managerRoutes.update, facts(1)), { code: "NOT_A_MANAGER" });
+    const rejecting = new ManagerClient(address, renewed, (id) => id === renewed.id);
+    await assert.rejects(rejecting.call(managerRoutes.update, nodeInfo(1)), { code: "NOT_A_MANAGER" });
     await manager.createNetwork(front);
     assert.equal((await next()).Complete, false);
   }));
@@ -194,9 +197,9 @@ test("node-reported info and operator updates do not overwrite each other", () =
   withManager(async ({ manager, ...server }) => {
     const { node, client } = await join({ manager, ...server }, 1);
     await Promise.all([
-      client.call(managerRoutes.update, { ...facts(1), Version: "renamed" }),
+      client.call(managerRoutes.update, { ...nodeInfo(1), Version: "renamed" }),
       manager.updateNode(node, { availability: "drain", labels: { rack: "1", disk: "ssd" } }),
-      client.call(managerRoutes.update, { ...facts(1), Version: "again" }),
+      client.call(managerRoutes.update, { ...nodeInfo(1), Version: "again" }),
       manager.updateNode(node, { labels: { rack: "2" }, removedLabels: ["disk"] }),
     ]);
     const [{ version, availability, labels } = assert.fail()] = manager.nodes();
@@ -213,9 +216,9 @@ test("node-reported info and operator updates do not overwrite each other", () =
 test("accepts joins from nodes one version older or newer", () =>
   withManager(async ({ manager, address }) => {
     // An older node omits its version, and a newer one sends fields this manager does not know.
-    const { Version: _, ...older } = facts(1);
-    const newer = { ...facts(2), Version: "9", Colour: "blue", Role: "manager" };
-    for (const node of [older as NodeFacts, newer])
+    const { Version: _, ...older } = nodeInfo(1);
+    const newer = { ...nodeInfo(2), Version: "9", Colour: "blue", Role: "manager" };
+    for (const node of [older as NodeInfo, newer])
       await joinCluster(address, manager.authority.joinToken("worker"), node);
     assert.deepEqual(
       manager

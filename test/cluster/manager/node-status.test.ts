@@ -3,14 +3,14 @@ import { test } from "node:test";
 import { NodeState } from "../../../src/api/index.ts";
 import { statusTables } from "../../../src/cluster/index.ts";
 import {
-  answers,
-  goodbyeTable,
-  isNews,
+  changesStatus,
+  isResponsive,
+  livenessTable,
   recordHeartbeat,
-  silenceTable,
+  shutdownNoticeTable,
   statusOf,
 } from "../../../src/cluster/manager/node-status.ts";
-import { Goodbye } from "../../../src/cluster/protocol.ts";
+import { ShutdownNotice } from "../../../src/cluster/protocol.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { heartbeat } from "./manager-fixture.ts";
@@ -18,14 +18,18 @@ import { heartbeat } from "./manager-fixture.ts";
 const node = newId(systemRandom);
 
 /** Returns a store with the node's status records. An empty string means unset. */
-async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<MemoryStore> {
+async function storeWith(NotReadyReason: string, Reason = "", silence = ""): Promise<MemoryStore> {
   const store = new MemoryStore();
   await store.transact((transaction) => {
-    recordHeartbeat(transaction, node, { ...heartbeat, Hindrance });
+    recordHeartbeat(transaction, node, { ...heartbeat, NotReadyReason });
     if (Reason !== "")
-      goodbyeTable.put(transaction, node, Goodbye.parse({ Run: heartbeat.Run, Reason, Endpoints: [] }));
+      shutdownNoticeTable.put(
+        transaction,
+        node,
+        ShutdownNotice.parse({ Run: heartbeat.Run, Reason, Endpoints: [] }),
+      );
     if (silence !== "")
-      silenceTable.put(transaction, node, {
+      livenessTable.put(transaction, node, {
         state: NodeState.parse(silence),
         code: "no-heartbeat",
         reason: "silent",
@@ -35,7 +39,7 @@ async function storeWith(Hindrance: string, Reason = "", silence = ""): Promise<
 }
 
 test("derives node state from the heartbeat, shutdown notice and liveness records, most severe first", async () => {
-  for (const [hindrance, goodbye, silence, state, reason] of [
+  for (const [notReadyReason, shutdownNotice, silence, state, reason] of [
     ["", "", "", "ready", /^$/],
     ["disk full", "", "", "unready", /^disk full$/],
     ["disk full", "", "disconnected", "disconnected", /^silent$/],
@@ -45,27 +49,27 @@ test("derives node state from the heartbeat, shutdown notice and liveness record
     ["", "shutdown", "", "down", /host has shut down/],
     ["", "shutdown", "down", "down", /host has shut down/],
   ] as const) {
-    const status = statusOf(await storeWith(hindrance, goodbye, silence), node);
-    assert.deepEqual([status.state, answers(status)], [state, goodbye === "" && silence === ""]);
+    const status = statusOf(await storeWith(notReadyReason, shutdownNotice, silence), node);
+    assert.deepEqual([status.state, isResponsive(status)], [state, shutdownNotice === "" && silence === ""]);
     assert.match(status.reason, reason);
   }
 });
 
 test("a heartbeat needs a transaction only if it changes a record", async () => {
   const nextRun = { Run: newId(systemRandom) };
-  for (const [goodbye, change, expected] of [
+  for (const [shutdownNotice, change, expected] of [
     ["", {}, false],
     ["", nextRun, false],
     ["", { KeysRevision: 1 }, true],
     ["", { CasRevision: 1 }, true],
-    ["", { Hindrance: "disk full" }, true],
+    ["", { NotReadyReason: "disk full" }, true],
     ["restart", {}, false],
     ["restart", nextRun, true],
   ] as const)
     assert.equal(
-      isNews(await storeWith("", goodbye), node, { ...heartbeat, ...change }),
+      changesStatus(await storeWith("", shutdownNotice), node, { ...heartbeat, ...change }),
       expected,
-      JSON.stringify([goodbye, change]),
+      JSON.stringify([shutdownNotice, change]),
     );
 });
 
@@ -73,6 +77,6 @@ test("statusTables covers every status record stored for a node", async () => {
   const store = await storeWith("disk full", "restart", "down");
   assert.deepEqual(
     [...store.range("")].map(({ key }) => key).sort(),
-    statusTables.map(({ folder }) => folder + node).sort(),
+    statusTables.map(({ keyPrefix }) => keyPrefix + node).sort(),
   );
 });

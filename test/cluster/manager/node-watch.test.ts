@@ -7,15 +7,15 @@ import { nodeTable } from "../../../src/cluster/manager/records.ts";
 import { type Id, newId, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
-import { facts, heartbeat } from "./manager-fixture.ts";
+import { heartbeat, nodeInfo } from "./manager-fixture.ts";
 
 /** Simulated node behavior: where it sends heartbeats, or else how its host responds to probes. */
-type Doing = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
+type Behavior = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
 
 const { request: SigningRequest } = await createSigningRequest();
 
 /** Creates a manager with two workers that have just sent heartbeats. */
-async function watched() {
+async function setUp() {
   let now = 0;
   const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom, [
     serviceFeature,
@@ -25,27 +25,27 @@ async function watched() {
     (
       await manager.authority.join(manager.authority.joinToken("worker"), {
         SigningRequest,
-        Node: facts(number),
+        Node: nodeInfo(number),
       })
     ).Node;
-  const [own, one, other] = [await join(1), await join(2), await join(3)];
+  const [self, one, other] = [await join(1), await join(2), await join(3)];
   const results = { accepts: "accepted", refuses: "refused" } as const;
-  const doing = new Map<Id, Doing>();
+  const behavior = new Map<Id, Behavior>();
   const probes = new HostProbes({ monotonic: () => now }, async ({ address }) => {
     const node = manager.nodes().find((one) => one.address === address);
-    const what = node && doing.get(node.id);
+    const what = node && behavior.get(node.id);
     return what === "accepts" || what === "refuses" ? results[what] : "silent";
   });
   /** Advances time and returns the first worker's state. */
-  const pass = async (seconds: number, first: Doing, second: Doing = "beats", leadership = {}) => {
-    doing.set(one, first).set(other, second);
+  const pass = async (seconds: number, first: Behavior, second: Behavior = "beats", leadership = {}) => {
+    behavior.set(one, first).set(other, second);
     for (const end = now + seconds * 1000; now < end; ) {
       now += 500;
-      for (const [Node, what] of doing) {
-        if (what === "beats") manager.watch.hear(Node);
-        if (what === "beats elsewhere") manager.watch.hearOf([{ Node, Ago: 1000 }]);
+      for (const [Node, what] of behavior) {
+        if (what === "beats") manager.liveness.markSeen(Node);
+        if (what === "beats elsewhere") manager.liveness.mergeLastSeen([{ Node, Ago: 1000 }]);
       }
-      await manager.watch.look({ own, hasQuorum: true, leads: true, probes, ...leadership });
+      await manager.liveness.check({ self, hasQuorum: true, isLeader: true, probes, ...leadership });
     }
     const { state, isDoubtful } = manager.statusOf(one);
     return isDoubtful ? `${state}?` : state;
@@ -57,9 +57,10 @@ async function watched() {
     stall: (seconds: number) => {
       now += seconds * 1000;
     },
-    goodbye: (Reason: "restart" | "shutdown") => manager.goodbye(one, { Run, Reason, Endpoints: [] }),
-    beat: (isSameRun: boolean, Hindrance = "") =>
-      manager.heartbeat(one, { ...heartbeat, ...(isSameRun && { Run }), Hindrance }),
+    shutdownNotice: (Reason: "restart" | "shutdown") =>
+      manager.shutdownNotice(one, { Run, Reason, Endpoints: [] }),
+    beat: (isSameRun: boolean, NotReadyReason = "") =>
+      manager.heartbeat(one, { ...heartbeat, ...(isSameRun && { Run }), NotReadyReason }),
   };
 }
 
@@ -74,13 +75,13 @@ test("the state of a node that misses heartbeats depends on its shutdown notice 
     ["restart", "nothing", "away down down down"],
     ["shutdown", "refuses", "down down down down"],
   ] as const;
-  for (const [reason, doing, expected] of cases) {
-    const { pass, goodbye, beat } = await watched();
-    if (reason !== undefined) await goodbye(reason);
+  for (const [reason, behavior, expected] of cases) {
+    const { pass, shutdownNotice, beat } = await setUp();
+    if (reason !== undefined) await shutdownNotice(reason);
     const states: string[] = [];
-    for (const seconds of [8, 1, 291, 1]) states.push(await pass(seconds, doing));
-    assert.equal(states.join(" "), expected, `${reason} ${doing}`);
-    if (doing !== "beats elsewhere")
+    for (const seconds of [8, 1, 291, 1]) states.push(await pass(seconds, behavior));
+    assert.equal(states.join(" "), expected, `${reason} ${behavior}`);
+    if (behavior !== "beats elsewhere")
       assert.equal(await pass(10, "accepts"), "down", "only a heartbeat brings a node back");
     await beat(false);
     assert.equal(await pass(0.5, "beats"), "ready");
@@ -89,7 +90,7 @@ test("the state of a node that misses heartbeats depends on its shutdown notice 
 
 test("a daemon that exits right after a partition still gets the full timeout", async () => {
   for (const cutSeconds of [1, 3, 5, 7]) {
-    const { pass } = await watched();
+    const { pass } = await setUp();
     await pass(cutSeconds, "nothing");
     assert.equal(await pass(8, "refuses"), "disconnected", `after ${cutSeconds} s`);
     assert.equal(await pass(4, "refuses"), "down");
@@ -97,8 +98,8 @@ test("a daemon that exits right after a partition still gets the full timeout", 
 });
 
 test("a shutdown notice is cleared by the restarted daemon's heartbeat, but not by a delayed one", async () => {
-  const { pass, goodbye, beat } = await watched();
-  await goodbye("restart");
+  const { pass, shutdownNotice, beat } = await setUp();
+  await shutdownNotice("restart");
   await beat(true);
   assert.equal(await pass(60, "refuses"), "away");
   await beat(false, "its disk is full");
@@ -106,7 +107,7 @@ test("a shutdown notice is cleared by the restarted daemon's heartbeat, but not 
 });
 
 test("a manager that reaches no nodes waits for the grace period before marking them down", async () => {
-  const { pass } = await watched();
+  const { pass } = await setUp();
   assert.equal(await pass(200, "nothing", "nothing"), "disconnected?");
   assert.equal(
     await pass(7, "nothing"),
@@ -125,38 +126,38 @@ test("a manager that reaches no nodes waits for the grace period before marking 
 });
 
 test("a manager marks no nodes down after a stall, without quorum, or as a follower", async () => {
-  const { pass, stall } = await watched();
+  const { pass, stall } = await setUp();
   stall(20);
   assert.equal(await pass(8, "nothing"), "ready");
-  assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, leads: false }), "ready");
+  assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, isLeader: false }), "ready");
   assert.equal(await pass(8, "nothing"), "ready");
   assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
   assert.equal(await pass(0.5, "nothing"), "down", "failover does not reset the heartbeat timer");
 });
 
 test("ignores refused probes from an earlier outage", async () => {
-  const { pass } = await watched();
+  const { pass } = await setUp();
   await pass(7, "refuses");
   await pass(20, "beats");
   assert.equal(await pass(9, "refuses"), "disconnected");
 });
 
 /** Creates a manager with one healthy worker and 1,000 workers whose probes return `result`. */
-async function crowded(heartbeatTimeout: number, result: ProbeResult) {
+async function largeCluster(heartbeatTimeout: number, result: ProbeResult) {
   let now = 0;
   const clock = { ...systemClock, monotonic: () => now };
   const manager = new Manager(new MemoryStore(), clock, systemRandom, []);
   await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   await manager.update({ heartbeatTimeout });
-  for (const Node of [facts(1), facts(2)])
+  for (const Node of [nodeInfo(1), nodeInfo(2)])
     await manager.authority.join(manager.authority.joinToken("worker"), { SigningRequest, Node });
-  const [own = assert.fail(), heard = assert.fail()] = manager.nodes();
-  const crowd = Array.from({ length: 1000 }, (_, at) => {
+  const [self = assert.fail(), healthy = assert.fail()] = manager.nodes();
+  const workers = Array.from({ length: 1000 }, (_, at) => {
     const address = parseAddress(`198.18.${at >> 8}.${at & 255}`);
-    return { ...own, id: newId(systemRandom), number: at + 3, address };
+    return { ...self, id: newId(systemRandom), number: at + 3, address };
   });
   await manager.store.transact((transaction) => {
-    for (const node of crowd) nodeTable.put(transaction, node.id, node);
+    for (const node of workers) nodeTable.put(transaction, node.id, node);
   });
   let sent = 0;
   const probes = new HostProbes(clock, async () => {
@@ -165,17 +166,17 @@ async function crowded(heartbeatTimeout: number, result: ProbeResult) {
   });
   return {
     /** Advances time by `ms`, runs a liveness check, and returns the number of probes sent. */
-    look: async (ms: number, { hearsAll = false } = {}) => {
+    check: async (ms: number, { allAlive = false } = {}) => {
       [now, sent] = [now + ms, 0];
-      for (const { id } of hearsAll ? manager.nodes() : [heard]) manager.watch.hear(id);
-      await manager.watch.look({ own: own.id, hasQuorum: true, leads: true, probes });
+      for (const { id } of allAlive ? manager.nodes() : [healthy]) manager.liveness.markSeen(id);
+      await manager.liveness.check({ self: self.id, hasQuorum: true, isLeader: true, probes });
       return sent;
     },
-    states: () => [...new Set(crowd.map(({ id }) => manager.statusOf(id).state))].sort(),
+    states: () => [...new Set(workers.map(({ id }) => manager.statusOf(id).state))].sort(),
   };
 }
 
-for (const [timeout, lookMs, probesOfLook, result, state] of [
+for (const [timeout, intervalMs, batchSize, result, state] of [
   [60_000, 500, 100, "accepted", "disconnected"],
   [60_000, 2250, 150, "accepted", "disconnected"],
   [8000, 500, 250, "accepted", "disconnected"],
@@ -183,17 +184,17 @@ for (const [timeout, lookMs, probesOfLook, result, state] of [
   [8000, 500, 250, "refused", "down"],
   [8000, 500, 250, "silent", "down"],
 ] as const)
-  test(`probes 1,000 hosts in batches (${result}, timeout ${timeout} ms, interval ${lookMs} ms)`, async () => {
-    const { look, states } = await crowded(timeout, result);
-    for (const ms of [0, 500]) await look(ms, { hearsAll: true }); // the first check always counts as a stall
+  test(`probes 1,000 hosts in batches (${result}, timeout ${timeout} ms, interval ${intervalMs} ms)`, async () => {
+    const { check, states } = await largeCluster(timeout, result);
+    for (const ms of [0, 500]) await check(ms, { allAlive: true }); // the first check always counts as a stall
     const counts: number[] = [];
-    for (let passed = 0; passed < 2 * timeout; passed += lookMs) counts.push(await look(lookMs));
-    assert.deepEqual([Math.max(...counts), states()], [probesOfLook, [state]]);
+    for (let passed = 0; passed < 2 * timeout; passed += intervalMs) counts.push(await check(intervalMs));
+    assert.deepEqual([Math.max(...counts), states()], [batchSize, [state]]);
   });
 
 test("does not mark a host down before probing it", async () => {
-  const { look, states } = await crowded(3000, "accepted");
-  await look(0, { hearsAll: true });
-  for (const ms of [1400, 2000]) await look(ms);
+  const { check, states } = await largeCluster(3000, "accepted");
+  await check(0, { allAlive: true });
+  for (const ms of [1400, 2000]) await check(ms);
   assert.deepEqual(states(), ["ready"]);
 });

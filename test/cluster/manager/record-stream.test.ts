@@ -12,7 +12,7 @@ import {
   MemoryStore,
   type StoreEntry,
   type StoreWrite,
-  writeInPieces,
+  writeBatched,
 } from "../../../src/store/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
 import { DaemonLife } from "../node/daemon-life.ts";
@@ -28,7 +28,7 @@ const idOf = (number: number) => number.toString(16).padStart(64, "0") as Id;
 const [node, other] = [idOf(1), idOf(2)];
 
 /** A manager's record streams with simulated subscribers. */
-class Scene {
+class Fixture {
   readonly store = new MemoryStore();
   readonly time = new VirtualTime();
   readonly streams = new RecordStreams(this.store, tables, new DaemonLife(this.time).clock);
@@ -55,7 +55,7 @@ class Scene {
   }
 
   async write(...writes: readonly StoreWrite[]): Promise<void> {
-    await writeInPieces(this.store, writes);
+    await writeBatched(this.store, writes);
     await this.time.run(0);
   }
 
@@ -87,95 +87,95 @@ test("keeps a node's records in sync and sends only the differences after a reco
     size: "max",
   });
   const property = fc.asyncProperty(steps, async (all) => {
-    const scene = new Scene();
-    let follower = scene.follow(node);
+    const fixture = new Fixture();
+    let follower = fixture.follow(node);
     for (const [writes, isCut] of all) {
       const { copies } = follower;
       if (isCut) follower.cut();
-      await scene.write(...writes);
+      await fixture.write(...writes);
       if (isCut) {
-        follower = scene.follow(
+        follower = fixture.follow(
           node,
           Array.from(copies, ([key, value]) => ({ key, value })),
         );
-        await scene.time.run(0);
+        await fixture.time.run(0);
         for (const [key, value] of Object.entries(follower.messages[0]?.Records ?? assert.fail()))
           assert.notDeepEqual(value, copies.get(key));
       }
-      assert.deepEqual(follower.copies, scene.recordsOf(node));
+      assert.deepEqual(follower.copies, fixture.recordsOf(node));
     }
   });
   await fc.assert(property, { seed: 35, numRuns: 200 });
 });
 
 test("sends one message per commit, only to affected nodes", async () => {
-  const scene = new Scene();
-  await scene.write(
+  const fixture = new Fixture();
+  await fixture.write(
     { key: `own/${node}/a`, value: idOf(7) },
     { key: `topics/${idOf(7)}/old`, value: { n: 0 } },
   );
-  const [first, second] = [scene.follow(node), scene.follow(other)];
+  const [first, second] = [fixture.follow(node), fixture.follow(other)];
   const changes = { [`topics/${idOf(7)}/a`]: { n: 1 }, [`own/${node}/b`]: idOf(7) };
-  await scene.write({ key: "secret/a", value: { n: 1 } });
-  await scene.write(...Object.entries(changes).map(([key, value]) => ({ key, value })));
+  await fixture.write({ key: "secret/a", value: { n: 1 } });
+  await fixture.write(...Object.entries(changes).map(([key, value]) => ({ key, value })));
   assert.deepEqual(
     [first.messages.slice(1), second.messages.slice(1)],
     [[{ Complete: false, Records: changes }], []],
   );
-  await scene.write({ key: `own/${node}/a`, value: undefined }, { key: `own/${node}/b`, value: undefined });
-  await scene.write({ key: `topics/${idOf(7)}/a`, value: { n: 2 } });
+  await fixture.write({ key: `own/${node}/a`, value: undefined }, { key: `own/${node}/b`, value: undefined });
+  await fixture.write({ key: `topics/${idOf(7)}/a`, value: { n: 2 } });
   assert.equal(first.messages.length, 3, "received an update after unsubscribing");
 });
 
 test("fans out to 1,000 nodes over several event-loop iterations and coalesces bursts of changes", async () => {
-  const scene = new Scene();
-  const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
-  const having = (n: number) =>
+  const fixture = new Fixture();
+  const followers = Array.from({ length: 1000 }, (_, at) => fixture.follow(idOf(at)));
+  const countWith = (n: number) =>
     followers.filter(({ copies }) => JSON.stringify(copies.get("all/a")) === `{"n":${n}}`).length;
   const settle = async () => {
-    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+    for (let turn = 0; turn < 15; turn++) await fixture.time.run(0);
   };
   await settle();
-  await scene.write({ key: "all/a", value: { n: 0 } });
-  assert.ok(having(0) > 0 && having(0) < 500, `${having(0)} messages in one iteration`);
+  await fixture.write({ key: "all/a", value: { n: 0 } });
+  assert.ok(countWith(0) > 0 && countWith(0) < 500, `${countWith(0)} messages in one iteration`);
   await settle();
-  assert.equal(having(0), 1000);
+  assert.equal(countWith(0), 1000);
   for (let n = 1; n <= 20; n++) {
-    await scene.write({ key: "all/a", value: { n } });
+    await fixture.write({ key: "all/a", value: { n } });
     await settle();
   }
-  await scene.time.run(2100);
-  assert.equal(having(20), 1000);
+  await fixture.time.run(2100);
+  assert.equal(countWith(20), 1000);
   assert.equal(Math.max(...followers.map(({ messages }) => messages.length)), 5);
 });
 
 test("node-specific updates are not queued behind broadcasts", async () => {
-  const scene = new Scene();
-  const last = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at))).at(-1) ?? assert.fail();
+  const fixture = new Fixture();
+  const last = Array.from({ length: 1000 }, (_, at) => fixture.follow(idOf(at))).at(-1) ?? assert.fail();
   const write = async (key: string, value: unknown) => {
-    await scene.write({ key, value });
-    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+    await fixture.write({ key, value });
+    for (let turn = 0; turn < 15; turn++) await fixture.time.run(0);
   };
   for (let n = 0; n <= 5; n++) await write("all/a", { n });
-  assert.notDeepEqual(last.copies, scene.recordsOf(idOf(999)));
+  assert.notDeepEqual(last.copies, fixture.recordsOf(idOf(999)));
   await write(`own/${idOf(999)}/a`, idOf(7));
-  assert.deepEqual(last.copies, scene.recordsOf(idOf(999)));
+  assert.deepEqual(last.copies, fixture.recordsOf(idOf(999)));
 });
 
 test("a burst of node-specific updates does not starve other nodes", async () => {
-  const scene = new Scene();
-  const followers = Array.from({ length: 1000 }, (_, at) => scene.follow(idOf(at)));
+  const fixture = new Fixture();
+  const followers = Array.from({ length: 1000 }, (_, at) => fixture.follow(idOf(at)));
   const write = async (writes: readonly StoreWrite[]) => {
-    await scene.write(...writes);
-    for (let turn = 0; turn < 15; turn++) await scene.time.run(0);
+    await fixture.write(...writes);
+    for (let turn = 0; turn < 15; turn++) await fixture.time.run(0);
   };
   for (let n = 0; n <= 20; n++) {
     await write([{ key: "all/a", value: { n } }]);
     await write(Array.from({ length: 100 }, (_, at) => ({ key: `own/${idOf(at)}/${n}`, value: idOf(7) })));
   }
-  await scene.time.run(2100);
+  await fixture.time.run(2100);
   await write([{ key: "all/a", value: { n: 21 } }]);
-  await scene.time.run(2100);
+  await fixture.time.run(2100);
   assert.equal(
     followers.filter(({ copies }) => JSON.stringify(copies.get("all/a")) !== '{"n":21}').length,
     0,
@@ -183,12 +183,12 @@ test("a burst of node-specific updates does not starve other nodes", async () =>
 });
 
 test("stops watching the store when the last stream closes", async (t) => {
-  const scene = new Scene();
+  const fixture = new Fixture();
   const unwatch = t.mock.fn();
-  t.mock.method(scene.store, "watch", () => unwatch);
-  const follower = scene.follow(node);
-  await scene.time.run(0);
+  t.mock.method(fixture.store, "watch", () => unwatch);
+  const follower = fixture.follow(node);
+  await fixture.time.run(0);
   follower.cut();
-  await scene.time.run(0);
+  await fixture.time.run(0);
   assert.equal(unwatch.mock.callCount(), 1);
 });

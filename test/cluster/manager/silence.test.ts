@@ -10,7 +10,7 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { socketAddress, sys } from "../../../src/kernel/index.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 import { withNetns } from "../../netns-fixture.ts";
-import { facts, isRemoved, join, withManager } from "./manager-fixture.ts";
+import { isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 test("a node receives keepalives on an idle stream and times out when they stop", () =>
   withManager(
@@ -48,7 +48,7 @@ test("a manager closes the connection to a node that silently disappears", { tim
     await withManager(
       async ({ manager, address }) => {
         const { key, request } = await createSigningRequest();
-        const joining = { SigningRequest: request, Node: facts(1) };
+        const joining = { SigningRequest: request, Node: nodeInfo(1) };
         const { Certificate: certificate } = await manager.authority.join(
           manager.authority.joinToken("worker"),
           joining,

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { parseJoinToken } from "../../../src/cluster/identity/index.ts";
-import { backupOf } from "../../../src/cluster/index.ts";
+import { createBackup } from "../../../src/cluster/index.ts";
 import { singleUseTokenTable } from "../../../src/cluster/manager/single-use-tokens.ts";
 import { joinCluster } from "../../../src/cluster/node/manager-client.ts";
 import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
-import { facts, withManager } from "./manager-fixture.ts";
+import { nodeInfo, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;
-const refused = { code: "JOIN_TOKEN_REJECTED" };
+const rejected = { code: "JOIN_TOKEN_REJECTED" };
 
 async function setUp(t: TestContext, options = {}) {
   const cluster = new MemoryCluster("single-use-tokens");
@@ -32,8 +32,8 @@ async function setUp(t: TestContext, options = {}) {
 test("a single-use token admits only one node", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
-    await joinCluster(address, token, facts(1));
-    await assert.rejects(joinCluster(address, token, facts(1)), refused);
+    await joinCluster(address, token, nodeInfo(1));
+    await assert.rejects(joinCluster(address, token, nodeInfo(1)), rejected);
 
     assert.deepEqual(
       manager.nodes().map(({ role }) => role),
@@ -44,11 +44,11 @@ test("a single-use token admits only one node", () =>
 test("a rejected join does not consume the token, and the token cannot be made reusable", () =>
   withManager(async ({ manager, address }) => {
     const token = await manager.authority.issueToken("worker", hour);
-    await assert.rejects(joinCluster(address, token, { ...facts(1), Address: "127.0.0.1" }), {
+    await assert.rejects(joinCluster(address, token, { ...nodeInfo(1), Address: "127.0.0.1" }), {
       code: "INVALID_REQUEST",
     });
-    await assert.rejects(joinCluster(address, token.replace("-once", ""), facts(1)), refused);
-    await joinCluster(address, token, facts(1));
+    await assert.rejects(joinCluster(address, token.replace("-once", ""), nodeInfo(1)), rejected);
+    await joinCluster(address, token, nodeInfo(1));
   }));
 
 test("rotation revokes the tokens of that role only", () =>
@@ -56,7 +56,7 @@ test("rotation revokes the tokens of that role only", () =>
     const worker = await authority.issueToken("worker", hour);
     const manager = await authority.issueToken("manager", hour);
     await authority.rotateToken("worker");
-    assert.throws(() => authority.roleOfToken(worker), refused);
+    assert.throws(() => authority.roleOfToken(worker), rejected);
     assert.equal(authority.roleOfToken(manager), "manager");
   }));
 
@@ -99,7 +99,7 @@ test("rejects an expired token, and the leader deletes it", async (t) => {
   const { authority, store } = first.node.manager;
   const [expired, valid] = [await issue(1000), await issue()];
   await cluster.time.run(1000);
-  assert.throws(() => authority.roleOfToken(expired), refused);
+  assert.throws(() => authority.roleOfToken(expired), rejected);
   await cluster.time.run(90_000);
   assert.equal(singleUseTokenTable.list(store).length, 1);
   assert.equal(authority.roleOfToken(valid), "worker");
@@ -107,11 +107,11 @@ test("rejects an expired token, and the leader deletes it", async (t) => {
 
 test("restoring a backup does not revive a used token", async (t) => {
   const { cluster, first, newHost, issue, join } = await setUp(t);
-  const heir = await cluster.add();
+  const target = await cluster.add();
   const token = await issue();
-  const backup = Buffer.concat(await backupOf(first.node.manager.store, []));
+  const backup = Buffer.concat(await createBackup(first.node.manager.store, []));
   await cluster.during(join(await newHost(), token));
   await first.kill();
-  await cluster.during(heir.node.restore(backup, {}));
-  assert.throws(() => heir.node.manager.authority.roleOfToken(token), refused);
+  await cluster.during(target.node.restore(backup, {}));
+  assert.throws(() => target.node.manager.authority.roleOfToken(token), rejected);
 });

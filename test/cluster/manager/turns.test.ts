@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
-import { NodeSession, sessionParts } from "../../../src/cluster/manager/node-session.ts";
+import { createSigningRequest, keyFingerprint } from "../../../src/cluster/identity/index.ts";
+import { createSessionDeps, NodeSession } from "../../../src/cluster/manager/node-session.ts";
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import { Turns } from "../../../src/cluster/manager/turns.ts";
 import { systemClock } from "../../../src/core/index.ts";
 import { reportTasks } from "../../../src/services/routes.ts";
-import { facts, front, heartbeat, join, withManager } from "./manager-fixture.ts";
+import { front, heartbeat, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 test("a holder has 64 open requests at most, and other holders do not wait for them", async () => {
   const turns = new Turns();
@@ -29,8 +29,13 @@ test("every request of a node that writes or signs needs the node's turn, except
     const { node, credentials } = await join(server, 1);
     const { id } = await manager.createNetwork({ ...front, subnets: [{ subnet: "10.0.0.0/24" }] });
     const { request } = await createSigningRequest();
-    const parts = sessionParts(manager, systemClock, { warn: () => {} }, () => new AbortController().signal);
-    const peer = { id: node, key: keyOf(credentials.certificate) };
+    const parts = createSessionDeps(
+      manager,
+      systemClock,
+      { warn: () => {} },
+      () => new AbortController().signal,
+    );
+    const peer = { id: node, key: keyFingerprint(credentials.certificate) };
     const session = new NodeSession(parts, { source: "127.0.0.1", peer: () => peer });
     await session.admitNode({ token: "", bodyBytes: 0 });
     for (const holder of [`${node} at home 0`, "joiner at 127.0.0.1"])
@@ -41,14 +46,14 @@ test("every request of a node that writes or signs needs the node's turn, except
         .find((route) => route.path === path)
         ?.run(session, { reference: "", query: undefined, body, signal: AbortSignal.abort() });
     const requests: Readonly<Record<string, () => Promise<unknown>>> = {
-      join: () => session.join({ SigningRequest: request, Node: facts(2) }),
+      join: () => session.join({ SigningRequest: request, Node: nodeInfo(2) }),
       renew: () => session.renew(request),
-      goodbye: () => session.goodbye({ Run: heartbeat.Run, Reason: "restart", Endpoints: [] }),
-      update: () => session.update(facts(1)),
+      shutdownNotice: () => session.shutdownNotice({ Run: heartbeat.Run, Reason: "restart", Endpoints: [] }),
+      update: () => session.update(nodeInfo(1)),
       leave: () => session.leave(false),
       assignAddresses: () => session.assignAddresses(id, wanted),
       reportTasks: () => ask(reportTasks, { Tasks: [], ClosedPorts: [] }),
-      answer: () => session.answer({ Question: node, Items: [], Last: true }),
+      answer: () => session.respond({ Question: node, Items: [], Last: true }),
     };
     for (const [name, request] of Object.entries(requests))
       await assert.rejects(async () => request(), /64 requests of this node are open/, name);
@@ -59,7 +64,7 @@ test("a machine with a token joins 30 times at once, and then once in five secon
   withManager(async ({ manager }) => {
     let now = 0;
     const clock = { ...systemClock, monotonic: () => now };
-    const parts = sessionParts(manager, clock, { warn: () => {} }, () => new AbortController().signal);
+    const parts = createSessionDeps(manager, clock, { warn: () => {} }, () => new AbortController().signal);
     const admitted = async (source: string) => {
       const session = new NodeSession(parts, {
         source,

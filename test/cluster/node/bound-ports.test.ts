@@ -6,15 +6,18 @@ import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts"
 import { meshProxyTarget, meshServicesAt } from "../../../src/explain/trace/node/trace-parts.ts";
 import type { Sender } from "../../../src/explain/trace/questions.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { ServiceScene } from "./service-scene.ts";
+import { ServiceFixture } from "./service-scene.ts";
 
-function serve(scene: ServiceScene, name: string, ...ports: readonly string[]): Promise<void> {
-  return scene.serve(name, { Ports: ports.flatMap(publishedPorts), Health: { Args: ["true"], Interval: 1 } });
+function serve(fixture: ServiceFixture, name: string, ...ports: readonly string[]): Promise<void> {
+  return fixture.serve(name, {
+    Ports: ports.flatMap(publishedPorts),
+    Health: { Args: ["true"], Interval: 1 },
+  });
 }
 
 /** Returns a host's nftables load-balancer keys, as "address protocol port". */
-function entries(scene: ServiceScene, number: number): readonly string[] {
-  const objects = scene
+function entries(fixture: ServiceFixture, number: number): readonly string[] {
+  const objects = fixture
     .host(number)
     .kernel.all()
     .map(({ object }) => object);
@@ -27,41 +30,41 @@ function entries(scene: ServiceScene, number: number): readonly string[] {
     .sort();
 }
 
-function warnings(scene: ServiceScene): readonly string[] {
-  return Services.of(scene.manager)
+function warnings(fixture: ServiceFixture): readonly string[] {
+  return Services.of(fixture.manager)
     .status()
     .flatMap(({ closedPorts }) => closedPorts)
     .map(({ Message }) => Message);
 }
 
-function giveAddress(scene: ServiceScene, number: number, link: string, address: string): void {
-  scene.host(number).facts.addresses.set(link, [parseInterfaceAddress(address)]);
+function setAddress(fixture: ServiceFixture, number: number, link: string, address: string): void {
+  fixture.host(number).facts.addresses.set(link, [parseInterfaceAddress(address)]);
 }
 
 test("each node publishes a port on its matching addresses and tracks address changes", async () => {
-  const scene = await ServiceScene.create(2);
-  const [one, two] = [scene.host(1).address, scene.host(2).address];
-  await serve(scene, "web", "eth0:80:80", `${two}:81:80/udp`, "wg0:82:80");
-  assert.deepEqual(entries(scene, 1), [`${one} tcp 80`]);
-  assert.deepEqual(entries(scene, 2), [`${two} tcp 80`, `${two} udp 81`]);
-  assert.deepEqual(warnings(scene), [
+  const fixture = await ServiceFixture.create(2);
+  const [one, two] = [fixture.host(1).address, fixture.host(2).address];
+  await serve(fixture, "web", "eth0:80:80", `${two}:81:80/udp`, "wg0:82:80");
+  assert.deepEqual(entries(fixture, 1), [`${one} tcp 80`]);
+  assert.deepEqual(entries(fixture, 2), [`${two} tcp 80`, `${two} udp 81`]);
+  assert.deepEqual(warnings(fixture), [
     "a port is open nowhere, because no node has an address that matches wg0",
   ]);
 
-  giveAddress(scene, 1, "wg0", "fd00::1/64");
-  giveAddress(scene, 1, "eth0", "192.0.2.99/24");
-  await scene.pass(10);
+  setAddress(fixture, 1, "wg0", "fd00::1/64");
+  setAddress(fixture, 1, "eth0", "192.0.2.99/24");
+  await fixture.pass(10);
   // The network is IPv4-only, so the userland proxy serves the IPv6 address.
-  assert.deepEqual(entries(scene, 1), [
+  assert.deepEqual(entries(fixture, 1), [
     `${addressForProxy(parseAddress("fd00::1"))} tcp 82`,
     "192.0.2.99 tcp 80",
   ]);
-  assert.deepEqual(warnings(scene), []);
+  assert.deepEqual(warnings(fixture), []);
 
   const sender = (port: number) => ({ protocol: "tcp", port }) as Sender; // the other fields are not read
   const traced = (address: string, port: number) => [
-    meshServicesAt(scene.host(1), sender(port), [parseAddress(address)]).length,
-    meshProxyTarget(scene.host(1), sender(port), parseAddress(address)),
+    meshServicesAt(fixture.host(1), sender(port), [parseAddress(address)]).length,
+    meshProxyTarget(fixture.host(1), sender(port), parseAddress(address)),
   ];
   const forProxy = addressForProxy(parseAddress("fd00::1"));
   assert.deepEqual(traced("fd00::1", 82), [1, forProxy]);
@@ -71,34 +74,34 @@ test("each node publishes a port on its matching addresses and tracks address ch
 });
 
 test("when two interfaces share an address, the service that bound the port first keeps it", async () => {
-  const scene = await ServiceScene.create(1);
-  const { address, controller } = scene.host(1);
-  await serve(scene, "late", "wg0:80:80");
-  await serve(scene, "first", "eth0:80:81", "eth1:80:81");
-  for (const link of ["wg0", "eth1"]) giveAddress(scene, 1, link, `${address}/32`);
-  await scene.pass(10);
-  const holders = () => controller.services().flatMap(({ name, open }) => open.map(() => name));
-  assert.deepEqual(holders(), ["first"]);
+  const fixture = await ServiceFixture.create(1);
+  const { address, controller } = fixture.host(1);
+  await serve(fixture, "late", "wg0:80:80");
+  await serve(fixture, "first", "eth0:80:81", "eth1:80:81");
+  for (const link of ["wg0", "eth1"]) setAddress(fixture, 1, link, `${address}/32`);
+  await fixture.pass(10);
+  const owners = () => controller.services().flatMap(({ name, open }) => open.map(() => name));
+  assert.deepEqual(owners(), ["first"]);
   assert.match(
-    warnings(scene).join(),
+    warnings(fixture).join(),
     /^a port is not fully open on node host1: service first has the port [^,]*$/,
   );
-  await scene.cluster.during(Services.of(scene.manager).remove("first"));
-  await scene.pass(10);
-  assert.deepEqual([holders(), warnings(scene)], [["late"], []]);
+  await fixture.cluster.during(Services.of(fixture.manager).remove("first"));
+  await fixture.pass(10);
+  assert.deepEqual([owners(), warnings(fixture)], [["late"], []]);
 });
 
 test("binds a host-mode port to the matching node address, and fails the task if none matches", async () => {
-  const scene = await ServiceScene.create(1);
-  const { address, controller } = scene.host(1);
-  await serve(scene, "web", "published=80,target=80,mode=host,host-ip=eth0");
-  await serve(scene, "vpn", "published=81,target=80,mode=host,host-ip=wg0");
-  const asked = controller.sandboxes().flatMap((sandbox) => sandbox.info().ports);
+  const fixture = await ServiceFixture.create(1);
+  const { address, controller } = fixture.host(1);
+  await serve(fixture, "web", "published=80,target=80,mode=host,host-ip=eth0");
+  await serve(fixture, "vpn", "published=81,target=80,mode=host,host-ip=wg0");
+  const bindings = controller.sandboxes().flatMap((sandbox) => sandbox.info().ports);
   assert.deepEqual(
-    asked.map(({ hostAddress }) => hostAddress),
+    bindings.map(({ hostAddress }) => hostAddress),
     [address],
   );
-  const messages = Services.of(scene.manager)
+  const messages = Services.of(fixture.manager)
     .tasks()
     .map(({ status }) => status.message);
   assert.match(messages.join(), /the node has no address that matches wg0, for port 81\/tcp/);

@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { NetworkCreate, type NetworkCreateInput } from "../../../src/api/index.ts";
 import { HostNetworks, type HostNetworksInit } from "../../../src/networks/index.ts";
 import { virtualTable } from "../../../src/services/records.ts";
-import { Company } from "../plugins/company.ts";
-import { ServiceScene } from "./service-scene.ts";
+import { FakePlugin } from "../plugins/company.ts";
+import { ServiceFixture } from "./service-scene.ts";
 
 const wire = { Subnet: "192.0.2.0/24", IPRange: "192.0.2.128/25", Gateway: "192.0.2.254" };
 const lan = {
@@ -16,31 +16,31 @@ const lan = {
 } as const;
 
 /** Returns a host's network API and a helper that creates networks. */
-function networksOn(scene: ServiceScene, number: number) {
-  const { controller, node } = scene.host(number);
-  const parts: Partial<HostNetworksInit> = { controller, cluster: node.networks, emit: () => {} };
-  const networks = new HostNetworks(parts as HostNetworksInit); // container dependencies are unused here
+function networksOn(fixture: ServiceFixture, number: number) {
+  const { controller, node } = fixture.host(number);
+  const deps: Partial<HostNetworksInit> = { controller, cluster: node.networks, emit: () => {} };
+  const networks = new HostNetworks(deps as HostNetworksInit); // container dependencies are unused here
   const create = (request: unknown) =>
-    scene.cluster.during(networks.createNetwork(NetworkCreate.parse(request)));
+    fixture.cluster.during(networks.createNetwork(NetworkCreate.parse(request)));
   return { networks, create };
 }
 
 /** Adds the link `eth<number>` to a host, plus a config-only network that uses it as parent. */
-async function equip(
-  scene: ServiceScene,
+async function addConfigNetwork(
+  fixture: ServiceFixture,
   number: number,
   more: Partial<NetworkCreateInput> = {},
 ): Promise<void> {
-  const { kernel, facts } = scene.host(number);
+  const { kernel, facts } = fixture.host(number);
   const name = `eth${number}`;
   facts.links.set(name, "device");
   const link = { kind: "link", netns: "host", name, spec: { type: "adopted" } } as const;
-  kernel.begin([
+  kernel.reset([
     ...kernel.all().map(({ object }) => object),
     link,
     { kind: "up", netns: "host", link: name },
   ]);
-  await networksOn(scene, number).create({
+  await networksOn(fixture, number).create({
     Name: "wire",
     ConfigOnly: true,
     Options: { parent: name },
@@ -49,16 +49,16 @@ async function equip(
 }
 
 test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and has no VIPs", async () => {
-  const scene = await ServiceScene.create(2);
-  await equip(scene, 1, { IPAM: { Config: [wire] } });
-  await equip(scene, 2);
-  const { Id, Warnings } = await networksOn(scene, 1).create({
+  const fixture = await ServiceFixture.create(2);
+  await addConfigNetwork(fixture, 1, { IPAM: { Config: [wire] } });
+  await addConfigNetwork(fixture, 2);
+  const { Id, Warnings } = await networksOn(fixture, 1).create({
     ...lan,
     IPAM: undefined,
     Options: { macvlan_mode: "vepa" },
   });
-  await scene.pass(1);
-  const [view] = networksOn(scene, 2).networks.networks({ name: ["lan"] });
+  await fixture.pass(1);
+  const [view] = networksOn(fixture, 2).networks.networks({ name: ["lan"] });
   assert.deepEqual(
     [Warnings, view?.Id, view?.Scope, view?.Options, view?.IPAM],
     [
@@ -69,27 +69,27 @@ test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and
       { Driver: "default", Options: {}, Config: [wire] },
     ],
   );
-  await assert.rejects(scene.run(2, "router", "lan", { ipv4Address: "192.0.2.254" }), {
+  await assert.rejects(fixture.run(2, "router", "lan", { ipv4Address: "192.0.2.254" }), {
     code: "ADDRESS_OUT_OF_RANGE",
   });
 
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "lan" }] };
-  await scene.serve("web", { Replicas: 2, Container });
-  const endpoints = await scene.cluster.during(
-    scene.host(1).node.networks.endpoints(scene.host(1).controller.network("lan").id),
+  await fixture.serve("web", { Replicas: 2, Container });
+  const endpoints = await fixture.cluster.during(
+    fixture.host(1).node.networks.endpoints(fixture.host(1).controller.network("lan").id),
   );
   const addresses = new Set(
     endpoints.flatMap((endpoint) => endpoint.addresses).filter((one) => /^192.0.2.1[23]\d$/.test(one)),
   );
-  assert.deepEqual([addresses.size, virtualTable.list(scene.manager.store)[0]?.vips], [2, []]);
-  await assert.rejects(scene.serve("vip", { Container, FixedVIPs: ["192.0.2.9"] }), {
+  assert.deepEqual([addresses.size, virtualTable.list(fixture.manager.store)[0]?.vips], [2, []]);
+  await assert.rejects(fixture.serve("vip", { Container, FixedVIPs: ["192.0.2.9"] }), {
     message: /no virtual IP on macvlan network lan/,
   });
   const Ports = [{ Published: 80, Target: 80 }];
-  await assert.rejects(scene.serve("ports", { Container, Ports }), {
+  await assert.rejects(fixture.serve("ports", { Container, Ports }), {
     message: /macvlan network lan publishes no ports/,
   });
-  await scene.serve("both", {
+  await fixture.serve("both", {
     Replicas: 0,
     Ports,
     Container: { ...Container, Networks: [{ Network: "lan" }, { Network: "front", GwPriority: 1 }] },
@@ -97,8 +97,8 @@ test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and
 });
 
 test("a node reports a missing config-only network consistently and can still remove the network", async () => {
-  const scene = await ServiceScene.create(2);
-  const { networks, create } = networksOn(scene, 1);
+  const fixture = await ServiceFixture.create(2);
+  const { networks, create } = networksOn(fixture, 1);
   const reason =
     'configuration network "wire" does not exist: create it on this node, such as by weft network create --config-only -o parent=eth0 wire';
   const message = `network lan is not on this node: ${reason}`;
@@ -108,31 +108,31 @@ test("a node reports a missing config-only network consistently and can still re
     [reason],
   );
   assert.equal((await networks.network("lan", { verbose: false })).Absent, reason);
-  assert.throws(() => scene.host(1).controller.network("lan"), { message });
+  assert.throws(() => fixture.host(1).controller.network("lan"), { message });
   assert.deepEqual(
     [
-      (await scene.cluster.during(scene.host(1).node.health()))?.unequipped.length,
-      scene.host(1).failingJobs(),
+      (await fixture.cluster.during(fixture.host(1).node.health()))?.needingSetup.length,
+      fixture.host(1).failingJobs(),
     ],
     [1, []],
   );
 
-  await equip(scene, 2);
+  await addConfigNetwork(fixture, 2);
   assert.deepEqual(
-    [scene.host(2).controller.network("lan").driver, scene.host(2).node.networks.absent()],
+    [fixture.host(2).controller.network("lan").driver, fixture.host(2).node.networks.absent()],
     ["macvlan", []],
   );
-  await scene.cluster.during(networks.removeNetwork("lan"));
-  await scene.pass(1);
+  await fixture.cluster.during(networks.removeNetwork("lan"));
+  await fixture.pass(1);
   assert.deepEqual(
-    [1, 2].map((number) => networksOn(scene, number).networks.networks({ name: ["lan"] })),
+    [1, 2].map((number) => networksOn(fixture, number).networks.networks({ name: ["lan"] })),
     [[], []],
   );
 });
 
 test("rejects invalid swarm-scoped network requests without creating anything", async () => {
-  const scene = await ServiceScene.create(1);
-  await equip(scene, 1, { IPAM: { Config: [wire] } });
+  const fixture = await ServiceFixture.create(1);
+  await addConfigNetwork(fixture, 1, { IPAM: { Config: [wire] } });
   const other = (fields: object) => ({ IPAM: { Config: [{ ...wire, ...fields }] } });
   const cases: readonly (readonly [object, RegExp])[] = [
     [{ Driver: "bridge" }, /a bridge network stays on its host/],
@@ -155,21 +155,21 @@ test("rejects invalid swarm-scoped network requests without creating anything", 
     [other({ Subnet: "192.0.2.0/23" }), /configuration network wire has subnet 192.0.2.0\/24, and/],
   ];
   for (const [fields, message] of cases)
-    await assert.rejects(networksOn(scene, 1).create({ ...lan, ...fields }), { message });
+    await assert.rejects(networksOn(fixture, 1).create({ ...lan, ...fields }), { message });
   assert.deepEqual(
-    scene.manager.networks().map(({ name }) => name),
+    fixture.manager.networks().map(({ name }) => name),
     ["front"],
   );
 });
 
 test("a global-scope driver creates a cluster-wide network without --scope", async () => {
-  const scene = await new Company().scene(1);
-  const { Id } = await networksOn(scene, 1).create({
+  const fixture = await new FakePlugin().scene(1);
+  const { Id } = await networksOn(fixture, 1).create({
     Name: "wide",
     Driver: "company",
     IPAM: { Driver: "company", Options: { site: "a" } },
   });
-  const [view] = networksOn(scene, 1).networks.networks({ id: [Id] });
+  const [view] = networksOn(fixture, 1).networks.networks({ id: [Id] });
   assert.deepEqual(view?.IPAM, {
     Driver: "company",
     Options: { site: "a" },

@@ -97,13 +97,13 @@ test("a removed node is dropped by its peers and stops reconnecting to the manag
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
-    const heard = () => new Set(one.controller.remotes(id).map(({ vtep }) => vtep));
+    const known = () => new Set(one.controller.remotes(id).map(({ vtep }) => vtep));
     await cluster.time.run(1000);
-    assert.deepEqual(heard(), new Set([two.address, three.address]));
+    assert.deepEqual(known(), new Set([two.address, three.address]));
     await cluster.during(one.node.manager.removeNode(three.node.member?.node ?? assert.fail()));
     cluster.breakConnections();
     await cluster.time.run(30_000);
-    assert.deepEqual(heard(), new Set([two.address]));
+    assert.deepEqual(known(), new Set([two.address]));
     assert.deepEqual(three.controller.remotes(id), [], "the removed node has no tunnel peers");
     assert.equal(cluster.log.filter((line) => /again manager .* was removed/.test(line)).length, 1);
   }));
@@ -159,10 +159,10 @@ test("a failed join leaves no cluster state and can be retried", () =>
 test("a partially failed leave can be retried", () =>
   withCluster(async (cluster, [, , three]) => {
     const leave = () => cluster.during(three.node.leave({ force: true }));
-    const refuse = async () => {
+    const fail = async () => {
       throw new WeftError("DISK_FULL", "the disk is full");
     };
-    mock.method(Network.prototype, "delete", refuse, { times: 1 });
+    mock.method(Network.prototype, "delete", fail, { times: 1 });
     await assert.rejects(leave(), { code: "DISK_FULL" });
     await leave();
     assert.equal(three.node.member, undefined);
@@ -178,8 +178,8 @@ test("key rotation completes while a node is down, and the node catches up when 
     await three.kill();
     await cluster.time.run(20_000); // long enough to be marked down
     const isAlive = (node: Id) => one.node.isAlive(node);
-    await cluster.during(manager.rotation.turnKeys(isAlive, true));
-    await assert.rejects(cluster.during(manager.rotation.turnKeys(isAlive, true)), {
+    await cluster.during(manager.rotation.advanceKeys(isAlive, true));
+    await assert.rejects(cluster.during(manager.rotation.advanceKeys(isAlive, true)), {
       code: "KEY_ROTATION_IN_PROGRESS",
     });
     await cluster.time.run(60_000);
@@ -201,9 +201,9 @@ test("CA rotation waits for every node to renew its certificate, including offli
     const { manager } = one.node;
     const [old, token] = [manager.authority.ca, manager.authority.joinToken("worker")];
     await three.kill();
-    await cluster.during(manager.rotation.turnCa(true));
+    await cluster.during(manager.rotation.advanceCa(true));
     await settled(cluster, () => manager.rotation.nodesWithOldCa().length === 1);
-    await assert.rejects(manager.rotation.turnCa(true), /waits for/);
+    await assert.rejects(manager.rotation.advanceCa(true), /waits for/);
     await cluster.during(three.start());
     await settled(cluster, () => !manager.authority.ca.includes(old));
     await cluster.time.run(1000);
@@ -261,18 +261,18 @@ test("a manager renews a certificate that expired while it was offline", () =>
   withCluster(async (cluster, hosts) => {
     const [one] = hosts;
     const certificate = () => one.node.member?.credentials.certificate;
-    const former = certificate();
+    const previous = certificate();
     for (const host of hosts) await host.kill();
     await cluster.time.run(100 * 24 * 3_600_000);
     for (const host of hosts) await cluster.during(host.start());
-    await settled(cluster, () => certificate() !== former);
+    await settled(cluster, () => certificate() !== previous);
   }));
 
 test("a host with a full disk logs it once, keeps containers connected, and catches up when space is freed", () =>
   withCluster(async (cluster, [one, two, three]) => {
     for (const [i, host] of [one, two, three].entries()) await run(cluster, host, `box${i}`);
     const { id } = one.controller.network("front");
-    const heard = () =>
+    const known = () =>
       three.controller
         .remotes(id)
         .flatMap(({ names }) => names.filter((name) => !/^[0-9a-f]{12}$/.test(name))) // skip short IDs
@@ -283,7 +283,7 @@ test("a host with a full disk logs it once, keeps containers connected, and catc
     await cluster.during(one.node.networks.create({ ...front, name: "next" }));
     await assert.rejects(run(cluster, three, "refused"), { code: "DISK_FULL" });
     await cluster.time.run(60_000);
-    assert.deepEqual(heard(), ["box1", "young"]);
+    assert.deepEqual(known(), ["box1", "young"]);
     assert.deepEqual(three.failingJobs(), ["records: the disk is full", "network next: the disk is full"]);
     assert.equal(cluster.log.filter((line) => line.includes("trying again records")).length, 1);
 
@@ -294,7 +294,7 @@ test("a host with a full disk logs it once, keeps containers connected, and catc
     await run(cluster, three, "accepted");
     await three.kill();
     await cluster.during(three.start());
-    assert.deepEqual(heard(), ["box1", "young"], "remote endpoints were persisted");
+    assert.deepEqual(known(), ["box1", "young"], "remote endpoints were persisted");
     assert.equal(three.controller.sandboxes().length, 2);
     assert.deepEqual(await cluster.during(three.controller.drift()), []);
   }));
@@ -322,7 +322,7 @@ test("a manual repair replaces lost IPsec SAs using new SPIs", () =>
         .all()
         .flatMap(({ object }) => (object.kind === "ipsec-state" && object.sends ? object.spi : []));
     const before = spis();
-    two.kernel.begin(two.kernel.all().flatMap(({ object }) => (object.kind === "ipsec-state" ? [] : object)));
+    two.kernel.reset(two.kernel.all().flatMap(({ object }) => (object.kind === "ipsec-state" ? [] : object)));
     await cluster.during(two.controller.repair());
     await cluster.time.run(5000);
     assert.ok(before.length > 0 && spis().length > 0);

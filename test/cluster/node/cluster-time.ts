@@ -4,7 +4,7 @@ import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
 
 /** Deferred WebCrypto results, oldest first. Each function awaits its result and delivers it. */
-const held: (() => Promise<void>)[] = [];
+const deferred: (() => Promise<void>)[] = [];
 /** Active {@link ClusterTime.run} calls. At zero, nothing would deliver a deferred result. */
 let runs = 0;
 
@@ -13,15 +13,15 @@ let runs = 0;
  * call order. This keeps seeded runs deterministic regardless of machine load.
  */
 export class ClusterTime extends VirtualTime {
-  #leapt = 0;
+  #offset = 0;
 
   override monotonic(): number {
-    return super.monotonic() + this.#leapt;
+    return super.monotonic() + this.#offset;
   }
 
   /** Jumps the clocks forward without firing timers, to age state without running periodic jobs. */
   leap(ms: number): void {
-    this.#leapt += ms;
+    this.#offset += ms;
   }
 
   override async run(ms: number): Promise<void> {
@@ -30,7 +30,7 @@ export class ClusterTime extends VirtualTime {
     try {
       do {
         await promiseCallbacks();
-        for (let next = held.shift(); next !== undefined; next = held.shift()) {
+        for (let next = deferred.shift(); next !== undefined; next = deferred.shift()) {
           await next();
           await promiseCallbacks();
         }
@@ -41,10 +41,10 @@ export class ClusterTime extends VirtualTime {
   }
 }
 
-function holdBack(result: Promise<unknown>): Promise<unknown> {
+function defer(result: Promise<unknown>): Promise<unknown> {
   const settled = Promise.allSettled([result]);
   return new Promise((resolve) => {
-    held.push(() => settled.then(() => resolve(result)));
+    deferred.push(() => settled.then(() => resolve(result)));
   });
 }
 
@@ -54,7 +54,7 @@ for (const name of ["generateKey", "importKey", "exportKey", "sign", "verify", "
   const real = subtle[name];
   const value = (...args: unknown[]) => {
     const result: Promise<unknown> = Reflect.apply(real, subtle, args);
-    return runs === 0 ? result : holdBack(result);
+    return runs === 0 ? result : defer(result);
   };
   Object.defineProperty(subtle, name, { value });
 }

@@ -3,7 +3,7 @@ import type { Timers } from "../../../src/gossip/index.ts";
 import type { Kernel } from "../../../src/kernel/index.ts";
 
 /** The wall-clock start of virtual time, in ms since the Unix epoch. */
-export const firstMoment = 1_800_000_000_000;
+export const startTime = 1_800_000_000_000;
 
 /**
  * The lifetime of a simulated daemon process. Once it is killed, its timers never fire and its external calls
@@ -12,28 +12,28 @@ export const firstMoment = 1_800_000_000_000;
 export class DaemonLife {
   readonly timers: Timers;
   readonly clock: Clock;
-  readonly #endings: (() => unknown)[] = [];
-  #isOver = false;
+  readonly #cleanups: (() => unknown)[] = [];
+  #isDead = false;
 
   constructor(time: Timers) {
     this.timers = {
       monotonic: () => time.monotonic(),
-      after: (ms, task) => time.after(ms, () => this.#isOver || task()),
+      after: (ms, task) => time.after(ms, () => this.#isDead || task()),
     };
     this.clock = {
-      now: () => firstMoment + Math.floor(time.monotonic()),
+      now: () => startTime + Math.floor(time.monotonic()),
       monotonic: () => time.monotonic(),
       sleep: (ms, signal) => this.ifAlive(() => this.#sleep(ms, signal)),
     };
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isDead(): boolean {
+    return this.#isDead;
   }
 
   /** Runs `work` if the daemon is alive. Otherwise the promise never settles. */
   ifAlive<T>(work: () => Promise<T>): Promise<T> {
-    return this.#isOver ? new Promise(() => {}) : work();
+    return this.#isDead ? new Promise(() => {}) : work();
   }
 
   /** Wraps a kernel so that calls hang once the daemon is dead. */
@@ -47,14 +47,14 @@ export class DaemonLife {
   }
 
   /** Calls `release` when the daemon dies, to simulate the kernel freeing process resources. */
-  atEnd(release: () => unknown): void {
-    this.#endings.push(release);
+  onExit(release: () => unknown): void {
+    this.#cleanups.push(release);
   }
 
   /** Kills the daemon. */
   async end(): Promise<void> {
-    this.#isOver = true;
-    await Promise.all(this.#endings.splice(0).map((release) => release()));
+    this.#isDead = true;
+    await Promise.all(this.#cleanups.splice(0).map((release) => release()));
   }
 
   #sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
@@ -62,7 +62,7 @@ export class DaemonLife {
       signal?.throwIfAborted();
       const abort = () => {
         cancel();
-        if (!this.#isOver) reject(signal?.reason);
+        if (!this.#isDead) reject(signal?.reason);
       };
       const cancel = this.timers.after(ms, () => {
         signal?.removeEventListener("abort", abort);

@@ -1,17 +1,17 @@
 import { type Unsubscribe, WeftError } from "../../../src/core/index.ts";
-import { FolderStore, type Store, type StoreChange, type Transaction } from "../../../src/store/index.ts";
+import { DirStore, type Store, type StoreChange, type Transaction } from "../../../src/store/index.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 
 /** The key prefix that daemons use in a host's store. */
-export const diskFolder = "disk/";
+export const diskDir = "disk/";
 
 /** A store that can simulate a full disk. Writes and watches stop once the daemon is dead. */
-export class DiskStore extends FolderStore {
+export class DiskStore extends DirStore {
   readonly #life: DaemonLife;
   readonly #isFull: () => boolean;
 
   constructor(store: Store, life: DaemonLife, isFull: () => boolean) {
-    super(store, diskFolder);
+    super(store, diskDir);
     this.#life = life;
     this.#isFull = isFull;
   }
@@ -24,6 +24,6 @@ export class DiskStore extends FolderStore {
   }
 
   override watch(prefix: string, listener: (change: StoreChange) => void): Unsubscribe {
-    return super.watch(prefix, (change) => this.#life.isOver || listener(change));
+    return super.watch(prefix, (change) => this.#life.isDead || listener(change));
   }
 }

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterNetwork, NodeRecord } from "../../../src/cluster/manager/records.ts";
-import { believed, type Claimant } from "../../../src/cluster/node/endpoint-claims.ts";
+import { type Claimant, validEndpoints } from "../../../src/cluster/node/endpoint-claims.ts";
 import type { RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, parseAddress, parseMac, parsePrefix, rangeOf } from "../../../src/core/index.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 const [own, other] = [id(1), id(2)];
 const vtep = parseAddress("192.0.2.1");
-const holders = new Map([
+const owners = new Map([
   ["10.0.0.1", own],
   ["10.0.0.2", other],
   ["fd00::2", other],
@@ -21,7 +21,7 @@ const node: Partial<NodeRecord> = { id: own, number: 1, vtep };
 const claimant: Claimant = {
   node: node as NodeRecord, // no other fields are read
   network: overlay as ClusterNetwork,
-  holderOf: (address) => holders.get(address),
+  holderOf: (address) => owners.get(address),
 };
 
 function endpoint(number: number, more: Partial<RemoteRecord> = {}): RemoteRecord {
@@ -41,9 +41,9 @@ function endpoint(number: number, more: Partial<RemoteRecord> = {}): RemoteRecor
   };
 }
 
-function judge(endpoints: readonly RemoteRecord[], by = claimant) {
+function validate(endpoints: readonly RemoteRecord[], by = claimant) {
   const reasons: string[] = [];
-  return { kept: believed(endpoints, by, (_, why) => reasons.push(why)), reasons };
+  return { kept: validEndpoints(endpoints, by, (_, why) => reasons.push(why)), reasons };
 }
 
 const at = (...texts: readonly string[]) => ({ addresses: texts.map(parseAddress) });
@@ -66,28 +66,31 @@ test("accepts an endpoint only with its node's VTEP and addresses that no other 
     [mac("02:57:00:00:00:02"), /has its MAC address/],
   ];
   for (const [fields, reason] of cases) {
-    const { kept, reasons } = judge([endpoint(1, fields)]);
+    const { kept, reasons } = validate([endpoint(1, fields)]);
     assert.equal(kept.length, reason === undefined ? 1 : 0, JSON.stringify(fields));
     assert.match(reasons.join(), reason ?? /^$/);
   }
 });
 
 test("limits a node to 1024 endpoints per network and drops duplicate addresses", () => {
-  const { kept, reasons } = judge(Array.from({ length: 1030 }, (_, i) => endpoint(i + 10)));
+  const { kept, reasons } = validate(Array.from({ length: 1030 }, (_, i) => endpoint(i + 10)));
   assert.deepEqual([kept.length, reasons.length], [1024, 6]);
-  assert.deepEqual(judge([endpoint(1), endpoint(5, at("10.0.0.1"))]), { kept: [endpoint(1)], reasons: [] });
+  assert.deepEqual(validate([endpoint(1), endpoint(5, at("10.0.0.1"))]), {
+    kept: [endpoint(1)],
+    reasons: [],
+  });
 });
 
 test("limits a node to 16,384 names per network", () => {
   const named = (number: number, count: number) =>
     endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
-  const { kept, reasons } = judge([...full, named(64, 1), named(65, 0)]);
+  const { kept, reasons } = validate([...full, named(64, 1), named(65, 0)]);
   assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
 });
 
 test("only overlay endpoints need a MAC address, and driver table entries cannot have endpoint fields", () => {
-  const ofPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
+  const withPlugin = { ...claimant, network: { ...claimant.network, driver: "plugin" } };
   const entry = { entry: { table: "hosts", key: "here", value: "" }, addresses: [], macAddress: undefined };
   const plain = [
     endpoint(5, { macAddress: undefined }),
@@ -95,15 +98,15 @@ test("only overlay endpoints need a MAC address, and driver table entries cannot
     endpoint(7, entry),
     endpoint(8, entry),
   ];
-  assert.deepEqual(judge(plain, ofPlugin).kept, plain);
-  assert.deepEqual(new Set(judge(plain).reasons), new Set(["it has no MAC address"]));
+  assert.deepEqual(validate(plain, withPlugin).kept, plain);
+  assert.deepEqual(new Set(validate(plain).reasons), new Set(["it has no MAC address"]));
   for (const more of [
     at("10.0.0.2"),
     { names: ["db"] },
     mac("06:00:00:00:00:01"),
     { backend: { service: id(9), weight: 1 } },
   ])
-    assert.deepEqual(judge([endpoint(7, { ...entry, ...more })], ofPlugin).reasons, [
+    assert.deepEqual(validate([endpoint(7, { ...entry, ...more })], withPlugin).reasons, [
       "it is both an endpoint and an entry of a driver's table",
     ]);
 });

@@ -13,8 +13,8 @@ const endpoint = {
   addresses: [parseAddress("10.0.0.1")],
   macAddress: parseMac("02:42:0a:00:00:01"),
 };
-const honest = writeEntry(endpoint, author);
-const changed = (fields: object) => JSON.stringify({ ...JSON.parse(honest), ...fields });
+const valid = writeEntry(endpoint, author);
+const changed = (fields: object) => JSON.stringify({ ...JSON.parse(valid), ...fields });
 
 test("round-trips an entry, ignoring unknown fields and a spoofed node ID", () => {
   const read = readEntry(id, id, id, changed({ node: "b", id: "c", silent: true }));
@@ -41,7 +41,7 @@ test("rejects malformed entries with a reason", () => {
         readEntry(id, id, id, changed({ [field]: value })),
         `its field ${field} is invalid or too long`,
       );
-  assert.equal(readEntry(id, id, "../x", honest), "its key is no id");
+  assert.equal(readEntry(id, id, "../x", valid), "its key is no id");
   assert.equal(readEntry(id, id, id, changed({ more: "x".repeat(8192) })), "it has more than 8192 bytes");
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.json()), (text) => typeof readEntry(id, id, id, text) === "string"),
@@ -56,7 +56,7 @@ test("rejects an endpoint locally if peers would drop it", () => {
 
 test("readEntry does not throw on malicious field values", () => {
   const odd = { length: { toString: 0 } };
-  for (const field of [...Object.keys(JSON.parse(honest)), "announced", "backend"])
+  for (const field of [...Object.keys(JSON.parse(valid)), "announced", "backend"])
     for (const value of [odd, [odd], { key: odd }])
       assert.equal(typeof readEntry(id, id, id, changed({ [field]: value })), "string");
 });

@@ -26,7 +26,7 @@ class Nodes {
   readonly time = new VirtualTime();
   readonly #random = seededRandom(3);
   readonly network = new MemoryNetwork(this.time, this.#random, { delay: [1, 5] });
-  readonly heard = new Map<number, string[]>();
+  readonly events = new Map<number, string[]>();
   /** Nodes that are missing from the cluster records. */
   readonly unrecorded = new Set<string>();
   /** Logged reasons for rejected messages. */
@@ -35,8 +35,8 @@ class Nodes {
   listens = true;
 
   async start(node: number, { isRecorded = true } = {}): Promise<EndpointGossip> {
-    const heard: string[] = [];
-    this.heard.set(node, heard);
+    const events: string[] = [];
+    this.events.set(node, events);
     if (!isRecorded) this.unrecorded.add(id(node));
     const gossip: EndpointGossip = new EndpointGossip({
       node: id(node),
@@ -54,11 +54,11 @@ class Nodes {
       onChange: (_network, owner, ended) => {
         if (!this.listens) return;
         const shown = gossip.endpoints(network).filter((one) => one.node === owner);
-        if (ended !== undefined) heard.push(`end of ${ended === web ? "web" : "db"}`);
-        else if (shown.length === 0) heard.push(`silence of ${owner === id(1) ? "web" : "db"}`);
-        else heard.push(...shown.map(({ names, addresses, vtep }) => `${names} at ${addresses} on ${vtep}`));
+        if (ended !== undefined) events.push(`end of ${ended === web ? "web" : "db"}`);
+        else if (shown.length === 0) events.push(`silence of ${owner === id(1) ? "web" : "db"}`);
+        else events.push(...shown.map(({ names, addresses, vtep }) => `${names} at ${addresses} on ${vtep}`));
       },
-      onInvalid: (_owner, why) => heard.push(why),
+      onInvalid: (_owner, why) => events.push(why),
     });
     gossip.start();
     const joined = node === 1 ? undefined : gossip.join([socket(1)]);
@@ -87,8 +87,8 @@ class Nodes {
   }
 
   /** Returns the updates a node has received since the last call. */
-  news(node: number): readonly string[] {
-    return this.heard.get(node)?.splice(0) ?? [];
+  updates(node: number): readonly string[] {
+    return this.events.get(node)?.splice(0) ?? [];
   }
 }
 
@@ -96,55 +96,55 @@ test("propagates endpoint creation, removal and node liveness to nodes on the sa
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   await nodes.start(3);
-  one.tell(endpoint(1, web, "web"));
-  two.tell(endpoint(2, db, "db"));
+  one.publish(endpoint(1, web, "web"));
+  two.publish(endpoint(2, db, "db"));
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.news(1), ["db at 10.0.0.2 on 192.0.2.2"]);
-  assert.deepEqual(nodes.news(2), ["web at 10.0.0.1 on 192.0.2.1"]);
-  assert.deepEqual(nodes.news(3), [], "node 3 is not on the network");
+  assert.deepEqual(nodes.updates(1), ["db at 10.0.0.2 on 192.0.2.2"]);
+  assert.deepEqual(nodes.updates(2), ["web at 10.0.0.1 on 192.0.2.1"]);
+  assert.deepEqual(nodes.updates(3), [], "node 3 is not on the network");
 
   nodes.network.partition(
     (from, to) => (from.address === socket(2).address) !== (to.address === socket(2).address),
   );
   await nodes.time.run(60_000);
-  assert.deepEqual(nodes.news(1), ["silence of db"]);
+  assert.deepEqual(nodes.updates(1), ["silence of db"]);
   nodes.network.heal();
   await nodes.time.run(60_000);
-  assert.deepEqual(nodes.news(1), ["db at 10.0.0.2 on 192.0.2.2"]);
-  assert.deepEqual(nodes.news(2), ["silence of web", "web at 10.0.0.1 on 192.0.2.1"]);
+  assert.deepEqual(nodes.updates(1), ["db at 10.0.0.2 on 192.0.2.2"]);
+  assert.deepEqual(nodes.updates(2), ["silence of web", "web at 10.0.0.1 on 192.0.2.1"]);
 
   two.retract({ network, id: db });
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.news(1), ["end of db"]);
+  assert.deepEqual(nodes.updates(1), ["end of db"]);
   one.leaveNetwork(network);
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.news(2), ["end of web"]);
+  assert.deepEqual(nodes.updates(2), ["end of web"]);
 });
 
 test("validates entries on arrival and reports an invalid one once", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
   nodes.listens = false;
-  one.tell(endpoint(1, web, "web"));
-  two.tell(endpoint(2, db, ""));
+  one.publish(endpoint(1, web, "web"));
+  two.publish(endpoint(2, db, ""));
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.news(1), ["its field names is invalid or too long"]);
-  assert.deepEqual([one.endpoints(network).length, nodes.news(1)], [1, []]);
+  assert.deepEqual(nodes.updates(1), ["its field names is invalid or too long"]);
+  assert.deepEqual([one.endpoints(network).length, nodes.updates(1)], [1, []]);
 });
 
 test("ignores a gossip member and its endpoints until it appears in the cluster records", async () => {
   const nodes = new Nodes();
   const [one, two] = [await nodes.start(1), await nodes.start(2)];
-  one.tell(endpoint(1, web, "web"));
+  one.publish(endpoint(1, web, "web"));
   const three = await nodes.start(3, { isRecorded: false });
-  three.tell(endpoint(3, db, "db"));
+  three.publish(endpoint(3, db, "db"));
   await nodes.time.run(60_000);
-  assert.deepEqual([one.isAlive(id(3)), two.isAlive(id(3)), nodes.news(1)], [false, false, []]);
+  assert.deepEqual([one.isAlive(id(3)), two.isAlive(id(3)), nodes.updates(1)], [false, false, []]);
   nodes.unrecorded.clear();
   const joined = one.join([socket(3)]);
   await nodes.time.run(2000);
   await joined;
-  assert.deepEqual(nodes.news(1), ["db at 10.0.0.3 on 192.0.2.3"]);
+  assert.deepEqual(nodes.updates(1), ["db at 10.0.0.3 on 192.0.2.3"]);
 });
 
 test("ignores a member on a different port, so gossip cannot be redirected to another service", async () => {
@@ -162,8 +162,8 @@ test("caps the networks tracked per peer, but always tracks shared networks", as
   for (let i = 0; i < 600; i++) void two.joinNetwork(id(0x100 + i));
   await nodes.time.run(60_000);
   assert.ok(nodes.warnings.includes("networks-full"), nodes.warnings.join());
-  one.tell(endpoint(1, web, "web"));
-  two.tell(endpoint(2, db, "db"));
+  one.publish(endpoint(1, web, "web"));
+  two.publish(endpoint(2, db, "db"));
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.news(1), ["db at 10.0.0.2 on 192.0.2.2"]);
+  assert.deepEqual(nodes.updates(1), ["db at 10.0.0.2 on 192.0.2.2"]);
 });

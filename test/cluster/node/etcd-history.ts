@@ -1,6 +1,6 @@
 import { Events } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/index.ts";
-import type { EtcdAnswers, EtcdEntry } from "../../../src/store/etcd-client.ts";
+import type { EtcdEntry, EtcdResponses } from "../../../src/store/etcd-client.ts";
 
 /** A single key, or the half-open range [`key`, `range_end`). Both are base64-encoded. */
 export interface KeyRange {
@@ -39,7 +39,7 @@ export class EtcdHistory {
     return this.#commits.length;
   }
 
-  range(range: KeyRange): EtcdAnswers["kv/range"] {
+  range(range: KeyRange): EtcdResponses["kv/range"] {
     const kvs =
       range.range_end === undefined
         ? [this.#entries.get(range.key) ?? []].flat()
@@ -56,7 +56,7 @@ export class EtcdHistory {
   }
 
   /** Throws if a write references an expired or revoked lease. */
-  transact({ compare, success }: EtcdTransaction): EtcdAnswers["kv/txn"] {
+  transact({ compare, success }: EtcdTransaction): EtcdResponses["kv/txn"] {
     if (compare.some(({ key, version }) => this.#versionOf(key) !== version)) return {};
     for (const write of success) {
       const lease = "request_put" in write ? write.request_put.lease : undefined;
@@ -66,13 +66,13 @@ export class EtcdHistory {
     return { succeeded: true };
   }
 
-  grant(seconds: number): EtcdAnswers["lease/grant"] {
+  grant(seconds: number): EtcdResponses["lease/grant"] {
     const ID = String(++this.#lastLease);
     this.#extend(ID, seconds);
     return { ID };
   }
 
-  keepAlive(id: string): EtcdAnswers["lease/keepalive"] {
+  keepAlive(id: string): EtcdResponses["lease/keepalive"] {
     const lease = this.#leases.get(id);
     if (lease === undefined) return { result: {} };
     this.#extend(id, lease.seconds);

@@ -1,7 +1,7 @@
 import type { EtcdMember } from "../../../src/store/etcd-client.ts";
 
 /** Whether a member is running and reachable from the member handling the request. */
-export type IsReached = (id: string) => boolean;
+export type IsReachable = (id: string) => boolean;
 
 /** Membership of a fake etcd cluster. Rejects the same changes as etcd, with the same messages. */
 export class EtcdMembers {
@@ -30,12 +30,12 @@ export class EtcdMembers {
     return id;
   }
 
-  hasQuorum(isReached: IsReached): boolean {
-    return isMajority(this.#voters(), isReached);
+  hasQuorum(isReachable: IsReachable): boolean {
+    return isMajority(this.#voters(), isReachable);
   }
 
-  add(peerURLs: readonly string[], isLearner: boolean, isReached: IsReached): EtcdMember {
-    if (!this.#voters().every(isReached)) throw new Error("unhealthy cluster");
+  add(peerURLs: readonly string[], isLearner: boolean, isReachable: IsReachable): EtcdMember {
+    if (!this.#voters().every(isReachable)) throw new Error("unhealthy cluster");
     if (this.all().some((member) => member.peerURLs.some((url) => peerURLs.includes(url))))
       throw new Error("Peer URLs already exists");
     if (isLearner && this.all().some((member) => member.isLearner))
@@ -43,9 +43,9 @@ export class EtcdMembers {
     return this.#put(peerURLs, isLearner);
   }
 
-  promote(id: string, isReached: IsReached): void {
+  promote(id: string, isReachable: IsReachable): void {
     const { isLearner, ...voter } = this.#find(id);
-    if (!isLearner || !isReached(id))
+    if (!isLearner || !isReachable(id))
       throw new Error("can only promote a learner member which is in sync with leader");
     this.#members.set(id, voter);
   }
@@ -54,9 +54,9 @@ export class EtcdMembers {
     this.#members.set(id, { ...this.#find(id), peerURLs });
   }
 
-  remove(id: string, isReached: IsReached): void {
+  remove(id: string, isReachable: IsReachable): void {
     const others = this.#voters().filter((one) => one !== id);
-    if (!this.#find(id).isLearner && !isMajority(others, isReached)) throw new Error("unhealthy cluster");
+    if (!this.#find(id).isLearner && !isMajority(others, isReachable)) throw new Error("unhealthy cluster");
     this.#members.delete(id);
   }
 
@@ -77,6 +77,6 @@ export class EtcdMembers {
   }
 }
 
-function isMajority(voters: readonly string[], isReached: IsReached): boolean {
-  return voters.filter(isReached).length > voters.length / 2;
+function isMajority(voters: readonly string[], isReachable: IsReachable): boolean {
+  return voters.filter(isReachable).length > voters.length / 2;
 }

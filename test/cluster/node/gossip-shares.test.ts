@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { gossipShares } from "../../../src/cluster/node/gossip-shares.ts";
+import { gossipQuotas } from "../../../src/cluster/node/gossip-shares.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { Keyring, lanProfile, Membership, type MembershipHooks } from "../../../src/gossip/index.ts";
 import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
@@ -11,7 +11,7 @@ const at = (host: number) => parseAddress(`192.0.2.${host}`);
 
 test("limits each node to 25% of gossip processing time, and all unknown senders to a shared 25%", () => {
   let now = 0;
-  const { hasTimeFor, spent } = gossipShares({ monotonic: () => now }, (address) =>
+  const { hasTimeFor, spent } = gossipQuotas({ monotonic: () => now }, (address) =>
     new Map([
       [at(1), "one"],
       [at(2), "two"],
@@ -47,28 +47,28 @@ test("charges only authenticated gossip traffic, and drops traffic once the budg
   };
   const charged: string[] = [];
   let hasTime = true;
-  const own = start(1, 7, {
+  const local = start(1, 7, {
     hasTimeFor: () => hasTime,
     spent: (address) => charged.push(address),
   });
-  const [member, stranger] = [start(2, 7), start(3, 8)];
-  const joins = async (who: Membership, { socketAddress } = own) => {
+  const [member, wrongKey] = [start(2, 7), start(3, 8)];
+  const joins = async (who: Membership, { socketAddress } = local) => {
     const [outcome] = await Promise.allSettled([who.join([socketAddress]), time.run(50)]);
     return outcome.status === "fulfilled";
   };
-  assert.deepEqual([await joins(stranger), charged.splice(0)], [false, []]);
+  assert.deepEqual([await joins(wrongKey), charged.splice(0)], [false, []]);
   assert.deepEqual([await joins(member), charged.splice(0)[0]], [true, at(2)]);
   await time.run(3000);
   assert.ok(charged.splice(0).length > 0, "pings are charged");
-  const asked = start(4, 7);
+  const seed = start(4, 7);
   assert.deepEqual(
-    [await joins(own, asked), charged.includes(at(4))],
+    [await joins(local, seed), charged.includes(at(4))],
     [true, true],
     "responses are charged too",
   );
   charged.length = 0;
   hasTime = false;
-  assert.deepEqual([await joins(member), await joins(own, member)], [false, false]);
+  assert.deepEqual([await joins(member), await joins(local, member)], [false, false]);
   await time.run(3000);
   assert.deepEqual(charged, []);
 });

@@ -15,19 +15,19 @@ test("keeps the IPsec epoch and peers across a restart, and advances the epoch o
   const clock = { now: () => 1_000_000 };
   const peers = new IpsecPeers(store, clock, random);
   const { epoch } = peers;
-  peers.meet([one, two]);
-  peers.meet([two]);
+  peers.update([one, two]);
+  peers.update([two]);
   assert.deepEqual([peers.revision, peers.all], [1, [one, two]]);
   peers.keepOnly(new Set([two.vtep]));
   await store.transact(() => {}); // flush pending writes
   const again = new IpsecPeers(store, clock, random);
   assert.deepEqual([again.epoch, again.all], [epoch, [two]]);
-  again.meet([{ ...two, epoch: "b" }, two]); // the second entry is stale
+  again.update([{ ...two, epoch: "b" }, two]); // the second entry is stale
   assert.equal(again.epoch, epoch);
   again.renew();
   assert.deepEqual(again.all, [{ ...two, epoch: "b" }]);
   const renewed = again.epoch;
-  again.end();
+  again.clear();
   assert.deepEqual(again.all, []);
   assert.ok(epoch < renewed && renewed < again.epoch, "epochs increase even with a frozen clock");
 });
@@ -38,8 +38,8 @@ test("recovers from a forged peer epoch by renewing, but rate limits renewals", 
   const peers = new IpsecPeers(new MemoryStore(), { now: () => now }, seededRandom("peers"));
   const isRenewed = () => {
     const before = peers.epoch;
-    peers.meet([{ ...one, epoch: "f" }]);
-    peers.meet([one]);
+    peers.update([{ ...one, epoch: "f" }]);
+    peers.update([one]);
     const renewed = peers.epoch > before;
     assert.equal(peers.all[0]?.epoch, renewed ? one.epoch : "f", "an epoch pair must never be reused");
     return renewed;
@@ -54,11 +54,11 @@ test("renews the epoch once when a new peer cannot be persisted", async () => {
   const store = new MemoryStore();
   let renewals = 0;
   const peers = new IpsecPeers(store, { now: () => 1_000_000 }, seededRandom("peers"), () => renewals++);
-  peers.meet([one]);
+  peers.update([one]);
   const { epoch } = peers;
   await store.close();
   for (const hosts of [[two], [{ ...two, epoch: "b" }]]) {
-    peers.meet(hosts);
+    peers.update(hosts);
     await turn();
     assert.deepEqual([peers.epoch > epoch, renewals], [true, 1]);
   }

@@ -13,7 +13,7 @@ import {
 import { isWeftError, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { DaemonLife } from "./daemon-life.ts";
 import { unreachable } from "./memory-line.ts";
-import { ServiceScene } from "./service-scene.ts";
+import { ServiceFixture } from "./service-scene.ts";
 
 const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 
@@ -21,7 +21,7 @@ const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
 interface Relay {
   readonly at: string;
   /** The manager's address according to gossip. */
-  readonly heard: string;
+  readonly gossiped: string;
   readonly joinedAt: string;
   /** Whether host3 is a demoted manager. */
   readonly isDemoted?: boolean;
@@ -36,27 +36,30 @@ interface Relay {
  */
 async function callsWith({
   at,
-  heard,
+  gossiped,
   joinedAt,
   isDemoted,
   beforeRecords,
 }: Relay): Promise<readonly string[]> {
-  const scene = await ServiceScene.create();
-  const { records } = scene.host(2).node;
+  const fixture = await ServiceFixture.create();
+  const { records } = fixture.host(2).node;
   await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
   if (isDemoted)
-    await records.take({ Complete: false, Records: { [removedManagerTable.folder + scene.idOf(3)]: true } });
-  const answering = new Set([at]);
+    await records.apply({
+      Complete: false,
+      Records: { [removedManagerTable.keyPrefix + fixture.idOf(3)]: true },
+    });
+  const reachable = new Set([at]);
   const calls = new Set<string>();
   const connect = (host: string): Partial<ManagerConnection> => {
     const reach = async () => {
-      if (!answering.has(host)) throw unreachable(host);
+      if (!reachable.has(host)) throw unreachable(host);
     };
     return {
       call: async (route) => {
         await reach();
         if (route.path === managerRoutes.leave.path) calls.add(`request at ${host}`);
-        return route.answer?.parse({ HasQuorum: true, Restored: 0 }) as never; // `leave` has no response body
+        return route.response?.parse({ HasQuorum: true, Restored: 0 }) as never; // `leave` has no response body
       },
       records: async function* (signal) {
         await reach();
@@ -68,13 +71,13 @@ async function callsWith({
       },
     };
   };
-  const { clock } = new DaemonLife(scene.cluster.time);
+  const { clock } = new DaemonLife(fixture.cluster.time);
   // These partial fakes cover everything that `Managers` uses.
   const network: NodeNetwork = {
     ...socketNetwork,
     connect: ({ manager }) => connect(manager.host) as ManagerConnection,
   };
-  const gossip = { isAlive: () => true, addressOf: () => heard } as unknown as EndpointGossip;
+  const gossip = { isAlive: () => true, addressOf: () => gossiped } as unknown as EndpointGossip;
   const managers = new Managers({ records, network, clock, random: systemRandom, gossip: () => gossip });
   const eachSecond = async (work: () => Promise<unknown>) => {
     for (;;) {
@@ -89,21 +92,21 @@ async function callsWith({
   });
   void eachSecond(() => managers.check());
   void eachSecond(() => managers.call(managerRoutes.leave));
-  await scene.pass(10);
-  answering.add(recorded);
-  await scene.pass(10);
+  await fixture.pass(10);
+  reachable.add(recorded);
+  await fixture.pass(10);
   return [...calls].sort();
 }
 
 const direct = ["changes", "records", "request"].map((what) => `${what} at ${recorded}`);
-const byGossip: Relay = { at: forged, heard: forged, joinedAt: recorded };
+const byGossip: Relay = { at: forged, gossiped: forged, joinedAt: recorded };
 
 for (const [what, relay] of Object.entries({
   "an address known only from gossip": byGossip,
-  "a worker's address": { at: worker, heard: recorded, joinedAt: recorded },
+  "a worker's address": { at: worker, gossiped: recorded, joinedAt: recorded },
   "the join address of a demoted manager": {
     at: worker,
-    heard: recorded,
+    gossiped: recorded,
     joinedAt: worker,
     isDemoted: true,
   },
@@ -126,7 +129,7 @@ test("a node learns of its removal even from a manager whose address changed", a
 test("a node keeps using its join address (possibly a NAT), even if a worker claims it", async () => {
   for (const at of [forged, worker])
     assert.deepEqual(
-      await callsWith({ at, heard: recorded, joinedAt: at }),
+      await callsWith({ at, gossiped: recorded, joinedAt: at }),
       ["changes", "records", "request"].map((what) => `${what} at ${at}`),
     );
 });

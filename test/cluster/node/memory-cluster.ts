@@ -1,8 +1,8 @@
 import type { Role } from "../../../src/cluster/identity/index.ts";
 import type { ClusterFeature } from "../../../src/cluster/index.ts";
-import type { ControllerParts } from "../../../src/cnm/index.ts";
+import type { ControllerDeps } from "../../../src/cnm/index.ts";
 import { Events, type IpAddress, parseAddress, type Random } from "../../../src/core/index.ts";
-import type { Path } from "../../../src/kernel/index.ts";
+import type { ProbePath } from "../../../src/kernel/index.ts";
 import { policyFeature } from "../../../src/networks/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { seededRandom } from "../../cnm/deterministic.ts";
@@ -15,7 +15,7 @@ import { MemoryHost } from "./memory-host.ts";
 export { MemoryHost };
 
 /** A successful manager RPC, or one message on a record stream. */
-export interface Exchange {
+export interface RpcExchange {
   readonly caller: MemoryHost;
   readonly manager: MemoryHost;
   /** The route's method and path, such as `POST /v1/tasks`. */
@@ -35,17 +35,17 @@ export class MemoryCluster {
   readonly hosts: MemoryHost[] = [];
   readonly wireguard = new MemoryWireguard(this);
   /** Returns additional drivers for a starting daemon. */
-  driversOf: (host: MemoryHost) => Partial<Pick<ControllerParts, "drivers" | "ipamDrivers">> = () => ({});
+  driversOf: (host: MemoryHost) => Partial<Pick<ControllerDeps, "drivers" | "ipamDrivers">> = () => ({});
   /** Log lines from all nodes. */
   readonly log: string[] = [];
   /** Fires when a manager responds, even if the response is then lost. */
-  readonly exchanges = new Events<Exchange>();
+  readonly exchanges = new Events<RpcExchange>();
   /** Path MTUs in bytes, keyed by {@link pairOf}. Undefined simulates a firewall that drops pings. */
   readonly mtus = new Map<string, number | undefined>();
   /** Directions in which packets are dropped, as "FROM TO". */
   readonly #cuts = new Set<string>();
   readonly #blocked = new Set<MemoryHost>();
-  readonly #brokenConnections = new Set<() => void>();
+  readonly #breakListeners = new Set<() => void>();
 
   constructor(seed: string | number, features: readonly ClusterFeature[] = [serviceFeature, policyFeature]) {
     this.features = features;
@@ -135,26 +135,26 @@ export class MemoryCluster {
   }
 
   /** Returns the result of path MTU discovery, in bytes. See {@link mtus}. */
-  pathMtu({ from, to, linkMtu }: Path): number | undefined {
+  pathMtu({ from, to, linkMtu }: ProbePath): number | undefined {
     const pair = pairOf(from, to);
     return this.mtus.has(pair) ? this.mtus.get(pair) : linkMtu;
   }
 
   /** Closes the manager connections affected by a partition or crash. */
   breakConnections(): void {
-    for (const end of [...this.#brokenConnections]) end();
+    for (const listener of [...this.#breakListeners]) listener();
   }
 
-  /** Calls `end` whenever connections may have broken. Returns an unsubscribe function. */
-  onBreak(end: () => void): () => void {
-    this.#brokenConnections.add(end);
-    return () => this.#brokenConnections.delete(end);
+  /** Calls `listener` whenever connections may have broken. Returns an unsubscribe function. */
+  onBreak(listener: () => void): () => void {
+    this.#breakListeners.add(listener);
+    return () => this.#breakListeners.delete(listener);
   }
 
   #drops(from: IpAddress, to: IpAddress): boolean {
     if (isInTunnel(to)) {
       const sender = this.hostAt(from);
-      return sender === undefined || this.wireguard.carry(sender, from, to) === undefined;
+      return sender === undefined || this.wireguard.route(sender, from, to) === undefined;
     }
     if (this.hostAt(from)?.isOn === false || this.hostAt(to)?.isOn === false) return true;
     return this.#cuts.size > 0 && this.#cuts.has(`${from} ${to}`);

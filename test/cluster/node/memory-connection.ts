@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import type { Upgrade } from "../../../src/api/index.ts";
+import type { UpgradeHandler } from "../../../src/api/index.ts";
 import {
   clientTls,
   createSigningRequest,
@@ -11,15 +11,15 @@ import { dialBackPath, managerRoutes, recordsPath } from "../../../src/cluster/m
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
 import type { Admission } from "../../../src/cluster/node/member-record.ts";
 import type { ManagerConnection } from "../../../src/cluster/node/node-network.ts";
-import type { Joined, NodeFacts, RecordChanges } from "../../../src/cluster/protocol.ts";
+import type { JoinResponse, NodeInfo, RecordChanges } from "../../../src/cluster/protocol.ts";
 import type { Id } from "../../../src/core/index.ts";
 import { streamPair } from "../../stream-pair.ts";
 import { isInTunnel } from "../wireguard/memory-wireguard.ts";
-import { type Caller, MemoryLine, timeoutMs, unreachable } from "./memory-line.ts";
+import { type Caller, MemorySocket, timeoutMs, unreachable } from "./memory-line.ts";
 import type { MemoryServer } from "./memory-server.ts";
 
 /** The caller and target of a manager RPC. */
-export interface Call extends Caller {
+export interface ManagerCall extends Caller {
   /** The manager's address. */
   readonly address: string;
   /** Absent until the node has joined. */
@@ -30,29 +30,29 @@ export interface Call extends Caller {
 }
 
 /** Returns an in-memory connection from a node to a manager. */
-export function memoryConnection(call: Call): ManagerConnection {
+export function memoryConnection(call: ManagerCall): ManagerConnection {
   return {
     records: (signal, Known = "") => records(call, signal, Known),
     async dialBack(reference) {
       const sent = { method: "POST", path: dialBackPath, reference, token: call.daemon ?? "" };
-      const upgrade = await request<Upgrade>(call, sent);
-      const [ofNode, ofManager] = streamPair();
-      upgrade.take(ofManager);
-      return ofNode;
+      const upgrade = await request<UpgradeHandler>(call, sent);
+      const [nodeEnd, managerEnd] = streamPair();
+      upgrade.take(managerEnd);
+      return nodeEnd;
     },
     call: (route, body, reference = "") =>
       request(
         call,
         { ...route, body, reference, token: call.daemon ?? "" },
-        route.isFrequent ? quickMs : timeoutMs,
+        route.isFrequent ? heartbeatMs : timeoutMs,
       ),
   };
 }
 
 /** The in-memory equivalent of `joinCluster`. */
-export async function joinInMemory(call: Call, token: string, Node: NodeFacts): Promise<Admission> {
+export async function joinInMemory(call: ManagerCall, token: string, Node: NodeInfo): Promise<Admission> {
   const { key, request: SigningRequest } = await createSigningRequest();
-  const joined = await request<Joined>(call, {
+  const joined = await request<JoinResponse>(call, {
     ...managerRoutes.join,
     token,
     body: { SigningRequest, Node },
@@ -75,7 +75,7 @@ interface Request {
 }
 
 /** Heartbeat RPC timeout in ms. Matches `manager-client.ts`. */
-const quickMs = 3000;
+const heartbeatMs = 3000;
 const never = new AbortController().signal;
 
 /** Authorizes, validates and handles a request using the real manager route. */
@@ -91,48 +91,48 @@ async function answer<T>(
 }
 
 /**
- * Sends a request with a timeout. Throws the manager's error, a {@link MemoryLine} error, or NOT_A_MANAGER.
+ * Sends a request with a timeout. Throws the manager's error, a {@link MemorySocket} error, or NOT_A_MANAGER.
  */
-function request<T>(call: Call, sent: Request, patienceMs = timeoutMs): Promise<T> {
+function request<T>(call: ManagerCall, sent: Request, limitMs = timeoutMs): Promise<T> {
   return new Promise<T>((resolve, reject) => {
-    const cancel = call.life.timers.after(patienceMs, () => reject(unreachable(call.address)));
+    const cancel = call.life.timers.after(limitMs, () => reject(unreachable(call.address)));
     send<T>(call, sent).then(resolve, reject).finally(cancel);
   });
 }
 
-async function send<T>(call: Call, sent: Request): Promise<T> {
-  const line = await MemoryLine.open(call, call.address);
+async function send<T>(call: ManagerCall, sent: Request): Promise<T> {
+  const line = await MemorySocket.open(call, call.address);
   try {
-    const answered = answer<T>(shakeHands(call, line.server), sent);
-    return await line.carry(answered.then((result) => shown(call, line, sent, result)));
+    const response = answer<T>(handshake(call, line.server), sent);
+    return await line.deliver(response.then((result) => observe(call, line, sent, result)));
   } finally {
     line.close();
   }
 }
 
-async function* records(call: Call, signal: AbortSignal, Known: string): AsyncIterable<RecordChanges> {
+async function* records(call: ManagerCall, signal: AbortSignal, Known: string): AsyncIterable<RecordChanges> {
   const ended = new AbortController();
   const end = () => ended.abort();
-  const line = await MemoryLine.open(call, call.address, end);
+  const line = await MemorySocket.open(call, call.address, end);
   signal.addEventListener("abort", end);
   // Aborting closes the stream immediately, even if the manager's host is unresponsive.
   const aborted = once(signal, "abort").then(() => ({ done: true }) as const);
   let stream: AsyncIterator<RecordChanges> | undefined;
   try {
     signal.throwIfAborted();
-    const opened = answer<AsyncIterable<RecordChanges>>(shakeHands(call, line.server), {
+    const opened = answer<AsyncIterable<RecordChanges>>(handshake(call, line.server), {
       method: "POST",
       path: recordsPath,
       body: { Known },
       token: call.daemon ?? "",
       signal: ended.signal,
     });
-    stream = (await line.carry(opened))[Symbol.asyncIterator]();
+    stream = (await line.deliver(opened))[Symbol.asyncIterator]();
     for (;;) {
-      const next = await Promise.race([line.carry(stream.next()), aborted]);
+      const next = await Promise.race([line.deliver(stream.next()), aborted]);
       signal.throwIfAborted();
       if (next.done === true) return;
-      yield shown(call, line, { method: "POST", path: recordsPath }, next.value);
+      yield observe(call, line, { method: "POST", path: recordsPath }, next.value);
     }
   } finally {
     signal.removeEventListener("abort", end);
@@ -143,9 +143,9 @@ async function* records(call: Call, signal: AbortSignal, Known: string): AsyncIt
 }
 
 /** Emits a response to `cluster.exchanges` and returns it. */
-function shown<T>(
-  { cluster, host }: Call,
-  { target }: MemoryLine,
+function observe<T>(
+  { cluster, host }: ManagerCall,
+  { target }: MemorySocket,
   { method, path, body }: Request,
   answer: T,
 ): T {
@@ -154,12 +154,12 @@ function shown<T>(
 }
 
 /** Simulates the TLS handshake. Throws NOT_A_MANAGER if the server has no manager certificate. */
-function shakeHands(
-  { cluster, host, address, credentials, isRemoved }: Call,
+function handshake(
+  { cluster, host, address, credentials, isRemoved }: ManagerCall,
   server: MemoryServer,
 ): NodeSession {
-  const refusal = clientTls({ ca: "" }, isRemoved).checkServerIdentity?.(address, server.identity);
-  if (refusal !== undefined) throw refusal;
+  const error = clientTls({ ca: "" }, isRemoved).checkServerIdentity?.(address, server.identity);
+  if (error !== undefined) throw error;
   const source = isInTunnel(address)
     ? cluster.sourceOf(host, address)
     : cluster.wireguard.outerAddressOf(host);

@@ -32,7 +32,7 @@ export class MemoryContainers {
   /** Fires when a container starts. */
   readonly starts = new Events<MemoryContainer>();
   /** Fires when a container exits. */
-  readonly ends = new Events<MemoryContainer>();
+  readonly exits = new Events<MemoryContainer>();
   /** Names of task sandboxes that may still exist. A crash can leave one without a container. */
   readonly sandboxes = new Set<string>();
   readonly #time: Timers;
@@ -73,7 +73,7 @@ export class MemoryContainers {
     if (container === undefined || container.status !== undefined) return;
     const ended = { ...container, status };
     this.#record("stop", ended);
-    this.ends.emit(ended);
+    this.exits.emit(ended);
   }
 
   /** Removes an exited container. */

@@ -1,10 +1,10 @@
 import { type Clock, messageOf, WeftError } from "../../../src/core/index.ts";
-import { type EtcdAnswers, EtcdClient, type EtcdNews } from "../../../src/store/etcd-client.ts";
+import { EtcdClient, type EtcdResponses, type EtcdWatchResponse } from "../../../src/store/etcd-client.ts";
 import type { EtcdHistory, EtcdTransaction, KeyRange } from "./etcd-history.ts";
 import type { EtcdData, MemoryEtcd } from "./memory-etcd.ts";
 
 /** One-way latency of requests, responses and watch events, in ms. */
-const wayMs = 1;
+const latencyMs = 1;
 /** How often a stalled watch checks whether its member has regained quorum, in ms. */
 const catchUpMs = 100;
 
@@ -17,7 +17,11 @@ interface Body extends KeyRange, EtcdTransaction {
 }
 
 type Handlers = {
-  readonly [Path in keyof EtcdAnswers]: (data: EtcdData, body: Body, etcd: MemoryEtcd) => EtcdAnswers[Path];
+  readonly [Path in keyof EtcdResponses]: (
+    data: EtcdData,
+    body: Body,
+    etcd: MemoryEtcd,
+  ) => EtcdResponses[Path];
 };
 
 const handlers: Handlers = {
@@ -47,33 +51,33 @@ export class MemoryEtcdClient extends EtcdClient {
   }
 
   /** Fails immediately if etcd is stopped or a learner, and after `timeoutMs` if it has no quorum. */
-  override async call<Path extends keyof EtcdAnswers>(
+  override async call<Path extends keyof EtcdResponses>(
     path: Path,
     body: object = {},
     timeoutMs = 5000,
-  ): Promise<EtcdAnswers[Path]> {
+  ): Promise<EtcdResponses[Path]> {
     const deadline = this.#clock.monotonic() + timeoutMs;
     try {
-      await this.#clock.sleep(wayMs);
+      await this.#clock.sleep(latencyMs);
       this.#etcd.findCluster();
       if ("serializable" in body) return handlers[path](this.#applied(), body as Body, this.#etcd); // as below
       const data = this.#voter();
       if (!this.#etcd.hasQuorum) return await this.#timeOut(deadline);
-      const answer = handlers[path](data, body as Body, this.#etcd); // callers send the required fields
-      await this.#clock.sleep(wayMs);
-      return this.#etcd.hasQuorum ? answer : await this.#timeOut(deadline); // applied even if the call times out
+      const response = handlers[path](data, body as Body, this.#etcd); // callers send the required fields
+      await this.#clock.sleep(latencyMs);
+      return this.#etcd.hasQuorum ? response : await this.#timeOut(deadline); // applied even if the call times out
     } catch (cause) {
       throw new WeftError("STORE", `etcd failed at ${path}: ${messageOf(cause)}`, { cause });
     }
   }
 
   /** Stalls while the member has no quorum. */
-  override async *watch(request: object, signal: AbortSignal): AsyncIterable<EtcdNews> {
+  override async *watch(request: object, signal: AbortSignal): AsyncIterable<EtcdWatchResponse> {
     const { start_revision, ...range } = request as KeyRange & { readonly start_revision: number }; // EtcdStore sends these
     const { history } = this.#voter();
     for (let next = start_revision; ; ) {
       if (history.revision < next) await nextCommit(history, signal);
-      await this.#clock.sleep(this.#etcd.hasQuorum ? wayMs : catchUpMs, signal);
+      await this.#clock.sleep(this.#etcd.hasQuorum ? latencyMs : catchUpMs, signal);
       if (this.#etcd.running?.history !== history) return;
       if (!this.#etcd.hasQuorum) continue;
       const events = history.since(next, range).map((kv) => ({ kv }));

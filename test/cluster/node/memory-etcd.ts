@@ -53,7 +53,7 @@ export class MemoryEtcd {
 
   /** Returns a process handle for a daemon. etcd stops when that daemon dies. */
   processOf(life: DaemonLife): EtcdProcess {
-    life.atEnd(() => this.stop());
+    life.onExit(() => this.stop());
     return new MemoryEtcdProcess(this, life);
   }
 

@@ -17,14 +17,14 @@ export interface MemoryExecutorInit {
 }
 
 /** How long a container takes to start, or to exit after a signal, in ms. */
-const commandMs = 10;
+const delayMs = 10;
 /** Delay before retrying a failed sandbox cleanup, in ms. */
 const retryMs = 1000;
 /** Exit codes for SIGTERM and SIGKILL. */
 export const terminated = 143;
 export const killed = 137;
 /** A PID that no process can have: PID_MAX_LIMIT in include/linux/threads.h. */
-const noProcess = 4_194_304;
+const fakePid = 4_194_304;
 
 /**
  * Runs tasks as simulated containers, each with a real sandbox. They pass every health check, produce no
@@ -47,7 +47,7 @@ export class MemoryExecutor implements Executor {
         onError(error);
         life.timers.after(retryMs, () => void close(name));
       });
-    life.atEnd(containers.ends.subscribe(({ name }) => void close(name)));
+    life.onExit(containers.exits.subscribe(({ name }) => void close(name)));
     const running = new Set(containers.running().map(({ name }) => name));
     for (const name of [...containers.sandboxes]) if (!running.has(name)) await close(name);
   }
@@ -96,7 +96,7 @@ export class MemoryExecutor implements Executor {
       ports: Ports,
       labels: { given: Labels, ofImage: {} },
     });
-    await life.clock.sleep(commandMs);
+    await life.clock.sleep(delayMs);
     containers.start(task);
   }
 
@@ -105,7 +105,7 @@ export class MemoryExecutor implements Executor {
     const container = containers.get(task);
     if (container === undefined) return undefined;
     return {
-      pid: container.status === undefined ? noProcess : undefined,
+      pid: container.status === undefined ? fakePid : undefined,
       endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
       wait: (signal) => this.#wait(container, signal),
       wasOomKilled: async () => false,
@@ -125,25 +125,25 @@ export class MemoryExecutor implements Executor {
   }
 
   async #signal({ task }: MemoryContainer, status: number): Promise<void> {
-    await this.#init.life.clock.sleep(commandMs);
+    await this.#init.life.clock.sleep(delayMs);
     this.#init.containers.exit(task, status);
   }
 
   #wait({ task }: MemoryContainer, signal: AbortSignal): Promise<number | null> {
     const { containers, life } = this.#init;
     return new Promise((resolve, reject) => {
-      const look = () => {
+      const check = () => {
         const { status } = containers.get(task) ?? { status: null };
         if (status === undefined && !signal.aborted) return;
         unsubscribe();
-        signal.removeEventListener("abort", look);
-        if (life.isOver) return;
+        signal.removeEventListener("abort", check);
+        if (life.isDead) return;
         if (status === undefined) reject(signal.reason);
         else resolve(status);
       };
-      const unsubscribe = containers.ends.subscribe(look);
-      signal.addEventListener("abort", look);
-      look();
+      const unsubscribe = containers.exits.subscribe(check);
+      signal.addEventListener("abort", check);
+      check();
     });
   }
 
@@ -153,6 +153,6 @@ export class MemoryExecutor implements Executor {
 
   async #closeSandbox(name: string): Promise<void> {
     await this.#sandbox(name)?.delete();
-    if (!this.#init.life.isOver) this.#init.containers.sandboxes.delete(name);
+    if (!this.#init.life.isDead) this.#init.containers.sandboxes.delete(name);
   }
 }

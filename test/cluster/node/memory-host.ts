@@ -1,7 +1,7 @@
 import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import type { NodeNetwork } from "../../../src/cluster/node/node-network.ts";
-import { ownStores } from "../../../src/cluster/node/own-stores.ts";
+import { localStores } from "../../../src/cluster/node/own-stores.ts";
 import { nativeDriverNames } from "../../../src/cnm/controller-options.ts";
 import { Controller } from "../../../src/cnm/index.ts";
 import {
@@ -16,13 +16,13 @@ import {
 import type { SocketAddress, Transport } from "../../../src/gossip/index.ts";
 import { HostPolicies, PolicyFollower } from "../../../src/networks/index.ts";
 import { TaskAgent } from "../../../src/services/agent/task-agent.ts";
-import { FolderStore, type Store } from "../../../src/store/index.ts";
+import { DirStore, type Store } from "../../../src/store/index.ts";
 import { HeldLedger } from "../../cnm/held-ledger.ts";
-import { TwinFacts, TwinKernel } from "../../cnm/twin/twin-host.ts";
-import { type OpenParts, twinBase, type WorldBase } from "../../cnm/world.ts";
+import { FakeHostFacts, FakeHostKernel } from "../../cnm/twin/twin-host.ts";
+import { fakeHostBase, type WorldBase, type WorldDeps } from "../../cnm/world.ts";
 import { noSecretFiles } from "../../services/agent/no-secret-files.ts";
 import { DaemonLife } from "./daemon-life.ts";
-import { DiskStore, diskFolder } from "./disk-store.ts";
+import { DiskStore, diskDir } from "./disk-store.ts";
 import type { MemoryCluster } from "./memory-cluster.ts";
 import { joinInMemory, memoryConnection } from "./memory-connection.ts";
 import { MemoryContainers } from "./memory-containers.ts";
@@ -44,7 +44,7 @@ interface Daemon {
 export class MemoryHost {
   readonly name: string;
   readonly address: IpAddress;
-  readonly kernel = new TwinKernel();
+  readonly kernel = new FakeHostKernel();
   /** The host's task containers. */
   readonly containers: MemoryContainers;
   readonly etcd: MemoryEtcd;
@@ -53,7 +53,7 @@ export class MemoryHost {
   /** Makes all store writes fail with DISK_FULL. */
   isDiskFull = false;
   readonly #cluster: MemoryCluster;
-  readonly facts: TwinFacts;
+  readonly facts: FakeHostFacts;
   readonly #base: WorldBase;
   #daemon: Daemon | undefined;
   #server: MemoryServer | undefined;
@@ -68,16 +68,16 @@ export class MemoryHost {
     this.containers = new MemoryContainers(cluster.time);
     this.etcd = new MemoryEtcd(cluster.time, () =>
       cluster.hosts
-        .filter((other) => !cluster.isCut(this.#addressOfEtcd, other.#addressOfEtcd))
+        .filter((other) => !cluster.isCut(this.#etcdAddress, other.#etcdAddress))
         .map(({ etcd }) => etcd),
     );
-    const facts = new TwinFacts(this.kernel, "nameserver 192.0.2.53\n");
-    facts.ownAddresses = [{ address: this.address }];
+    const facts = new FakeHostFacts(this.kernel, "nameserver 192.0.2.53\n");
+    facts.localAddresses = [{ address: this.address }];
     facts.subnets = [{ subnet: parsePrefix("192.0.2.0/24"), link: "eth0", joined: true }];
     facts.addresses.set("eth0", [parseInterfaceAddress(`${this.address}/24`)]);
     facts.sysctls.set("net/bridge/bridge-nf-call-iptables", "0");
     this.facts = facts;
-    this.#base = twinBase(this.kernel, facts);
+    this.#base = fakeHostBase(this.kernel, facts);
   }
 
   get node(): ClusterNode {
@@ -115,12 +115,12 @@ export class MemoryHost {
   /** The host's persistent state. Accessible even while the host is down. */
   get store(): Store {
     if (this.#store === undefined) throw new Error(`${this.name} never started`);
-    return new FolderStore(this.#store, diskFolder);
+    return new DirStore(this.#store, diskDir);
   }
 
   /** The manager store of a single-manager cluster. Multi-manager clusters use etcd instead. */
   get managerStore(): Store {
-    return ownStores(this.store, this.node.member).used;
+    return localStores(this.store, this.node.member).used;
   }
 
   /** Starts the daemon, powering the host on if needed. The caller must advance virtual time. */
@@ -129,17 +129,17 @@ export class MemoryHost {
     const { time, random } = this.#cluster;
     const life = new DaemonLife(time);
     const base = await this.#base.open();
-    life.atEnd(() => base.die());
+    life.onExit(() => base.die());
     this.#store = base.store;
     const store = new DiskStore(base.store, life, () => this.isDiskFull);
-    const parts = { ...base, store, kernel: life.fence(base.kernel) };
+    const deps = { ...base, store, kernel: life.fence(base.kernel) };
     const write = ({ job, err }: { job?: unknown; err?: unknown }, message: string) =>
       this.#log(life, message, job, err);
     const log = { debug: () => {}, info: write, warn: write, error: write };
     const jobs = new Jobs({ clock: life.clock, random, log });
     const node = new ClusterNode({
       root: "/not/there",
-      ...parts,
+      ...deps,
       clock: life.clock,
       random,
       log,
@@ -147,7 +147,7 @@ export class MemoryHost {
       features: this.#cluster.features,
       network: this.#network(life),
     });
-    const controller = await this.#openController(parts, node, life);
+    const controller = await this.#openController(deps, node, life);
     const follower = new PolicyFollower(node.records, controller.policies, jobs);
     const policies = new HostPolicies({ controller, node, clock: life.clock, follower, emit: () => {} });
     node.start(controller);
@@ -184,12 +184,12 @@ export class MemoryHost {
     this.#isOn = false;
     if (this.isUp) await this.kill();
     for (const { task } of this.containers.running()) this.containers.exit(task, null);
-    this.kernel.begin([]);
+    this.kernel.reset([]);
     this.facts.namespaces.set(this.#base.hostNetnsPath, `after reboot ${++this.#reboots}`);
   }
 
   /** With WireGuard, etcd peers communicate through the tunnel. */
-  get #addressOfEtcd(): IpAddress {
+  get #etcdAddress(): IpAddress {
     const own = this.#daemon?.node.records.own;
     return own?.wireguard === undefined ? this.address : own.address;
   }
@@ -201,17 +201,17 @@ export class MemoryHost {
 
   #log(life: DaemonLife, message: string, what: unknown, error: unknown): void {
     const { log, time } = this.#cluster;
-    if (!life.isOver) log.push(`${time.monotonic()} ${this.name}: ${message} ${what ?? ""} ${error ?? ""}`);
+    if (!life.isDead) log.push(`${time.monotonic()} ${this.name}: ${message} ${what ?? ""} ${error ?? ""}`);
   }
 
-  #openController(parts: OpenParts, node: ClusterNode, life: DaemonLife): Promise<Controller> {
+  #openController(deps: WorldDeps, node: ClusterNode, life: DaemonLife): Promise<Controller> {
     const { drivers = [], ipamDrivers = [] } = this.#cluster.driversOf(this);
     return Controller.assemble(
       {
-        ...parts,
+        ...deps,
         root: this.#base.root,
         hostNetnsPath: this.#base.hostNetnsPath,
-        held: new HeldLedger().handlers([...parts.held, node.overlay.announcer]),
+        held: new HeldLedger().handlers([...deps.held, node.overlay.announcer]),
         drivers: [...nativeDriverNames, ...drivers],
         overlay: node.overlay,
         ipamDrivers: [node.overlay.ipam, ...ipamDrivers],
@@ -278,7 +278,7 @@ export class MemoryHost {
   #openTransport(address: SocketAddress, life: DaemonLife): Transport {
     if (this.isGossipPortTaken) throw new WeftError("PORT_IN_USE", `port ${address.port} is in use`);
     const transport = this.#cluster.network.transport(address);
-    life.atEnd(() => transport.close());
+    life.onExit(() => transport.close());
     return transport;
   }
 

@@ -1,4 +1,4 @@
-import { silenceMs } from "../../../src/cluster/protocol.ts";
+import { idleTimeoutMs } from "../../../src/cluster/protocol.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import type { DaemonLife } from "./daemon-life.ts";
 import type { MemoryCluster } from "./memory-cluster.ts";
@@ -13,7 +13,7 @@ export interface Caller {
 }
 
 /** One-way message latency, in ms. */
-const wayMs = 1;
+const latencyMs = 1;
 /** Connect and response timeout in ms. Matches `manager-client.ts`. */
 export const timeoutMs = 10_000;
 
@@ -21,14 +21,14 @@ export const timeoutMs = 10_000;
  * A simulated TCP connection to a manager. Partitions, blocked ports and daemon crashes fail immediately,
  * while a powered-off host causes a timeout.
  */
-export class MemoryLine {
+export class MemorySocket {
   readonly server: MemoryServer;
   /** The server's host. */
   readonly target: MemoryHost;
   readonly #life: DaemonLife;
   /** Rejects when the caller detects that the connection is broken. */
   readonly #loss: Promise<never>;
-  readonly #forget: () => void;
+  readonly #unsubscribe: () => void;
   #isBroken = false;
 
   private constructor(
@@ -46,24 +46,24 @@ export class MemoryLine {
       lose = reject;
     });
     this.#loss.catch(() => {}); // avoids an unhandled rejection when nothing is in flight
-    this.#forget = cluster.onBreak(() => {
-      if (!life.isOver && target.server === server && cluster.canCall(host, target, address)) return;
+    this.#unsubscribe = cluster.onBreak(() => {
+      if (!life.isDead && target.server === server && cluster.canCall(host, target, address)) return;
       this.#isBroken = true;
-      this.#forget();
+      this.#unsubscribe();
       hangUp();
       const broken = new WeftError("RESPONSE_LOST", `the connection to ${target.address} broke`);
-      if (target.isOn) life.timers.after(wayMs, () => lose(broken));
-      else life.timers.after(silenceMs, () => lose(unreachable(target.address)));
+      if (target.isOn) life.timers.after(latencyMs, () => lose(broken));
+      else life.timers.after(idleTimeoutMs, () => lose(unreachable(target.address)));
     });
   }
 
   /** Connects to a manager or throws MANAGER_UNREACHABLE. Calls `hangUp` on a later disconnect. */
-  static async open(caller: Caller, address: string, hangUp = () => {}): Promise<MemoryLine> {
+  static async open(caller: Caller, address: string, hangUp = () => {}): Promise<MemorySocket> {
     const { cluster, host, life } = caller;
-    await life.clock.sleep(wayMs);
+    await life.clock.sleep(latencyMs);
     const target = address === "127.0.0.1" ? host : cluster.hostAt(address);
     if (target?.server !== undefined && cluster.canCall(host, target, address))
-      return new MemoryLine(caller, address, target, target.server, hangUp);
+      return new MemorySocket(caller, address, target, target.server, hangUp);
     if (target?.isOn === false) await life.clock.sleep(timeoutMs);
     throw unreachable(address);
   }
@@ -72,16 +72,16 @@ export class MemoryLine {
    * Delivers the server's response or error. Throws RESPONSE_LOST or MANAGER_UNREACHABLE if the connection
    * breaks first.
    */
-  carry<T>(answer: Promise<T>): Promise<T> {
-    const arrived = answer.finally(async () => {
-      await this.#life.clock.sleep(wayMs);
+  deliver<T>(response: Promise<T>): Promise<T> {
+    const arrived = response.finally(async () => {
+      await this.#life.clock.sleep(latencyMs);
       if (this.#isBroken) await this.#loss;
     });
     return Promise.race([arrived, this.#loss]);
   }
 
   close(): void {
-    this.#forget();
+    this.#unsubscribe();
   }
 }
 

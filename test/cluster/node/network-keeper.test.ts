@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WeftError } from "../../../src/core/index.ts";
-import { Company, create, withDriver } from "../plugins/company.ts";
+import { create, FakePlugin, withDriver } from "../plugins/company.ts";
 
 test("a hung driver does not block node updates and is not called again while pending", async () => {
-  const company = new Company();
-  const scene = await company.scene(2);
+  const company = new FakePlugin();
+  const fixture = await company.scene(2);
   let [calls, release] = [0, () => {}];
   company.onCreation = () => {
     if (++calls < 2) return undefined; // the first call is on the manager
@@ -13,30 +13,30 @@ test("a hung driver does not block node updates and is not called again while pe
       release = resolve;
     });
   };
-  await create(scene, withDriver);
-  await scene.pass(11);
-  const { node, controller } = scene.host(2);
-  await scene.cluster.during(node.networks.catchUp());
-  const isHere = () => controller.networks().some(({ name }) => name === "wide");
-  assert.deepEqual([calls, isHere(), scene.host(2).failingJobs()], [2, false, []]);
+  await create(fixture, withDriver);
+  await fixture.pass(11);
+  const { node, controller } = fixture.host(2);
+  await fixture.cluster.during(node.networks.catchUp());
+  const exists = () => controller.networks().some(({ name }) => name === "wide");
+  assert.deepEqual([calls, exists(), fixture.host(2).failingJobs()], [2, false, []]);
   release();
-  await scene.pass(1);
-  assert.deepEqual([calls, isHere()], [2, true]);
+  await fixture.pass(1);
+  assert.deepEqual([calls, exists()], [2, true]);
 });
 
 test("reports a missing network prerequisite in node health, and a driver error as a failing job", async () => {
-  const company = new Company();
-  const scene = await company.scene(2);
-  const { node } = scene.host(2);
+  const company = new FakePlugin();
+  const fixture = await company.scene(2);
+  const { node } = fixture.host(2);
   let [calls, error]: [number, unknown] = [0, new WeftError("PARENT_MISSING", "there is no eth9")];
   company.onCreation = () => {
     if (++calls > 1 && error !== undefined) throw error;
   };
-  await create(scene, withDriver);
+  await create(fixture, withDriver);
   const state = async () => {
-    await scene.pass(6);
-    const lacks = (await scene.cluster.during(node.health()))?.unequipped ?? [];
-    return [lacks.map(({ reason }) => reason), scene.host(2).failingJobs().length];
+    await fixture.pass(6);
+    const missing = (await fixture.cluster.during(node.health()))?.needingSetup ?? [];
+    return [missing.map(({ reason }) => reason), fixture.host(2).failingJobs().length];
   };
   assert.deepEqual(await state(), [["there is no eth9"], 0]);
   error = new WeftError("INVALID_DRIVER_RESPONSE", "it is broken");

@@ -1,31 +1,31 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { nodeFacts, withChoice } from "../../../src/cluster/node/node-facts.ts";
+import { collectNodeInfo, withChoice } from "../../../src/cluster/node/node-facts.ts";
 import { type IpAddress, parseAddress, parsePrefix } from "../../../src/core/index.ts";
-import { ServiceScene } from "./service-scene.ts";
+import { ServiceFixture } from "./service-scene.ts";
 
 test("a node switches back to its original address once it is available again", async () => {
-  const scene = await ServiceScene.create();
-  const { address, facts, node } = scene.host(3);
+  const fixture = await ServiceFixture.create();
+  const { address, facts, node } = fixture.host(3);
   const other = parseAddress("192.0.2.33");
   let { chosen = [] } = node.records.joined;
-  const toldWith = async (...addresses: readonly IpAddress[]) => {
-    facts.ownAddresses = addresses.map((one) => ({ address: one }));
-    const told = await nodeFacts({ facts }, { advertise: other, chosen });
-    chosen = withChoice(chosen, told);
-    return [told.Address, told.DataAddress];
+  const reportedWith = async (...addresses: readonly IpAddress[]) => {
+    facts.localAddresses = addresses.map((one) => ({ address: one }));
+    const info = await collectNodeInfo({ facts }, { advertise: other, chosen });
+    chosen = withChoice(chosen, info);
+    return [info.Address, info.DataAddress];
   };
-  assert.deepEqual(await toldWith(other, address), [address, address]);
-  assert.deepEqual(await toldWith(other), [other, other]);
-  assert.deepEqual(await toldWith(other, address), [address, address]);
+  assert.deepEqual(await reportedWith(other, address), [address, address]);
+  assert.deepEqual(await reportedWith(other), [other, other]);
+  assert.deepEqual(await reportedWith(other, address), [address, address]);
   assert.equal(chosen.length, 2);
 });
 
 test("a node reports its nameservers and routes", async () => {
-  const { address, facts } = (await ServiceScene.create()).host(3);
+  const { address, facts } = (await ServiceFixture.create()).host(3);
   facts.resolvConfText = "nameserver 10.0.0.2";
   facts.routes = [{ destination: parsePrefix("10.0.1.0/24"), table: 52, link: "tun0", gateways: [] }];
-  const { Used } = await nodeFacts(
+  const { Used } = await collectNodeInfo(
     { facts, nameservers: [parseAddress("fd00::53")] },
     { advertise: address },
   );
@@ -34,20 +34,20 @@ test("a node reports its nameservers and routes", async () => {
 });
 
 test("a node reports its containers' external DNS servers and extra hosts", async () => {
-  const scene = await ServiceScene.create(1);
-  const { address, facts, controller } = scene.host(1);
+  const fixture = await ServiceFixture.create(1);
+  const { address, facts, controller } = fixture.host(1);
   const inFront =
     controller
       .network("front")
       .info()
       .pools[0]?.pool.replace(/0\/24$/, "53") ?? assert.fail();
-  await scene.cluster.during(
+  await fixture.cluster.during(
     controller.createSandbox("box", {
       dns: ["10.0.7.2", inFront, "127.0.0.1"],
       extraHosts: { db: "fd00::5" },
     }),
   );
-  const { Used } = await nodeFacts({ facts, controller }, { advertise: address });
+  const { Used } = await collectNodeInfo({ facts, controller }, { advertise: address });
   assert.deepEqual(
     Used?.routed.filter((prefix) => /\/(32|128)$/.test(prefix)),
     ["10.0.7.2/32", "fd00::5/128"],

@@ -44,13 +44,13 @@ class TestManager {
   }
 
   /** Delivers the delayed requests. */
-  async arrive(): Promise<void> {
+  async deliver(): Promise<void> {
     for (const request of this.#late.splice(0)) await request().catch(() => {}); // the response is dropped
   }
 
   /** Creates a node's IPAM. Pass the same `records` again to simulate a restart. */
-  reserveOf(node: number, records: Map<string, HeldAddresses>, onError: (error: unknown) => void): NodeIpam {
-    const parts = {
+  ipamOf(node: number, records: Map<string, HeldAddresses>, onError: (error: unknown) => void): NodeIpam {
+    const deps = {
       ask: async (
         _network: Id,
         {
@@ -87,7 +87,7 @@ class TestManager {
       },
       onError,
     };
-    return new NodeIpam(parts, records);
+    return new NodeIpam(deps, records);
   }
 }
 
@@ -98,15 +98,15 @@ const fail = (error: unknown) => {
 test("allocates from spare addresses while the manager is unreachable", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
   const errors: unknown[] = [];
-  const reserve = manager.reserveOf(1, new Map(), (error) => errors.push(error));
+  const ipam = manager.ipamOf(1, new Map(), (error) => errors.push(error));
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
-  assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
-  assert.equal(await reserve.hostAddress(pool), "10.1.0.1/24");
+  assert.equal(await ipam.hostAddress(pool), "10.1.0.1/24");
+  assert.equal(await ipam.hostAddress(pool), "10.1.0.1/24");
   manager.connection = "loses requests";
-  const take = async () => (await reserve.requestAddress(pool, { options: {} })).address;
+  const take = async () => (await ipam.requestAddress(pool, { options: {} })).address;
   assert.deepEqual([await take(), await take(), await take()], ["10.1.0.2/24", "10.1.0.3/24", "10.1.0.4/24"]);
   await assert.rejects(take(), { code: "MANAGER_UNREACHABLE" });
-  await reserve.releaseAddress(pool, parseAddress("10.1.0.3"));
+  await ipam.releaseAddress(pool, parseAddress("10.1.0.3"));
   assert.equal(await take(), "10.1.0.3/24");
   assert.notEqual(errors.length, 0);
   manager.connection = "works";
@@ -115,18 +115,18 @@ test("allocates from spare addresses while the manager is unreachable", async ()
 
 test("can allocate every address in a subnet", async () => {
   const manager = await new TestManager().start("10.1.0.0/29");
-  const reserve = manager.reserveOf(1, new Map(), () => {}); // ignore prefetch failures
+  const ipam = manager.ipamOf(1, new Map(), () => {}); // ignore prefetch failures
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/29"));
-  for (let i = 0; i < 6; i++) await reserve.requestAddress(pool, { options: {} });
-  await assert.rejects(reserve.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
+  for (let i = 0; i < 6; i++) await ipam.requestAddress(pool, { options: {} });
+  await assert.rejects(ipam.requestAddress(pool, { options: {} }), { code: "NO_AVAILABLE_ADDRESSES" });
 });
 
 test("requests a static address from the manager and rejects one that is taken or out of range", async () => {
   const manager = await new TestManager().start("10.1.0.0/24");
-  const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
+  const [one, two] = [1, 2].map((node) => manager.ipamOf(node, new Map(), fail)) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
-  const choose = (reserve: NodeIpam, address: string) =>
-    reserve.requestAddress(pool, { address: parseAddress(address), options: {} });
+  const choose = (ipam: NodeIpam, address: string) =>
+    ipam.requestAddress(pool, { address: parseAddress(address), options: {} });
   assert.equal((await choose(one, "10.1.0.99")).address, "10.1.0.99/24");
   await assert.rejects(choose(one, "10.1.0.99"), { code: "ADDRESS_IN_USE" });
   await assert.rejects(choose(two, "10.1.0.99"), { code: "ADDRESS_IN_USE" });
@@ -135,12 +135,12 @@ test("requests a static address from the manager and rejects one that is taken o
 
 test("reports an address that was reassigned to another node and keeps allocating", async () => {
   const records = new Map<string, HeldAddresses>();
-  const before = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, records, fail);
+  const before = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, records, fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
   await before.requestAddress(pool, { options: {} });
   const restored = await new TestManager().start("10.1.0.0/24"); // as if from a backup with no allocations
-  await restored.reserveOf(2, new Map(), fail).requestAddress(pool, { options: {} });
-  const after = restored.reserveOf(1, records, fail);
+  await restored.ipamOf(2, new Map(), fail).requestAddress(pool, { options: {} });
+  const after = restored.ipamOf(1, records, fail);
   after.restore(pool, parseAddress("10.1.0.1"));
   const chosen = { address: parseAddress("10.1.0.50"), options: {} };
   assert.equal((await after.requestAddress(pool, chosen)).address, "10.1.0.50/24");
@@ -150,15 +150,15 @@ test("reports an address that was reassigned to another node and keeps allocatin
 test("releases excess spare addresses for other nodes to use", async () => {
   const manager = await new TestManager().start("10.1.0.0/26");
   const ignore = () => {}; // prefetching fails when the subnet is nearly full
-  const reserve = manager.reserveOf(1, new Map(), ignore);
+  const ipam = manager.ipamOf(1, new Map(), ignore);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/26"));
   const taken: IpAddress[] = [];
   for (let i = 0; i < 60; i++) {
-    const { address } = await reserve.requestAddress(pool, { options: {} });
+    const { address } = await ipam.requestAddress(pool, { options: {} });
     if (address !== undefined) taken.push(addressPart(address));
   }
-  for (const address of taken) await reserve.releaseAddress(pool, address);
-  const other = manager.reserveOf(2, new Map(), ignore);
+  for (const address of taken) await ipam.releaseAddress(pool, address);
+  const other = manager.ipamOf(2, new Map(), ignore);
   for (let i = 0; i < 40; i++) await other.requestAddress(pool, { options: {} });
 });
 
@@ -200,7 +200,7 @@ test("never allocates an address twice, despite lost messages and node restarts"
           number,
           records,
           used: new Set<IpAddress>(),
-          reserve: manager.reserveOf(number, records, ignore),
+          ipam: manager.ipamOf(number, records, ignore),
         };
       });
       const pool = `${id(1)}/10.1.0.0/27`;
@@ -208,12 +208,12 @@ test("never allocates an address twice, despite lost messages and node restarts"
       for (const { node: index, what, isLast } of all) {
         const node = nodes[index];
         assert.ok(node !== undefined);
-        const { reserve, used } = node;
+        const { ipam, used } = node;
         const attempt = async () => {
           try {
-            const { address } = await reserve.requestAddress(pool, { options: {} });
+            const { address } = await ipam.requestAddress(pool, { options: {} });
             if (address !== undefined) used.add(addressPart(address));
-            await reserve.hostAddress(pool);
+            await ipam.hostAddress(pool);
           } catch (error) {
             if (!isWeftError(error)) throw error;
           }
@@ -223,22 +223,22 @@ test("never allocates an address twice, despite lost messages and node restarts"
             pending.push(attempt());
             break;
           case "recall":
-            pending.push(reserve.recall(id(1)));
+            pending.push(ipam.recall(id(1)));
             break;
           case "arrive":
-            pending.push(manager.arrive());
+            pending.push(manager.deliver());
             break;
           case "release": {
             const [address] = used;
             if (address === undefined) break;
             used.delete(address);
-            pending.push(reserve.releaseAddress(pool, address));
+            pending.push(ipam.releaseAddress(pool, address));
             break;
           }
           case "restart":
             await Promise.all(pending.splice(0));
-            node.reserve = manager.reserveOf(node.number, node.records, () => {});
-            for (const address of used) node.reserve.restore(pool, address);
+            node.ipam = manager.ipamOf(node.number, node.records, () => {});
+            for (const address of used) node.ipam.restore(pool, address);
             break;
           default:
             manager.connection = what;
@@ -254,19 +254,16 @@ test("never allocates an address twice, despite lost messages and node restarts"
 
 test("a delayed request does not free addresses allocated after it was sent", async () => {
   const manager = await new TestManager().start("10.1.0.0/28");
-  const [one, two] = [1, 2].map((node) => manager.reserveOf(node, new Map(), () => {})) as [
-    NodeIpam,
-    NodeIpam,
-  ]; // as mapped
+  const [one, two] = [1, 2].map((node) => manager.ipamOf(node, new Map(), () => {})) as [NodeIpam, NodeIpam]; // as mapped
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/28"));
-  const take = async (reserve: NodeIpam) => (await reserve.requestAddress(pool, { options: {} })).address;
+  const take = async (ipam: NodeIpam) => (await ipam.requestAddress(pool, { options: {} })).address;
   const taken = [await take(one)];
   manager.connection = "delays requests";
   await one.recall(id(1));
   manager.connection = "works";
   for (let i = 0; i < 4; i++) taken.push(await take(one));
   await new Promise((resolve) => setImmediate(resolve)); // let the prefetch finish
-  await manager.arrive();
+  await manager.deliver();
   const takeAll = async () => {
     for (;;) taken.push(await take(two));
   };
@@ -275,12 +272,12 @@ test("a delayed request does not free addresses allocated after it was sent", as
 });
 
 test("a reclaimed host address is replaced by one that no endpoint uses", async () => {
-  const reserve = (await new TestManager().start("10.1.0.0/24")).reserveOf(1, new Map(), fail);
+  const ipam = (await new TestManager().start("10.1.0.0/24")).ipamOf(1, new Map(), fail);
   const pool = poolIdOf(id(1), parsePrefix("10.1.0.0/24"));
-  await reserve.hostAddress(pool);
-  await reserve.recall(id(1));
-  const host = await reserve.hostAddress(pool);
-  const { address } = await reserve.requestAddress(pool, { options: {} });
+  await ipam.hostAddress(pool);
+  await ipam.recall(id(1));
+  const host = await ipam.hostAddress(pool);
+  const { address } = await ipam.requestAddress(pool, { options: {} });
   assert.notEqual(address, host);
-  assert.equal(await reserve.hostAddress(pool), host);
+  assert.equal(await ipam.hostAddress(pool), host);
 });

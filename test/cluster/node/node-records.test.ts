@@ -11,7 +11,7 @@ const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as 
 test("isRemoved still works after the store closes, for in-flight TLS handshakes", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
-  await records.take({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
+  await records.apply({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
   await store.close();
   assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
 });
@@ -21,7 +21,7 @@ test("tracks address ownership in memory, even when updates arrive out of order"
   const records = new NodeRecords(store, tablesWith([]));
   const address = parseAddress("10.0.0.1");
   const assign = (node: Id, value: object | null) =>
-    records.take({
+    records.apply({
       Complete: false,
       Records: {
         [`assigned/${network}/${node}/10.0.0.0/24`]: value && {
@@ -46,7 +46,7 @@ test("tracks address ownership in memory, even when updates arrive out of order"
 test("rejects a whole message with an invalid record, and ignores unknown tables", async () => {
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
-  await records.take({
+  await records.apply({
     Complete: true,
     Records: { [`removed-managers/${one}`]: true, "new-table/x": 1, "cluster/settings": {} },
   });
@@ -64,7 +64,7 @@ test("rejects a whole message with an invalid record, and ignores unknown tables
       [`removed-managers/${two}`]: true,
       [key]: value,
     };
-    await assert.rejects(records.take({ Complete: true, Records }), { code: "INVALID_RESPONSE", message });
+    await assert.rejects(records.apply({ Complete: true, Records }), { code: "INVALID_RESPONSE", message });
   }
   assert.deepEqual(
     [records.isRemoved(one), records.isRemoved(two), records.addresses.holds(one, network)],
@@ -77,7 +77,7 @@ test("keeps cached records sorted, replaces them on a full sync, and reloads the
   const store = new MemoryStore();
   const records = new NodeRecords(store, tablesWith([]));
   const take = (Complete: boolean, id: Id, value: true | null) =>
-    records.take({ Complete, Records: { [`removed-managers/${id}`]: value } });
+    records.apply({ Complete, Records: { [`removed-managers/${id}`]: value } });
   const known = () =>
     [records, new NodeRecords(store, tablesWith([]))].map((one) => [...one.all(removedManagerTable).keys()]);
   await take(true, two, true);

@@ -22,17 +22,17 @@ function follower() {
   const records = {
     own,
     nodes: [own],
-    take: async (node: Node) => Object.assign(records, { own: node, nodes: [node] }),
+    apply: async (node: Node) => Object.assign(records, { own: node, nodes: [node] }),
   };
   const managers = {
-    hasTurned: false,
+    hasSwitched: false,
     async *records() {
       seen.connects.push(time.monotonic());
       for (let message = await next(); message !== "turn"; message = await next()) {
         if (message instanceof Error) throw message;
         yield message;
       }
-      managers.hasTurned = true;
+      managers.hasSwitched = true;
     },
   };
   const repair = () => {
@@ -61,13 +61,13 @@ function follower() {
 test("measures an outage from stream failure until the next records arrive", async () => {
   const { subject, own, send, time } = follower();
   await send(own, 5000);
-  assert.equal(subject.unfollowedMs, 0);
+  assert.equal(subject.streamDownMs, 0);
   await send(new Error("lost"), 1000);
-  const sinceReconnect = subject.unfollowedMs;
+  const sinceReconnect = subject.streamDownMs;
   await time.run(3000);
-  assert.equal(subject.unfollowedMs - sinceReconnect, 3000);
+  assert.equal(subject.streamDownMs - sinceReconnect, 3000);
   await send(own, 10);
-  assert.deepEqual([subject.unfollowedMs, subject.job.failure], [0, undefined]);
+  assert.deepEqual([subject.streamDownMs, subject.job.failure], [0, undefined]);
 });
 
 test("reconnects immediately after switching managers, and calls onRemoved only for NODE_REMOVED", async () => {

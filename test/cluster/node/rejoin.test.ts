@@ -3,84 +3,84 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { replaceEntries } from "../../store/replace-entries.ts";
 import { MemoryHost } from "./memory-cluster.ts";
-import { ServiceScene } from "./service-scene.ts";
+import { ServiceFixture } from "./service-scene.ts";
 
 /** Creates a cluster with a powered-off manager, plus a standalone host. */
 async function withoutManager() {
-  const scene = await ServiceScene.create(2);
-  const { cluster } = scene;
-  await scene.run(2, "box");
-  await scene.host(1).powerOff();
+  const fixture = await ServiceFixture.create(2);
+  const { cluster } = fixture;
+  await fixture.run(2, "box");
+  await fixture.host(1).powerOff();
   const other = new MemoryHost(cluster, 3);
   cluster.hosts.push(other);
   await cluster.during(other.start());
   const join = () =>
-    cluster.during(scene.host(2).node.join({ manager: { host: other.address, port: 2377 } }));
-  return { scene, cluster, other, join };
+    cluster.during(fixture.host(2).node.join({ manager: { host: other.address, port: 2377 } }));
+  return { scene: fixture, cluster, other, join };
 }
 
 test("a worker rejoins at the manager's new address and remembers it across a restart", async () => {
-  const { scene, cluster, other, join } = await withoutManager();
-  const worker = scene.host(2);
+  const { scene: fixture, cluster, other, join } = await withoutManager();
+  const worker = fixture.host(2);
   const { node } = worker.node.records.joined;
   await other.kill();
-  await cluster.during(replaceEntries(other.store, [...scene.host(1).store.range("")]));
+  await cluster.during(replaceEntries(other.store, [...fixture.host(1).store.range("")]));
   other.isGossipPortTaken = true; // keep gossip from revealing the address
   await cluster.during(other.start());
   const own = { host: other.address, port: 2377 };
   await cluster.during(other.node.join({ manager: own, advertise: other.address }));
-  await scene.pass(20);
+  await fixture.pass(20);
   assert.equal(other.node.records.own?.address, other.address);
   assert.notEqual(other.node.manager.statusOf(node).state, "ready");
 
   assert.equal((await join()).node, node);
-  await scene.pass(5);
+  await fixture.pass(5);
   assert.equal(other.node.manager.statusOf(node).state, "ready");
   assert.equal(worker.controller.sandbox("box").endpoints().length, 1);
   await worker.kill();
   await cluster.during(worker.start());
-  await scene.pass(20);
+  await fixture.pass(20);
   assert.equal(other.node.manager.statusOf(node).state, "ready");
 });
 
 test("rejects a rejoin to an unreachable or foreign manager and keeps the previous address", async () => {
-  const { scene, cluster, other, join } = await withoutManager();
-  const { manager } = scene.host(2).node.records.joined;
+  const { scene: fixture, cluster, other, join } = await withoutManager();
+  const { manager } = fixture.host(2).node.records.joined;
   await assert.rejects(join(), { code: "MANAGER_UNREACHABLE" });
   await cluster.during(
     other.node.create({ pools: [], dataPort: 4789, gossipPort: 7946, advertise: other.address }),
   );
   await assert.rejects(join(), { code: "IN_CLUSTER" });
-  assert.deepEqual(scene.host(2).node.records.joined.manager, manager);
+  assert.deepEqual(fixture.host(2).node.records.joined.manager, manager);
 });
 
 test("a connected node cannot rejoin, and a standalone host needs a token", async () => {
-  const scene = await ServiceScene.create(2);
-  const manager = { host: scene.host(1).address, port: 2377 };
+  const fixture = await ServiceFixture.create(2);
+  const manager = { host: fixture.host(1).address, port: 2377 };
   for (const number of [1, 2])
-    await assert.rejects(scene.cluster.during(scene.host(number).node.join({ manager })), {
+    await assert.rejects(fixture.cluster.during(fixture.host(number).node.join({ manager })), {
       code: "IN_CLUSTER",
     });
-  await scene.cluster.during(scene.host(2).node.leave({ force: true }));
-  await assert.rejects(scene.host(2).node.join({ manager }), /--token is missing/);
+  await fixture.cluster.during(fixture.host(2).node.leave({ force: true }));
+  await assert.rejects(fixture.host(2).node.join({ manager }), /--token is missing/);
 });
 
 test("a connected node can set its data path address without a token or leaving the cluster", async () => {
-  const scene = await ServiceScene.create(2);
-  const { node, address } = scene.host(2);
-  const manager = { host: scene.host(1).address, port: 2377 };
-  const join = (more = {}) => scene.cluster.during(node.join({ manager, ...more }));
+  const fixture = await ServiceFixture.create(2);
+  const { node, address } = fixture.host(2);
+  const manager = { host: fixture.host(1).address, port: 2377 };
+  const join = (more = {}) => fixture.cluster.during(node.join({ manager, ...more }));
   await assert.rejects(join(), /there is nothing to do$/);
   await assert.rejects(join({ token: "WEFT-1-other", dataPath: address }), /run weft cluster leave first/);
   assert.equal((await join({ dataPath: address })).dataPath, address);
 });
 
 test("join suggests a restore on a manager that has lost quorum", async () => {
-  const scene = await ServiceScene.create(3, 3);
+  const fixture = await ServiceFixture.create(3, 3);
   const join = () =>
-    scene.cluster.during(scene.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));
-  await scene.host(3).kill();
+    fixture.cluster.during(fixture.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));
+  await fixture.host(3).kill();
   await assert.rejects(join(), /there is nothing to do$/);
-  await scene.host(2).kill();
+  await fixture.host(2).kill();
   await assert.rejects(join(), /run weft cluster restore on one/);
 });

@@ -15,9 +15,9 @@ test("throttles gossip-triggered endpoint syncs to 20% of the time", async () =>
     [5000, [0, 7000]],
   ] as const) {
     const time = new ClusterTime();
-    const began: number[] = [];
+    const starts: number[] = [];
     const compare = () => {
-      began.push(time.monotonic());
+      starts.push(time.monotonic());
       time.leap(costMs);
     };
     const fake: unknown = {
@@ -28,13 +28,13 @@ test("throttles gossip-triggered endpoint syncs to 20% of the time", async () =>
     };
     const remotes = new RemoteEndpoints(fake as RemoteEndpointsInit); // a sync returns early without gossip
     for (let i = 0; i < 5; i++) {
-      remotes.hear(network, node);
+      remotes.handleChange(network, node);
       await time.run(0);
       time.after(100, () => {});
       await time.run(100);
     }
     await time.run(3000);
-    assert.deepEqual(began, expected);
+    assert.deepEqual(starts, expected);
   }
 });
 
@@ -52,7 +52,7 @@ test("parses the entries in a shutdown notice only once", () => {
     records: {
       networks: [{ id: network }],
       nodes: [{ id: node }],
-      goodbyes: new Map([[node, { Endpoints: [entry] }]]),
+      shutdownNotices: new Map([[node, { Endpoints: [entry] }]]),
     },
     gossip: () => undefined,
     jobs: testJobs(),
@@ -68,7 +68,7 @@ test("reports a failed endpoint sync without crashing the daemon", async () => {
   const jobs = testJobs(clock);
   const gossip = () => assert.fail("a defect");
   const fake: unknown = { clock, jobs, gossip, records: { networks: [{ id: network }] } };
-  new RemoteEndpoints(fake as RemoteEndpointsInit).hear(network, node); // the sync throws in gossip()
+  new RemoteEndpoints(fake as RemoteEndpointsInit).handleChange(network, node); // the sync throws in gossip()
   await time.run(0);
   assert.match(String(jobs.failing()[0]?.error), /a defect/);
 });
@@ -89,8 +89,8 @@ test("limits a sync batch to 50 ms or 1024 changes and waits for it to be applie
         time.leap(costMs);
         return Array.from({ length: changes }, (_, id) => ({ id, node }));
       },
-      hear: async (news: readonly unknown[]) => {
-        applied.push(isApplying ? -1 : news.length);
+      updateRemotes: async (updates: readonly unknown[]) => {
+        applied.push(isApplying ? -1 : updates.length);
         isApplying = true;
         await clock.sleep(1000);
         isApplying = false;
@@ -100,7 +100,7 @@ test("limits a sync batch to 50 ms or 1024 changes and waits for it to be applie
     const fake: unknown = {
       clock,
       controller,
-      records: { networks, goodbyes: new Map(), node: () => undefined },
+      records: { networks, shutdownNotices: new Map(), node: () => undefined },
       gossip: () => ({ endpoints: () => [] }),
       jobs: testJobs(),
     };
@@ -118,13 +118,13 @@ test("syncs a network's nodes round-robin, even when all of them keep changing",
     // The nodes are not in the records, so all their endpoints are removed.
     remotes: () =>
       ["a", "b", "c"].flatMap((node) => Array.from({ length: 1024 }, (_, i) => ({ id: node + i, node }))),
-    hear: async (news: readonly { id: string }[]) =>
-      void applied.push([...new Set(news.map(({ id }) => id[0]))].join("")),
+    updateRemotes: async (updates: readonly { id: string }[]) =>
+      void applied.push([...new Set(updates.map(({ id }) => id[0]))].join("")),
   };
   const fake: unknown = {
     clock,
     controller,
-    records: { networks: [{ id: network }], goodbyes: new Map(), node: () => undefined },
+    records: { networks: [{ id: network }], shutdownNotices: new Map(), node: () => undefined },
     gossip: () => ({ endpoints: () => [] }),
     jobs: testJobs(),
   };

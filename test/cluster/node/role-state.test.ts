@@ -7,7 +7,7 @@ const listen = { host: "0.0.0.0", port: 2377 };
 const etcd = { member: "7", address: parseAddress("192.0.2.1"), certificate: "", key: "" };
 
 /** The host's local manager state. */
-const held = {
+const local = {
   nothing: undefined,
   own: { store: "own", listen },
   etcd: { store: "etcd", listen, etcd },
@@ -45,7 +45,7 @@ for (const [has, is, state, step, stepAlone = step] of [
   ["etcd", "another demoted voter", "dismissed", "erase records"],
 ] as const)
   test(`role state is '${state}' for local store '${has}' and recorded role '${is}'`, () => {
-    const facts = { management: held[has], own: recorded[is] };
+    const facts = { management: local[has], own: recorded[is] };
     const steps = [true, false].map((hasOtherManagers) => nextStep({ ...facts, hasOtherManagers }));
     assert.deepEqual([roleStateOf(facts), steps], [state, [step, stepAlone]]);
   });

@@ -9,7 +9,7 @@ import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 export const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 
 /** An in-memory cluster with the overlay network `front`. The first host is a manager. */
-export class ServiceScene {
+export class ServiceFixture {
   readonly cluster: MemoryCluster;
 
   private constructor(cluster: MemoryCluster) {
@@ -20,14 +20,14 @@ export class ServiceScene {
     hosts = 3,
     managers = 1,
     driversOf?: MemoryCluster["driversOf"],
-  ): Promise<ServiceScene> {
-    const scene = new ServiceScene(new MemoryCluster("scene"));
-    const { cluster } = scene;
+  ): Promise<ServiceFixture> {
+    const fixture = new ServiceFixture(new MemoryCluster("scene"));
+    const { cluster } = fixture;
     cluster.driversOf = driversOf ?? cluster.driversOf;
     for (let i = 0; i < hosts; i++) await cluster.add(i < managers ? "manager" : "worker");
-    await cluster.during(scene.host(1).node.networks.create(front));
-    await scene.pass(1);
-    return scene;
+    await cluster.during(fixture.host(1).node.networks.create(front));
+    await fixture.pass(1);
+    return fixture;
   }
 
   /** Returns a host by its 1-based number. */
@@ -90,7 +90,7 @@ export class ServiceScene {
   }
 
   /** Whether a host can resolve the name of a remote container. */
-  finds(number: number, name: string): boolean {
+  resolves(number: number, name: string): boolean {
     return this.remotes(number).some(({ names, silent }) => names.includes(name) && silent !== true);
   }
 

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { roleTimeoutWith } from "../../../src/cluster/node/quorum.ts";
-import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
+import { MemoryStore, writeBatched } from "../../../src/store/index.ts";
 import { EtcdHistory } from "./etcd-history.ts";
 import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
 
@@ -189,7 +189,7 @@ test("the promotion timeout scales with the number and size of records", async (
     [5, 1_000_000, 68],
   ] as const) {
     const store = new MemoryStore();
-    await writeInPieces(
+    await writeBatched(
       store,
       Array.from({ length: count }, (_, at) => ({ key: `record/${at}`, value: "x".repeat(size) })),
     );

@@ -6,32 +6,32 @@ import { SilentHosts, type SilentHostsInit } from "../../../src/cluster/node/sil
 const node = { id: "node", address: "host" } as NodeRecord; // SilentHosts reads only these fields, as plain strings
 
 /**
- * Returns the seconds until an unresponsive node is declared dead. `answers` sets how its host and container
+ * Returns the seconds until an unresponsive node is declared dead. `replies` sets how its host and container
  * respond to probes.
  */
-function secondsUntilDead(answers: Readonly<Record<string, string>>, Reason?: string): number {
+function secondsUntilDead(replies: Readonly<Record<string, string>>, Reason?: string): number {
   let now = 0;
-  const since = (isSo: boolean) => (isSo ? now : Number.NEGATIVE_INFINITY);
+  const since = (happened: boolean) => (happened ? now : Number.NEGATIVE_INFINITY);
   const fake: unknown = {
     records: {
       fabric: { times: { restartGrace: 60_000 } },
-      goodbyes: new Map(Reason ? [[node.id, { Reason }]] : []),
+      shutdownNotices: new Map(Reason ? [[node.id, { Reason }]] : []),
       networks: [{}],
     },
     controller: { remotes: () => [{ node: node.id, names: ["box"], addresses: ["container"] }] },
     clock: { monotonic: () => now },
     probes: {
       probe: (_: string, { address }: { address: string }) => ({
-        answered: since(address in answers),
-        accepted: since(answers[address] === "accepts"),
+        answered: since(address in replies),
+        accepted: since(replies[address] === "accepts"),
         refusedSince: Number.POSITIVE_INFINITY,
       }),
     },
   };
   const hosts = new SilentHosts(fake as SilentHostsInit); // as above
-  while (!hosts.look([node])) now += 1000;
-  assert.ok(hosts.isDead(node.id) && !hosts.look([node]));
-  hosts.look([]);
+  while (!hosts.check([node])) now += 1000;
+  assert.ok(hosts.isDead(node.id) && !hosts.check([node]));
+  hosts.check([]);
   assert.ok(!hosts.isDead(node.id), "the node is alive in gossip again");
   return now / 1000;
 }
@@ -47,6 +47,6 @@ test("keeps an unresponsive node's DNS names for the grace period if its contain
     [{ host: "refuses", container: "refuses" }, undefined, 61],
     [{ container: "refuses" }, undefined, 3],
   ] as const;
-  for (const [answers, reason, seconds] of cases)
-    assert.equal(secondsUntilDead(answers, reason), seconds, JSON.stringify([answers, reason]));
+  for (const [replies, reason, seconds] of cases)
+    assert.equal(secondsUntilDead(replies, reason), seconds, JSON.stringify([replies, reason]));
 });

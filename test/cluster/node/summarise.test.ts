@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { summarise, withoutNested } from "../../../src/cluster/node/summarise.ts";
+import { summarize, withoutNested } from "../../../src/cluster/node/summarise.ts";
 import { addressFromBytes, containsPrefix, prefixOf } from "../../../src/core/index.ts";
 
 const prefix = fc
@@ -11,9 +11,9 @@ const prefix = fc
 
 test("a summary covers every input prefix and stays within the size limit", () =>
   fc.assert(
-    fc.property(fc.array(prefix, { maxLength: 20 }), fc.integer({ min: 2, max: 20 }), (prefixes, most) => {
-      const summary = summarise(withoutNested(prefixes), most);
-      assert.ok(summary.length <= most);
+    fc.property(fc.array(prefix, { maxLength: 20 }), fc.integer({ min: 2, max: 20 }), (prefixes, max) => {
+      const summary = summarize(withoutNested(prefixes), max);
+      assert.ok(summary.length <= max);
       for (const one of prefixes) assert.ok(summary.some((outer) => containsPrefix(outer, one)));
     }),
   ));

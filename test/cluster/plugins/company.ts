@@ -8,19 +8,19 @@ import {
   NativeDriver,
 } from "../../../src/drivers/index.ts";
 import type { IpamDriver } from "../../../src/ipam/index.ts";
-import { front, ServiceScene } from "../node/service-scene.ts";
+import { front, ServiceFixture } from "../node/service-scene.ts";
 
 /** A fake third-party IPAM and network driver, with state shared across all hosts. */
-export class Company {
+export class FakePlugin {
   /** The call log, as `HOST METHOD ARGUMENT`. */
   readonly calls: string[] = [];
   /** Maps each allocated pool or address to its request ID. */
-  readonly given = new Map<string, string | undefined>();
+  readonly allocated = new Map<string, string | undefined>();
   readonly networks = new Map<Id, DriverNetwork["options"]>();
   /** Called after a method takes effect. May throw or delay the response. */
-  beforeAnswer: (method: string) => unknown = () => {};
+  beforeReply: (method: string) => unknown = () => {};
   onCreation: () => unknown = () => {};
-  isForgetful = false;
+  needsReplay = false;
   /** Included in pool IDs. Increment it to simulate a plugin restart. */
   run = 1;
   /** The last octet of the highest allocatable address. */
@@ -31,10 +31,10 @@ export class Company {
   /** The options of the most recent address request. */
   lastOptions: Readonly<Record<string, string>> = {};
 
-  /** Creates a cluster with the `company` drivers installed on every host. */
-  scene(hosts: number, managers = 1): Promise<ServiceScene> {
-    return ServiceScene.create(hosts, managers, ({ name }) => ({
-      drivers: [new CompanyDriver(this, name)],
+  /** Creates a cluster with the `plugin` drivers installed on every host. */
+  scene(hosts: number, managers = 1): Promise<ServiceFixture> {
+    return ServiceFixture.create(hosts, managers, ({ name }) => ({
+      drivers: [new FakeDriver(this, name)],
       ipamDrivers: [this.#ipam(name)],
     }));
   }
@@ -42,7 +42,7 @@ export class Company {
   async answer<T>(host: string, method: string, argument: unknown, work: () => T): Promise<T> {
     this.calls.push(`${host} ${method} ${argument ?? ""}`.trim());
     const answer = work();
-    await this.beforeAnswer(method);
+    await this.beforeReply(method);
     return answer;
   }
 
@@ -51,43 +51,46 @@ export class Company {
       Array.from({ length: last - first + 1 }, (_, at) => first + at);
     return {
       name: "company",
-      capabilities: { requiresMacAddress: true, requiresRequestReplay: this.isForgetful },
+      capabilities: { requiresMacAddress: true, requiresRequestReplay: this.needsReplay },
       defaultAddressSpaces: { local: "here", global: "all" },
       requestPool: ({ pool, options }) =>
         this.answer(host, "requestPool", pool, () => {
-          const given = this.#give(options, pool === undefined ? this.pools : [pool]);
+          const given = this.#allocate(options, pool === undefined ? this.pools : [pool]);
           return { poolId: `${this.run} ${given}`, pool: parsePrefix(given), data: this.poolData };
         }),
       requestAddress: (poolId, { address, options }) =>
         this.answer(host, "requestAddress", address, () => {
           const [run, pool = ""] = poolId.split(" ");
-          if (!this.given.has(pool) || Number(run) !== this.run)
+          if (!this.allocated.has(pool) || Number(run) !== this.run)
             throw new WeftError("INVALID_DRIVER_RESPONSE", "there is no such pool");
           this.lastOptions = options;
           const choices = numbers(100, this.lastHost).map((n) => pool.replace("0/24", String(n)));
           return {
-            address: parseInterfaceAddress(`${this.#give(options, address ? [address] : choices)}/24`),
+            address: parseInterfaceAddress(`${this.#allocate(options, address ? [address] : choices)}/24`),
             data: {},
           };
         }),
       releasePool: (poolId) =>
-        this.answer(host, "releasePool", poolId.slice(2), () => void this.given.delete(poolId.slice(2))),
+        this.answer(host, "releasePool", poolId.slice(2), () => void this.allocated.delete(poolId.slice(2))),
       releaseAddress: (_, address) =>
-        this.answer(host, "releaseAddress", address, () => void this.given.delete(address)),
+        this.answer(host, "releaseAddress", address, () => void this.allocated.delete(address)),
     };
   }
 
-  #give({ "weft.request": request }: Readonly<Record<string, string>>, choices: readonly string[]): string {
-    const [known] = [...this.given].find(([, other]) => request !== undefined && other === request) ?? [];
-    const given = known ?? choices.find((one) => !this.given.has(one));
+  #allocate(
+    { "weft.request": request }: Readonly<Record<string, string>>,
+    choices: readonly string[],
+  ): string {
+    const [known] = [...this.allocated].find(([, other]) => request !== undefined && other === request) ?? [];
+    const given = known ?? choices.find((one) => !this.allocated.has(one));
     if (given === undefined) throw new WeftError("INVALID_DRIVER_RESPONSE", "the company has none");
-    this.given.set(given, request);
+    this.allocated.set(given, request);
     return given;
   }
 }
 
 /** Each host with an endpoint publishes the table entry `hosts/here`. Peers create a link for it. */
-class CompanyDriver extends NativeDriver {
+class FakeDriver extends NativeDriver {
   readonly name = "company";
   readonly capabilities: DriverCapabilities = {
     scope: "global",
@@ -105,13 +108,13 @@ class CompanyDriver extends NativeDriver {
       { object: { kind: "link", netns: "host", name: `to-${value}`, spec: { type: "bridge" }, alias: host } },
     ],
   };
-  readonly #company: Company;
+  readonly #plugin: FakePlugin;
   readonly #host: string;
   #hosts: readonly ClusterHost[] = [];
 
-  constructor(company: Company, host: string) {
+  constructor(plugin: FakePlugin, host: string) {
     super();
-    this.#company = company;
+    this.#plugin = plugin;
     this.#host = host;
   }
 
@@ -120,18 +123,18 @@ class CompanyDriver extends NativeDriver {
   }
 
   allocateNetwork({ id, name, options }: Omit<DriverNetwork, "answer">, others: readonly unknown[]) {
-    return this.#company.answer(this.#host, "allocateNetwork", name, () => {
-      this.#company.networks.set(id, options);
+    return this.#plugin.answer(this.#host, "allocateNetwork", name, () => {
+      this.#plugin.networks.set(id, options);
       return { number: options.number ?? String(others.length + 1) };
     });
   }
 
   freeNetwork(id: Id) {
-    return this.#company.answer(
+    return this.#plugin.answer(
       this.#host,
       "freeNetwork",
       undefined,
-      () => void this.#company.networks.delete(id),
+      () => void this.#plugin.networks.delete(id),
     );
   }
 
@@ -140,7 +143,7 @@ class CompanyDriver extends NativeDriver {
   }
 
   override async createNetwork() {
-    await this.#company.onCreation();
+    await this.#plugin.onCreation();
     return { hosts: this.#hosts.length };
   }
 
@@ -161,19 +164,19 @@ export const unreachable = () => new WeftError("PLUGIN_UNREACHABLE", "the plugin
 
 /** Creates a network, waits for it to reach all hosts, and returns its ID. */
 export async function create(
-  scene: ServiceScene,
+  fixture: ServiceFixture,
   request: Parameters<ClusterNetworks["create"]>[0],
   on = 1,
 ): Promise<Id> {
-  const { id } = await scene.cluster.during(scene.host(on).node.networks.create(request));
-  await scene.pass(0.3);
+  const { id } = await fixture.cluster.during(fixture.host(on).node.networks.create(request));
+  await fixture.pass(0.3);
   return id;
 }
 
 /** Removes all containers and the network, then lets the leader release its resources. */
-export async function remove(scene: ServiceScene, id: Id, on = 1): Promise<void> {
-  for (const { controller } of scene.cluster.hosts)
-    for (const sandbox of controller.sandboxes()) await scene.cluster.during(sandbox.delete());
-  await scene.cluster.during(scene.host(on).node.networks.remove(id));
-  await scene.pass(0.3);
+export async function remove(fixture: ServiceFixture, id: Id, on = 1): Promise<void> {
+  for (const { controller } of fixture.cluster.hosts)
+    for (const sandbox of controller.sandboxes()) await fixture.cluster.during(sandbox.delete());
+  await fixture.cluster.during(fixture.host(on).node.networks.remove(id));
+  await fixture.pass(0.3);
 }

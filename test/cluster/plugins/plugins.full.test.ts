@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { join, resolve } from "node:path";
 import { until } from "../../e2e/until.ts";
 import { needsKernel } from "../../needs-kernel.ts";
-import { type ClusterScene, clusterTests, type TestContainer, type TestNode } from "../test-cluster.ts";
-import { byLeadership, killManager } from "../test-managers.ts";
+import { type ClusterFixture, clusterTests, type TestContainer, type TestNode } from "../test-cluster.ts";
+import { killManager, leaderFirst } from "../test-managers.ts";
 import { settled, untilReached, webServer } from "../test-services.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -18,8 +18,8 @@ class Acme {
   readonly #database: string;
   readonly #processes = new Map<TestNode, ChildProcess>();
 
-  constructor({ lab }: ClusterScene) {
-    this.#database = join(lab.folder, "acme.sqlite");
+  constructor({ lab }: ClusterFixture) {
+    this.#database = join(lab.dir, "acme.sqlite");
   }
 
   /** Starts the plugin on a node, killing any previous instance. */
@@ -63,11 +63,11 @@ class Acme {
 
 let shared: Acme | undefined;
 
-async function acmeIn(scene: ClusterScene): Promise<Acme> {
+async function acmeIn(fixture: ClusterFixture): Promise<Acme> {
   if (shared !== undefined) return shared;
-  shared = new Acme(scene);
-  for (const node of scene.nodes) await shared.start(node);
-  for (const { name } of scene.nodes.slice(1)) await scene.nodes[0].ok("node", "promote", name);
+  shared = new Acme(fixture);
+  for (const node of fixture.nodes) await shared.start(node);
+  for (const { name } of fixture.nodes.slice(1)) await fixture.nodes[0].ok("node", "promote", name);
   return shared;
 }
 
@@ -89,7 +89,7 @@ async function runOnAll(
 }
 
 async function untilPinged(
-  { lab }: Pick<ClusterScene, "lab">,
+  { lab }: Pick<ClusterFixture, "lab">,
   from: TestContainer,
   to: string,
 ): Promise<void> {
@@ -102,25 +102,25 @@ async function untilPinged(
   );
 }
 
-async function linksOfPlugin(node: TestNode): Promise<readonly string[]> {
+async function pluginLinks(node: TestNode): Promise<readonly string[]> {
   return (await node.exec("ip", "-brief", "link")).match(/^a[bxhc][0-9a-f]{10}/gm) ?? [];
 }
 
 clusterTest(
   "a global-scope plugin network spans three nodes and supports DNS and services",
-  async (scene) => {
-    const acme = await acmeIn(scene);
-    const { nodes } = scene;
-    const [leader, follower = leader] = await byLeadership(nodes);
+  async (fixture) => {
+    const acme = await acmeIn(fixture);
+    const { nodes } = fixture;
+    const [leader, follower = leader] = await leaderFirst(nodes);
     await follower.ok("network", "create", "-d", "acme", "--ipam-driver", "acme", "--ipv6", "wide");
     assert.deepEqual(acme.sql("select node from calls where method like '%AllocateNetwork'"), [leader.name]);
 
     const containers = await runOnAll(nodes, "wide", "c");
     assert.equal(acme.sql("select address from hosts").length, 9);
-    const given = acme.sql("select address from addresses");
+    const allocated = acme.sql("select address from addresses");
     const addresses = containers.flatMap((one) => [one.address("ipv4"), one.address("ipv6")]);
-    assert.equal(new Set(addresses.filter((address) => given.includes(address))).size, 6);
-    for (const from of containers) for (const to of containers) await untilPinged(scene, from, to.name);
+    assert.equal(new Set(addresses.filter((address) => allocated.includes(address))).size, 6);
+    for (const from of containers) for (const to of containers) await untilPinged(fixture, from, to.name);
     const { Scope, IPAM, Options } = await leader.client.network("wide");
     assert.deepEqual(
       [Scope, IPAM.Driver, IPAM.Config[0], Options],
@@ -150,28 +150,20 @@ clusterTest(
     );
     await acme.untilEmpty();
     for (const node of nodes)
-      await until(`${node.name} has no plugin links`, async () => (await linksOfPlugin(node)).length === 0);
+      await until(`${node.name} has no plugin links`, async () => (await pluginLinks(node)).length === 0);
   },
 );
 
-clusterTest("rolls back network creation when the plugin crashes before responding", async (scene) => {
-  const acme = await acmeIn(scene);
-  const [leader, follower = leader] = await byLeadership(scene.nodes);
+clusterTest("rolls back network creation when the plugin crashes before responding", async (fixture) => {
+  const acme = await acmeIn(fixture);
+  const [leader, follower = leader] = await leaderFirst(fixture.nodes);
   for (const method of [
     "IpamDriver.RequestPool",
     "IpamDriver.RequestAddress",
     "NetworkDriver.AllocateNetwork",
   ]) {
     acme.lose(method, "die");
-    const message = await follower.refusal(
-      "network",
-      "create",
-      "-d",
-      "acme",
-      "--ipam-driver",
-      "acme",
-      "wide",
-    );
+    const message = await follower.fails("network", "create", "-d", "acme", "--ipam-driver", "acme", "wide");
     assert.match(message, new RegExp(`plugin acme failed at ${method}`));
     assert.equal(acme.sql("select pool from pools").length, 1);
     await acme.start(leader);
@@ -182,17 +174,17 @@ clusterTest("rolls back network creation when the plugin crashes before respondi
 
 clusterTest(
   "plugin IPAM on an overlay network survives a plugin crash and a leader failover",
-  async (scene) => {
-    const acme = await acmeIn(scene);
-    const { lab, nodes } = scene;
-    const [leader, ...others] = await byLeadership(nodes);
+  async (fixture) => {
+    const acme = await acmeIn(fixture);
+    const { lab, nodes } = fixture;
+    const [leader, ...others] = await leaderFirst(nodes);
     const [second = leader] = others;
     await second.ok("network", "create", "-d", "overlay", "--ipam-driver", "acme", "app");
     const containers = [...(await runOnAll(nodes, "app", "first"))];
 
     acme.lose("IpamDriver.RequestAddress", "die");
     const chosen = ["--network", "app", "--ip", "10.77.1.50"];
-    const refused = await second.refusal("run", "--rm", ...chosen, "--rootfs", "/var/lib/rootfs", "true");
+    const refused = await second.fails("run", "--rm", ...chosen, "--rootfs", "/var/lib/rootfs", "true");
     assert.match(refused, /plugin acme failed at IpamDriver\./);
     await acme.start(leader);
     containers.push(await second.run("chosen", ...chosen));
@@ -212,16 +204,16 @@ clusterTest(
     await until("the plugin call is hanging", () => acme.sql("select method from faults").length === 0);
     killManager(lab, leader);
     await interrupted;
-    await byLeadership(others);
+    await leaderFirst(others);
     for (const prefix of ["a", "b", "c", "d", "e"])
       containers.push(...(await runOnAll(others, "app", prefix)));
     await lab.ok("exec", leader.name, "weft", "up");
-    await byLeadership(nodes);
+    await leaderFirst(nodes);
 
     const addresses = containers.map((one) => one.address("ipv4"));
-    const given = acme.sql("select address from addresses");
-    assert.equal(new Set(addresses.filter((address) => given.includes(address))).size, containers.length);
-    await untilPinged(scene, containers[0] ?? assert.fail(), `e-${second.name}`);
+    const allocated = acme.sql("select address from addresses");
+    assert.equal(new Set(addresses.filter((address) => allocated.includes(address))).size, containers.length);
+    await untilPinged(fixture, containers[0] ?? assert.fail(), `e-${second.name}`);
     for (const node of nodes) await node.remove();
     await second.ok("network", "rm", "app");
     await acme.untilEmpty();
@@ -230,8 +222,8 @@ clusterTest(
 
 clusterTest(
   "the example driver gets VNIs from the leader and discovers peers through its table",
-  async (scene) => {
-    const { lab, nodes } = scene;
+  async (fixture) => {
+    const { lab, nodes } = fixture;
     const config = JSON.stringify({ "weft-drivers": [resolve("dist/examples/flat-driver.js")] });
     for (const { name } of nodes) {
       await lab.ok(
@@ -241,7 +233,7 @@ clusterTest(
         "-c",
         `echo '${config}' > /run/flat.json && weft down && weft up --config /run/flat.json`,
       );
-      await byLeadership(nodes);
+      await leaderFirst(nodes);
     }
     const [one, two, three] = nodes;
     for (const name of ["plain", "other"]) await one.ok("network", "create", "-d", "flat", name);
@@ -249,11 +241,12 @@ clusterTest(
     assert.deepEqual([await vniOf("plain"), await vniOf("other")], ["1", "2"]);
 
     const containers = await runOnAll(nodes, "plain", "c");
-    for (const from of containers) for (const to of containers) await untilPinged(scene, from, to.name);
-    const leadsTo = async ({ ipv4 }: TestNode) => (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
+    for (const from of containers) for (const to of containers) await untilPinged(fixture, from, to.name);
+    const forwardsTo = async ({ ipv4 }: TestNode) =>
+      (await one.exec("bridge", "fdb")).includes(`dst ${ipv4} `);
     await three.remove();
-    await until("node1 removes its FDB entry for node3", async () => !(await leadsTo(three)));
-    assert.ok(await leadsTo(two));
+    await until("node1 removes its FDB entry for node3", async () => !(await forwardsTo(three)));
+    assert.ok(await forwardsTo(two));
     assert.equal((await one.weft("drift")).status, 0);
     for (const node of nodes) await node.remove();
     await one.ok("network", "rm", "plain", "other");

@@ -11,8 +11,8 @@ test("leasedIn returns a network's granted, unreleased endpoint leases in addres
     { answer: answer(10) },
     { answer: answer(9) },
     {},
-    { answer: answer(1), isOfNetwork: true },
-    { answer: answer(2), isReturning: true },
+    { answer: answer(1), isReserved: true },
+    { answer: answer(2), isReleasing: true },
     { answer: answer(3), network: other, plugin: "other" },
   ] as const;
   const common = { plugin: "acme", network, poolId: "1", pool: parsePrefix("10.0.0.0/24") };

@@ -17,26 +17,26 @@ export interface Probe {
   readonly ms: number;
 }
 
-const heard = new Set<string>();
+const received = new Set<string>();
 
 async function serve(port: number): Promise<void> {
   const tcp = createServer((socket) =>
     socket
       .on("error", () => {}) // the client timed out
       .once("data", (token) => {
-        heard.add(String(token));
+        received.add(String(token));
         socket.end(token);
       }),
   ).listen(port, "::");
   const udp = createSocket("udp6").bind(port, "::");
   udp.on("message", (token, from) => {
-    heard.add(String(token));
+    received.add(String(token));
     udp.send(token, from.port, from.address, () => {}); // the client retries
   });
   await Promise.all([once(tcp, "listening"), once(udp, "listening")]);
 }
 
-async function isAnswered({ token, address, protocol, port, ms }: Probe): Promise<boolean> {
+async function isEchoed({ token, address, protocol, port, ms }: Probe): Promise<boolean> {
   const signal = AbortSignal.timeout(ms);
   const answer = (emitter: NodeJS.EventEmitter, event: string) =>
     once(emitter, event, { signal }).then(
@@ -50,10 +50,10 @@ async function isAnswered({ token, address, protocol, port, ms }: Probe): Promis
   }
   const socket = createSocket(address.includes(":") ? "udp6" : "udp4");
   const send = () => socket.send(token, port, address, () => {}); // retried below
-  const again = setInterval(send, 500);
+  const retry = setInterval(send, 500);
   send();
   return answer(socket, "message").finally(() => {
-    clearInterval(again);
+    clearInterval(retry);
     socket.close();
   });
 }
@@ -61,13 +61,13 @@ async function isAnswered({ token, address, protocol, port, ms }: Probe): Promis
 await Promise.all(process.argv.slice(2).map(Number).map(serve));
 for await (const line of createInterface({ input: process.stdin })) {
   const probes: readonly Probe[] = JSON.parse(line);
-  const results = await Promise.all(probes.map(isAnswered));
+  const results = await Promise.all(probes.map(isEchoed));
   console.log(
     JSON.stringify([
       ...probes.filter((_, at) => results[at]).map(({ token }) => token),
-      ...[...heard].map((token) => `heard ${token}`),
+      ...[...received].map((token) => `heard ${token}`),
     ]),
   );
-  heard.clear();
+  received.clear();
 }
 process.exit(0);

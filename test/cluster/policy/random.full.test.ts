@@ -12,20 +12,20 @@ import { type ModelEnd, modelAllows, randomPolicies } from "../../policy/model.t
 import { addDocker, addPodman, removeDocker, shell, startPodmanApi } from "../engines.ts";
 import {
   clusterTests,
+  type LabNetns,
   outsideAddresses,
   TestContainer,
   type TestNode,
-  type TestPlace,
 } from "../test-cluster.ts";
 import { settled } from "../test-services.ts";
 import type { Probe } from "./probe-program.ts";
 
 const clusterTest = clusterTests();
 const served = [7000, 7001, 7005];
-const leastProbes = 5000;
+const minProbes = 5000;
 
 /** Starts the probe process and returns a function that submits probes to it. */
-function prober(place: TestPlace, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
+function prober(place: LabNetns, ports = served): (probes: readonly Probe[]) => Promise<readonly string[]> {
   const program = fileURLToPath(new URL("./probe-program.js", import.meta.url));
   const { stdin, stdout } = place.start(process.execPath, [program, ...ports.map(String)], {
     stdio: ["pipe", "pipe", "inherit"],
@@ -47,7 +47,7 @@ interface Party extends Omit<ModelEnd, "address"> {
 }
 
 /** A traffic path: `client` connects to `address`:`port` and reaches a server on `serverPort`. */
-interface Way {
+interface Path {
   readonly name: string;
   readonly client: Party;
   readonly servers: readonly Party[];
@@ -114,7 +114,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
       published: 8005,
     },
   ];
-  const places: TestPlace[] = [];
+  const places: LabNetns[] = [];
   const partyOf = async (
     node: TestNode,
     name: string,
@@ -156,16 +156,16 @@ clusterTest("enforcement of random policies matches the reference model", async 
       if (!tasks.some(({ name }) => name === Name))
         tasks.push(await partyOf(node, Name, "app", { role: "api", "weft.service": "svc" }));
   }
-  const stranger: Party = { name: "outside", ...outsideAddresses, send: prober(outside) };
-  await Promise.all([...parties, ...tasks, stranger].map(({ send }) => send([]))); // wait for startup
+  const external: Party = { name: "outside", ...outsideAddresses, send: prober(outside) };
+  await Promise.all([...parties, ...tasks, external].map(({ send }) => send([]))); // wait for startup
   const [ipv4 = "", ipv6 = ""] = (await one.client.service("svc")).VirtualIPs.app ?? [];
 
-  const ways = families.flatMap((family): Way[] => {
+  const paths = families.flatMap((family): Path[] => {
     const onAllPorts = (name: string, client: Party, servers: readonly Party[], address: string) =>
       served.map((port) => ({ name, client, servers, family, address, port, serverPort: port }));
     const published = (name: string, servers: readonly Party[], node: TestNode, port: number) => ({
       name,
-      client: stranger,
+      client: external,
       servers,
       family,
       address: node[family],
@@ -179,7 +179,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
           .filter((server) => server !== client && server.network === client.network)
           .flatMap((server) => onAllPorts("direct", client, [server], server[family])),
       ),
-      ...all.flatMap((client) => onAllPorts("out", client, [stranger], stranger[family])),
+      ...all.flatMap((client) => onAllPorts("out", client, [external], external[family])),
       ...parties
         .filter(({ network }) => network === "app")
         .flatMap((client) => onAllPorts("VIP", client, tasks, { ipv4, ipv6 }[family])),
@@ -187,7 +187,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
       ...containers.flatMap(({ node, network, engine, published: port }, at) =>
         network !== "app" || (engine === "docker" && port !== undefined)
           ? []
-          : { ...published("own node's mesh", tasks, node, 8006), client: parties[at] ?? stranger },
+          : { ...published("own node's mesh", tasks, node, 8006), client: parties[at] ?? external },
       ),
       ...containers.flatMap(({ node, published: port }, at) =>
         port === undefined ? [] : published("published", parties.slice(at, at + 1), node, port),
@@ -223,7 +223,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
   });
   const count = { all: 0, denied: 0 };
   for (const [round, [app, side]] of rounds.entries()) {
-    if (count.all >= leastProbes) break;
+    if (count.all >= minProbes) break;
     for (const [node, policies] of [
       [one, app],
       [two, side],
@@ -234,13 +234,13 @@ clusterTest("enforcement of random policies matches the reference model", async 
       assert.deepEqual((await node.client.applyPolicies({ Policies: policies })).UnreachableNodes, []);
       if (old.length > 0) await node.client.removePolicies({ Names: old });
     }
-    const probes = ways.flatMap((way, at) => {
+    const probes = paths.flatMap((path, at) => {
       const {
         client,
-        servers: [server = stranger],
+        servers: [server = external],
         family,
         serverPort: port,
-      } = way;
+      } = path;
       const protocol = (at + round) % 2 === 0 ? "tcp" : "udp";
       const endOf = (party: Party) => ({ ...party, address: party[family] });
       const isAllowed = modelAllows(
@@ -249,20 +249,20 @@ clusterTest("enforcement of random policies matches the reference model", async 
         endOf(server),
         { protocol, port },
       );
-      const token = `${round}: ${way.name} from ${client.name} to ${server.name} at ${way.address} ${way.port}/${protocol}`;
+      const token = `${round}: ${path.name} from ${client.name} to ${server.name} at ${path.address} ${path.port}/${protocol}`;
       return {
         client,
         isAllowed,
-        probe: { token, address: way.address, protocol, port: way.port, ms: isAllowed ? 20_000 : 1200 },
+        probe: { token, address: path.address, protocol, port: path.port, ms: isAllowed ? 20_000 : 1200 },
       } as const;
     });
-    const everybody = [...parties, ...tasks, stranger];
+    const allParties = [...parties, ...tasks, external];
     const results = await Promise.all(
-      everybody.map((party) =>
+      allParties.map((party) =>
         party.send(probes.filter(({ client }) => client === party).map(({ probe }) => probe)),
       ),
     );
-    const seen = new Set([...results, ...(await Promise.all(everybody.map(({ send }) => send([]))))].flat());
+    const seen = new Set([...results, ...(await Promise.all(allParties.map(({ send }) => send([]))))].flat());
     const wrong = probes.filter(({ isAllowed, probe: { token } }) =>
       isAllowed ? !seen.has(token) : seen.has(`heard ${token}`),
     );
@@ -287,7 +287,7 @@ clusterTest("enforcement of random policies matches the reference model", async 
   await two.client.removePolicies({
     Names: (await two.client.policies({ filters: { network: ["side"] } })).map(({ Name }) => Name),
   });
-  for (const [except, ms, answers] of [
+  for (const [except, ms, expected] of [
     ["10.72.0.0/24", 20_000, ["1"]],
     ["10.71.0.0/24", 1200, []],
   ] as const) {
@@ -300,10 +300,10 @@ clusterTest("enforcement of random policies matches the reference model", async 
         Policies: [Policy.parse({ name: "outside", network: "side", select: {}, ...rules })],
       });
       const { send } = parties.find(({ name }) => name === client) ?? assert.fail();
-      const said = await send([{ token: "1", address: two.ipv4, protocol: "tcp", port, ms }]);
+      const output = await send([{ token: "1", address: two.ipv4, protocol: "tcp", port, ms }]);
       assert.deepEqual(
-        said.filter((line) => line === "1"),
-        answers,
+        output.filter((line) => line === "1"),
+        expected,
         `${client} except ${except}`,
       );
     }

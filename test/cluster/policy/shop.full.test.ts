@@ -5,15 +5,15 @@ import { until } from "../../e2e/until.ts";
 import { nginxImage, postgresImage, redisImage, shopImage } from "../../peers/debian-images.ts";
 import { withExample } from "../example-stacks.ts";
 import { clusterTests } from "../test-cluster.ts";
-import { fetched, startLoad } from "../test-services.ts";
+import { httpGet, startLoad } from "../test-services.ts";
 
 const clusterTest = clusterTests();
 
 clusterTest(
   "suggested policies keep the shop example working and block the proxy from the database",
-  (scene) =>
-    withExample("shop", scene, async ({ registry, folder, weft, override }) => {
-      const { nodes, outside } = scene;
+  (fixture) =>
+    withExample("shop", fixture, async ({ registry, dir, weft, override }) => {
+      const { nodes, outside } = fixture;
       const [one, two] = nodes;
       // As in many stack files, the proxy shares a network with the database.
       override({
@@ -23,7 +23,7 @@ clusterTest(
           cache: { image: await registry.push("redis:1", redisImage()) },
         },
       });
-      writeFileSync(join(folder, "db_password"), "password\n");
+      writeFileSync(join(dir, "db_password"), "password\n");
       await weft(["node", "update", "--label-add", "database=true", two.name]);
       const APP_IMAGE = await registry.push("shop:latest", shopImage(1));
       await weft(
@@ -31,8 +31,10 @@ clusterTest(
         { APP_IMAGE },
       );
       const urls = nodes.map(({ ipv4 }) => `http://${ipv4}:8080/`);
-      const whole = /^shop 1: \d+ starts, \d+ visitors/;
-      await until("the shop serves its page", async () => whole.test(await fetched(outside, urls[0] ?? "")));
+      const fullPage = /^shop 1: \d+ starts, \d+ visitors/;
+      await until("the shop serves its page", async () =>
+        fullPage.test(await httpGet(outside, urls[0] ?? "")),
+      );
       const trace = (From: string) => one.client.trace({ From, To: "db", Port: 5432 });
       assert.equal((await trace("shop_proxy")).Reachable, true);
 
@@ -41,7 +43,7 @@ clusterTest(
         const files = await Promise.all(
           ["shop_front", "shop_back"].map((network) => one.ok("policy", "suggest", network, "--for", "5s")),
         );
-        writeFileSync(join(folder, "policies.yaml"), files.join("\n---\n"));
+        writeFileSync(join(dir, "policies.yaml"), files.join("\n---\n"));
         assert.match(
           await weft(["policy", "apply", "--dry-run", "-f", "policies.yaml"]),
           /No open connection would be cut/,
@@ -67,7 +69,7 @@ clusterTest(
         await weft(["service", "update", "-q", "--force", "--update-monitor", "0s", "shop_app"]);
       } finally {
         const { answers, failures } = await load.stop();
-        assert.deepEqual([failures, Object.keys(answers).filter((page) => !whole.test(page))], [[], []]);
+        assert.deepEqual([failures, Object.keys(answers).filter((page) => !fullPage.test(page))], [[], []]);
       }
       await weft(["stack", "rm", "shop"]);
     }),

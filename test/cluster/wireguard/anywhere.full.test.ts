@@ -8,7 +8,7 @@ import { until } from "../../e2e/until.ts";
 import { TestLab } from "../../lab/test-lab.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { makeBusyboxRoot } from "../../runtime/busybox-root.ts";
-import { joinWorker, type TestContainer, TestNode, TestPlace } from "../test-cluster.ts";
+import { joinWorker, LabNetns, type TestContainer, TestNode } from "../test-cluster.ts";
 import { Nat } from "./nat.ts";
 
 needsKernel("vxlan", "nftables bridge", "WireGuard");
@@ -18,25 +18,25 @@ needsKernel("vxlan", "nftables bridge", "WireGuard");
 // order.
 
 const lab = new TestLab();
-const internet = new TestPlace(join(lab.folder, "run/netns/switch"));
+const internet = new LabNetns(join(lab.dir, "run/netns/switch"));
 const nats: Nat[] = [];
 const nodes: TestNode[] = [];
 const containers: TestContainer[] = [];
 const node = (number: number) => nodes[number - 1] ?? assert.fail("the lab is not up");
 const container = (number: number) => containers[number - 1] ?? assert.fail("the containers are not running");
 /** Packets captured on the public network, other than WireGuard and manager port traffic. */
-const strangePackets: string[] = [];
+const leakedPackets: string[] = [];
 
 before(async () => {
   await lab.ok("up", "--nodes", "5", "--no-cluster");
   nodes.push(...lab.nodes.map((one) => new TestNode(lab, one)));
-  for (const { name } of nodes) makeBusyboxRoot(join(lab.folder, "nodes", name));
+  for (const { name } of nodes) makeBusyboxRoot(join(lab.dir, "nodes", name));
   const home = await Nat.create(lab, "home", "198.18.0.101");
   const office = await Nat.create(lab, "office", "198.18.0.102", { randomPorts: true });
   nats.push(home, office);
-  await home.hide(node(3), "192.168.1.3");
-  await home.hide(node(5), "192.168.1.5");
-  await office.hide(node(4), "192.168.1.3");
+  await home.attach(node(3), "192.168.1.3");
+  await home.attach(node(5), "192.168.1.5");
+  await office.attach(node(4), "192.168.1.3");
   // Mimic Docker's firewall, which drops forwarded packets.
   await node(2).exec(
     "nft",
@@ -55,14 +55,14 @@ async function capture(): Promise<void> {
   const wireguard = "udp and udp[8] >= 1 and udp[8] <= 4 and udp[8:4] & 0xffffff = 0";
   // Ignore ICMP errors for closed ports, and link-local ARP, neighbor discovery and IGMP.
   const filter = `(ip or (ip6 and (tcp or udp))) and not (${wireguard}) and not tcp port 2377 and not igmp and not icmp[0] = 3`;
-  const ofIpv6 = "ip6 and udp and ip6[48] >= 1 and ip6[48] <= 4 and ip6[48:4] & 0xffffff = 0";
+  const wireguard6 = "ip6 and udp and ip6[48] >= 1 and ip6[48] <= 4 and ip6[48:4] & 0xffffff = 0";
   const { stdout, stderr } = internet.start(
     "tcpdump",
-    ["-nl", "-Z", "root", "-i", "switch", `(${filter}) and not (${ofIpv6})`],
+    ["-nl", "-Z", "root", "-i", "switch", `(${filter}) and not (${wireguard6})`],
     { stdio: "pipe" },
   );
   assert.ok(stdout !== null && stderr !== null);
-  createInterface({ input: stdout }).on("line", (line) => strangePackets.push(line));
+  createInterface({ input: stdout }).on("line", (line) => leakedPackets.push(line));
   for await (const line of createInterface({ input: stderr })) if (line.includes("listening on")) return;
   assert.fail("tcpdump exited");
 }
@@ -71,31 +71,31 @@ async function capture(): Promise<void> {
 function step(name: string, work: (context: TestContext) => Promise<void>): void {
   test(name, (context) =>
     work(context).catch((error: unknown) => {
-      for (const one of nodes) console.error(one.lastWords());
+      for (const one of nodes) console.error(one.logTail());
       throw error;
     }),
   );
 }
 
 /** Pings another container five times per second, recording each reply's sequence number and time. */
-function pinging(from: number, to: number) {
+function startPing(from: number, to: number) {
   const child = container(from).start("busybox", ["ping", "-i", "0.2", container(to).address("ipv4")], {
     stdio: ["ignore", "pipe", "inherit"],
   });
-  const answers: { readonly number: number; readonly time: number }[] = [];
+  const replies: { readonly number: number; readonly time: number }[] = [];
   assert.ok(child.stdout !== null);
   createInterface({ input: child.stdout }).on("line", (line) => {
     const [, number] = /seq=(\d+)/.exec(line) ?? [];
-    if (number !== undefined) answers.push({ number: Number(number), time: performance.now() });
+    if (number !== undefined) replies.push({ number: Number(number), time: performance.now() });
   });
   return {
-    answers,
+    replies,
     /** Waits for `count` more replies. */
     async more(count: number): Promise<void> {
-      const wanted = answers.length + count;
-      await until(`container ${to} replies to container ${from}`, () => answers.length >= wanted);
+      const wanted = replies.length + count;
+      await until(`container ${to} replies to container ${from}`, () => replies.length >= wanted);
     },
-    longestGapMs: () => Math.max(...answers.slice(1).map(({ time }, i) => time - (answers[i]?.time ?? time))),
+    maxGapMs: () => Math.max(...replies.slice(1).map(({ time }, i) => time - (replies[i]?.time ?? time))),
     async end(): Promise<void> {
       child.kill();
       await once(child, "exit");
@@ -104,7 +104,7 @@ function pinging(from: number, to: number) {
 }
 
 /** Returns a node's path (direct or relayed) to each peer, keyed by peer name. */
-async function waysFrom(number: number): Promise<Readonly<Record<string, string | undefined>>> {
+async function pathsFrom(number: number): Promise<Readonly<Record<string, string | undefined>>> {
   const { name, client } = node(number);
   return Object.fromEntries(
     (await client.pingNodes()).filter(({ From }) => From === name).map(({ To, Path }) => [To, Path]),
@@ -137,7 +137,7 @@ step("hosts behind NAT join over WireGuard, and all their containers reach each 
 step(
   "hosts on the same LAN connect directly, and node ls, node ping, trace and doctor show the paths",
   async (context) => {
-    assert.deepEqual(await waysFrom(3), {
+    assert.deepEqual(await pathsFrom(3), {
       node1: "direct",
       node2: "direct",
       node4: "relay node1",
@@ -160,7 +160,7 @@ step(
 );
 
 step("restarting the daemon on a node or its relay drops no packets", async () => {
-  const ping = pinging(3, 4);
+  const ping = startPing(3, 4);
   await ping.more(3);
   for (const { name } of [node(3), node(4), node(1)]) {
     await lab.ok("kill", name);
@@ -170,29 +170,27 @@ step("restarting the daemon on a node or its relay drops no packets", async () =
   }
   await ping.end();
   assert.deepEqual(
-    ping.answers.map(({ number }) => number),
-    [...ping.answers.keys()],
+    ping.replies.map(({ number }) => number),
+    [...ping.replies.keys()],
   );
 });
 
 step("recreates a deleted WireGuard interface", async () => {
   await node(4).exec("ip", "link", "delete", "weft-wg");
-  const ping = pinging(3, 4);
+  const ping = startPing(3, 4);
   await ping.more(3);
   await ping.end();
 });
 
 step("traffic recovers after a NAT's public address changes", async (context) => {
-  const pings = [pinging(4, 3), pinging(2, 3)];
+  const pings = [startPing(4, 3), startPing(2, 3)];
   for (const ping of pings) await ping.more(3);
   await nats[0]?.moveTo("198.18.0.111");
   for (const ping of pings) await ping.more(10);
   for (const ping of pings) await ping.end();
   for (const one of [node(1), node(2)])
     assert.doesNotMatch(await one.exec("wg", "show", "weft-wg", "endpoints"), /198\.18\.0\.101:/);
-  context.diagnostic(
-    `no replies for ${pings.map((ping) => Math.round(ping.longestGapMs())).join(" and ")} ms`,
-  );
+  context.diagnostic(`no replies for ${pings.map((ping) => Math.round(ping.maxGapMs())).join(" and ")} ms`);
   await until(
     "all nodes are ready",
     async () =>
@@ -202,13 +200,13 @@ step("traffic recovers after a NAT's public address changes", async (context) =>
 });
 
 step("fails over to another relay, even while the manager is down", async (context) => {
-  const ping = pinging(3, 4);
+  const ping = startPing(3, 4);
   await ping.more(3);
   await internet.exec("ip", "link", "set", "node1", "down");
   await ping.more(10);
   await ping.end();
-  context.diagnostic(`no replies for ${Math.round(ping.longestGapMs())} ms`);
-  assert.equal((await waysFrom(4)).node3, "relay node2");
+  context.diagnostic(`no replies for ${Math.round(ping.maxGapMs())} ms`);
+  assert.equal((await pathsFrom(4)).node3, "relay node2");
   await internet.exec("ip", "link", "set", "node1", "up");
   await until(
     "all nodes are ready",
@@ -218,16 +216,16 @@ step("fails over to another relay, even while the manager is down", async (conte
 
 step("only WireGuard and manager TLS traffic crosses the public network", async () => {
   await node(2).exec("busybox", "ping", "-c", "1", node(1).ipv4); // proves that the capture works
-  await until("the ping is captured", () => strangePackets.length >= 2);
+  await until("the ping is captured", () => leakedPackets.length >= 2);
   assert.deepEqual(
-    strangePackets.filter((line) => !line.includes("ICMP echo")),
+    leakedPackets.filter((line) => !line.includes("ICMP echo")),
     [],
   );
-  assert.equal(strangePackets.length, 2);
+  assert.equal(leakedPackets.length, 2);
 });
 
 step("nodes cannot reach a peer's LAN, and external hosts cannot reach tunnel addresses", async () => {
-  const reaches = (from: TestPlace, ...args: readonly string[]) =>
+  const reaches = (from: LabNetns, ...args: readonly string[]) =>
     from.exec("busybox", "ping", "-c", "1", "-W", "1", ...args).then(
       () => true,
       () => false,
@@ -271,12 +269,12 @@ step("nodes cannot reach a peer's LAN, and external hosts cannot reach tunnel ad
 
 step("peers drop a removed node's key, and leaving the cluster removes all WireGuard state", async () => {
   const { PublicKey = "none" } = (await node(1).client.node("node5")).Wireguard ?? {};
-  const knows = async (one: TestNode) =>
+  const hasPeer = async (one: TestNode) =>
     (await one.exec("wg", "show", "weft-wg", "peers")).includes(PublicKey);
-  assert.ok(await knows(node(3)));
+  assert.ok(await hasPeer(node(3)));
   await node(1).ok("node", "rm", "--force", "node5");
   for (const one of nodes.slice(0, 4))
-    await until(`${one.name} has dropped the key`, async () => !(await knows(one)));
+    await until(`${one.name} has dropped the key`, async () => !(await hasPeer(one)));
   await node(5).ok("cluster", "leave", "--force");
   assert.doesNotMatch(
     `${await node(5).exec("ip", "link")} ${await node(5).exec("nft", "list tables")}`,
@@ -284,7 +282,7 @@ step("peers drop a removed node's key, and leaving the cluster removes all WireG
   );
   assert.equal(await node(5).exec("cat", "/proc/sys/net/ipv4/conf/all/send_redirects"), "1");
   await joinWorker(node(1), node(5));
-  assert.deepEqual(await waysFrom(5), {
+  assert.deepEqual(await pathsFrom(5), {
     node1: "direct",
     node2: "direct",
     node3: "direct",

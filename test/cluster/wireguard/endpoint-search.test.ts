@@ -26,8 +26,8 @@ test("tries same-LAN endpoints first, then the one observed by the leader, then 
     [nodeAt("192.168.1.2"), seen, [seen]],
     [nodeAt("2001:db8::1", "10.0.0.3"), undefined, [at("10.0.0.3")]],
   ] as const;
-  for (const [other, leaders, endpoints] of rows)
-    assert.deepEqual(endpointsOf(other, leaders, own), endpoints);
+  for (const [other, observed, endpoints] of rows)
+    assert.deepEqual(endpointsOf(other, observed, own), endpoints);
   assert.deepEqual(endpointsOf(nodeAt("2001:db8::1"), undefined, nodeAt("10.0.0.1", "2001:db8::2")), [
     at("2001:db8::1"),
   ]);
@@ -48,7 +48,7 @@ function attempts(bytesAt: (second: number) => number): readonly string[] {
   const search = new EndpointSearch(endpoints, peer(bytesAt(0)), 0);
   const planned = new Map<number, string>();
   for (let second = 0; second < 40; second++) {
-    search.follow(() => endpoints, peer(bytesAt(second)), second * 1000);
+    search.update(() => endpoints, peer(bytesAt(second)), second * 1000);
     if (!planned.has(search.planned.attempt))
       planned.set(search.planned.attempt, `${second}: ${search.planned.endpoint?.address.at(-1)}`);
   }
@@ -77,24 +77,24 @@ test("tries each endpoint for one handshake interval, and stops while the peer i
 
 test("reports a peer's endpoint only while packets keep arriving from it", () => {
   const search = new EndpointSearch(endpoints, peer(5), 0);
-  search.follow(() => [], peer(5), 1000);
-  assert.equal(search.heardFrom(1000), undefined);
-  search.follow(() => [], peer(6), 2000);
-  assert.deepEqual([search.heardFrom(13_999), search.heardFrom(14_000)], [roamed, undefined]);
+  search.update(() => [], peer(5), 1000);
+  assert.equal(search.activeEndpoint(1000), undefined);
+  search.update(() => [], peer(6), 2000);
+  assert.deepEqual([search.activeEndpoint(13_999), search.activeEndpoint(14_000)], [roamed, undefined]);
 });
 
 test("ignores received bytes if there was no handshake in the last three minutes", () => {
   const search = new EndpointSearch(endpoints, undefined, 0);
-  const isHeardAt = (second: number, lastHandshake: number) => {
-    search.follow(() => [], peer(second, lastHandshake), second * 1000);
-    return search.isHeard(second * 1000);
+  const isActiveAt = (second: number, lastHandshake: number) => {
+    search.update(() => [], peer(second, lastHandshake), second * 1000);
+    return search.isActive(second * 1000);
   };
   assert.deepEqual(
-    [isHeardAt(1, 0), isHeardAt(2, 7), isHeardAt(181, 7), isHeardAt(200, 7), isHeardAt(201, 8)],
+    [isActiveAt(1, 0), isActiveAt(2, 7), isActiveAt(181, 7), isActiveAt(200, 7), isActiveAt(201, 8)],
     [false, true, true, false, true],
   );
   assert.ok(
-    new EndpointSearch(endpoints, peer(5), 0).isHeard(11_999),
+    new EndpointSearch(endpoints, peer(5), 0).isActive(11_999),
     "a starting daemon trusts the existing kernel state",
   );
 });

@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import { until } from "../../e2e/until.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { clusterTests, type TestNode } from "../test-cluster.ts";
-import { fetched, settled, webServer } from "../test-services.ts";
+import { httpGet, settled, webServer } from "../test-services.ts";
 
 needsKernel("vxlan", "nftables bridge", "WireGuard", "ESP");
 
 const clusterTest = clusterTests({ joined: false });
 
 /** Installs a firewall that accepts only established traffic, the WireGuard link and `rules`. */
-const close = (node: TestNode, rules: string) =>
+const firewall = (node: TestNode, rules: string) =>
   node.exec(
     "nft",
     `table inet own; delete table inet own; table inet own { chain input { type filter hook input priority 0; policy drop;
@@ -19,8 +19,8 @@ const close = (node: TestNode, rules: string) =>
 clusterTest(
   "join warns when the manager's WireGuard port is blocked",
   async ({ nodes: [one, two, three] }) => {
-    for (const node of [two, three]) await close(node, "");
-    await close(one, "tcp dport 2377 accept; udp dport 4000 drop;");
+    for (const node of [two, three]) await firewall(node, "");
+    await firewall(one, "tcp dport 2377 accept; udp dport 4000 drop;");
     await one.exec(
       "nft",
       "table inet closed { chain in { type filter hook prerouting priority 0; udp dport 4000 drop; }; }",
@@ -39,11 +39,11 @@ clusterTest(
     assert.match(stderr, /warning: nothing arrives from node1 at 198\.18\.0\.1:4000/);
     assert.match((await one.client.node("node2")).Message, /does not reach it by WireGuard/);
     await one.exec("nft", "delete table inet closed");
-    await close(one, "tcp dport 2377 accept; udp dport 4000 accept;");
+    await firewall(one, "tcp dport 2377 accept; udp dport 4000 accept;");
     await three.ok("cluster", "join", "--token", token, one.ipv4);
     for (const driver of ["bridge", "overlay"])
       assert.match(
-        await one.refusal("network", "create", "-d", driver, "--subnet", "10.250.7.0/24", "x"),
+        await one.fails("network", "create", "-d", driver, "--subnet", "10.250.7.0/24", "x"),
         /10\.250\.0\.0\/16/,
       );
   },
@@ -60,9 +60,9 @@ clusterTest(
         () => false,
       ),
     );
-    const ofEtcd = await one.exec("ss", "-Htn", "state", "established", "sport = :2378 or dport = :2378");
-    assert.match(ofEtcd, /10\.250\.0\.2/);
-    assert.doesNotMatch(ofEtcd, /198\.18\./);
+    const sockets = await one.exec("ss", "-Htn", "state", "established", "sport = :2378 or dport = :2378");
+    assert.match(sockets, /10\.250\.0\.2/);
+    assert.doesNotMatch(sockets, /198\.18\./);
 
     await two.ok("network", "create", "-d", "overlay", "-o", "encrypted", "app");
     await two.ok(
@@ -88,7 +88,7 @@ clusterTest(
     for (const [place, address] of requests)
       await until(
         `${address} answers`,
-        async () => (await fetched(place, `http://${address}/`)) === task?.Name,
+        async () => (await httpGet(place, `http://${address}/`)) === task?.Name,
       );
     const wget = ["--rootfs", "/var/lib/rootfs", "wget", "-qO-", "http://web/"];
     assert.equal(
@@ -102,7 +102,7 @@ clusterTest(
 clusterTest(
   "quorum recovers after the only reachable manager changes its WireGuard port",
   async ({ nodes: [one, two] }) => {
-    await close(one, "tcp dport 2377 accept; udp dport { 4000, 5000 } accept;");
+    await firewall(one, "tcp dport 2377 accept; udp dport { 4000, 5000 } accept;");
     await one.ok("cluster", "join", "--wireguard-port", "5000", one.ipv4);
     assert.equal(await one.exec("wg", "show", "weft-wg", "listen-port"), "5000");
     await until("the other manager accepts a write", () =>

@@ -15,7 +15,7 @@ export interface MemoryNat {
 }
 
 /** Peer state that the kernel learns from traffic. */
-interface Learnt {
+interface PeerState {
   endpoint: WireguardEndpoint | undefined;
   receivedBytes: number;
 }
@@ -23,7 +23,7 @@ interface Learnt {
 /** A host's WireGuard link: its kernel objects and its peer state, keyed by public key. */
 interface Link {
   objects: readonly KernelObject[];
-  readonly peers: Map<string, Learnt>;
+  readonly peers: Map<string, PeerState>;
   /** The number of kernel operations already applied to this state. */
   operations: number;
 }
@@ -52,21 +52,21 @@ export class MemoryWireguard {
       wireguardPeers: () =>
         this.#objects(host, "wireguard-peer").map(({ publicKey }) => ({
           publicKey,
-          ...this.#learnt(host, publicKey),
-          lastHandshake: this.#learnt(host, publicKey).receivedBytes, // one handshake per packet
+          ...this.#peerState(host, publicKey),
+          lastHandshake: this.#peerState(host, publicKey).receivedBytes, // one handshake per packet
           allowedIps: this.#objects(host, "wireguard-route").flatMap(({ peer, prefix }) =>
             peer === publicKey ? prefix : [],
           ),
         })),
-      openProbeSocket: async (address, hear) => {
+      openProbeSocket: async (address, receive) => {
         if (!this.has(host, address)) throw new Error(`${host.name} cannot bind ${address}`);
         const key = `${host.name} ${address}`;
-        const close = () => void (this.#sockets.get(key) === hear && this.#sockets.delete(key));
-        this.#sockets.set(key, hear);
-        life.atEnd(close);
+        const close = () => void (this.#sockets.get(key) === receive && this.#sockets.delete(key));
+        this.#sockets.set(key, receive);
+        life.onExit(close);
         const send = (to: IpAddress, datagram: Uint8Array) => {
           this.probes++;
-          const receiver = this.carry(host, address, to);
+          const receiver = this.route(host, address, to);
           life.timers.after(1, () => this.#sockets.get(`${receiver?.name} ${to}`)?.(address, datagram));
         };
         return { send, close };
@@ -80,7 +80,7 @@ export class MemoryWireguard {
   }
 
   /** Routes a packet through the tunnel. Returns the final recipient, or undefined if dropped. */
-  carry(host: MemoryHost, source: IpAddress, destination: IpAddress, hops = 2): MemoryHost | undefined {
+  route(host: MemoryHost, source: IpAddress, destination: IpAddress, hops = 2): MemoryHost | undefined {
     if (this.has(host, destination)) return host;
     const receiver = this.#send(host, this.#peerFor(host, destination));
     if (receiver === undefined || this.#peerFor(receiver, source) !== this.#device(host)?.publicKey)
@@ -89,7 +89,7 @@ export class MemoryWireguard {
     const forwards = this.#objects(receiver, "sysctl").some(
       ({ key, value }) => key.endsWith("/forwarding") && value === "1",
     );
-    return forwards && hops > 1 ? this.carry(receiver, source, destination, hops - 1) : undefined;
+    return forwards && hops > 1 ? this.route(receiver, source, destination, hops - 1) : undefined;
   }
 
   /** Returns a host's source address as seen from outside its LAN. */
@@ -107,7 +107,7 @@ export class MemoryWireguard {
   #send(host: MemoryHost, key: string | undefined): MemoryHost | undefined {
     const own = this.#device(host)?.publicKey;
     if (key === undefined || own === undefined) return undefined;
-    const { endpoint } = this.#learnt(host, key);
+    const { endpoint } = this.#peerState(host, key);
     const receiver = this.#cluster.hosts.find(
       (one) => this.#device(one)?.publicKey === key && this.#isAt(one, host, endpoint),
     );
@@ -119,12 +119,12 @@ export class MemoryWireguard {
       return undefined;
     if (!this.#objects(receiver, "wireguard-peer").some(({ publicKey }) => publicKey === own))
       return undefined;
-    const there = this.#learnt(receiver, own);
+    const remote = this.#peerState(receiver, own);
     // A NAT accepts packets only from endpoints that the host behind it sends to.
-    if (!this.reaches(host, receiver) && !this.#isAt(host, receiver, there.endpoint)) return undefined;
-    there.endpoint = this.#sourceOf(host, receiver);
-    there.receivedBytes++;
-    this.#learnt(host, key).receivedBytes++;
+    if (!this.reaches(host, receiver) && !this.#isAt(host, receiver, remote.endpoint)) return undefined;
+    remote.endpoint = this.#sourceOf(host, receiver);
+    remote.receivedBytes++;
+    this.#peerState(host, key).receivedBytes++;
     return receiver;
   }
 
@@ -152,7 +152,7 @@ export class MemoryWireguard {
     return this.#objects(host, "wireguard-device")[0];
   }
 
-  #learnt(host: MemoryHost, key: string): Learnt {
+  #peerState(host: MemoryHost, key: string): PeerState {
     return this.#link(host).peers.get(key) ?? { endpoint: undefined, receivedBytes: 0 };
   }
 
@@ -163,14 +163,14 @@ export class MemoryWireguard {
 
   #link(host: MemoryHost): Link {
     const { operations } = host.kernel;
-    const link = this.#links.get(host) ?? { objects: [], peers: new Map<string, Learnt>(), operations: 0 };
+    const link = this.#links.get(host) ?? { objects: [], peers: new Map<string, PeerState>(), operations: 0 };
     this.#links.set(host, link);
     if (link.operations === operations.length) return link;
     for (const { op, object } of operations.slice(link.operations)) {
       if (object.kind !== "wireguard-peer") continue;
-      const former = op === "change" ? link.peers.get(object.publicKey) : undefined;
-      const endpoint = object.search?.endpoint ?? former?.endpoint;
-      link.peers.set(object.publicKey, { endpoint, receivedBytes: former?.receivedBytes ?? 0 });
+      const previous = op === "change" ? link.peers.get(object.publicKey) : undefined;
+      const endpoint = object.search?.endpoint ?? previous?.endpoint;
+      link.peers.set(object.publicKey, { endpoint, receivedBytes: previous?.receivedBytes ?? 0 });
     }
     link.operations = operations.length;
     link.objects = host.kernel

@@ -1,18 +1,18 @@
 import { join } from "node:path";
 import { createNetns, removeNetns } from "../../../src/kernel/netlink/index.ts";
 import type { TestLab } from "../../lab/test-lab.ts";
-import { type TestNode, TestPlace } from "../test-cluster.ts";
+import { LabNetns, type TestNode } from "../test-cluster.ts";
 
 /**
  * A home NAT router with one address on the lab switch. It accepts only replies from the WAN, and its LAN is
  * always 192.168.1.0/24.
  */
-export class Nat extends TestPlace {
-  readonly #switch: TestPlace;
+export class Nat extends LabNetns {
+  readonly #switch: LabNetns;
 
   private constructor(lab: TestLab, name: string) {
-    super(join(lab.folder, "run/netns", name));
-    this.#switch = new TestPlace(join(lab.folder, "run/netns/switch"));
+    super(join(lab.dir, "run/netns", name));
+    this.#switch = new LabNetns(join(lab.dir, "run/netns/switch"));
   }
 
   /** `randomPorts` creates a symmetric NAT. Hosts behind two of them cannot connect directly. */
@@ -45,7 +45,7 @@ export class Nat extends TestPlace {
   }
 
   /** Moves a node from the lab's switch to this router's LAN. */
-  async hide(node: TestNode, address: string): Promise<void> {
+  async attach(node: TestNode, address: string): Promise<void> {
     await batch(this.#switch, [`link set ${node.name} netns ${this.netns}`]);
     await batch(this, [`link set ${node.name} up master lan`]);
     await batch(node, [
@@ -66,6 +66,6 @@ export class Nat extends TestPlace {
   }
 }
 
-async function batch(place: TestPlace, commands: readonly string[]): Promise<void> {
+async function batch(place: LabNetns, commands: readonly string[]): Promise<void> {
   for (const command of commands) await place.exec("ip", ...command.split(" "));
 }

@@ -6,7 +6,7 @@ import { type Id, newId, parseAddress, systemRandom } from "../../../src/core/in
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { nodeRecord } from "../manager/node-fixture.ts";
 import { natAt } from "./memory-wireguard.ts";
-import { idOf, type Scene, scene, waysOf } from "./wireguard-scene.ts";
+import { type Fixture, idOf, pathsOf, wgTest } from "./wireguard-scene.ts";
 
 /**
  * Returns why the first node is needed as a relay. Each node is `ROLE ADDRESS`, optionally followed by
@@ -27,7 +27,7 @@ function whyNeeded(...texts: readonly string[]): string | undefined {
   return whyRelayIsNeeded(nodes[0] ?? assert.fail(), {
     nodes,
     seenAt: (id) => (is(id, "seen") ? { address: natAt(1).address, port: 1 } : undefined),
-    answers: (id) => !is(id, "silent"),
+    isAlive: (id) => !is(id, "silent"),
   });
 }
 
@@ -64,7 +64,7 @@ test("an offline node still needs its relay, unless it can reach a manager to le
 });
 
 /** Adds a public manager, plus a manager and a worker behind separate NATs. */
-async function withOnePublicHost(s: Scene) {
+async function withOnePublicHost(s: Fixture) {
   const hosts = [
     await s.add(),
     await s.add(() => natAt(1), { role: "manager" }),
@@ -74,35 +74,35 @@ async function withOnePublicHost(s: Scene) {
   return hosts;
 }
 
-scene("removing the only public relay requires --force", async (s, cluster) => {
+wgTest("removing the only public relay requires --force", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const operations = new HostCluster(manager.node);
-  const refuses = (command: Promise<void>, advice: string) =>
+  const rejects = (command: Promise<void>, advice: string) =>
     assert.rejects(cluster.during(command), new RegExp(`some nodes may reach only host1: .*${advice}`));
-  await refuses(operations.updateNode("host1", { Role: "worker" }), "--relay host1 first");
+  await rejects(operations.updateNode("host1", { Role: "worker" }), "--relay host1 first");
   await cluster.during(operations.updateNode("host1", { Relay: true, Role: "worker" }));
   await s.pass(10);
-  await refuses(operations.updateNode("host1", { Relay: false }), "--relay NODE");
-  await refuses(open.node.leave({ force: false }), "--force");
+  await rejects(operations.updateNode("host1", { Relay: false }), "--relay NODE");
+  await rejects(open.node.leave({ force: false }), "--force");
   assert.ok(s.connects(manager, worker));
   await open.stop("shutdown");
   await s.pass(5);
-  await refuses(operations.removeNode("host1", { force: false }), "--force");
+  await rejects(operations.removeNode("host1", { force: false }), "--force");
   await cluster.during(operations.removeNode("host1", { force: true }));
 });
 
-scene("keeps quorum when a manager needed as a relay force-leaves", async (s, cluster) => {
+wgTest("keeps quorum when a manager needed as a relay force-leaves", async (s, cluster) => {
   const [open, manager] = await withOnePublicHost(s);
   await cluster.during(open.node.leave({ force: true }));
   await s.pass(15);
   assert.deepEqual([manager.node.hasQuorum, manager.node.records.nodes.length], [true, 2]);
 });
 
-scene("restore keeps an old manager as a relay only if needed, with a warning", async (s, cluster) => {
+wgTest("restore keeps an old manager as a relay only if needed, with a warning", async (s, cluster) => {
   const [open, manager, worker] = await withOnePublicHost(s);
   const spare = await s.add(() => natAt(3), { role: "manager" });
   const lost = await s.add();
-  await s.mark(lost);
+  await s.setRelay(lost);
   await s.pass(5);
   const operations = new HostCluster(manager.node);
   const Backup = (await cluster.during(operations.backupCluster().then(buffer))).toString("base64");
@@ -116,35 +116,35 @@ scene("restore keeps an old manager as a relay only if needed, with a warning", 
   assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
 });
 
-scene("fails over to a relay with a stopped daemon, even after the relay set changes", async (s) => {
+wgTest("fails over to a relay with a stopped daemon, even after the relay set changes", async (s) => {
   const [manager, late, stopped] = [await s.add(), await s.add(() => natAt(3)), await s.add()];
   const [one, other] = [await s.add(() => natAt(1)), await s.add(() => natAt(2))];
-  await s.mark(stopped);
+  await s.setRelay(stopped);
   await stopped.stop();
-  await s.mark(late);
+  await s.setRelay(late);
   await manager.powerOff();
   assert.ok((await s.secondsUntilConnected(one, other)) <= 8);
-  assert.equal(waysOf(one).host5, "relay host3");
+  assert.equal(pathsOf(one).host5, "relay host3");
 });
 
 /** Adds two public relay workers, plus a manager and a worker behind separate NATs. */
-async function withTwoPublicRelays(s: Scene) {
+async function withTwoPublicRelays(s: Fixture) {
   const [one, manager, worker] = await withOnePublicHost(s);
   const other = await s.add();
-  for (const relay of [one, other]) await s.mark(relay);
+  for (const relay of [one, other]) await s.setRelay(relay);
   await s.cluster.during(manager.node.setRole(idOf(one), "worker"));
   await s.pass(10);
   return { one, other, manager, worker };
 }
 
-scene("only one of two public relays can leave when both try concurrently", async (s, cluster) => {
+wgTest("only one of two public relays can leave when both try concurrently", async (s, cluster) => {
   const { one, other, manager, worker } = await withTwoPublicRelays(s);
   await cluster.during(Promise.allSettled([one, other].map(({ node }) => node.leave({ force: false }))));
   assert.equal(manager.node.manager.nodes().length, 3);
   assert.ok((await s.secondsUntilConnected(manager, worker)) < 30);
 });
 
-scene("the last live relay cannot change its port, and disabling it requires force", async (s, cluster) => {
+wgTest("the last live relay cannot change its port, and disabling it requires force", async (s, cluster) => {
   const { one, other, manager } = await withTwoPublicRelays(s);
   await one.powerOff();
   await s.pass(30);
@@ -156,7 +156,7 @@ scene("the last live relay cannot change its port, and disabling it requires for
   await unmark(true);
 });
 
-scene("force demotes a manager that is needed as a relay", async (s, cluster) => {
+wgTest("force demotes a manager that is needed as a relay", async (s, cluster) => {
   const [, manager] = await withOnePublicHost(s);
   await cluster.during(new HostCluster(manager.node).updateNode("host1", { Role: "worker", Force: true }));
   assert.deepEqual(manager.node.wireguard.relays, [2]);

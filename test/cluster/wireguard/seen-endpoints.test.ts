@@ -5,16 +5,16 @@ import { parseAddress } from "../../../src/core/index.ts";
 
 test("the leader records an observed endpoint only if it differs from the advertised ones", () => {
   const at = (address: string, port = 51820) => ({ address: parseAddress(address), port });
-  const [named, otherPort, nat] = [at("192.0.2.1"), at("192.0.2.1", 4000), at("203.0.113.1")];
-  const wireguard = { key: "", ...named, addresses: [named.address] };
-  for (const [what, heard, recorded, wanted] of [
+  const [advertised, otherPort, nat] = [at("192.0.2.1"), at("192.0.2.1", 4000), at("203.0.113.1")];
+  const wireguard = { key: "", ...advertised, addresses: [advertised.address] };
+  for (const [what, observed, recorded, wanted] of [
     ["a NAT", nat, undefined, nat],
     ["another port", otherPort, nat, otherPort],
     ["no traffic", undefined, nat, nat],
     ["an unroutable address", at("127.0.0.1"), nat, nat],
-    ["nothing new", named, undefined, undefined],
-    ["a leader behind the same NAT", named, nat, nat],
-    ["a stale port", named, otherPort, undefined],
+    ["nothing new", advertised, undefined, undefined],
+    ["a leader behind the same NAT", advertised, nat, nat],
+    ["a stale port", advertised, otherPort, undefined],
   ] as const)
-    assert.deepEqual(endpointToRecord({ wireguard }, heard, recorded), wanted, what);
+    assert.deepEqual(endpointToRecord({ wireguard }, observed, recorded), wanted, what);
 });

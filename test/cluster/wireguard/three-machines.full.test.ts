@@ -32,24 +32,24 @@ services:
 test("builds a cluster of two public hosts and one NATed host from a laptop, and deploys a stack", () =>
   withLaptop(
     async (laptop) => {
-      const { run, start, folder, hosts } = laptop;
-      await hideAtHome(laptop);
+      const { run, start, dir, hosts } = laptop;
+      await moveBehindNat(laptop);
 
       await run("weft context create prod --host ssh://root@a && weft context use prod");
-      for (const words of ["root@a --init --wireguard", "root@b", "root@home"])
-        await run(`weft node add ${words}`);
-      let ways = "";
-      const talkDirectly = async () => {
-        ways = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Path}}'");
-        return /^b ready direct.*\nc ready direct/m.test(ways);
+      for (const args of ["root@a --init --wireguard", "root@b", "root@home"])
+        await run(`weft node add ${args}`);
+      let paths = "";
+      const allDirect = async () => {
+        paths = await run("weft node ls --format '{{.Hostname}} {{.Status}} {{.Path}}'");
+        return /^b ready direct.*\nc ready direct/m.test(paths);
       };
-      await until("all nodes have a direct path", talkDirectly, () => ways);
+      await until("all nodes have a direct path", allDirect, () => paths);
       await run("weft node ping");
 
-      await busyboxImage(folder);
+      await busyboxImage(dir);
       for (const host of ["a", "b", "home"])
         await run(`weft -H ssh://root@${host} image import rootfs.tar box`);
-      writeFileSync(path.join(folder, "compose.yaml"), composeFile);
+      writeFileSync(path.join(dir, "compose.yaml"), composeFile);
       await run("weft stack deploy --resolve-image never -c compose.yaml shop");
       assert.match(await run("busybox wget -qO- http://192.0.2.1:8080/hostname"), /^\S+\n$/);
 
@@ -73,7 +73,7 @@ test("builds a cluster of two public hosts and one NATed host from a laptop, and
   ));
 
 /** Moves host c behind a NAT, with the laptop as its router and `home` as its SSH alias. */
-async function hideAtHome({ run, folder, hosts: { c } }: Laptop): Promise<void> {
+async function moveBehindNat({ run, dir, hosts: { c } }: Laptop): Promise<void> {
   await run(`set -e; PATH=$PATH:/usr/sbin
     ip link set to-c nomaster && ip address add 192.168.1.1/24 dev to-c
     echo 1 > /proc/sys/net/ipv4/ip_forward
@@ -84,7 +84,7 @@ async function hideAtHome({ run, folder, hosts: { c } }: Laptop): Promise<void> 
   c.run(`busybox ip address flush dev eth0 && busybox ip address add 192.168.1.2/24 dev eth0
     busybox ip route add default via 192.168.1.1`);
   appendFileSync(
-    path.join(folder, "ssh_config"),
+    path.join(dir, "ssh_config"),
     "Host home\n  HostName 192.168.1.2\n  HostKeyAlias 192.0.2.3\n",
   );
 }

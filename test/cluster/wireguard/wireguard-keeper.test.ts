@@ -10,21 +10,21 @@ import { clusterFindings } from "../../../src/explain/doctor/cluster-findings.ts
 import { hostNetns, identityOf, KernelError } from "../../../src/kernel/index.ts";
 import type { MemoryHost } from "../node/memory-cluster.ts";
 import { natAt } from "./memory-wireguard.ts";
-import { idOf, ofWireguard, scene, waysOf } from "./wireguard-scene.ts";
+import { idOf, pathsOf, wgObjects, wgTest } from "./wireguard-scene.ts";
 
-scene(
+wgTest(
   "nodes connect directly when possible, and otherwise through a designated relay",
   async (s, cluster) => {
     const [home, office] = [natAt(1), natAt(2)];
     const [manager, open] = [await s.add(), await s.add()];
     const [three, four, five] = [await s.add(() => home), await s.add(() => office), await s.add(() => home)];
-    assert.deepEqual(waysOf(three), {
+    assert.deepEqual(pathsOf(three), {
       host1: "direct",
       host2: "direct",
       host4: "relay host1",
       host5: "direct",
     });
-    assert.deepEqual(waysOf(four), {
+    assert.deepEqual(pathsOf(four), {
       host1: "direct",
       host2: "direct",
       host3: "relay host1",
@@ -36,39 +36,39 @@ scene(
       [],
     );
 
-    await s.mark(open);
+    await s.setRelay(open);
     const blockManager = () => cluster.wireguard.blocked.add(`${manager.name} ${four.name}`);
     blockManager();
     assert.ok((await s.secondsUntilConnected(three, four)) <= 7);
     await cluster.time.run(2000);
-    assert.equal(waysOf(four).host5, "relay host2");
+    assert.equal(pathsOf(four).host5, "relay host2");
     cluster.wireguard.blocked.clear();
     await cluster.time.run(4000);
-    assert.equal(waysOf(four).host3, "relay host2", "a working relay path is kept");
-    await s.mark(open, false);
-    assert.equal(waysOf(five).host4, "relay host1");
+    assert.equal(pathsOf(four).host3, "relay host2", "a working relay path is kept");
+    await s.setRelay(open, false);
+    assert.equal(pathsOf(five).host4, "relay host1");
     blockManager();
     await cluster.time.run(8000);
     assert.ok(!s.connects(three, four), "a worker that is not a relay does not forward");
-    assert.equal(waysOf(three).host4, "relay host1 (silent)");
+    assert.equal(pathsOf(three).host4, "relay host1 (silent)");
   },
 );
 
-scene("peers fail over to a relay and return once the direct path recovers", async (s, cluster) => {
+wgTest("peers fail over to a relay and return once the direct path recovers", async (s, cluster) => {
   const [, two, three] = [await s.add(), await s.add(), await s.add()];
   const probes = cluster.wireguard.probes;
   await cluster.time.run(2000);
   assert.equal(cluster.wireguard.probes - probes, 2 * 6, "relays are not probed while direct paths work");
   cluster.wireguard.blocked.add("host3 host2");
   assert.ok((await s.secondsUntilConnected(two, three)) <= 14);
-  assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["relay host1", "relay host1"]);
+  assert.deepEqual([pathsOf(two).host3, pathsOf(three).host2], ["relay host1", "relay host1"]);
   cluster.wireguard.blocked.clear();
   await cluster.time.run(4000);
-  assert.deepEqual([waysOf(two).host3, waysOf(three).host2], ["direct", "direct"]);
+  assert.deepEqual([pathsOf(two).host3, pathsOf(three).host2], ["direct", "direct"]);
   assert.ok(s.connects(two, three));
 });
 
-scene("a restarted daemon adopts existing paths and endpoints without kernel writes", async (s, cluster) => {
+wgTest("a restarted daemon adopts existing paths and endpoints without kernel writes", async (s, cluster) => {
   const office = natAt(2);
   const hosts = [await s.add(), await s.add(() => natAt(1)), await s.add(() => office)] as const;
   for (const host of hosts) {
@@ -91,38 +91,38 @@ scene("a restarted daemon adopts existing paths and endpoints without kernel wri
   assert.ok((await s.secondsUntilConnected(hosts[1], hosts[2])) <= 2, "after the relay reboots");
 });
 
-scene("reaches a port-forwarded node at its observed or advertised endpoint", async (s, cluster) => {
+wgTest("reaches a port-forwarded node at its observed or advertised endpoint", async (s, cluster) => {
   const forwarding = (number: number) => (host: MemoryHost) => ({ ...natAt(number), forwardsTo: host });
   const [, seen] = [await s.add(), await s.add(forwarding(1))];
-  const said = await s.add(forwarding(2), { advertise: "203.0.113.2", wireguardPort: 4000 });
-  const hidden = await s.add(() => natAt(3));
+  const advertised = await s.add(forwarding(2), { advertise: "203.0.113.2", wireguardPort: 4000 });
+  const natted = await s.add(() => natAt(3));
   await cluster.time.run(10_000);
-  assert.deepEqual(waysOf(hidden), { host1: "direct", host2: "direct", host3: "direct" });
-  assert.equal(said.node.records.own?.wireguard?.addresses[0], "203.0.113.2");
-  assert.deepEqual(hidden.node.wireguard.statusOf(idOf(seen))?.heardFrom, {
+  assert.deepEqual(pathsOf(natted), { host1: "direct", host2: "direct", host3: "direct" });
+  assert.equal(advertised.node.records.own?.wireguard?.addresses[0], "203.0.113.2");
+  assert.deepEqual(natted.node.wireguard.statusOf(idOf(seen))?.activeEndpoint, {
     address: "203.0.113.1",
     port: 51820,
   });
   assert.equal(seen.node.records.own?.mtu, 1420);
 });
 
-scene(
+wgTest(
   "peers drop a removed node's key immediately, and the node tears down WireGuard",
   async (s, cluster) => {
     const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
     const key = three.node.records.own?.wireguard?.key ?? "none";
-    assert.ok(ofWireguard(two).some((one) => one.includes(key)));
+    assert.ok(wgObjects(two).some((one) => one.includes(key)));
     await cluster.during(manager.node.manager.removeNode(idOf(three)));
     await cluster.time.run(20);
-    assert.ok(![manager, two].flatMap(ofWireguard).some((one) => one.includes(key)));
+    assert.ok(![manager, two].flatMap(wgObjects).some((one) => one.includes(key)));
     await cluster.time.run(3000);
-    assert.deepEqual(ofWireguard(three), []);
+    assert.deepEqual(wgObjects(three), []);
     await cluster.during(two.node.leave({ force: false }));
-    assert.deepEqual(ofWireguard(two), []);
+    assert.deepEqual(wgObjects(two), []);
   },
 );
 
-scene("drops a removed node's key even while a host update is blocked", async (s, cluster) => {
+wgTest("drops a removed node's key even while a host update is blocked", async (s, cluster) => {
   const [manager, two, three] = [await s.add(), await s.add(), await s.add()];
   const key = three.node.records.own?.wireguard?.key ?? "none";
   const waiting = new AbortController();
@@ -137,11 +137,11 @@ scene("drops a removed node's key even while a host update is blocked", async (s
   assert.equal(records.save, save, "an update is in progress");
   await cluster.during(manager.node.manager.removeNode(idOf(three)));
   await cluster.time.run(20);
-  assert.ok(!ofWireguard(two).some((one) => one.includes(key)));
+  assert.ok(!wgObjects(two).some((one) => one.includes(key)));
   waiting.abort();
 });
 
-scene(
+wgTest(
   "connecting to the manager through the tunnel does not trigger stolen-key detection",
   async (s, cluster) => {
     const [manager, worker] = [await s.add(), await s.add(() => natAt(1))];
@@ -154,11 +154,11 @@ scene(
   },
 );
 
-scene("private keys never appear in RPCs, cluster records or logs", async (s, cluster) => {
-  const answers: unknown[] = [];
-  cluster.exchanges.subscribe(({ body, answer }) => answers.push(body, answer));
+wgTest("private keys never appear in RPCs, cluster records or logs", async (s, cluster) => {
+  const messages: unknown[] = [];
+  cluster.exchanges.subscribe(({ body, answer }) => messages.push(body, answer));
   const hosts = [await s.add(), await s.add()] as const;
-  const everything = [answers, cluster.log, [...hosts[0].managerStore.range("")], hosts[1].kernel.all()];
+  const everything = [messages, cluster.log, [...hosts[0].managerStore.range("")], hosts[1].kernel.all()];
   const shared = inspect(everything, { depth: null, maxArrayLength: null });
   for (const { node } of hosts) {
     assert.ok(shared.includes(node.records.own?.wireguard?.key ?? "none"));
@@ -166,7 +166,7 @@ scene("private keys never appear in RPCs, cluster records or logs", async (s, cl
   }
 });
 
-scene("a node calls its manager outside the tunnel and can change its port", async (s, cluster) => {
+wgTest("a node calls its manager outside the tunnel and can change its port", async (s, cluster) => {
   const [manager, worker] = [await s.add(), await s.add()];
   await worker.kill();
   await cluster.during(worker.start());
@@ -176,7 +176,7 @@ scene("a node calls its manager outside the tunnel and can change its port", asy
     worker.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 }),
   );
   await cluster.time.run(3000);
-  assert.equal(manager.node.wireguard.statusOf(idOf(worker))?.heardFrom?.port, 4000);
+  assert.equal(manager.node.wireguard.statusOf(idOf(worker))?.activeEndpoint?.port, 4000);
   assert.equal(
     worker.node.records.get(seenTable, idOf(worker)),
     undefined,
@@ -184,7 +184,7 @@ scene("a node calls its manager outside the tunnel and can change its port", asy
   );
 });
 
-scene("a relay adds an accept rule to third-party firewalls, even with no networks", async (s, cluster) => {
+wgTest("a relay adds an accept rule to third-party firewalls, even with no networks", async (s, cluster) => {
   const [, worker] = [await s.add(), await s.add()];
   const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
   worker.kernel.addForeignChains([{ netns: hostNetns, ...chain }]);
@@ -192,12 +192,12 @@ scene("a relay adds an accept rule to third-party firewalls, even with no networ
   await cluster.during(worker.controller.repair());
   const hasRule = () => worker.kernel.all().some(({ object }) => object.kind === "accept-rule");
   for (const isRelay of [true, false]) {
-    await s.mark(worker, isRelay);
+    await s.setRelay(worker, isRelay);
     assert.equal(hasRule(), isRelay);
   }
 });
 
-scene("managers behind NAT reconnect when the only public manager changes its port", async (s, cluster) => {
+wgTest("managers behind NAT reconnect when the only public manager changes its port", async (s, cluster) => {
   const first = await s.add();
   for (const number of [1, 2]) await s.add(() => natAt(number), { role: "manager" });
   const moveTo = (wireguardPort: number) =>
@@ -208,10 +208,13 @@ scene("managers behind NAT reconnect when the only public manager changes its po
   await moveTo(5000);
   await s.pass(30);
   for (const { node } of cluster.hosts.slice(1))
-    assert.deepEqual([node.hasQuorum, node.wireguard.statusOf(idOf(first))?.heardFrom?.port], [true, 5000]);
+    assert.deepEqual(
+      [node.hasQuorum, node.wireguard.statusOf(idOf(first))?.activeEndpoint?.port],
+      [true, 5000],
+    );
 });
 
-scene("without quorum, a worker can change its WireGuard port but a relay cannot", async (s, cluster) => {
+wgTest("without quorum, a worker can change its WireGuard port but a relay cannot", async (s, cluster) => {
   const [first, second, worker] = [
     await s.add(),
     await s.add(() => natAt(1), { role: "manager" }),
@@ -227,7 +230,7 @@ scene("without quorum, a worker can change its WireGuard port but a relay cannot
   assert.equal(worker.node.wireguard.desired()?.port, 4000);
 });
 
-scene("every node gets the tunnel firewall and reduced MTU, and only relays forward", async (s) => {
+wgTest("every node gets the tunnel firewall and reduced MTU, and only relays forward", async (s) => {
   const hosts = [await s.add(), await s.add()];
   for (const [index, host] of hosts.entries()) {
     const objects = host.kernel.all().map(({ object }) => object);
@@ -239,34 +242,34 @@ scene("every node gets the tunnel firewall and reduced MTU, and only relays forw
     );
     assert.equal(host.node.wireguard.desired()?.mtu, 1420);
     assert.equal(
-      ofWireguard(host).some((one) => one.includes("forwarding")),
+      wgObjects(host).some((one) => one.includes("forwarding")),
       index === 0,
     );
   }
 });
 
-scene("the tunnel firewall tracks the host's uplink bridges", async (s) => {
+wgTest("the tunnel firewall tracks the host's uplink bridges", async (s) => {
   const host = await s.add();
   for (const uplinks of [["vmbr0"], []]) {
     host.facts.uplinks = uplinks;
     await s.pass(15);
-    assert.equal(ofWireguard(host).includes(identityOf(closedUplink("vmbr0"))), uplinks.length > 0);
+    assert.equal(wgObjects(host).includes(identityOf(closedUplink("vmbr0"))), uplinks.length > 0);
   }
 });
 
-scene(
+wgTest(
   "forged relay probes cannot displace a direct path while the peer's kernel responds",
   async (s, cluster) => {
     const [, two, three] = [await s.add(), await s.add(), await s.add()];
-    const { ways } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
+    const { paths } = three.node.wireguard.all.get(idOf(two)) ?? assert.fail();
     await two.kill();
     await s.pass(15);
-    ways.hear(1, { hears: true, uses: true }, cluster.time.monotonic());
-    assert.equal(waysOf(three).host2, "direct");
+    paths.receive(1, { receives: true, uses: true }, cluster.time.monotonic());
+    assert.equal(pathsOf(three).host2, "direct");
   },
 );
 
-scene("detects a node that connects from a new public address", async (s, cluster) => {
+wgTest("detects a node that connects from a new public address", async (s, cluster) => {
   const nat = natAt(1);
   const [manager, worker] = [await s.add(), await s.add(() => nat)];
   nat.address = natAt(2).address;
@@ -276,7 +279,7 @@ scene("detects a node that connects from a new public address", async (s, cluste
   assert.notEqual(twoAddressesOf(manager.node.manager.store, idOf(worker)), undefined);
 });
 
-scene("doctor reports a new LAN that overlaps the tunnel subnet", async (s, cluster) => {
+wgTest("doctor reports a new LAN that overlaps the tunnel subnet", async (s, cluster) => {
   const host = await s.add();
   for (const subnet of ["198.19.0.0/16", "198.19.5.0/24"].map(parsePrefix))
     host.facts.subnets = [...host.facts.subnets, { subnet, link: "eth1", joined: true }];
@@ -288,7 +291,7 @@ scene("doctor reports a new LAN that overlaps the tunnel subnet", async (s, clus
   assert.deepEqual(found, ["198.19.5.0/24"]);
 });
 
-scene("a node also advertises its IPv6 address, unless it is link-local", async (s) => {
+wgTest("a node also advertises its IPv6 address, unless it is link-local", async (s) => {
   const host = await s.add();
   const link = {
     name: "eth0",
@@ -299,16 +302,16 @@ scene("a node also advertises its IPv6 address, unless it is link-local", async 
     running: true,
     ours: false,
   };
-  const namedWith = async (source: string) => {
-    host.facts.waysOut.set(6, { link, source: parseAddress(source) });
+  const advertisedWith = async (source: string) => {
+    host.facts.defaultRoutes.set(6, { link, source: parseAddress(source) });
     await s.pass(10);
     return host.node.records.own?.wireguard?.addresses;
   };
-  assert.deepEqual(await namedWith("2001:db8::1"), [host.address, "2001:db8::1"]);
-  assert.deepEqual(await namedWith("fe80::1"), [host.address]);
+  assert.deepEqual(await advertisedWith("2001:db8::1"), [host.address, "2001:db8::1"]);
+  assert.deepEqual(await advertisedWith("fe80::1"), [host.address]);
 });
 
-scene("a relay reports a port conflict and can then change ports without quorum", async (s, cluster) => {
+wgTest("a relay reports a port conflict and can then change ports without quorum", async (s, cluster) => {
   const [first, second] = [await s.add(), await s.add(undefined, { role: "manager" })];
   await second.kill();
   const { controller, facts, node } = first;

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Role } from "../../../src/cluster/identity/index.ts";
-import { wayText } from "../../../src/cluster/index.ts";
+import { formatPeerPath } from "../../../src/cluster/index.ts";
 import type { HostAddresses } from "../../../src/cluster/node/first-manager.ts";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { identityOf } from "../../../src/kernel/index.ts";
@@ -11,7 +11,7 @@ import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
 import type { MemoryNat } from "./memory-wireguard.ts";
 
 /** A WireGuard cluster whose first manager has a public address. */
-export class Scene {
+export class Fixture {
   readonly cluster = new MemoryCluster("wireguard", []);
 
   /** Adds a host, optionally behind the NAT that `nat` returns. */
@@ -61,7 +61,7 @@ export class Scene {
     }
   }
 
-  async mark(relay: MemoryHost, isRelay = true): Promise<void> {
+  async setRelay(relay: MemoryHost, isRelay = true): Promise<void> {
     const { manager } = this.cluster.hosts[0]?.node ?? assert.fail();
     await this.cluster.during(manager.updateNode(idOf(relay), { isRelay }));
     await this.cluster.time.run(100);
@@ -72,10 +72,10 @@ export class Scene {
   }
 }
 
-/** Defines a test that runs with a fresh {@link Scene}. */
-export function scene(name: string, work: (scene: Scene, cluster: MemoryCluster) => Promise<void>): void {
+/** Defines a test that runs with a fresh {@link Fixture}. */
+export function wgTest(name: string, work: (wgTest: Fixture, cluster: MemoryCluster) => Promise<void>): void {
   test(name, async () => {
-    const one = new Scene();
+    const one = new Fixture();
     await work(one, one.cluster);
     for (const host of one.cluster.hosts) if (host.isUp) await host.kill();
   });
@@ -83,10 +83,12 @@ export function scene(name: string, work: (scene: Scene, cluster: MemoryCluster)
 
 export const idOf = (host: MemoryHost) => host.node.records.joined.node;
 /** Returns a host's path to each peer, keyed by hostname. */
-export const waysOf = (host: MemoryHost) =>
-  Object.fromEntries(host.node.wireguard.statuses().map((status) => [status.node.hostname, wayText(status)]));
+export const pathsOf = (host: MemoryHost) =>
+  Object.fromEntries(
+    host.node.wireguard.statuses().map((status) => [status.node.hostname, formatPeerPath(status)]),
+  );
 /** Returns the identities of a host's WireGuard kernel objects. */
-export const ofWireguard = (host: MemoryHost) =>
+export const wgObjects = (host: MemoryHost) =>
   host.kernel
     .all()
     .map(({ object }) => identityOf(object))

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { isWeftError } from "../../../src/core/index.ts";
-import { tablesOf } from "../records/tables-text.ts";
+import { dumpState } from "../records/tables-text.ts";
 import { onBoth, type World } from "../world.ts";
 import { bridgeName, options, subnets } from "./refused.ts";
-import { refusedEndpoints } from "./refused-endpoints.ts";
-import { refusedNetworks } from "./refused-networks.ts";
-import { refusedSandboxes } from "./refused-sandboxes.ts";
+import { invalidEndpoints } from "./refused-endpoints.ts";
+import { invalidNetworks } from "./refused-networks.ts";
+import { invalidSandboxes } from "./refused-sandboxes.ts";
 
 async function setUp({ controller }: World): Promise<void> {
   const network = await controller.createNetwork("bridge", "there", {
@@ -26,27 +26,27 @@ async function setUp({ controller }: World): Promise<void> {
 }
 
 for (const [what, list] of Object.entries({
-  networks: refusedNetworks,
-  endpoints: refusedEndpoints,
-  sandboxes: refusedSandboxes,
+  networks: invalidNetworks,
+  endpoints: invalidEndpoints,
+  sandboxes: invalidSandboxes,
 })) {
   onBoth(`rejects invalid requests for ${what} with a clear error and no side effects`, async (world) => {
     await setUp(world);
     await world.settle();
-    const before = await tablesOf(world);
-    for (const [name, attempt, code, words] of list) {
+    const before = await dumpState(world);
+    for (const [name, attempt, code, message] of list) {
       await assert.rejects(
         async () => attempt(world.controller),
         (error) => {
           assert.ok(isWeftError(error), `${name}: ${error}`);
           assert.equal(error.code, code, `${name}: ${error.message}`);
-          assert.match(error.message, words, name);
+          assert.match(error.message, message, name);
           return true;
         },
         name,
       );
       await world.settle();
-      assert.deepEqual(await tablesOf(world), before, name);
+      assert.deepEqual(await dumpState(world), before, name);
     }
     assert.deepEqual(world.events, []);
     // Rejected requests must not leave names or subnets reserved.
@@ -61,7 +61,7 @@ onBoth("a closed controller rejects every call", async (world) => {
   const network = controller.network("there");
   const endpoint = network.endpoint("e1");
   const sandbox = controller.sandbox("c1");
-  const before = await tablesOf(world);
+  const before = await dumpState(world);
   await controller.close();
   await controller.close();
   const attempts: readonly (() => Promise<unknown>)[] = [
@@ -83,5 +83,5 @@ onBoth("a closed controller rejects every call", async (world) => {
   }
   await world.open();
   await world.settle();
-  assert.deepEqual(await tablesOf(world), before);
+  assert.deepEqual(await dumpState(world), before);
 });

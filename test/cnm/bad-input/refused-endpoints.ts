@@ -1,10 +1,10 @@
 import { type Controller, endpointOption } from "../../../src/cnm/index.ts";
-import { longName, type Refused } from "./refused.ts";
+import { type InvalidCase, longName } from "./refused.ts";
 
 const there = (controller: Controller) => controller.network("there");
 const box = (controller: Controller) => controller.sandbox("c1");
 
-export const refusedEndpoints: readonly Refused[] = [
+export const invalidEndpoints: readonly InvalidCase[] = [
   [
     "an endpoint without a name",
     (c) => there(c).createEndpoint(""),
@@ -61,7 +61,7 @@ export const refusedEndpoints: readonly Refused[] = [
     /^unknown option "com\.example" for an endpoint of driver bridge: it knows com\.docker\.network\.endpoint\.ifname, /,
   ],
   ...["", "a/b", "sixteen-bytes-xx"].map(
-    (name): Refused => [
+    (name): InvalidCase => [
       `an interface called ${JSON.stringify(name)} by option`,
       (c) => there(c).createEndpoint("e", { options: { [endpointOption.ifname]: name } }),
       "INVALID_NAME",
@@ -83,7 +83,7 @@ export const refusedEndpoints: readonly Refused[] = [
     "kernel.a.b.IFNAME.c=1",
     "net.ipv4.conf.IFNAME.log_martians=1,",
   ].map(
-    (text): Refused => [
+    (text): InvalidCase => [
       `the sysctl ${text}`,
       (c) => there(c).createEndpoint("e", { options: { [endpointOption.sysctls]: text } }),
       "INVALID_OPTION",
@@ -100,7 +100,7 @@ export const refusedEndpoints: readonly Refused[] = [
     /^invalid value of sysctl net\.ipv4\.conf\.IFNAME\.log_martians/,
   ],
   ...["10.0.0.1", "fd00::1", "nonsense"].map(
-    (address): Refused => [
+    (address): InvalidCase => [
       `the link-local address ${address}`,
       (c) => there(c).createEndpoint("e", { linkLocalAddresses: [address] }),
       "INVALID_OPTION",
@@ -162,7 +162,7 @@ export const refusedEndpoints: readonly Refused[] = [
     /name lo is/,
   ],
   ...["", "a/b", ".", "sixteen-bytes-xx", "a b"].map(
-    (name): Refused => [
+    (name): InvalidCase => [
       `an interface called ${JSON.stringify(name)}`,
       (c) => box(c).connect(c.network("other"), { interfaceName: name }),
       "INVALID_NAME",

@@ -1,7 +1,7 @@
-import { bridge, bridgeName, longName, options, type Refused, subnets } from "./refused.ts";
+import { bridge, bridgeName, type InvalidCase, longName, options, subnets } from "./refused.ts";
 
-const refusedNames: readonly Refused[] = ["", " ", "-a", "a/b", "a b", "é", "a\0b", "\n", ".hidden"].map(
-  (name): Refused => [
+const invalidNames: readonly InvalidCase[] = ["", " ", "-a", "a/b", "a b", "é", "a\0b", "\n", ".hidden"].map(
+  (name): InvalidCase => [
     `a network called ${JSON.stringify(name)}`,
     bridge(name),
     "INVALID_NAME",
@@ -9,8 +9,8 @@ const refusedNames: readonly Refused[] = ["", " ", "-a", "a/b", "a b", "é", "a\
   ],
 );
 
-export const refusedNetworks: readonly Refused[] = [
-  ...refusedNames,
+export const invalidNetworks: readonly InvalidCase[] = [
+  ...invalidNames,
   [
     "a name of 300 bytes",
     bridge(longName),
@@ -49,7 +49,7 @@ export const refusedNetworks: readonly Refused[] = [
     /enable_icc value: "maybe" should be true or false/,
   ],
   ...["-1", "12x", "67", "65536"].map(
-    (mtu): Refused => [
+    (mtu): InvalidCase => [
       `an MTU of ${mtu}`,
       bridge("n", options("com.docker.network.driver.mtu", mtu)),
       "INVALID_OPTION",
@@ -63,7 +63,7 @@ export const refusedNetworks: readonly Refused[] = [
     /from 1280/,
   ],
   ...["", "a/b", "sixteen-bytes-xx", "lo", "..", "a b"].map(
-    (name): Refused => [
+    (name): InvalidCase => [
       `a bridge called ${JSON.stringify(name)}`,
       bridge("n", options(bridgeName, name)),
       "INVALID_OPTION",

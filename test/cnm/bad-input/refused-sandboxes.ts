@@ -1,6 +1,6 @@
-import type { Refused } from "./refused.ts";
+import type { InvalidCase } from "./refused.ts";
 
-export const refusedSandboxes: readonly Refused[] = [
+export const invalidSandboxes: readonly InvalidCase[] = [
   ["a sandbox without a name", (c) => c.createSandbox(""), "INVALID_NAME", /^invalid container name/],
   [
     "a second sandbox for a container",
@@ -64,7 +64,7 @@ export const refusedSandboxes: readonly Refused[] = [
     "net/ipv4/ip_forward",
     "net.ipv4.conf.../../../kernel",
   ].map(
-    (name): Refused => [
+    (name): InvalidCase => [
       `the sysctl ${name}`,
       (c) => c.createSandbox("c", { sysctls: { [name]: "1" } }),
       "INVALID_OPTION",

@@ -1,7 +1,7 @@
 import type { Controller, NetworkOptions } from "../../../src/cnm/index.ts";
 
 /** An invalid request: a description, the call, and the expected error code and message. */
-export type Refused = readonly [
+export type InvalidCase = readonly [
   what: string,
   attempt: (controller: Controller) => Promise<unknown>,
   code: string,

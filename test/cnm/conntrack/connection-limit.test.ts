@@ -4,7 +4,7 @@ import { systemClock } from "../../../src/core/index.ts";
 import { LinuxFacts } from "../../../src/facts/index.ts";
 import { conntrack, NETLINK_NETFILTER } from "../../../src/kernel/netlink/index.ts";
 import { families } from "../../e2e/attack.ts";
-import { strangerGateways, strangerOn } from "../../e2e/overlay-scene.ts";
+import { createOutsider, outsiderGateways } from "../../e2e/overlay-scene.ts";
 import { type TestHost, withHost } from "../../e2e/test-host.ts";
 import { until } from "../../e2e/until.ts";
 import { sendFrom } from "../../packets/datagram.ts";
@@ -18,7 +18,7 @@ async function setUp(t: TestContext, host: TestHost, address: string) {
     return key.endsWith("nf_conntrack_max") ? String(capacity) : sysctl.call(this, key, path);
   });
   const { controller } = host;
-  const attacker = await strangerOn(host);
+  const attacker = await createOutsider(host);
   const neighbor = await controller.createSandbox("neighbor", {
     endpoints: [{ network: controller.network("plain") }],
   });
@@ -43,7 +43,7 @@ async function setUp(t: TestContext, host: TestHost, address: string) {
 for (const family of families) {
   test(`blocks only the container that fills the conntrack table over ${family}, then releases it`, (t) =>
     withHost(async (host) => {
-      const { attacker, neighbor, socket, open, offenders } = await setUp(t, host, strangerGateways[family]);
+      const { attacker, neighbor, socket, open, offenders } = await setUp(t, host, outsiderGateways[family]);
       assert.equal(open(attacker, 1000), 1000);
       assert.deepEqual(await offenders(), []);
       open(attacker, 250);
@@ -64,7 +64,7 @@ for (const family of families) {
 
   test(`blocks a network and evicts its entries when spoofed ${family} sources fill the table`, (t) =>
     withHost(async (host) => {
-      const gateway = strangerGateways[family];
+      const gateway = outsiderGateways[family];
       const { attacker, count, open, offenders } = await setUp(t, host, gateway);
       const spoof = (share: number) => {
         for (const digit of [0, 1, 2, 3])

@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findOffenders, listSources } from "../../../src/cnm/conntrack/sources.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import { RecordScene } from "../policies/record-scene.ts";
+import { RecordFixture } from "../policies/record-scene.ts";
 
 test("attributes connections to a container, falling back to its network unless that has an uplink", () => {
-  const scene = new RecordScene();
-  for (const name of ["app", "lan"]) scene.network(name);
-  scene.facts.underlayPorts = (bridge) => (bridge === "br-lan" ? ["eth0"] : []);
-  scene.container("web", { app: "10.1.0.2", lan: "10.2.0.2" });
+  const fixture = new RecordFixture();
+  for (const name of ["app", "lan"]) fixture.network(name);
+  fixture.facts.underlayPorts = (bridge) => (bridge === "br-lan" ? ["eth0"] : []);
+  fixture.container("web", { app: "10.1.0.2", lan: "10.2.0.2" });
   const offenders = (...clients: readonly string[]) =>
-    findOffenders(listSources(scene.context), clients.map(parseAddress), 1).map(({ name }) => name);
+    findOffenders(listSources(fixture.context), clients.map(parseAddress), 1).map(({ name }) => name);
 
   assert.deepEqual(offenders("10.1.0.2", "203.0.113.1", "203.0.113.1"), []);
   assert.deepEqual(offenders("10.1.0.2", "10.2.0.2", "10.1.0.3"), ["container web"]);

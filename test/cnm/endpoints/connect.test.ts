@@ -24,11 +24,11 @@ test("computeAhead computes the value immediately if it is read early", async ()
 });
 
 test("computeAhead defers errors until the value is read", async () => {
-  const refused = computeAhead(() => {
+  const failing = computeAhead(() => {
     throw new Error("refused");
   });
   await setImmediate();
-  assert.throws(refused, /refused/);
+  assert.throws(failing, /refused/);
 });
 
 test("sets the subnet's broadcast address on the interface", () =>

@@ -47,18 +47,18 @@ test("each address family uses the first attachment that has a gateway for it", 
 test("router advertisements override lower-priority gateways of the same address family only", () => {
   const both: Shape = { name: "both", gateways: ["10.9.0.1", "fd00::1"] };
   const listens: Shape = { name: "listens", gateways: [], advertised: [6] };
-  const wayOut = (family: Family, ...shapes: readonly Shape[]) =>
+  const egress = (family: Family, ...shapes: readonly Shape[]) =>
     gatewayFor(inGatewayOrder(shapes.map(attachment)), family)?.attachment.network.name;
-  assert.equal(wayOut(6, both, { ...listens, priority: 1 }), undefined);
-  assert.equal(wayOut(4, both, { ...listens, priority: 1 }), "both");
-  assert.equal(wayOut(6, both, listens), "both");
-  assert.equal(wayOut(6, { ...both, priority: 1 }, listens), "both");
+  assert.equal(egress(6, both, { ...listens, priority: 1 }), undefined);
+  assert.equal(egress(4, both, { ...listens, priority: 1 }), "both");
+  assert.equal(egress(6, both, listens), "both");
+  assert.equal(egress(6, { ...both, priority: 1 }, listens), "both");
   assert.equal(
-    wayOut(6, { ...both, priority: 1 }, { ...listens, priority: 2 }, { ...listens, priority: 1 }),
+    egress(6, { ...both, priority: 1 }, { ...listens, priority: 2 }, { ...listens, priority: 1 }),
     undefined,
   );
   assert.equal(
-    wayOut(6, { ...both, name: "first", priority: 2 }, { ...listens, priority: 1 }, both),
+    egress(6, { ...both, name: "first", priority: 2 }, { ...listens, priority: 1 }, both),
     "first",
   );
 });

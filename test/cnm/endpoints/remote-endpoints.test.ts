@@ -2,25 +2,25 @@ import assert from "node:assert/strict";
 import { mock, test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { serviceOwner } from "../../../src/cnm/context.ts";
-import type { RemoteNews, RemoteRecord } from "../../../src/cnm/index.ts";
+import type { RemoteRecord, RemoteUpdate } from "../../../src/cnm/index.ts";
 import { addressPart, type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../../src/core/index.ts";
 import { type Announcement, announcementType, overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns, takenPortsTableName } from "../../../src/kernel/index.ts";
 import { Reconciler } from "../../../src/reconciler/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { turnsDuring } from "../../event-loop-turns.ts";
-import { onBoth, type World, withLinux, withTwin } from "../world.ts";
+import { onBoth, type World, withFakeHost, withLinux } from "../world.ts";
 
 const id = (digit: number) => digit.toString(16).padStart(64, "0") as Id; // 64 hexadecimal digits
 
 /** Builds an update for a remote endpoint at 10.7.0.`number` on host 192.0.2.`host`. */
-function told(
+function update(
   network: Id,
   number: number,
   host: number,
   name: string,
   more: Partial<RemoteRecord> = {},
-): RemoteNews {
+): RemoteUpdate {
   const address = parseAddress(`10.7.0.${number}`);
   const endpoint = {
     id: id(number + 16 * host),
@@ -32,7 +32,7 @@ function told(
     vtep: parseAddress(`192.0.2.${host}`),
     ...more,
   };
-  return { news: "endpoint", endpoint };
+  return { kind: "endpoint", endpoint };
 }
 
 /** Returns the host's VXLAN FDB entries and its DNS records (as `NAME: ADDRESS`). */
@@ -56,7 +56,7 @@ onBoth(
       options: { [overlayOption.vni]: "70000" },
       ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
     });
-    await controller.hear([told(network.id, 5, 2, "web"), told(network.id, 6, 3, "db")]);
+    await controller.updateRemotes([update(network.id, 5, 2, "web"), update(network.id, 6, 3, "db")]);
     assert.deepEqual(await known(world), { tunnels: [], names: [] });
 
     const endpoints = [{ network, ipv4Address: "10.7.0.9" }];
@@ -67,19 +67,21 @@ onBoth(
     assert.deepEqual(await known(world), all);
 
     // An unresponsive host's endpoint may still be alive, so keep its FDB entry.
-    const unheard = controller
+    const unresponsive = controller
       .networks()
       .flatMap((one) => controller.remotes(one.id))
       .filter((one) => one.id === id(6 + 16 * 3));
-    await controller.hear(unheard.map((one) => ({ news: "endpoint", endpoint: { ...one, silent: true } })));
+    await controller.updateRemotes(
+      unresponsive.map((one) => ({ kind: "endpoint", endpoint: { ...one, silent: true } })),
+    );
     assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
     const again = await world.restart();
     assert.deepEqual(await known(world), { ...all, names: ["box: 10.7.0.9", "web: 10.7.0.5"] });
 
     // The address is reused on another host before the old endpoint's removal arrives.
-    await again.hear([told(network.id, 5, 3, "new")]);
-    await again.hear([{ news: "end", id: id(5 + 16 * 2) }]);
+    await again.updateRemotes([update(network.id, 5, 3, "new")]);
+    await again.updateRemotes([{ kind: "end", id: id(5 + 16 * 2) }]);
     assert.deepEqual(await known(world), {
       tunnels: ["02:42:0a:07:00:05 192.0.2.3", db],
       names: ["box: 10.7.0.9", "new: 10.7.0.5"],
@@ -87,7 +89,7 @@ onBoth(
 
     const other = await again.createSandbox("other", { endpoints: [{ network, ipv4Address: "10.7.0.5" }] });
     assert.deepEqual(await known(world), { tunnels: [db], names: ["box: 10.7.0.9", "other: 10.7.0.5"] });
-    await again.hear([told(network.id, 5, 3, "new")]);
+    await again.updateRemotes([update(network.id, 5, 3, "new")]);
     assert.deepEqual((await known(world)).tunnels, [db], "a local endpoint owns the address");
 
     await again.sandbox(box.id).delete();
@@ -98,26 +100,26 @@ onBoth(
   { overlay: overlayFacts() },
 );
 
-const lies: Readonly<Record<string, Partial<RemoteRecord>>> = {
+const badFields: Readonly<Record<string, Partial<RemoteRecord>>> = {
   "a VTEP in the wrong address family": { vtep: parseAddress("fd18::3") },
   "an IPv6 address in a network without IPv6": { addresses: [parseAddress("fd07::6")] },
   "an ID too long for the store": { id: "f".repeat(600) as Id }, // malicious input
 };
 
-for (const [lie, fields] of Object.entries(lies))
-  test(`a remote endpoint with ${lie} does not break joins, mesh ports, restarts or other endpoints`, () =>
+for (const [what, fields] of Object.entries(badFields))
+  test(`a remote endpoint with ${what} does not break joins, mesh ports, restarts or other endpoints`, () =>
     withLinux(
       async (world) => {
         const { id: network } = await world.controller.createNetwork("overlay", "net", {
           options: { [overlayOption.vni]: "70000" },
           ipam: { subnets: [{ subnet: "10.7.0.0/24" }] },
         });
-        await world.controller.hear([
-          told(network, 5, 2, "web"),
-          told(network, 6, 3, "liar", fields),
-          told(network, 7, 2, "db"),
+        await world.controller.updateRemotes([
+          update(network, 5, 2, "web"),
+          update(network, 6, 3, "liar", fields),
+          update(network, 7, 2, "db"),
         ]);
-        const assertHonest = async () => {
+        const assertIntact = async () => {
           const { tunnels, names } = await known(world);
           assert.ok(names.includes("web: 10.7.0.5") && names.includes("db: 10.7.0.7"), names.join());
           assert.equal(tunnels.filter((tunnel) => tunnel.endsWith(" 192.0.2.2")).length, 2);
@@ -126,7 +128,7 @@ for (const [lie, fields] of Object.entries(lies))
           world.controller.createSandbox(name, { endpoints: [{ network: { id: network }, ipv4Address }] });
 
         const first = await run("first", "10.7.0.9");
-        await assertHonest();
+        await assertIntact();
         assert.equal(world.events.length, 1, "the endpoint is reported once");
         await first.delete();
         await world.settle();
@@ -141,11 +143,11 @@ for (const [lie, fields] of Object.entries(lies))
           ports,
         };
         assert.deepEqual(await world.controller.setServices([{ ...service, balance: "client" }]), []);
-        await assertHonest();
+        await assertIntact();
 
         await world.restart();
         await run("second", "10.7.0.10");
-        await assertHonest();
+        await assertIntact();
       },
       { overlay: overlayFacts() },
     ));
@@ -163,18 +165,19 @@ function withService(work: (world: World, network: Id) => Promise<void>): Promis
     ]);
     await work(world, network);
   };
-  return withTwin(prepared, { overlay: overlayFacts() });
+  return withFakeHost(prepared, { overlay: overlayFacts() });
 }
 
 test("announces a host's first endpoint only after programming the return path", () =>
-  withService(async ({ controller, held, twin }, network) => {
-    await controller.hear([told(network, 5, 2, "asker")]);
-    const hadWayBack: boolean[] = [];
+  withService(async ({ controller, held, fakeKernel }, network) => {
+    await controller.updateRemotes([update(network, 5, 2, "asker")]);
+    const hadReturnPath: boolean[] = [];
     held.onAcquire = ({ type }) => {
-      if (type === announcementType) hadWayBack.push(twin.all().some(({ object }) => object.kind === "fdb"));
+      if (type === announcementType)
+        hadReturnPath.push(fakeKernel.all().some(({ object }) => object.kind === "fdb"));
     };
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
-    assert.deepEqual(hadWayBack, [true, true], "once for the host address and once for the endpoint");
+    assert.deepEqual(hadReturnPath, [true, true], "once for the host address and once for the endpoint");
   }));
 
 test("applies backend updates to sandboxes in batches, even during concurrent changes", () =>
@@ -186,14 +189,14 @@ test("applies backend updates to sandboxes in batches, even during concurrent ch
     const last = await run(29);
     const tasks = (from: number, weight: number) =>
       Array.from({ length: 25 }, (_, i) =>
-        told(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
+        update(network, from + i, 2, `task${from + i}`, { backend: { service: id(1), weight } }),
       );
     assert.ok(
-      (await turnsDuring(() => controller.hear(tasks(100, 1)))) >= 14,
+      (await turnsDuring(() => controller.updateRemotes(tasks(100, 1)))) >= 14,
       "expected two sandboxes per batch",
     );
 
-    const changed = controller.hear([...tasks(100, 0), ...tasks(150, 1)]);
+    const changed = controller.updateRemotes([...tasks(100, 0), ...tasks(150, 1)]);
     for (let turn = 0; turn < 3; turn++) await setImmediate(); // let the batches start
     await Promise.all([
       changed,
@@ -201,7 +204,7 @@ test("applies backend updates to sandboxes in batches, even during concurrent ch
       run(30),
     ]);
     await world.settle();
-    const slots = world.twin
+    const slots = world.fakeKernel
       .all()
       .flatMap(({ object }) =>
         object.kind === "nft-element" && object.set === "slots" ? [String(object.element.data)] : [],
@@ -225,10 +228,10 @@ for (const [vips, rounds] of [
       ]);
       const box = await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
       const backend = { service: id(1), weight: 1 };
-      const changes = mock.method(Reconciler.prototype, "takeDown");
+      const changes = mock.method(Reconciler.prototype, "tearDown");
       await Promise.all(
         Array.from({ length: 10 }, (_, i) =>
-          controller.hear([told(network, 100 + i, 2, `task${i}`, { backend })]),
+          controller.updateRemotes([update(network, 100 + i, 2, `task${i}`, { backend })]),
         ),
       );
       changes.mock.restore();
@@ -247,8 +250,8 @@ for (const change of ["starts", "leaves", "is deleted"] as const)
       const [endpoint = assert.fail()] = task.endpoints();
       if (change !== "starts") await endpoint.setBackend(backend);
       for (let i = 1; i < 40; i++) await run(i);
-      await controller.hear(
-        Array.from({ length: 100 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend })),
+      await controller.updateRemotes(
+        Array.from({ length: 100 }, (_, i) => update(network, 100 + i, 2, `task${i}`, { backend })),
       );
       const changes = {
         starts: () => endpoint.setBackend(backend),
@@ -262,10 +265,10 @@ for (const change of ["starts", "leaves", "is deleted"] as const)
       await run(40);
       ended.push("container");
       if (change === "leaves") await endpoint.delete();
-      const heir = controller.createSandbox("heir", {
+      const reuser = controller.createSandbox("heir", {
         endpoints: [{ network: { id: network }, ipv4Address }],
       });
-      await heir.then(
+      await reuser.then(
         () => ended.push("heir"),
         (error: unknown) => assert.match(String(error), /in use|already/),
       );
@@ -280,10 +283,10 @@ test("coalesces many simultaneous task failures into two service replans", () =>
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
     const backend = { service: id(1), weight: 1 };
     const tasks = (more: Partial<RemoteRecord>) =>
-      Array.from({ length: 20 }, (_, i) => told(network, 100 + i, 2, `task${i}`, { backend, ...more }));
-    await controller.hear([told(network, 50, 3, "healthy", { backend }), ...tasks({})]);
-    const changes = mock.method(Reconciler.prototype, "takeDown");
-    await controller.hear(tasks({ silent: true }));
+      Array.from({ length: 20 }, (_, i) => update(network, 100 + i, 2, `task${i}`, { backend, ...more }));
+    await controller.updateRemotes([update(network, 50, 3, "healthy", { backend }), ...tasks({})]);
+    const changes = mock.method(Reconciler.prototype, "tearDown");
+    await controller.updateRemotes(tasks({ silent: true }));
     await world.settle();
     changes.mock.restore();
     assert.equal(changes.mock.callCount(), 4, "host and sandbox, each before and after the conntrack scan");
@@ -291,7 +294,7 @@ test("coalesces many simultaneous task failures into two service replans", () =>
 
 test("a task that reuses a dead task's address gets no traffic until all stale flows are flushed", () =>
   withService(async (world, network) => {
-    const { controller, twin } = world;
+    const { controller, fakeKernel } = world;
     const vips = [parseAddress("10.7.0.200")];
     await controller.setServices([
       { id: id(1), network, name: "api", aliases: [], vips, ports: [], balance: "round-robin" },
@@ -299,12 +302,12 @@ test("a task that reuses a dead task's address gets no traffic until all stale f
     await controller.createSandbox("box", { endpoints: [{ network: { id: network } }] });
     const backend = { service: id(1), weight: 1 };
     const isTarget = () =>
-      twin
+      fakeKernel
         .all()
         .some(({ object }) => object.kind === "nft-element" && String(object.element.data) === "10.7.0.5");
-    await controller.hear([
-      told(network, 4, 2, "healthy", { backend }),
-      told(network, 5, 2, "first", { backend }),
+    await controller.updateRemotes([
+      update(network, 4, 2, "healthy", { backend }),
+      update(network, 5, 2, "first", { backend }),
     ]);
     assert.equal(isTarget(), true);
 
@@ -315,12 +318,12 @@ test("a task that reuses a dead task's address gets no traffic until all stale f
       () => new Promise<void>((end) => deletions.push(end)),
     );
     for (const host of [2, 3]) {
-      await controller.hear([{ news: "end", id: id(5 + 16 * host) }]);
-      await controller.hear([told(network, 5, host + 1, "successor", { backend })]);
+      await controller.updateRemotes([{ kind: "end", id: id(5 + 16 * host) }]);
+      await controller.updateRemotes([update(network, 5, host + 1, "successor", { backend })]);
     }
     deletions.shift()?.();
     await setImmediate();
-    await controller.hear([told(network, 6, 2, "other", { backend })]); // triggers a replan
+    await controller.updateRemotes([update(network, 6, 2, "other", { backend })]); // triggers a replan
     const wasTarget = isTarget();
     effects.mock.restore();
     deletions.shift()?.();
@@ -334,7 +337,7 @@ test("replans a service when it regains a port that another process held", () =>
     const vips = [parseAddress("10.7.0.200")];
     const service = { id: id(1), network, name: "api", aliases: [], vips, ports, balance: "client" } as const;
     const isRefused = () =>
-      world.twin
+      world.fakeKernel
         .all()
         .some(({ object }) => object.kind === "nft-element" && object.table === takenPortsTableName);
     await world.controller.setServices([service]);
@@ -343,7 +346,7 @@ test("replans a service when it regains a port that another process held", () =>
     assert.equal((await world.controller.setServices([service])).length, 1);
     assert.equal(isRefused(), true);
 
-    world.hand.giveUpPort(8080);
+    world.hand.freePort(8080);
     assert.deepEqual(await world.controller.setServices([service]), []);
     await world.settle();
     assert.equal(isRefused(), false);

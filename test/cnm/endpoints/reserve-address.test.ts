@@ -3,14 +3,14 @@ import { test } from "node:test";
 import type { Network } from "../../../src/cnm/index.ts";
 import { parseAddress, parseMac } from "../../../src/core/index.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
-import { withTwin } from "../world.ts";
+import { withFakeHost } from "../world.ts";
 
 const ipam = { subnets: [{ subnet: "10.66.0.0/24" }] };
 const addressOf = async (network: Network, name: string, options = {}) =>
   (await network.createEndpoint(name, options)).record().addresses[0]?.address;
 
 test("a reserved address is assigned only on explicit request, until it is released", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app", { ipam });
     const [taken, released] = [await network.reserveAddress(4), await network.reserveAddress(4)];
     assert.deepEqual([taken.address, await addressOf(network, "any")], ["10.66.0.2/24", "10.66.0.4/24"]);
@@ -27,7 +27,7 @@ test("a reserved address is assigned only on explicit request, until it is relea
   }));
 
 test("a reservation can be released after its network is deleted", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "app", { ipam });
     const reservation = await network.reserveAddress(4);
     await network.delete();
@@ -36,7 +36,7 @@ test("a reservation can be released after its network is deleted", () =>
   }));
 
 test("an ipvlan reservation skips addresses in use on the LAN and has no MAC address", () =>
-  withTwin(async ({ controller, hand, bare: { facts } }) => {
+  withFakeHost(async ({ controller, hand, bare: { facts } }) => {
     assert.ok(facts instanceof FixedFacts);
     hand.addUplink("lan0");
     facts.held.set(parseAddress("10.66.0.1"), parseMac("02:00:00:00:00:09"));
@@ -46,7 +46,7 @@ test("an ipvlan reservation skips addresses in use on the LAN and has no MAC add
   }));
 
 test("rejects a duplicate endpoint ID", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const { id } = await network.createEndpoint("first");
     await assert.rejects(network.createEndpoint("second", { id }), { code: "ENDPOINT_EXISTS" });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { takeAddress } from "../../../src/cnm/endpoints/take-address.ts";
+import { allocateAddress } from "../../../src/cnm/endpoints/take-address.ts";
 import { Tables } from "../../../src/cnm/records/tables.ts";
 import { type Family, type IpAddress, parseAddress } from "../../../src/core/index.ts";
 import {
@@ -9,7 +9,7 @@ import {
   BuiltinAllocator,
   parseNetworkConfig,
 } from "../../../src/ipam/index.ts";
-import { refusal } from "../../ipam/refusal.ts";
+import { errorWith } from "../../ipam/refusal.ts";
 import { idOf, networkRecord } from "../samples.ts";
 
 /** Returns an allocator for a network with two small IPv4 subnets and one IPv6 subnet. */
@@ -25,8 +25,8 @@ async function setUp() {
   });
   const context = { ipamDrivers: new Map([["default", driver]]), tables: new Tables() };
   const network = networkRecord("blue", { ipv6: true, pools });
-  return (family: Family, named?: IpAddress, avoidedAddresses?: readonly IpAddress[]) =>
-    takeAddress(context, network, family, { named, avoidedAddresses });
+  return (family: Family, requested?: IpAddress, avoidedAddresses?: readonly IpAddress[]) =>
+    allocateAddress(context, network, family, { requested, avoidedAddresses });
 }
 
 test("allocates from each pool in order until all are exhausted", async () => {
@@ -35,7 +35,7 @@ test("allocates from each pool in order until all are exhausted", async () => {
   assert.deepEqual(await take(4), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
   await assert.rejects(
     take(4),
-    refusal(
+    errorWith(
       "NO_AVAILABLE_ADDRESSES",
       `no available IPv4 addresses on this network's address pools: blue (${idOf("blue")})`,
     ),
@@ -55,9 +55,9 @@ test("allocates avoided addresses only as a last resort", async () => {
 
 test("allocates a requested address from the pool that contains it", async () => {
   const take = await setUp();
-  const named = parseAddress("10.0.1.2");
-  assert.deepEqual(await take(4, named), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
-  await assert.rejects(take(4, named), refusal("ADDRESS_IN_USE", "Address already in use"));
+  const requested = parseAddress("10.0.1.2");
+  assert.deepEqual(await take(4, requested), { poolId: "LocalDefault/10.0.1.0/30", address: "10.0.1.2/30" });
+  await assert.rejects(take(4, requested), errorWith("ADDRESS_IN_USE", "Address already in use"));
 });
 
 for (const text of ["10.0.2.1", "fd00::5"]) {
@@ -65,7 +65,7 @@ for (const text of ["10.0.2.1", "fd00::5"]) {
     const take = await setUp();
     await assert.rejects(
       take(4, parseAddress(text)),
-      refusal(
+      errorWith(
         "INVALID_IPAM_CONFIG",
         `invalid address ${text}: It does not belong to any of this network's subnets`,
       ),

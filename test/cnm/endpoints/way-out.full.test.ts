@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ErrorCode, isWeftError } from "../../../src/core/index.ts";
-import type { FakePluginDriver, Verb } from "../../drivers/fake-plugin-driver.ts";
+import type { FakePluginDriver, PluginMethod } from "../../drivers/fake-plugin-driver.ts";
 import { eachFault, inMemory, onLinux, restart, round } from "../recovery/cut-off.ts";
 import type { World } from "../world.ts";
 
@@ -21,7 +21,7 @@ function setUp(both: boolean) {
 interface Action {
   readonly both: boolean;
   /** The calls that the plugin receives. */
-  readonly verbs: readonly Verb[];
+  readonly verbs: readonly PluginMethod[];
   readonly run: (world: World) => Promise<unknown>;
 }
 
@@ -60,10 +60,10 @@ const expectedErrors: readonly ErrorCode[] = [
 async function dieAt(
   world: World,
   plugin: FakePluginDriver,
-  verb: Verb,
+  verb: PluginMethod,
   action: Action["run"],
 ): Promise<void> {
-  plugin.misdeed = { verb, how: "hangs" };
+  plugin.failure = { verb, how: "hangs" };
   const hung = new Promise<void>((resolve) => {
     plugin.onHang = resolve;
   });
@@ -83,9 +83,9 @@ test("rejects an in-use address without hanging while the sandbox's gateway is b
     });
     await third.createEndpoint("other", { ipv4Address: "10.77.0.9" });
   };
-  const place = { inWorld: inMemory, part: "kernel", setUp: prepare } as const;
-  await round(place, async (world, _fault, plugin) => {
-    plugin.misdeed = { verb: "revokeExternalConnectivity", how: "hangs" };
+  const setup = { inWorld: inMemory, part: "kernel", setUp: prepare } as const;
+  await round(setup, async (world, _fault, plugin) => {
+    plugin.failure = { verb: "revokeExternalConnectivity", how: "hangs" };
     const hung = new Promise<void>((resolve) => {
       plugin.onHang = resolve;
     });
@@ -101,9 +101,9 @@ test("rejects an in-use address without hanging while the sandbox's gateway is b
 for (const [what, { both, verbs, run: action }] of Object.entries(actions)) {
   for (const verb of verbs) {
     test(`plugin state recovers from a crash during ${verb} when the default gateway ${what} (in memory)`, async () => {
-      const place = { inWorld: inMemory, part: "kernel", setUp: setUp(both) } as const;
-      const { found: expected } = await round(place, action);
-      const { found } = await round(place, (world, _fault, plugin) => dieAt(world, plugin, verb, action));
+      const setup = { inWorld: inMemory, part: "kernel", setUp: setUp(both) } as const;
+      const { found: expected } = await round(setup, action);
+      const { found } = await round(setup, (world, _fault, plugin) => dieAt(world, plugin, verb, action));
       assert.deepEqual(found, expected);
     });
   }

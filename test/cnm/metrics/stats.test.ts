@@ -3,16 +3,16 @@ import { test } from "node:test";
 import { Controller } from "../../../src/cnm/index.ts";
 import { DurationCounter, durationBounds } from "../../../src/cnm/operations.ts";
 import { withNetns } from "../../netns-fixture.ts";
-import { temporaryFolder } from "../../store/temporary-folder.ts";
+import { temporaryDir } from "../../store/temporary-folder.ts";
 import { onBoth } from "../world.ts";
 
 test("counts each duration in the first bucket that fits", () => {
   const counter = new DurationCounter();
   for (const ms of [0, 1, 1.5, 2.5, 10_000, 10_001]) counter.add(ms, ms > 10_000);
-  const { count, failures, totalMs, classes } = counter.figures;
+  const { count, failures, totalMs, buckets } = counter.stats;
   assert.deepEqual([count, failures, totalMs], [6, 1, 20_006]);
-  assert.equal(classes.length, durationBounds.length + 1);
-  assert.deepEqual([classes[0], classes[1], classes.at(-2), classes.at(-1)], [2, 2, 1, 1]);
+  assert.equal(buckets.length, durationBounds.length + 1);
+  assert.deepEqual([buckets[0], buckets[1], buckets.at(-2), buckets.at(-1)], [2, 2, 1, 1]);
 });
 
 onBoth("stats() reports operation, failure and object counts", async (world) => {
@@ -24,8 +24,8 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
   await network.createEndpoint("e");
   await network.endpoint("e").delete();
   await controller.drift();
-  const twin = await controller.twin();
-  await twin.close();
+  const fake = await controller.dryRun();
+  await fake.close();
   await world.settle();
   const { operations, kernel, ports, ...rest } = await controller.stats();
   const counts = Object.entries(operations).map(([verb, { count, failures }]) => [verb, count, failures]);
@@ -42,9 +42,9 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
   const repairs = { repairs: 0, repairedObjects: 0 };
   assert.deepEqual(rest, { networks: 1, endpoints: 1, sandboxes: 1, running: 0, background: 0, repairs });
   assert.equal(kernel.batches.failures, 0);
-  assert.equal(kernel.refused, 0);
+  assert.equal(kernel.rejected, 0);
   assert.ok(kernel.changes > kernel.batches.count && kernel.batches.count > 0);
-  assert.equal(kernel.readings.count > 0, true);
+  assert.equal(kernel.reads.count > 0, true);
   await controller.close();
   assert.equal((await controller.stats()).sandboxes, 1);
   await world.open();
@@ -52,7 +52,7 @@ onBoth("stats() reports operation, failure and object counts", async (world) => 
 
 test("a real controller reports DNS and proxy thread stats until it is closed", async (t) => {
   await withNetns(1, async ([host]) => {
-    const controller = await Controller.open({ root: `${temporaryFolder(t)}/root`, hostNetns: host.path });
+    const controller = await Controller.open({ root: `${temporaryDir(t)}/root`, hostNetns: host.path });
     try {
       const { dns, ports } = await controller.stats();
       assert.equal(dns?.sandboxes, 0);

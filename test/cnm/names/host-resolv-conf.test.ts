@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { type World, withTwin } from "../world.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { type World, withFakeHost } from "../world.ts";
 
-function factsOf(world: World): TwinFacts {
+function factsOf(world: World): FakeHostFacts {
   const { facts } = world.bare;
-  assert.ok(facts instanceof TwinFacts);
+  assert.ok(facts instanceof FakeHostFacts);
   return facts;
 }
 
 function fileOf(world: World): string {
-  const file = world.twin
+  const file = world.fakeKernel
     .all()
     .find(({ object }) => object.kind === "file" && object.path.endsWith("resolv.conf"))?.object;
   return file?.kind === "file" ? file.content : "";
@@ -26,7 +26,7 @@ async function processChanges(world: World): Promise<void> {
 }
 
 test("propagates host resolv.conf changes to sandbox files and upstream servers", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { endpoints: [{ network }] });
     factsOf(world).setResolvConf("nameserver 198.51.100.1\nsearch new.example\n");
@@ -37,7 +37,7 @@ test("propagates host resolv.conf changes to sandbox files and upstream servers"
   }));
 
 test("applies resolv.conf changes made while weft was stopped", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { endpoints: [{ network }] });
     await world.controller.close();
@@ -48,7 +48,7 @@ test("applies resolv.conf changes made while weft was stopped", () =>
   }));
 
 test("a sandbox with custom nameservers ignores host changes", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1");
     await world.controller.createSandbox("c1", { dns: ["203.0.113.5"], endpoints: [{ network }] });
     const before = upstreams(world);
@@ -58,7 +58,7 @@ test("a sandbox with custom nameservers ignores host changes", () =>
   }));
 
 test("only host-network sandboxes use the systemd-resolved stub", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const facts = factsOf(world);
     facts.stubResolvConfText = "nameserver 127.0.0.53\n";
     await world.controller.createSandbox("on-host", { hostNetns: true });

@@ -4,14 +4,14 @@ import { stacksOf } from "../../../src/cnm/names/resolver.ts";
 import { stackLabel } from "../../../src/core/index.ts";
 
 test("ranks a sandbox's stacks: name and network matches first, then name only, then network only", () => {
-  for (const [name, ofNetworks, expected] of [
+  for (const [name, stacks, expected] of [
     ["shop_eu_api.1.x", ["shop"], ["shop", "shop_eu"]],
     ["shop_eu_api.1.x", ["shop_eu"], ["shop_eu", "shop"]],
     ["shop_eu_api.1.x", [], ["shop_eu", "shop"]],
     ["shop_api.1.x", ["blog"], ["shop", "blog"]],
     ["client", ["blog"], ["blog"]],
   ] as const) {
-    const networks = [{ labels: {} }, ...ofNetworks.map((stack) => ({ labels: { [stackLabel]: stack } }))];
-    assert.deepEqual(stacksOf(name, networks), expected, `${name} ${ofNetworks}`);
+    const networks = [{ labels: {} }, ...stacks.map((stack) => ({ labels: { [stackLabel]: stack } }))];
+    assert.deepEqual(stacksOf(name, networks), expected, `${name} ${stacks}`);
   }
 });

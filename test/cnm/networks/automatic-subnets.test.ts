@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parsePrefix } from "../../../src/core/index.ts";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { withTwin } from "../world.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { withFakeHost } from "../world.ts";
 
 const table: readonly (readonly [routes: readonly string[], subnet: string])[] = [
   [["172.17.13.0/24"], "172.18.0.0/16"],
@@ -15,8 +15,8 @@ const table: readonly (readonly [routes: readonly string[], subnet: string])[] =
 ];
 
 test("automatic subnets avoid host routes, overlapping the broadest only as a last resort", () =>
-  withTwin(async ({ controller, bare: { facts } }) => {
-    assert.ok(facts instanceof TwinFacts);
+  withFakeHost(async ({ controller, bare: { facts } }) => {
+    assert.ok(facts instanceof FakeHostFacts);
     for (const [routes, subnet] of table) {
       facts.routes = routes.map((one) => ({
         destination: parsePrefix(one),
@@ -37,16 +37,16 @@ for (const [options, subnet] of [
   [{ dns: ["127.0.0.1", "192.0.2.53"] }, "172.17.0.0/16"],
 ] as const)
   test(`automatic subnets avoid addresses used by a sandbox with ${JSON.stringify(options)}`, () =>
-    withTwin(async ({ controller }) => {
+    withFakeHost(async ({ controller }) => {
       await controller.createSandbox("box", options);
       const network = await controller.createNetwork("bridge", "n1");
       assert.equal(network.info().pools[0]?.pool, subnet);
     }));
 
 test("an automatic subnet never shadows an entire host route", () =>
-  withTwin(
+  withFakeHost(
     async ({ controller, bare: { facts } }) => {
-      assert.ok(facts instanceof TwinFacts);
+      assert.ok(facts instanceof FakeHostFacts);
       facts.routes = [{ destination: parsePrefix("10.7.0.0/24"), table: 254, link: "tun0", gateways: [] }];
       await assert.rejects(controller.createNetwork("bridge", "n1"), /the host uses 10\.7\.0\.0\/24/);
     },

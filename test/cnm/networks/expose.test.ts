@@ -5,9 +5,9 @@ import { parseIpv4 } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
 import { hostNetns, openUdpAndTcp, sys } from "../../../src/kernel/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { webOn, weigh } from "../../e2e/services/vip-scene.ts";
-import { tablesOf } from "../records/tables-text.ts";
-import { onBoth, type World, withLinux, withTwin } from "../world.ts";
+import { setWeight, webOn } from "../../e2e/services/vip-scene.ts";
+import { dumpState } from "../records/tables-text.ts";
+import { onBoth, type World, withFakeHost, withLinux } from "../world.ts";
 
 const ipam = { subnets: [{ subnet: "10.88.0.0/24" }, { subnet: "fd88::/64" }] };
 const inCluster = { overlay: overlayFacts() };
@@ -22,10 +22,10 @@ function createOverlay({ controller }: World): Promise<Network> {
 
 async function linesWith(world: World, pattern: RegExp): Promise<readonly string[]> {
   await world.settle();
-  return (await tablesOf(world)).filter((line) => pattern.test(line));
+  return (await dumpState(world)).filter((line) => pattern.test(line));
 }
 
-const ofHost = /weft-dns|weft-exposed|of host/;
+const hostState = /weft-dns|weft-exposed|of host/;
 
 onBoth("runs the host resolver while any network is exposed, even across a restart", async (world) => {
   await world.controller.createNetwork("bridge", "one");
@@ -52,14 +52,14 @@ onBoth("runs the host resolver while any network is exposed, even across a resta
 });
 
 test("host VIP rules track tasks and exist only while the network is exposed", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
     await controller.setServices([webOn(network)]);
     await controller.createSandbox("a", {
       endpoints: [{ network, ipv4Address: "10.88.0.11", ipv6Address: "fd88::11" }],
     });
-    await weigh(world, "a", 1);
+    await setWeight(world, "a", 1);
     const slots = () => linesWith(world, /^nft slots/);
     assert.deepEqual(await slots(), []);
     await network.expose();
@@ -70,16 +70,16 @@ test("host VIP rules track tasks and exist only while the network is exposed", (
     await controller.sandbox("a").delete();
     assert.deepEqual(await slots(), []);
     assert.equal((await linesWith(world, /^nft services .*no-task/)).length, 2);
-    const forgotten = world.twin.effects.flatMap(
+    const flushed = world.fakeKernel.effects.flatMap(
       (one) => (one.effect === "delete-flows" && one.netns === hostNetns && one.originalAddress) || [],
     );
-    assert.deepEqual(forgotten, ["10.88.0.200", "fd88::200"]);
+    assert.deepEqual(flushed, ["10.88.0.200", "fd88::200"]);
     await network.unexpose();
-    assert.deepEqual(await linesWith(world, ofHost), []);
+    assert.deepEqual(await linesWith(world, hostState), []);
   }, inCluster));
 
 test("the host stays attached to an overlay while it is exposed or has published service ports", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const network = await createOverlay(world);
     const published = [
@@ -101,7 +101,7 @@ test("the host stays attached to an overlay while it is exposed or has published
   }, inCluster));
 
 test("deleting an exposed network cleans up its host state", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const before = await linesWith(world, /^(link|nft|address|held (?!names))/);
     const network = await createOverlay(world);
     await world.controller.setServices([webOn(network)]);
@@ -111,10 +111,10 @@ test("deleting an exposed network cleans up its host state", () =>
   }, inCluster));
 
 test("rejects exposing a network that the host cannot reach or whose name is invalid in DNS", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const options = { "com.docker.network.bridge.gateway_mode_ipv4": "isolated" };
-    const withoutSix = {
+    const isolatedV6 = {
       internal: true,
       ipv6: true,
       options: { "com.docker.network.bridge.gateway_mode_ipv6": "isolated" },
@@ -136,13 +136,13 @@ test("rejects exposing a network that the host cannot reach or whose name is inv
         "NETWORK_UNREACHABLE",
         /no IPv4 address/,
       ],
-      ["bridge", "four", withoutSix, "NETWORK_UNREACHABLE", /no IPv6 address/],
+      ["bridge", "four", isolatedV6, "NETWORK_UNREACHABLE", /no IPv6 address/],
       ["bridge", "a".repeat(64), {}, "INVALID_NAME", /1 to 63 characters/],
     ] as const) {
       const network = await controller.createNetwork(driver, name, settings);
       await assert.rejects(network.expose(), { code, message });
     }
-    assert.deepEqual(await linesWith(world, ofHost), []);
+    assert.deepEqual(await linesWith(world, hostState), []);
   }));
 
 test("expose fails without side effects when the resolver port is in use", () =>
@@ -178,15 +178,15 @@ test("the resolver binds its port once a conflicting process releases it", () =>
       fds = Object.values(openUdpAndTcp(world.hostNetnsPath, parseIpv4("0.0.0.0"), 153));
     });
     const network = world.controller.network("app");
-    await assert.rejects(network.keepExposed(), { code: "PORT_IN_USE" });
+    await assert.rejects(network.ensureExposed(), { code: "PORT_IN_USE" });
     for (const fd of fds) sys.close(fd);
-    await network.keepExposed();
+    await network.ensureExposed();
     assert.deepEqual(await linesWith(world, /listener of host/), ["held listener of host"]);
   }));
 
 test("brings up both ends of the systemd-resolved veth so that it has carrier", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await (await world.controller.createNetwork("bridge", "app")).expose();
-    const up = world.twin.all().flatMap(({ object }) => (object.kind === "up" ? object.link : []));
+    const up = world.fakeKernel.all().flatMap(({ object }) => (object.kind === "up" ? object.link : []));
     assert.deepEqual(up.filter((link) => link.startsWith("weft-dns")).sort(), ["weft-dns", "weft-dns-peer"]);
   }));

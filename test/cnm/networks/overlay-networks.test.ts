@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { isWeftError } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { kernelLines, tablesOf } from "../records/tables-text.ts";
+import { dumpState, kernelLines } from "../records/tables-text.ts";
 import { onBoth } from "../world.ts";
 
 const options = { [overlayOption.vni]: "70000" };
@@ -21,7 +21,7 @@ onBoth(
     const box = await controller.createSandbox("box");
     const endpoint = await box.connect(network, { name: "e", ipv4Address: "10.0.0.5" });
     assert.equal((await endpoint.info()).macAddress, "02:42:0a:00:00:05");
-    const lines = await tablesOf(world);
+    const lines = await dumpState(world);
     assert.ok(lines.some((line) => line.startsWith("link br-net bridge, up, mtu 1450")));
     // The administrator enabled IP forwarding, so weft does not block unrelated forwarded traffic.
     assert.deepEqual(

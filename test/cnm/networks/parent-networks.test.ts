@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { isWeftError, parseAddress, parseMac } from "../../../src/core/index.ts";
 import type { KernelObject } from "../../../src/kernel/index.ts";
 import { KernelError } from "../../../src/kernel/index.ts";
-import { tablesOf } from "../records/tables-text.ts";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { onBoth, type World, withTwin } from "../world.ts";
+import { dumpState } from "../records/tables-text.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { onBoth, type World, withFakeHost } from "../world.ts";
 
 const hostObjects = (world: World, isWanted: (object: KernelObject) => boolean) =>
-  world.twin.all().flatMap(({ object }) => (isWanted(object) ? [object] : []));
+  world.fakeKernel.all().flatMap(({ object }) => (isWanted(object) ? [object] : []));
 
 test("only one of several conflicting networks gets a concurrently requested parent", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     const options = { parent: "eth0" };
@@ -20,18 +20,18 @@ test("only one of several conflicting networks gets a concurrently requested par
       controller.createNetwork("ipvlan", "n2", { options }),
       controller.createNetwork("macvlan", "n3", { options: { ...options, macvlan_mode: "passthru" } }),
     ]);
-    const refused = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason] : []));
-    assert.equal(refused.length, 2);
-    for (const reason of refused) assert.ok(isWeftError(reason, "PARENT_IN_USE"), String(reason));
+    const errors = outcomes.flatMap((outcome) => (outcome.status === "rejected" ? [outcome.reason] : []));
+    assert.equal(errors.length, 2);
+    for (const reason of errors) assert.ok(isWeftError(reason, "PARENT_IN_USE"), String(reason));
     await world.settle();
     assert.equal(controller.networks().length, 1);
   }));
 
 test("concurrently created networks share a VLAN link until the last one is deleted", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
-    const before = await tablesOf(world);
+    const before = await dumpState(world);
     const vlans = () =>
       hostObjects(world, ({ kind, ...rest }) => kind === "link" && "name" in rest && rest.name === "eth0.10");
     for (let round = 0; round < 5; round++) {
@@ -48,12 +48,12 @@ test("concurrently created networks share a VLAN link until the last one is dele
       await controller.network(last).delete();
     }
     await world.settle();
-    assert.deepEqual(await tablesOf(world), before);
+    assert.deepEqual(await dumpState(world), before);
     assert.deepEqual(world.events, []);
   }));
 
 test("does not recreate a deleted, externally managed VLAN link that a network still references", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     hand.addVlan("eth0.10", "eth0", 10);
@@ -107,11 +107,11 @@ onBoth("the only endpoint of a passthru network can be replaced without an expli
 });
 
 test("rolls back a network when the kernel rejects its VLAN link", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     world.hand.addUplink("eth0");
-    const before = await tablesOf(world);
+    const before = await dumpState(world);
     for (const kind of ["link", "up", "sysctl"] as const) {
-      world.twin.onOperation = ({ op, object }) =>
+      world.fakeKernel.onOperation = ({ op, object }) =>
         op === "create" && object.kind === kind && JSON.stringify(object).includes("eth0.10")
           ? new KernelError({ errno: 16, call: "create", object: "eth0.10" })
           : undefined;
@@ -119,69 +119,69 @@ test("rolls back a network when the kernel rejects its VLAN link", () =>
         () => world.controller.createNetwork("macvlan", "n1", { options: { parent: "eth0.10" } }),
         /EBUSY/,
       );
-      world.twin.onOperation = () => undefined;
+      world.fakeKernel.onOperation = () => undefined;
       await world.settle();
-      assert.deepEqual(await tablesOf(world), before, kind);
+      assert.deepEqual(await dumpState(world), before, kind);
     }
   }));
 
 onBoth("a dry run can create a network on a parent without changing the host", async (world) => {
   const { controller, hand } = world;
   hand.addUplink("eth0");
-  const before = await tablesOf(world);
-  const twin = await controller.twin();
+  const before = await dumpState(world);
+  const fake = await controller.dryRun();
   try {
-    const network = await twin.controller.createNetwork("macvlan", "n1", { options: { parent: "eth0" } });
-    const box = await twin.controller.createSandbox("c1");
+    const network = await fake.controller.createNetwork("macvlan", "n1", { options: { parent: "eth0" } });
+    const box = await fake.controller.createSandbox("c1");
     await box.connect(network);
-    const steps = twin.steps().map(({ step, object }) => `${step} ${object.kind}`);
+    const steps = fake.steps().map(({ step, object }) => `${step} ${object.kind}`);
     assert.ok(steps.includes("create link"), steps.join());
     await assert.rejects(
       () =>
-        twin.controller.createNetwork("macvlan", "n2", {
+        fake.controller.createNetwork("macvlan", "n2", {
           options: { parent: "eth0", macvlan_mode: "passthru" },
         }),
       (error) => isWeftError(error, "PARENT_IN_USE"),
     );
   } finally {
-    await twin.close();
+    await fake.close();
   }
-  assert.deepEqual(await tablesOf(world), before);
+  assert.deepEqual(await dumpState(world), before);
 });
 
 onBoth("rejects passthru mode on a parent that has IP addresses", async (world) => {
   const { controller, hand } = world;
   hand.addUplink("eth0");
   const options = { parent: "eth0", macvlan_mode: "passthru" };
-  const refusal = (error: unknown) => isWeftError(error, "PARENT_HAS_ADDRESSES");
+  const isExpected = (error: unknown) => isWeftError(error, "PARENT_HAS_ADDRESSES");
   const network = await controller.createNetwork("macvlan", "net", { options });
   hand.addAddress("eth0", "192.0.2.5/24");
   const box = await controller.createSandbox("box");
-  await assert.rejects(() => box.connect(network), refusal);
+  await assert.rejects(() => box.connect(network), isExpected);
   assert.equal(network.joined, false);
   await network.delete();
-  await assert.rejects(() => controller.createNetwork("macvlan", "net", { options }), refusal);
+  await assert.rejects(() => controller.createNetwork("macvlan", "net", { options }), isExpected);
   const shared = await controller.createNetwork("macvlan", "net", { options: { parent: "eth0" } });
   await box.connect(shared);
   assert.equal(shared.joined, true);
 });
 
 test("rejects and releases an address that another host claims between the probe and the join", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     const { facts } = world.bare;
-    assert.ok(facts instanceof TwinFacts);
+    assert.ok(facts instanceof FakeHostFacts);
     hand.addUplink("eth0");
     const ipam = { subnets: [{ subnet: "192.168.57.0/24" }] };
     const network = await controller.createNetwork("macvlan", "net", { options: { parent: "eth0" }, ipam });
     const box = await controller.createSandbox("box");
-    const before = await tablesOf(world);
+    const before = await dumpState(world);
     facts.claimed.set(parseAddress("192.168.57.1"), parseMac("02:00:00:00:00:99"));
-    const refusal = (error: unknown) =>
+    const isExpected = (error: unknown) =>
       isWeftError(error, "ADDRESS_CONFLICT") &&
       error.message.startsWith("address 192.168.57.1 is held by 02:00:00:00:00:99 on eth0");
-    await assert.rejects(() => box.connect(network), refusal);
-    assert.deepEqual(await tablesOf(world), before);
+    await assert.rejects(() => box.connect(network), isExpected);
+    assert.deepEqual(await dumpState(world), before);
     const endpoint = await network.createEndpoint("e1", { ipv4Address: parseAddress("192.168.57.9") });
     facts.claimed.set(parseAddress("192.168.57.9"), parseMac("02:00:00:00:00:99"));
     await assert.rejects(
@@ -194,22 +194,22 @@ test("rejects and releases an address that another host claims between the probe
   }));
 
 test("shortens conflict probes on a slow host instead of trying fewer addresses", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand, clock } = world;
     hand.addUplink("eth0");
     const { facts } = world.bare;
-    assert.ok(facts instanceof TwinFacts);
+    assert.ok(facts instanceof FakeHostFacts);
     const ipam = { subnets: [{ subnet: "10.9.0.0/24" }] };
     const network = await controller.createNetwork("macvlan", "lan", { options: { parent: "eth0" }, ipam });
     const mac = parseMac("02:00:00:00:00:99");
     for (let i = 1; i <= 40; i++) facts.held.set(parseAddress(`10.9.0.${i}`), mac);
-    const ask = facts.heldAddresses.bind(facts);
+    const probe = facts.addressesInUse.bind(facts);
     let delayMs: (windowMs: number) => number = () => 0;
     const windows: number[] = [];
-    facts.heldAddresses = (link, question) => {
-      windows.push(question.windowMs);
-      clock.pass(delayMs(question.windowMs));
-      return ask(link, question);
+    facts.addressesInUse = (link, query) => {
+      windows.push(query.windowMs);
+      clock.pass(delayMs(query.windowMs));
+      return probe(link, query);
     };
     const rows: readonly (readonly [typeof delayMs, first: number, last: number])[] = [
       [() => 0, 200, 200],

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../src/core/index.ts";
 import { hostNetns, type KernelObject } from "../../../src/kernel/index.ts";
-import { onBoth, type World, withLinux, withTwin } from "../world.ts";
+import { onBoth, type World, withFakeHost, withLinux } from "../world.ts";
 
 const parent = { parent: "eth0" };
 const mtu = "com.docker.network.driver.mtu";
@@ -12,8 +12,8 @@ const port = "com.docker.network.bridge.parent";
 /** Returns a link's `disable_ipv6`, or undefined if the link has no IPv6. */
 async function disabled(world: World, netns: string, link: string): Promise<string | undefined> {
   const key = `net/ipv6/conf/${link}/disable_ipv6`;
-  const asked: KernelObject = { kind: "sysctl", netns, key, value: "", link };
-  const [found] = await world.bare.kernel.read({ namespaces: [], lookUp: [asked] });
+  const query: KernelObject = { kind: "sysctl", netns, key, value: "", link };
+  const [found] = await world.bare.kernel.read({ namespaces: [], lookUp: [query] });
   return found?.object.kind === "sysctl" ? found.object.value : undefined;
 }
 
@@ -27,9 +27,9 @@ async function assertNoDrift(world: World): Promise<void> {
   assert.deepEqual(world.events, []);
 }
 
-/** Moves a link's MTU back and forth across 1280, checking `disable_ipv6` on `places` each time. */
-async function shrinkAndGrow(world: World, link: string, places: readonly (readonly [string, string])[]) {
-  const all = () => Promise.all(places.map(([netns, name]) => disabled(world, netns, name)));
+/** Moves a link's MTU back and forth across 1280, checking `disable_ipv6` on `links` each time. */
+async function shrinkAndGrow(world: World, link: string, links: readonly (readonly [string, string])[]) {
+  const all = () => Promise.all(links.map(([netns, name]) => disabled(world, netns, name)));
   for (const [size, expected] of [
     [1000, undefined],
     [1500, "1"],
@@ -42,13 +42,13 @@ async function shrinkAndGrow(world: World, link: string, places: readonly (reado
     assert.deepEqual(await world.controller.drift(), [], `with ${size} bytes`);
     assert.deepEqual(
       await all(),
-      places.map(() => expected),
+      links.map(() => expected),
       `with ${size} bytes`,
     );
   }
 }
 
-for (const [what, driver, options, below] of [
+for (const [what, driver, options, parentMtu] of [
   ["a macvlan network", "macvlan", { ...parent, [mtu]: "1000" }, 1500],
   ["a macvlan network on a low-MTU parent", "macvlan", parent, 1000],
   ["a bridge network", "bridge", { [mtu]: "68" }, 1500],
@@ -57,7 +57,7 @@ for (const [what, driver, options, below] of [
   onBoth(`${what} supports an MTU below 1280 without IPv6`, async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
-    hand.setMtu("eth0", below);
+    hand.setMtu("eth0", parentMtu);
     const network = await controller.createNetwork(driver, "n1", { options });
     const box = await controller.createSandbox("c1");
     await box.connect(network);
@@ -74,7 +74,7 @@ for (const [what, driver, options, below] of [
   });
 
 test("networks on a dummy or VLAN link support an MTU below 1280", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     hand.setMtu("eth0", 1000);
@@ -112,7 +112,7 @@ onBoth("a bridge and its sandboxes adapt when the parent's MTU crosses 1280", as
 });
 
 test("a weft-created VLAN link adapts when its parent's MTU crosses 1280", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     world.hand.addUplink("eth0");
     const network = await world.controller.createNetwork("macvlan", "n1", { options: { parent: "eth0.10" } });
     const box = await world.controller.createSandbox("c1");
@@ -174,11 +174,11 @@ for (const [driver, options] of [
       const endpoint = await network.createEndpoint("e1");
       const box = await controller.createSandbox("c1");
       hand.setMtu("eth0", 1000);
-      const refusal = (error: unknown) =>
+      const isExpected = (error: unknown) =>
         isWeftError(error, "INVALID_OPTION") &&
         error.message === "parent interface eth0 has an MTU of 1000: IPv6 needs at least 1280";
-      await assert.rejects(() => endpoint.join(box), refusal);
-      await assert.rejects(() => box.connect(network), refusal);
+      await assert.rejects(() => endpoint.join(box), isExpected);
+      await assert.rejects(() => box.connect(network), isExpected);
       await assert.rejects(() => controller.createNetwork(driver, "n2", { ipv6: true, options }));
       hand.setMtu("eth0", 1500);
       await endpoint.join(box);

@@ -6,7 +6,7 @@ import type { NameLookup } from "../../../src/dns/index.ts";
 import { type Effect, identityOf, type Kernel } from "../../../src/kernel/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
-import { type World, withTwin } from "../world.ts";
+import { type World, withFakeHost } from "../world.ts";
 
 const closed: Policy = { name: "closed", network: "app", select: {}, ingress: [], egress: [] };
 
@@ -16,8 +16,8 @@ const closed: Policy = { name: "closed", network: "app", select: {}, ingress: []
 function policyTest(
   name: string,
   work: (
-    scene: Awaited<ReturnType<typeof sceneIn>>,
-    seen: { steps: string[]; effects: Effect[]; isRefusing?: boolean },
+    fixture: Awaited<ReturnType<typeof fixtureIn>>,
+    seen: { steps: string[]; effects: Effect[]; failNext?: boolean },
   ) => Promise<void>,
 ): void {
   const seen: Parameters<typeof work>[1] = { steps: [], effects: [] };
@@ -26,8 +26,8 @@ function policyTest(
       get:
         (target, key: keyof Kernel) =>
         (first: never, ...others: never[]) => {
-          if (key === "apply" && seen.isRefusing) {
-            seen.isRefusing = false;
+          if (key === "apply" && seen.failNext) {
+            seen.failNext = false;
             throw new Error("no memory");
           }
           if (key === "apply")
@@ -37,10 +37,10 @@ function policyTest(
           return Reflect.apply(target[key], target, [first, ...others]);
         },
     });
-  test(name, () => withTwin(async (world) => work(await sceneIn(world), seen), { kernel }));
+  test(name, () => withFakeHost(async (world) => work(await fixtureIn(world), seen), { kernel }));
 }
 
-async function sceneIn(world: World) {
+async function fixtureIn(world: World) {
   const { facts } = world.bare;
   assert.ok(facts instanceof FixedFacts);
   facts.sysctls.set("net/bridge/bridge-nf-call-iptables", "0");
@@ -77,7 +77,7 @@ policyTest(
     await set();
     await world.settle();
     assert.deepEqual(
-      world.twin.all().filter(({ object }) => /policy|bridge-netfilter/.test(identityOf(object))),
+      world.fakeKernel.all().filter(({ object }) => /policy|bridge-netfilter/.test(identityOf(object))),
       [],
     );
   },
@@ -149,13 +149,13 @@ policyTest(
 policyTest(
   "a DNS rule allows the resolved external addresses for the querying container, up to a limit",
   async ({ world, set, create, facts }, { effects }) => {
-    facts.ownAddresses = [{ address: parseAddress("192.0.2.1") }];
+    facts.localAddresses = [{ address: parseAddress("192.0.2.1") }];
     await set({ ...closed, egress: [{ to: [{ dns: "*.a.org" }] }] });
     const { id } = await create("box");
     const lookUp = async (name: string, ...addresses: string[]) => {
       effects.length = 0;
       const lookup: NameLookup = { sandbox: id, name, addresses: addresses.map(parseAddress), lost: 0 };
-      await world.hearLookup(lookup);
+      await world.notifyLookup(lookup);
       const keys = (which: "renewed" | "deleted") =>
         effects.flatMap((one) =>
           one.effect === "renew-elements" ? one[which].map(({ element }) => element.key.slice(1)) : [],
@@ -220,7 +220,7 @@ policyTest(
     const other = { ...closed, name: "other", network: "other" };
     await create("box");
     await set(closed, other);
-    seen.isRefusing = true;
+    seen.failNext = true;
     await assert.rejects(set({ ...closed, ingress: [{}] }, other), /no memory/);
     await world.restart();
     assert.deepEqual(
@@ -236,7 +236,7 @@ policyTest(
     await create("box");
     await set({ ...closed, mode: "audit" });
     assert.deepEqual(
-      world.twin.all().filter(({ object }) => /weft-policy/.test(identityOf(object))),
+      world.fakeKernel.all().filter(({ object }) => /weft-policy/.test(identityOf(object))),
       [],
     );
     await set({ ...closed, egress: [{ ports: ["53/udp"] }, { to: [{ dns: "a.org" }] }] });

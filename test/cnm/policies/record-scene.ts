@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { CnmContext } from "../../../src/cnm/context.ts";
-import { Judge } from "../../../src/cnm/policies/judge.ts";
+import { PolicyEvaluator } from "../../../src/cnm/policies/judge.ts";
 import { recordedPolicies } from "../../../src/cnm/policies/members.ts";
 import { newPolicyState } from "../../../src/cnm/policies/policy-state.ts";
 import type { NetworkRecord, RemoteRecord, SandboxRecord } from "../../../src/cnm/records/records.ts";
@@ -35,7 +35,7 @@ export function binding(hostAddress: string, hostPort: number): PortBinding {
 }
 
 /** Returns the sandbox fields of a Docker container attached to docker_gwbridge. */
-export function docked(address: string, ...engineBindings: PortBinding[]): Partial<SandboxRecord> {
+export function onGwBridge(address: string, ...engineBindings: PortBinding[]): Partial<SandboxRecord> {
   const gatewayPort = {
     link: "veth-gateway",
     mac: parseMac("02:00:00:00:00:01"),
@@ -48,7 +48,7 @@ export function docked(address: string, ...engineBindings: PortBinding[]): Parti
  * Records without a controller, for testing functions that only read them. Network N uses 10.N.0.0/24, and
  * the host is 192.0.2.1.
  */
-export class RecordScene {
+export class RecordFixture {
   readonly tables = new Tables();
   readonly facts = new FixedFacts();
   readonly effects: Effect[] = [];
@@ -58,7 +58,7 @@ export class RecordScene {
   constructor() {
     const { tables, facts } = this;
     facts.sysctls.set("net/bridge/bridge-nf-call-iptables", "0");
-    facts.ownAddresses = ["192.0.2.1", "10.1.0.1"].map((one) => ({ address: parseAddress(one) }));
+    facts.localAddresses = ["192.0.2.1", "10.1.0.1"].map((one) => ({ address: parseAddress(one) }));
     const underlay = { of: ({ options }: DriverNetwork) => options.parent && { link: options.parent } };
     this.context = {
       ...{ tables, facts, policyState: newPolicyState(), clock: { now: () => this.now } },
@@ -134,7 +134,7 @@ export class RecordScene {
   }
 
   /** Sets a network's only policy: deny all, unless overridden by `more`. */
-  close(network: string, more: Partial<Policy> = {}): void {
+  setPolicy(network: string, more: Partial<Policy> = {}): void {
     const { scope } = this.tables.findNetwork(network);
     const policies = [{ name: network, network, select: {}, ingress: [], egress: [], ...more }];
     this.tables.policies.set({ id: idOf(network), scope, network, number: 1, policies });
@@ -144,7 +144,7 @@ export class RecordScene {
     return recordedPolicies(this.context);
   }
 
-  judge(): Judge {
-    return new Judge(this.context, this.policiesOf);
+  judge(): PolicyEvaluator {
+    return new PolicyEvaluator(this.context, this.policiesOf);
   }
 }

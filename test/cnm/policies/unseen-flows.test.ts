@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { listConnections } from "../../../src/cnm/policies/connections.ts";
-import { unseenFlows } from "../../../src/cnm/policies/unseen-flows.ts";
-import { beginWatch } from "../../../src/cnm/policies/watch.ts";
+import { untrackedFlows } from "../../../src/cnm/policies/unseen-flows.ts";
+import { startWatch } from "../../../src/cnm/policies/watch.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { containerZone } from "../../../src/policy/index.ts";
-import { idOf, RecordScene } from "./record-scene.ts";
+import { idOf, RecordFixture } from "./record-scene.ts";
 
 /** The client uses port 40000 and the server port 80. */
 function socket(address: string, peer: string, isServer: boolean) {
@@ -13,8 +13,8 @@ function socket(address: string, peer: string, isServer: boolean) {
   return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
 }
 
-function flow(client: string, called: string, { server = called, zone = 0 } = {}) {
-  const [source, destination] = [parseAddress(client), parseAddress(called)];
+function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}) {
+  const [source, destination] = [parseAddress(client), parseAddress(dialed)];
   const original = { protocol: 6, source, sourcePort: 40_000, destination, destinationPort: 80, zone };
   return {
     id: 1,
@@ -26,14 +26,14 @@ function flow(client: string, called: string, { server = called, zone = 0 } = {}
 }
 
 test("derives cross-host, VIP and routing mesh flows from an overlay container's sockets", async () => {
-  const scene = new RecordScene();
-  const { facts } = scene;
-  const network = scene.network("app", { scope: "global" });
+  const fixture = new RecordFixture();
+  const { facts } = fixture;
+  const network = fixture.network("app", { scope: "global" });
   const db = "10.1.0.2";
-  scene.container("db", { app: db });
-  scene.container("coming", { app: "10.1.0.3" }, { handover: true });
+  fixture.container("db", { app: db });
+  fixture.container("coming", { app: "10.1.0.3" }, { handover: true });
   const service = { id: idOf("web"), network: network.id, name: "web", aliases: [], ports: [], open: [] };
-  scene.tables.services.set({ ...service, balance: "client", vips: [parseAddress("10.1.0.100")] });
+  fixture.tables.services.set({ ...service, balance: "client", vips: [parseAddress("10.1.0.100")] });
   facts.sockets.set("coming", [socket("10.1.0.3", "10.1.0.9", false)]);
   facts.flows.set("db", [
     flow(db, "10.1.0.100", { server: "10.1.0.8" }),
@@ -41,7 +41,7 @@ test("derives cross-host, VIP and routing mesh flows from an overlay container's
   ]);
   const found = async (one: ReturnType<typeof socket>) => {
     facts.sockets.set("db", [one]);
-    const flows = await unseenFlows(scene.context, network);
+    const flows = await untrackedFlows(fixture.context, network);
     return flows
       .map(({ original, zone }) =>
         `${original.source} ${original.destination} ${zone === containerZone ? "" : zone}`.trim(),
@@ -62,11 +62,11 @@ test("derives cross-host, VIP and routing mesh flows from an overlay container's
 });
 
 test("lists sockets instead of stale flows when a network bypasses conntrack", async () => {
-  const scene = new RecordScene();
-  const { facts, context } = scene;
-  scene.network("app");
-  scene.network("wire", { driver: "macvlan" });
-  scene.container("db", { app: "10.1.0.2", wire: "10.2.0.2" });
+  const fixture = new RecordFixture();
+  const { facts, context } = fixture;
+  fixture.network("app");
+  fixture.network("wire", { driver: "macvlan" });
+  fixture.container("db", { app: "10.1.0.2", wire: "10.2.0.2" });
   facts.sockets.set("db", [socket("10.1.0.2", "10.1.0.9", false), socket("10.2.0.2", "10.2.0.9", false)]);
   facts.flows.set("host", [
     flow("10.1.0.2", "10.1.0.8"),
@@ -78,24 +78,24 @@ test("lists sockets instead of stale flows when a network bypasses conntrack", a
   for (const name of ["iptables", "ip6tables"]) facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
   assert.deepEqual(await servers(), ["10.1.0.8", "10.1.0.1", "10.1.0.2"]);
   facts.sysctls.clear();
-  scene.close("app");
+  fixture.setPolicy("app");
   assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
 });
 
 test("adds the denied direction to conntrack first when both ends appear to be the server", async () => {
-  const scene = new RecordScene();
-  const network = scene.network("app");
-  scene.container("web", { app: "10.1.0.2" });
-  scene.container("db", { app: "10.1.0.3" });
+  const fixture = new RecordFixture();
+  const network = fixture.network("app");
+  fixture.container("web", { app: "10.1.0.2" });
+  fixture.container("db", { app: "10.1.0.3" });
   const own = socket("10.1.0.3", "10.1.0.2", true);
-  scene.facts.sockets
+  fixture.facts.sockets
     .set("web", [{ ...socket("10.1.0.2", "10.1.0.3", false), isServer: true }])
     .set("db", [own]);
   const policies = [{ name: "db", network: "app", select: { container: "db" }, ingress: [] }];
   const servers = async () => {
-    scene.context.policyState.watchers.clear();
-    await beginWatch(scene.context, network, () => policies);
-    return scene.effects
+    fixture.context.policyState.watchers.clear();
+    await startWatch(fixture.context, network, () => policies);
+    return fixture.effects
       .splice(0)
       .flatMap((one) =>
         one.effect === "replace-flows" ? one.added.map(({ original }) => original.destination) : [],
@@ -103,8 +103,8 @@ test("adds the denied direction to conntrack first when both ends appear to be t
   };
   assert.deepEqual(await servers(), ["10.1.0.3", "10.1.0.2"]);
   for (const name of ["iptables", "ip6tables"])
-    scene.facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
+    fixture.facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
   assert.deepEqual(await servers(), []);
-  scene.facts.sysctls.clear();
+  fixture.facts.sysctls.clear();
   assert.deepEqual(await servers(), []);
 });

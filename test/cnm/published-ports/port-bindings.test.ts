@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { formatHostPort, type PortBinding } from "../../../src/ports/index.ts";
-import { withTwin } from "../world.ts";
+import { withFakeHost } from "../world.ts";
 
-const texts = (bindings: readonly PortBinding[]) =>
+const formatted = (bindings: readonly PortBinding[]) =>
   bindings
     .filter(({ hostAddress }) => hostAddress !== "::")
     .map((one) => `${formatHostPort(one)}>${one.port}`)
@@ -34,15 +34,15 @@ const choices: readonly (readonly [ports: readonly string[], bindings: readonly 
 
 for (const [ports, bindings] of choices)
   test(`allocates host ports for ${ports.join(" and ")} and keeps them when the gateway changes`, () =>
-    withTwin(async ({ controller }) => {
+    withFakeHost(async ({ controller }) => {
       const [first, second] = [
         await controller.createNetwork("bridge", "n1"),
         await controller.createNetwork("bridge", "n2"),
       ];
       const sandbox = await controller.createSandbox("c1", { ports, endpoints: [{ network: first }] });
-      assert.deepEqual(texts(sandbox.ports()), bindings);
+      assert.deepEqual(formatted(sandbox.ports()), bindings);
       await sandbox.connect(second, { priority: 1 });
-      assert.deepEqual(texts(sandbox.ports()), bindings);
+      assert.deepEqual(formatted(sandbox.ports()), bindings);
     }));
 
 const chosenPorts: readonly (readonly [ports: readonly string[], differentPorts: number])[] = [
@@ -57,7 +57,7 @@ const chosenPorts: readonly (readonly [ports: readonly string[], differentPorts:
 ];
 
 test("uses the same host port on every host address and keeps it when the gateway changes", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const first = await controller.createNetwork("bridge", "n1");
     const second = await controller.createNetwork("bridge", "n2");
     for (const [ports, differentPorts] of chosenPorts) {

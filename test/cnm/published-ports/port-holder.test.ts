@@ -19,7 +19,7 @@ function forward(text: string): PublishedPort {
   return { ...hostPortOf(hostPort), target: address, port: Number(target.slice(end + 1)) };
 }
 
-function given() {
+function setup() {
   const sockets = new MemoryPortSockets();
   const proxies = new MemoryPortProxies();
   const settings = () => ({ range: { first: 1, last: 2 }, reserved: [] });
@@ -29,28 +29,28 @@ function given() {
   /** Lists running proxies as `0.0.0.0:80/tcp 10.0.0.2:8080`, plus any separate IPv4 target. */
   const served = () =>
     [...proxies.served.values()].map(({ id, target, targetPort, ipv4Target }) => {
-      const four = ipv4Target === undefined ? "" : ` for IPv4 ${ipv4Target.address}:${ipv4Target.port}`;
-      return `${id} ${target}:${targetPort}${four}`;
+      const v4 = ipv4Target === undefined ? "" : ` for IPv4 ${ipv4Target.address}:${ipv4Target.port}`;
+      return `${id} ${target}:${targetPort}${v4}`;
     });
   return { sockets, handler, held, served };
 }
 
-const four = "0.0.0.0:80/tcp 10.0.0.2:8080";
-const six = "[::]:80/tcp fd00::2:8080";
-const sixByProxy = "[::]:80/tcp 10.0.0.2:8080";
+const v4 = "0.0.0.0:80/tcp 10.0.0.2:8080";
+const v6 = "[::]:80/tcp fd00::2:8080";
+const v6ToV4 = "[::]:80/tcp 10.0.0.2:8080";
 const both = "0.0.0.0:80/tcp fd00::2:8080 for IPv4 10.0.0.2:8080";
 
 /** Published ports in reservation order, and the expected proxies. */
 const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
-  [[four, six], [both]],
+  [[v4, v6], [both]],
   [
-    [six, four],
+    [v6, v4],
     ["[::]:80/tcp fd00::2:8080", "0.0.0.0:80/tcp 10.0.0.2:8080"],
   ],
-  [[four, sixByProxy], ["0.0.0.0:80/tcp 10.0.0.2:8080"]],
-  [[six], ["[::]:80/tcp fd00::2:8080"]],
+  [[v4, v6ToV4], ["0.0.0.0:80/tcp 10.0.0.2:8080"]],
+  [[v6], ["[::]:80/tcp fd00::2:8080"]],
   [
-    [four, six, "127.0.0.1:81/udp 10.0.0.2:53"],
+    [v4, v6, "127.0.0.1:81/udp 10.0.0.2:53"],
     [both, "127.0.0.1:81/udp 10.0.0.2:53"],
   ],
   [["0.0.0.0:80/sctp 10.0.0.2:80", "[::]:80/sctp fd00::2:80"], []],
@@ -58,7 +58,7 @@ const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
 
 test("serves a dual-stack port with one proxy that picks the target by address family", async () => {
   for (const [forwards, expected] of rows) {
-    const { handler, held, served, sockets } = given();
+    const { handler, held, served, sockets } = setup();
     await handler.acquire(held(...forwards));
     assert.deepEqual(served(), expected);
     await handler.release(held(...forwards));
@@ -69,14 +69,14 @@ test("serves a dual-stack port with one proxy that picks the target by address f
 test("switches between any two port sets without leaking a proxy or socket", async () => {
   const plans: readonly (readonly string[])[] = [
     ...rows.map(([forwards]) => forwards),
-    [four],
+    [v4],
     [],
-    [four, "[::]:80/tcp fd00::3:8080"],
-    ["0.0.0.0:80/tcp 10.0.0.3:8080", six],
+    [v4, "[::]:80/tcp fd00::3:8080"],
+    ["0.0.0.0:80/tcp 10.0.0.3:8080", v6],
   ];
   for (const before of plans) {
     for (const after of plans) {
-      const { handler, held, served, sockets } = given();
+      const { handler, held, served, sockets } = setup();
       await handler.acquire(held(...before));
       await handler.change?.(held(...after), held(...before));
       const what = `${before.join()} then ${after.join()}`;

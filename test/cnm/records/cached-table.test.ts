@@ -3,15 +3,15 @@ import { test } from "node:test";
 import { Tables } from "../../../src/cnm/records/tables.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { endpointRecord, idOf, networkRecord } from "../samples.ts";
-import { withTwin } from "../world.ts";
+import { withFakeHost } from "../world.ts";
 
 test("rejects a corrupt record and reports its key and field", async () => {
   const store = new MemoryStore();
-  const damaged = { ...networkRecord("net"), pools: "none" };
-  await store.transact((transaction) => transaction.put(`networks/${damaged.id}`, damaged));
+  const corrupt = { ...networkRecord("net"), pools: "none" };
+  await store.transact((transaction) => transaction.put(`networks/${corrupt.id}`, corrupt));
   assert.throws(() => new Tables().load(store), {
     code: "STORE",
-    message: new RegExp(`networks/${damaged.id}, because its field pools is invalid`),
+    message: new RegExp(`networks/${corrupt.id}, because its field pools is invalid`),
   });
 });
 
@@ -36,7 +36,7 @@ test("loads a stored backend weight that other hosts would reject", async () => 
 });
 
 test("rejects a wrongly typed option so that the stored record cannot break startup", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await world.open();
     const labels = JSON.parse('{ "replicas": 3 }'); // possible from plain JavaScript
     await assert.rejects(world.controller.createNetwork("bridge", "net", { labels }), {

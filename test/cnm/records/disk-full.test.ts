@@ -6,7 +6,7 @@ import { Controller, checkRecords, restoreRecords } from "../../../src/cnm/index
 import { isWeftError } from "../../../src/core/index.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { smallDisk } from "../../store/small-disk.ts";
-import { temporaryFolder } from "../../store/temporary-folder.ts";
+import { temporaryDir } from "../../store/temporary-folder.ts";
 
 test("rejects writes on a full disk, loses no records and keeps running", async (t) => {
   const disk = smallDisk(t, 512);
@@ -18,33 +18,33 @@ test("rejects writes on a full disk, loses no records and keeps running", async 
       const network = await controller.createNetwork("bridge", "first");
       const sandbox = await controller.createSandbox("c1", { endpoints: [{ network }] });
       await controller.idle();
-      fill(disk);
+      fillDisk(disk);
       const own = controller.own("mine");
       const grow = () => own.transact((tx) => tx.put("large", "x".repeat(300_000)));
       await assert.rejects(grow, isFull);
       assert.equal(own.get("large"), undefined);
       // Create networks until the disk is full. The failed create must leave nothing behind.
-      let made = 0;
+      let created = 0;
       try {
-        for (; ; made++)
-          await controller.createNetwork("bridge", `n${made}`, { labels: { l: "x".repeat(8000) } });
+        for (; ; created++)
+          await controller.createNetwork("bridge", `n${created}`, { labels: { l: "x".repeat(8000) } });
       } catch (error) {
         assert.ok(isFull(error), String(error));
       }
-      assert.equal(controller.networks().length, made + 1);
+      assert.equal(controller.networks().length, created + 1);
       assert.deepEqual(await controller.drift(), []);
       assert.equal(sandbox.endpoints().length, 1);
       await assert.rejects(controller.backup(join(disk, "backup")), isFull);
-      const elsewhere = join(temporaryFolder(t), "backup");
+      const elsewhere = join(temporaryDir(t), "backup");
       await controller.backup(elsewhere);
-      assert.ok((await checkRecords({ backup: elsewhere })).entries > made);
+      assert.ok((await checkRecords({ backup: elsewhere })).entries > created);
       rmSync(join(disk, "filler"));
       await controller.createNetwork("bridge", "after");
       await grow();
       await sandbox.delete();
       await controller.close();
       controller = await Controller.open(options);
-      assert.equal(controller.networks().length, made + 2);
+      assert.equal(controller.networks().length, created + 2);
       assert.equal(controller.sandboxes().length, 0);
       assert.deepEqual(await controller.drift(), []);
     } finally {
@@ -56,9 +56,9 @@ test("rejects writes on a full disk, loses no records and keeps running", async 
 
 test("restoring a backup restores both the records and the host's network state", async (t) => {
   await withNetns(1, async ([host]) => {
-    const folder = temporaryFolder(t);
-    const root = join(folder, "root");
-    const backup = join(folder, "backup");
+    const dir = temporaryDir(t);
+    const root = join(dir, "root");
+    const backup = join(dir, "backup");
     const options = { root, hostNetns: host.path, drivers: { bridge: {} } };
     let controller = await Controller.open(options);
     try {
@@ -91,7 +91,7 @@ function isFull(error: unknown): boolean {
   return isWeftError(error, "DISK_FULL") && /make room and try again/.test(error.message);
 }
 
-function fill(disk: string): void {
+function fillDisk(disk: string): void {
   const { bavail, bsize } = statfsSync(disk);
   writeFileSync(join(disk, "filler"), Buffer.alloc(bavail * bsize));
 }

@@ -15,13 +15,13 @@ onBoth("application records are namespaced, update atomically and survive a cras
     assert.equal(transaction.delete("a/2"), true);
     assert.equal(transaction.get("a/2"), undefined);
   });
-  const refusal = new Error("changed my mind");
+  const failure = new Error("changed my mind");
   await assert.rejects(
     own.transact((transaction) => {
       transaction.put("b", "other");
-      throw refusal;
+      throw failure;
     }),
-    refusal,
+    failure,
   );
   await world.controller.own("other").transact((transaction) => transaction.put("b", "of another"));
   await world.kill();

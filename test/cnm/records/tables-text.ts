@@ -3,7 +3,7 @@ import type { ForwardingSpec } from "../../../src/cnm/names/resolver.ts";
 import type { PortsSpec } from "../../../src/cnm/published-ports/port-holder.ts";
 import { type Id, shortId } from "../../../src/core/index.ts";
 import { hostLinkName } from "../../../src/drivers/bridge/plan.ts";
-import { type Found, hostNetns, type KernelObject, type NetnsRef } from "../../../src/kernel/index.ts";
+import { type FoundObject, hostNetns, type KernelObject, type NetnsRef } from "../../../src/kernel/index.ts";
 import { formatHostPort } from "../../../src/ports/index.ts";
 import { formatSocketAddress } from "../../../src/ports/port-binding.ts";
 import type { HeldObject } from "../../../src/reconciler/index.ts";
@@ -46,8 +46,8 @@ export class StableNames {
   /** Returns `text` with IDs, MAC addresses and paths replaced by names. */
   in(text: string): string {
     let named = text;
-    const longestFirst = [...this.#names].sort(([a], [b]) => b.length - a.length);
-    for (const [real, name] of longestFirst) named = named.replaceAll(real, name);
+    const maxFirst = [...this.#names].sort(([a], [b]) => b.length - a.length);
+    for (const [real, name] of maxFirst) named = named.replaceAll(real, name);
     return named.replaceAll(/\b([0-9a-f]{2}:){5}[0-9a-f]{2}\b/g, "another-mac");
   }
 
@@ -59,12 +59,12 @@ export class StableNames {
 }
 
 /** Returns all records under a store key prefix. */
-export function records<R>(world: World, folder: string): readonly R[] {
-  return [...world.bare.store.range(folder)].map(({ value }) => value as R); // the prefix implies the type
+export function records<R>(world: World, dir: string): readonly R[] {
+  return [...world.bare.store.range(dir)].map(({ value }) => value as R); // the prefix implies the type
 }
 
 /** Dumps the test host's kernel objects, records and held objects as sorted lines. */
-export async function tablesOf(world: World, names = new StableNames()): Promise<readonly string[]> {
+export async function dumpState(world: World, names = new StableNames()): Promise<readonly string[]> {
   names.learn(world);
   const lines = [...(await kernelLines(world)), ...recordLines(world), ...heldLines(world)];
   return lines.map((line) => names.in(line)).sort();
@@ -72,18 +72,18 @@ export async function tablesOf(world: World, names = new StableNames()): Promise
 
 /** Formats the kernel objects, one per line. */
 export async function kernelLines(world: World): Promise<readonly string[]> {
-  const { netnsFolder, fileFolder } = world.paths;
+  const { netnsDir, fileDir } = world.paths;
   const sysctl = (key: string): KernelObject => ({ kind: "sysctl", netns: hostNetns, key, value: "" });
   const found = await world.bare.kernel.read({
     namespaces: [hostNetns],
-    netnsFolder,
-    fileFolder,
+    netnsDir,
+    fileDir,
     lookUp: watchedSysctls.map(sysctl),
   });
   return found.flatMap((one) => lineOf(one.object, found, world));
 }
 
-function lineOf(object: KernelObject, found: readonly Found[], world: World): string[] {
+function lineOf(object: KernelObject, found: readonly FoundObject[], world: World): string[] {
   switch (object.kind) {
     case "netns":
       return [`netns ${object.netns}`];
@@ -96,8 +96,8 @@ function lineOf(object: KernelObject, found: readonly Found[], world: World): st
         ? [] // kernel-assigned
         : [`address ${at(object.netns)}${object.link} ${object.address}`];
     case "route": {
-      const by = object.gateway === undefined ? "" : ` by ${object.gateway}`;
-      return [`route ${at(object.netns)}${object.destination}${by} on ${object.link}`];
+      const via = object.gateway === undefined ? "" : ` by ${object.gateway}`;
+      return [`route ${at(object.netns)}${object.destination}${via} on ${object.link}`];
     }
     case "nft-table":
       return [`nft ${at(object.netns)}table ${object.definition.family} ${object.definition.table}`];
@@ -117,22 +117,22 @@ function at(netns: NetnsRef): string {
   return netns === hostNetns ? "" : `${netns} `;
 }
 
-function linkLine(link: KernelObject & { readonly kind: "link" }, found: readonly Found[]): string[] {
+function linkLine(link: KernelObject & { readonly kind: "link" }, found: readonly FoundObject[]): string[] {
   const { netns, name, spec } = link;
-  if (name === "lo" || isFarEnd(netns, name, found)) return [];
+  if (name === "lo" || isVethPeer(netns, name, found)) return [];
   const peer = spec.type === "veth" ? spec.peer : undefined;
   const ups = [isUp(netns, name, found), peer === undefined || isUp(peer.netns, peer.name, found)];
-  const words = [
-    kindWords(link),
+  const fields = [
+    describeKind(link),
     ups.every((up) => up) ? "up" : "down",
     `mtu ${link.mtu ?? 1500}`,
     ...portOf(netns, name, found),
     ...(link.alias === undefined ? [] : [JSON.stringify(link.alias)]),
   ];
-  return [`link ${at(netns)}${name} ${words.join(", ")}`];
+  return [`link ${at(netns)}${name} ${fields.join(", ")}`];
 }
 
-function kindWords({ spec, mac }: KernelObject & { readonly kind: "link" }): string {
+function describeKind({ spec, mac }: KernelObject & { readonly kind: "link" }): string {
   switch (spec.type) {
     case "moved":
       return "adopted";
@@ -150,11 +150,11 @@ function kindWords({ spec, mac }: KernelObject & { readonly kind: "link" }): str
   }
 }
 
-function isUp(netns: NetnsRef, name: string, found: readonly Found[]): boolean {
+function isUp(netns: NetnsRef, name: string, found: readonly FoundObject[]): boolean {
   return found.some(({ object }) => object.kind === "up" && object.netns === netns && object.link === name);
 }
 
-function portOf(netns: NetnsRef, name: string, found: readonly Found[]): string[] {
+function portOf(netns: NetnsRef, name: string, found: readonly FoundObject[]): string[] {
   return found.flatMap(({ object }) =>
     object.kind === "port" && object.netns === netns && object.link === name
       ? [`in ${object.master}${object.hairpin ? " hairpin" : ""}${object.isolated ? " isolated" : ""}`]
@@ -162,7 +162,7 @@ function portOf(netns: NetnsRef, name: string, found: readonly Found[]): string[
   );
 }
 
-function isFarEnd(netns: NetnsRef, name: string, found: readonly Found[]): boolean {
+function isVethPeer(netns: NetnsRef, name: string, found: readonly FoundObject[]): boolean {
   return found.some(
     ({ object }) =>
       object.kind === "link" &&
@@ -176,7 +176,7 @@ function isFarEnd(netns: NetnsRef, name: string, found: readonly Found[]): boole
 function fileLine(path: string, content: string, world: World): string {
   const constant = /^(127\.0\.0\.1|::1|fe00::|ff0[02]::\d?|# Generated by weft\.)(\t.*)?$/;
   const lines = content.split("\n").filter((line) => line !== "" && !constant.test(line));
-  const short = path.slice(world.paths.fileFolder.length + 1);
+  const short = path.slice(world.paths.fileDir.length + 1);
   return [short, ...lines.map((line) => line.replaceAll("\t", " "))].join(" | ");
 }
 
@@ -191,9 +191,9 @@ function recordLines(world: World): string[] {
       const { owner, kind } = value as { owner: string; kind: string }; // written by src/ipam/ledger.ts
       return `lease ${key.slice(key.lastIndexOf("/") + 1)} ${kind} of ${owner}`;
     }),
-    ...records<JournalEntry>(world, "journal/").map(({ object, former }) => {
+    ...records<JournalEntry>(world, "journal/").map(({ object, previous }) => {
       const what = object.kind === "sysctl" ? object.key : objectName(object);
-      const was = former === null ? "nothing" : former.kind === "sysctl" ? former.value : "there";
+      const was = previous === null ? "nothing" : previous.kind === "sysctl" ? previous.value : "there";
       return `journal ${what} was ${was}`;
     }),
   ];

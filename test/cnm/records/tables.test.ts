@@ -5,7 +5,7 @@ import { isWeftError } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
 import { endpointRecord, idOf, networkRecord, sandboxRecord } from "../samples.ts";
 
-const coded = (code: Parameters<typeof isWeftError>[1]) => (error: unknown) => isWeftError(error, code);
+const hasCode = (code: Parameters<typeof isWeftError>[1]) => (error: unknown) => isWeftError(error, code);
 
 async function loaded(
   networks: readonly ReturnType<typeof networkRecord>[],
@@ -29,7 +29,7 @@ test("finds a network by ID, name or ID prefix", async () => {
   for (const text of ["n1", idOf("n1"), idOf("n1").slice(0, 8)])
     assert.equal(tables.findNetwork(text).name, "n1");
   for (const text of ["n", "", "zz"])
-    assert.throws(() => tables.findNetwork(text), coded("NETWORK_NOT_FOUND"));
+    assert.throws(() => tables.findNetwork(text), hasCode("NETWORK_NOT_FOUND"));
 });
 
 test("a name takes precedence over another network's ID prefix", async () => {
@@ -43,7 +43,7 @@ test("rejects an ambiguous ID prefix, ignoring networks that are being deleted",
     // IDs are 64 hex digits.
     networkRecord(name, { id: `${"a".repeat(63)}${digit}` as ReturnType<typeof idOf>, state });
   const both = await loaded([similar("n1", "1", "ready"), similar("n2", "2", "ready")]);
-  assert.throws(() => both.findNetwork("aaaa"), coded("AMBIGUOUS_ID"));
+  assert.throws(() => both.findNetwork("aaaa"), hasCode("AMBIGUOUS_ID"));
   const one = await loaded([similar("n1", "1", "ready"), similar("n2", "2", "deleting")]);
   assert.equal(one.findNetwork("aaaa").name, "n1");
 });
@@ -55,9 +55,9 @@ test("hides objects that are being deleted and lets their names be reused", asyn
     [sandboxRecord("c1", { state: "deleting" })],
   );
   for (const text of ["n1", idOf("n1")])
-    assert.throws(() => tables.findNetwork(text), coded("NETWORK_NOT_FOUND"));
-  assert.throws(() => tables.findSandbox("c1"), coded("SANDBOX_NOT_FOUND"));
-  assert.throws(() => tables.findEndpoint(networkRecord("n2"), "e1"), coded("ENDPOINT_NOT_FOUND"));
+    assert.throws(() => tables.findNetwork(text), hasCode("NETWORK_NOT_FOUND"));
+  assert.throws(() => tables.findSandbox("c1"), hasCode("SANDBOX_NOT_FOUND"));
+  assert.throws(() => tables.findEndpoint(networkRecord("n2"), "e1"), hasCode("ENDPOINT_NOT_FOUND"));
   tables.claimNetworkName("n1", idOf("other"));
   tables.claimContainer("c1", idOf("other"));
   tables.claimEndpointName(networkRecord("n2"), "e1", idOf("other"));
@@ -66,13 +66,13 @@ test("hides objects that are being deleted and lets their names be reused", asyn
 test("a claimed name cannot be claimed again until it is released", async () => {
   const tables = await loaded([networkRecord("n1")], [endpointRecord("n1", "e1")], [sandboxRecord("c1")]);
   const network = networkRecord("n1");
-  assert.throws(() => tables.claimNetworkName("n1", idOf("x")), coded("NETWORK_EXISTS"));
-  assert.throws(() => tables.claimContainer("c1", idOf("x")), coded("SANDBOX_EXISTS"));
-  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), coded("ENDPOINT_EXISTS"));
+  assert.throws(() => tables.claimNetworkName("n1", idOf("x")), hasCode("NETWORK_EXISTS"));
+  assert.throws(() => tables.claimContainer("c1", idOf("x")), hasCode("SANDBOX_EXISTS"));
+  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), hasCode("ENDPOINT_EXISTS"));
   tables.freeContainer("c1", idOf("x"));
   assert.throws(
     () => tables.claimContainer("c1", idOf("x")),
-    coded("SANDBOX_EXISTS"),
+    hasCode("SANDBOX_EXISTS"),
     "only the owner can free it",
   );
   tables.freeNetworkName("n1");
@@ -94,8 +94,8 @@ test("rejects names that differ only in case, since DNS is case-insensitive", as
     () => tables.claimContainer("foo", idOf("x")),
     /^WeftError: .* container foo already exists, as FOO$/,
   );
-  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), coded("ENDPOINT_EXISTS"));
-  assert.throws(() => tables.findSandbox("foo"), coded("SANDBOX_NOT_FOUND"));
+  assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), hasCode("ENDPOINT_EXISTS"));
+  assert.throws(() => tables.findSandbox("foo"), hasCode("SANDBOX_NOT_FOUND"));
 });
 
 test("lists a sandbox's endpoints in join order, omitting those that are leaving", async () => {

@@ -1,16 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ParentAnswer } from "../../../src/drivers/index.ts";
+import type { ParentState } from "../../../src/drivers/index.ts";
 import { hostNetns, type KernelObject } from "../../../src/kernel/index.ts";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { onBoth, type World, withTwin } from "../world.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { onBoth, type World, withFakeHost } from "../world.ts";
 
 const parent = { parent: "eth0" };
 const vlan = { parent: "eth0.10" };
 
-function factsOf(world: World): TwinFacts {
+function factsOf(world: World): FakeHostFacts {
   const { facts } = world.bare;
-  assert.ok(facts instanceof TwinFacts);
+  assert.ok(facts instanceof FakeHostFacts);
   return facts;
 }
 
@@ -47,7 +47,7 @@ async function onVlan(world: World): Promise<void> {
 }
 
 test("records a parent's new MTU and applies it to all child links", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await onVlan(world);
       assert.deepEqual(await mtus(world), { "eth0.10": 1500, one: 1500, two: 1500 });
@@ -67,7 +67,7 @@ test("records a parent's new MTU and applies it to all child links", () =>
   ));
 
 test("ignores changes to links that weft does not use", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await onVlan(world);
       world.hand.addUplink("other");
@@ -79,7 +79,7 @@ test("ignores changes to links that weft does not use", () =>
   ));
 
 test("recreates child links with the current MTU when their parent reappears", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await onVlan(world);
       world.hand.deleteLink("eth0");
@@ -101,7 +101,7 @@ test("recreates child links with the current MTU when their parent reappears", (
   ));
 
 test("a network created after an undetected MTU change gets the same MTU as its siblings", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 2000);
     const created = world.controller.createNetwork("macvlan", "n3", { options: vlan });
@@ -116,7 +116,7 @@ test("a network created after an undetected MTU change gets the same MTU as its 
   }));
 
 test("concurrent drift() calls and joins converge on the same MTU", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     const network = world.controller.network("n1");
     for (let round = 0; round < 10; round++) {
@@ -130,40 +130,40 @@ test("concurrent drift() calls and joins converge on the same MTU", () =>
   }));
 
 test("a network that is being deleted does not force its stale MTU on a new endpoint", () =>
-  withTwin(async ({ controller, hand, twin }) => {
+  withFakeHost(async ({ controller, hand, fakeKernel }) => {
     hand.addUplink("eth0");
-    const going = await controller.createNetwork("macvlan", "n1", { options: vlan });
+    const doomed = await controller.createNetwork("macvlan", "n1", { options: vlan });
     const network = await controller.createNetwork("macvlan", "n2", { options: vlan });
     const box = await controller.createSandbox("c1");
     hand.setMtu("eth0", 9000);
     // Stall the kernel so that the network's objects are still in the desired state after its record is
     // marked as deleted.
-    const apply = twin.apply.bind(twin);
-    let free = () => {};
+    const apply = fakeKernel.apply.bind(fakeKernel);
+    let unblock = () => {};
     const busy = new Promise<void>((resolve) => {
-      free = resolve;
+      unblock = resolve;
     });
-    const begun = new Promise<void>((resolve) => {
-      twin.apply = async (operations) => {
+    const started = new Promise<void>((resolve) => {
+      fakeKernel.apply = async (operations) => {
         resolve();
         await busy;
         return apply(operations);
       };
     });
     const other = controller.createSandbox("c2");
-    await begun;
-    const deletion = going.delete();
+    await started;
+    const deletion = doomed.delete();
     while (controller.networks().length > 1) await nextTurn();
     const join = box.connect(network);
     for (let turn = 0; turn < 20; turn++) await nextTurn();
-    free();
+    unblock();
     await Promise.all([join, deletion, other]);
     assert.deepEqual(await controller.repair(), []);
     assert.deepEqual(await controller.drift(), []);
   }));
 
 test("reports unreadable host facts at startup and restores everything else", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     const facts = factsOf(world);
     const link = facts.link.bind(facts);
@@ -179,7 +179,7 @@ test("reports unreadable host facts at startup and restores everything else", ()
   }));
 
 test("accepts an interface altname in a VLAN parent", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       const { controller, hand } = world;
       hand.addUplink("eth0");
@@ -206,7 +206,7 @@ test("accepts an interface altname in a VLAN parent", () =>
 
 /** Asserts that the administrator's VLAN link is unchanged. */
 function assertUnchanged(world: World, name: string): void {
-  const there = world.twin
+  const kinds = world.fakeKernel
     .all()
     .filter(({ object }) => "netns" in object && object.netns === hostNetns)
     .flatMap(({ object }) =>
@@ -214,7 +214,7 @@ function assertUnchanged(world: World, name: string): void {
         ? [object.kind]
         : [],
     );
-  assert.deepEqual(there.sort(), ["address", "link", "up"]);
+  assert.deepEqual(kinds.sort(), ["address", "link", "up"]);
 }
 
 /** Replaces weft's VLAN link with an administrator-created link of the same name. */
@@ -232,7 +232,7 @@ async function removeAll(world: World): Promise<void> {
 }
 
 test("adopts an administrator's replacement VLAN link without modifying it", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     await world.kill(() => takeOver(world, 10));
     assert.deepEqual(world.events, []);
@@ -248,7 +248,7 @@ test("adopts an administrator's replacement VLAN link without modifying it", () 
   }));
 
 test("detects an administrator's replacement VLAN link at runtime", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await onVlan(world);
       takeOver(world, 10);
@@ -262,7 +262,7 @@ test("detects an administrator's replacement VLAN link at runtime", () =>
   ));
 
 test("reports a replacement link with the wrong VLAN ID and recreates weft's link once it is removed", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     await world.kill(() => takeOver(world, 20));
     const failed = world.events.splice(0);
@@ -271,15 +271,15 @@ test("reports a replacement link with the wrong VLAN ID and recreates weft's lin
       ["link host eth0.10"],
     );
     assert.deepEqual(await mtus(world), {});
-    const refusal = {
+    const rejection = {
       code: "PARENT_MISSING",
       message:
         "parent interface eth0.10 is gone: another program's interface has its name, and is not VLAN 10 of eth0: " +
         "remove or rename that interface, and weft creates its own again",
     };
     const box = await world.controller.createSandbox("c2");
-    await assert.rejects(() => box.connect(world.controller.network("n1")), refusal);
-    await assert.rejects(() => world.controller.createNetwork("macvlan", "n3", { options: vlan }), refusal);
+    await assert.rejects(() => box.connect(world.controller.network("n1")), rejection);
+    await assert.rejects(() => world.controller.createNetwork("macvlan", "n3", { options: vlan }), rejection);
     assertUnchanged(world, "eth0.10");
     world.hand.deleteLink("eth0.10");
     assert.deepEqual(await world.controller.repair(), []);
@@ -328,7 +328,7 @@ onBoth("applies an MTU change made while weft was down on the next start", async
   await world.kill(() => world.hand.setMtu("eth0", 2000));
   assert.deepEqual(await mtus(world), { eth0: 2000 });
   assert.deepEqual(await world.controller.drift(), []);
-  const record: { parent?: ParentAnswer } = world.controller.network("n1").info().answer ?? {};
+  const record: { parent?: ParentState } = world.controller.network("n1").info().answer ?? {};
   assert.equal(record.parent?.mtu, 2000);
 });
 
@@ -386,9 +386,9 @@ onBoth("keeps the child links of a renamed parent and reports the old name as mi
   };
   const before = await inBox();
   hand.renameLink("eth0", "lan0");
-  const waits = (await controller.drift()).map(({ drift, identity }) => [drift, identity]);
+  const drifts = (await controller.drift()).map(({ drift, identity }) => [drift, identity]);
   const macvlan = `link ${box.key} eth0`;
-  assert.deepEqual(waits, [
+  assert.deepEqual(drifts, [
     ["interface gone", "link host eth0"],
     ["changed", macvlan],
   ]);
@@ -406,7 +406,7 @@ onBoth("keeps the child links of a renamed parent and reports the old name as mi
 });
 
 test("does not count objects as repaired while their parent interface is missing", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await onVlan(world);
       world.hand.deleteLink("eth0");
@@ -444,7 +444,7 @@ onBoth("an endpoint that joins after its parent's MTU was reduced gets the new M
 });
 
 test("corrects a VLAN link's MTU on join if it differs from the parent's", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     await onVlan(world);
     world.hand.setMtu("eth0", 1300);
     world.hand.setMtu("eth0", 1400); // the subinterface stays at 1300, as on Linux

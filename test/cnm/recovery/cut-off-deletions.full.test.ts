@@ -2,7 +2,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ErrorCode } from "../../../src/core/index.ts";
 import type { World } from "../world.ts";
-import { type Case, eachFault, inMemory, onLinux, type RuntimeNetns, repair, restart } from "./cut-off.ts";
+import {
+  eachFault,
+  type FaultCase,
+  inMemory,
+  onLinux,
+  type RuntimeNetns,
+  repair,
+  restart,
+} from "./cut-off.ts";
 
 /** Creates a sandbox with a published UDP port and a plugin endpoint whose link is moved inside. */
 async function setUp({ controller }: World, netnsPath: string | undefined): Promise<void> {
@@ -10,8 +18,8 @@ async function setUp({ controller }: World, netnsPath: string | undefined): Prom
   const bridged = await controller.createNetwork("bridge", "bridged");
   const ports = ["8081:81/udp"];
   const endpoints = [{ network: bridged, priority: 1 }, { network: plugged }];
-  const place = netnsPath === undefined ? {} : { netnsPath };
-  await controller.createSandbox("c1", { ports, endpoints, ...place });
+  const netns = netnsPath === undefined ? {} : { netnsPath };
+  await controller.createSandbox("c1", { ports, endpoints, ...netns });
 }
 
 const endpoint = ({ controller }: World, network: string) => controller.network(network).endpoint("c1");
@@ -29,21 +37,24 @@ const expectedErrors: readonly ErrorCode[] = [
   "ENDPOINT_NOT_JOINED",
 ];
 
-async function assertRecovers(one: Case, ...how: readonly [Parameters<typeof eachFault>[1], typeof repair]) {
+async function assertRecovers(
+  one: FaultCase,
+  ...how: readonly [Parameters<typeof eachFault>[1], typeof repair]
+) {
   const rounds = await eachFault(one, ...how);
   assert.ok(rounds > 0, `${rounds} rounds`);
 }
 
-for (const runtimes of [false, true]) {
+for (const runtimeOwned of [false, true]) {
   for (const [what, action] of Object.entries(actions)) {
-    const name = `${what} in ${runtimes ? "a runtime's" : "its own"} namespace`;
+    const name = `${what} in ${runtimeOwned ? "a runtime's" : "its own"} namespace`;
     const common = {
       action,
       expectedErrors,
-      setUp: (world: World, { path }: RuntimeNetns) => setUp(world, runtimes ? path : undefined),
+      setUp: (world: World, { path }: RuntimeNetns) => setUp(world, runtimeOwned ? path : undefined),
     };
     for (const part of ["kernel", "store"] as const) {
-      const one: Case = { ...common, inWorld: inMemory, part };
+      const one: FaultCase = { ...common, inWorld: inMemory, part };
       for (const kind of ["crash before", "crash after"] as const)
         test(`${name}: recovers on restart from a ${kind} any ${part} operation (in memory)`, () =>
           assertRecovers(one, kind, restart));
@@ -53,7 +64,7 @@ for (const runtimes of [false, true]) {
     }
     // One fault kind is enough on Linux: crashing before an operation is equivalent to crashing after the
     // previous one.
-    const one: Case = { ...common, inWorld: onLinux, part: "kernel" };
+    const one: FaultCase = { ...common, inWorld: onLinux, part: "kernel" };
     test(`${name}: recovers on restart from a crash after any kernel operation (Linux)`, () =>
       assertRecovers(one, "crash after", restart));
   }

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { endpointOption } from "../../../src/cnm/index.ts";
 import { isWeftError } from "../../../src/core/index.ts";
-import { type Case, eachFault, inMemory, type Recover, repair, restart } from "./cut-off.ts";
+import { eachFault, type FaultCase, inMemory, type Recover, repair, restart } from "./cut-off.ts";
 
-type Action = Omit<Case, "inWorld" | "part"> & { readonly name: string };
+type Action = Omit<FaultCase, "inWorld" | "part"> & { readonly name: string };
 
 const sandboxCreation = "creating a sandbox with sysctls and an interface name";
 

@@ -2,15 +2,15 @@ import assert from "node:assert/strict";
 import { type ErrorCode, isWeftError } from "../../../src/core/index.ts";
 import { FakePluginDriver } from "../../drivers/fake-plugin-driver.ts";
 import { withNetns } from "../../netns-fixture.ts";
-import { tablesOf } from "../records/tables-text.ts";
-import { TwinKernel } from "../twin/twin-host.ts";
-import { type World, type WorldOptions, withLinux, withTwin } from "../world.ts";
+import { dumpState } from "../records/tables-text.ts";
+import { FakeHostKernel } from "../twin/twin-host.ts";
+import { type World, type WorldOptions, withFakeHost, withLinux } from "../world.ts";
 import { Fault, type FaultKind, FaultyKernel, FaultyStore } from "./faults.ts";
 
 /** A network namespace owned by a container runtime, with a function to list weft's objects in it. */
 export interface RuntimeNetns {
   readonly path: string;
-  readonly holds: (world: World) => readonly string[];
+  readonly objects: (world: World) => readonly string[];
 }
 
 /** Runs a test with a test host and a runtime-owned network namespace. */
@@ -22,51 +22,51 @@ export type InWorld = (
 /** Runs the test against the in-memory kernel. */
 export const inMemory: InWorld = (body, options) => {
   const path = "/proc/77/ns/net";
-  const holds = ({ twin }: World) =>
-    twin.all().flatMap(({ object }) => {
+  const objects = ({ fakeKernel }: World) =>
+    fakeKernel.all().flatMap(({ object }) => {
       const inside = object.kind !== "file" && object.kind !== "up" && object.netns === path;
       return inside ? [object.kind] : [];
     });
-  return withTwin((world) => body(world, { path, holds }), options);
+  return withFakeHost((world) => body(world, { path, objects }), options);
 };
 
 /** Runs the test against the real kernel. */
 export const onLinux: InWorld = (body, options) =>
-  withNetns(1, ([far]) => {
+  withNetns(1, ([netns]) => {
     const lines = (...command: readonly [string, ...string[]]) =>
-      far
+      netns
         .exec(...command)
         .split("\n")
         .filter((line) => line !== "");
-    const holds = () => [
+    const objects = () => [
       ...lines("ip", "-oneline", "link").flatMap((line) => /^\d+: (?!lo:)([^:@]+)/.exec(line)?.[1] ?? []),
       ...lines("nft", "list", "ruleset"),
     ];
-    return withLinux((world) => body(world, { path: far.path, holds }), options);
+    return withLinux((world) => body(world, { path: netns.path, objects }), options);
   });
 
-async function everything(world: World, plugin: FakePluginDriver, netns: RuntimeNetns) {
+async function snapshot(world: World, plugin: FakePluginDriver, netns: RuntimeNetns) {
   await world.settle();
   return [
     // Plugin link names include the endpoint ID, which changes if the endpoint is recreated.
-    ...(await tablesOf(world)).map((line) => line.replace(/pg-[0-9a-f]{8}/, "pg-link")),
+    ...(await dumpState(world)).map((line) => line.replace(/pg-[0-9a-f]{8}/, "pg-link")),
     ...[...plugin.state].map((one) => `plugin ${one}`).sort(),
-    ...netns.holds(world).map((one) => `runtime's ${one}`),
-    ...forgottenFlows(world),
+    ...netns.objects(world).map((one) => `runtime's ${one}`),
+    ...flushedFlows(world),
   ];
 }
 
 /** Lists the ports and addresses whose conntrack entries the operation flushed (in memory only). */
-function forgottenFlows({ bare: { kernel } }: World): readonly string[] {
-  const effects = kernel instanceof TwinKernel ? kernel.effects : [];
-  const forgotten = effects.flatMap((one) =>
+function flushedFlows({ bare: { kernel } }: World): readonly string[] {
+  const effects = kernel instanceof FakeHostKernel ? kernel.effects : [];
+  const flushed = effects.flatMap((one) =>
     one.effect === "delete-flows" ? [one.originalPort ?? one.originalSource ?? one.replySource] : [],
   );
-  return [...new Set(forgotten)].map((what) => `flows of ${what} forgotten`).sort();
+  return [...new Set(flushed)].map((what) => `flows of ${what} forgotten`).sort();
 }
 
 /** An operation under test, and the component to inject errors and crashes into. */
-export interface Case {
+export interface FaultCase {
   readonly inWorld: InWorld;
   readonly part: "kernel" | "store";
   /** Creates the operation's prerequisites. */
@@ -78,7 +78,7 @@ export interface Case {
 
 /** Runs `body` on a fresh test host. Returns whether the fault fired, and the final state. */
 export async function round(
-  { inWorld, part, setUp }: Omit<Case, "action" | "expectedErrors">,
+  { inWorld, part, setUp }: Omit<FaultCase, "action" | "expectedErrors">,
   body: (world: World, fault: Fault, plugin: FakePluginDriver) => Promise<unknown>,
 ): Promise<{ readonly triggered: boolean; readonly found: readonly string[] }> {
   const fault = new Fault();
@@ -96,10 +96,10 @@ export async function round(
   await inWorld(async (world, netns) => {
     await setUp(world, netns);
     await world.settle();
-    if (world.bare.kernel instanceof TwinKernel) world.bare.kernel.effects.splice(0);
+    if (world.bare.kernel instanceof FakeHostKernel) world.bare.kernel.effects.splice(0);
     assert.ok(plugin);
     await body(world, fault, plugin);
-    found = await everything(world, plugin, netns);
+    found = await snapshot(world, plugin, netns);
     assert.deepEqual(
       plugin.calls.filter((call) => call.endsWith("not given back")),
       [],
@@ -112,7 +112,7 @@ export async function round(
  * Runs the operation cleanly, then once per step with a fault injected at that step, followed by `recover`.
  * Every run must reach the same final state. Returns the number of faults injected.
  */
-export async function eachFault(one: Case, kind: FaultKind, recover: Recover): Promise<number> {
+export async function eachFault(one: FaultCase, kind: FaultKind, recover: Recover): Promise<number> {
   const { found: expected } = await round(one, (world) => one.action(world));
   for (let at = 1; ; at++) {
     const { triggered, found } = await round(one, async (world, fault) => {

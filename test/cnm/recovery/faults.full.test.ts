@@ -2,20 +2,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isWeftError } from "../../../src/core/index.ts";
 import { gate } from "../../reconciler/reconciler-fixture.ts";
-import { deleteAll, type LifeStep, setUpSteps, tearDownSteps } from "../life.ts";
-import { tablesOf } from "../records/tables-text.ts";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { onBoth, type World, type WorldOptions, withTwin } from "../world.ts";
+import { deleteAll, type LifecycleStep, setUpSteps, tearDownSteps } from "../life.ts";
+import { dumpState } from "../records/tables-text.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { onBoth, type World, type WorldOptions, withFakeHost } from "../world.ts";
 import { Fault, type FaultKind, FaultyKernel, FaultyStore } from "./faults.ts";
 
 async function settled(world: World): Promise<readonly string[]> {
   await world.settle();
-  return tablesOf(world);
+  return dumpState(world);
 }
 
 /** Retries each step, moving the fault one operation later each time, until the step succeeds. */
-async function refuseEach(world: World, fault: Fault, steps: readonly LifeStep[]): Promise<number> {
-  let strikes = 0;
+async function failEach(world: World, fault: Fault, steps: readonly LifecycleStep[]): Promise<number> {
+  let failures = 0;
   for (const { name, run } of steps) {
     const before = await settled(world);
     for (let at = 1; ; at++) {
@@ -29,7 +29,7 @@ async function refuseEach(world: World, fault: Fault, steps: readonly LifeStep[]
         assert.equal(error, undefined, `${name} without a fault`);
         break;
       }
-      strikes++;
+      failures++;
       assert.ok(isWeftError(error), `${name}, fault at ${at}: ${error}`);
       assert.ok(["KERNEL", "STORE"].includes(error.code), error.message);
       assert.match(error.message, /ENOMEM|disk is full/);
@@ -37,7 +37,7 @@ async function refuseEach(world: World, fault: Fault, steps: readonly LifeStep[]
     }
   }
   assert.deepEqual(world.events, []);
-  return strikes;
+  return failures;
 }
 
 const kernelFault = new Fault();
@@ -45,7 +45,7 @@ onBoth(
   "a create throws and rolls back if any kernel operation fails",
   async (world) => {
     const empty = await settled(world);
-    assert.ok((await refuseEach(world, kernelFault, setUpSteps)) > 40);
+    assert.ok((await failEach(world, kernelFault, setUpSteps)) > 40);
     assert.deepEqual(await world.controller.drift(), []);
     await deleteAll(world);
     assert.deepEqual(await settled(world), empty);
@@ -55,10 +55,10 @@ onBoth(
 
 test("a create throws and rolls back if any transaction fails", async () => {
   const fault = new Fault();
-  await withTwin(
+  await withFakeHost(
     async (world) => {
       const empty = await settled(world);
-      assert.ok((await refuseEach(world, fault, setUpSteps)) > 6);
+      assert.ok((await failEach(world, fault, setUpSteps)) > 6);
       await deleteAll(world);
       assert.deepEqual(await settled(world), empty);
     },
@@ -68,7 +68,7 @@ test("a create throws and rolls back if any transaction fails", async () => {
 
 test("discards a sandbox that could not be persisted and allows a retry once there is disk space", async () => {
   const fault = new Fault();
-  await withTwin(
+  await withFakeHost(
     async (world) => {
       const { controller } = world;
       const network = await controller.createNetwork("bridge", "n1");
@@ -89,26 +89,26 @@ test("discards a sandbox that could not be persisted and allows a retry once the
 });
 
 test("releases the name of a sandbox that is deleted mid-creation", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     const { facts } = world.bare;
-    assert.ok(facts instanceof TwinFacts);
+    assert.ok(facts instanceof FakeHostFacts);
     const network = await controller.createNetwork("macvlan", "lan", { options: { parent: "eth0" } });
-    const answers = gate();
-    const asked = gate();
-    facts.heldAddresses = async () => {
-      asked.open();
-      await answers.opened; // no lock is held during the probe
+    const probeDone = gate();
+    const probeStarted = gate();
+    facts.addressesInUse = async () => {
+      probeStarted.open();
+      await probeDone.opened; // no lock is held during the probe
       return [];
     };
     const first = controller.createSandbox("c1", { endpoints: [{ network }] });
-    const refused = assert.rejects(first, (error) => isWeftError(error, "SANDBOX_NOT_FOUND"));
-    await asked.opened;
+    const rejected = assert.rejects(first, (error) => isWeftError(error, "SANDBOX_NOT_FOUND"));
+    await probeStarted.opened;
     await controller.sandbox("c1").delete();
     const second = await controller.createSandbox("c1");
-    answers.open();
-    await refused;
+    probeDone.open();
+    await rejected;
     assert.equal(controller.sandbox("c1").id, second.id);
     await assert.rejects(controller.createSandbox("c1"), (error) => isWeftError(error, "SANDBOX_EXISTS"));
     assert.deepEqual(world.events, []);
@@ -116,7 +116,7 @@ test("releases the name of a sandbox that is deleted mid-creation", () =>
 
 test("keeps published ports when a disconnect cannot be persisted", async () => {
   const fault = new Fault();
-  await withTwin(
+  await withFakeHost(
     async (world) => {
       for (const { run } of setUpSteps) await run(world);
       const before = await settled(world);
@@ -131,7 +131,7 @@ test("keeps published ports when a disconnect cannot be persisted", async () => 
 });
 
 test("throws and rolls back if a held object cannot be acquired", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const fault = new Fault();
     world.held.onAcquire = ({ type }) => {
       if (fault.next() !== undefined) throw new Error(`${type} cannot be had`);
@@ -154,7 +154,7 @@ test("throws and rolls back if a held object cannot be acquired", () =>
   }));
 
 /** Runs every step, ignoring any WeftError. */
-async function runAllOf(world: World, steps: readonly LifeStep[]): Promise<void> {
+async function runAllOf(world: World, steps: readonly LifecycleStep[]): Promise<void> {
   for (const { run } of steps) {
     // A step may fail because an earlier one did.
     await Promise.resolve()
@@ -172,7 +172,7 @@ async function forEachOperation(
 ): Promise<number> {
   const fault = new Fault();
   for (let at = 1; ; at++) {
-    await withTwin((world) => {
+    await withFakeHost((world) => {
       fault.arm(at, kind); // the controller is already open
       return round(world, fault);
     }, options(fault));
@@ -204,14 +204,14 @@ for (const [what, options] of Object.entries({ kernel: onKernel, store: onStore 
         const ended = runAllOf(world, [...setUpSteps, ...tearDownSteps]);
         await Promise.race([crashed, ended]);
         if (!fault.triggered) return;
-        await turnsOfTheLoop();
+        await drainEventLoop();
         fault.disarm();
         world.events.splice(0);
         await world.kill();
         await world.settle();
         assert.deepEqual(world.events, []);
         assert.deepEqual(await world.controller.drift(), []);
-        noAddressTwice(await tablesOf(world));
+        assertUniqueAddresses(await dumpState(world));
         await deleteAll(world);
         assert.deepEqual(await settled(world), emptyHost);
       });
@@ -227,11 +227,11 @@ const emptyHost = [
 ];
 
 /** Lets the crashed controller's pending promises settle. */
-async function turnsOfTheLoop(): Promise<void> {
+async function drainEventLoop(): Promise<void> {
   for (let i = 0; i < 5; i++) await new Promise<void>((resolve) => setImmediate(resolve));
 }
 
-function noAddressTwice(lines: readonly string[]): void {
+function assertUniqueAddresses(lines: readonly string[]): void {
   const addresses = lines.flatMap((line) => /^address \S+ \S+ (\S+)$/.exec(line)?.[1] ?? []);
   assert.equal(new Set(addresses).size, addresses.length);
 }

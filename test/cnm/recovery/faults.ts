@@ -1,11 +1,11 @@
 import { WeftError } from "../../../src/core/index.ts";
 import {
-  type Found,
+  type FoundObject,
   type Kernel,
   KernelError,
   type KernelQuery,
   type Operation,
-  type Outcome,
+  type OpResult,
 } from "../../../src/kernel/index.ts";
 import type { Store, StoreChange, StoreEntry, StoreValue, Transaction } from "../../../src/store/index.ts";
 
@@ -87,11 +87,11 @@ export class FaultyKernel implements Kernel {
     this.#fault = fault;
   }
 
-  read(query: KernelQuery): Promise<readonly Found[]> {
+  read(query: KernelQuery): Promise<readonly FoundObject[]> {
     return this.#fault.dead ? never() : this.#inner.read(query);
   }
 
-  async apply(operations: readonly Operation[]): Promise<readonly Outcome[]> {
+  async apply(operations: readonly Operation[]): Promise<readonly OpResult[]> {
     if (this.#fault.dead) return never();
     for (const [i, operation] of operations.entries()) {
       const fault = this.#fault.next();
@@ -99,12 +99,12 @@ export class FaultyKernel implements Kernel {
       const count = fault === "crash after" ? i + 1 : i;
       const done = count === 0 ? [] : await this.#inner.apply(operations.slice(0, count));
       if (fault.startsWith("crash")) return this.#fault.die();
-      const refusal = new KernelError({
+      const error = new KernelError({
         errno: 12, // ENOMEM
         call: "test",
         object: `${operation.op} ${operation.object.kind}`,
       });
-      return [...done, refusal, ...operations.slice(i + 1).map((): Outcome => "skipped")];
+      return [...done, error, ...operations.slice(i + 1).map((): OpResult => "skipped")];
     }
     return this.#inner.apply(operations);
   }

@@ -31,7 +31,7 @@ async function valuesOf({ bare }: World): Promise<Readonly<Record<string, string
 
 const create = ({ controller }: World) => controller.createNetwork("bridge", "net", { ipv6: true });
 
-async function deleteIfThere({ controller }: World): Promise<void> {
+async function deleteIfExists({ controller }: World): Promise<void> {
   for (const network of controller.networks()) if (network.name === "net") await network.delete();
 }
 
@@ -44,7 +44,7 @@ interface Action {
 
 const actions: Readonly<Record<string, Action>> = {
   created: { setUp: async () => {}, action: create, every: 6 },
-  deleted: { setUp: create, action: deleteIfThere, every: 1 },
+  deleted: { setUp: create, action: deleteIfExists, every: 1 },
 };
 
 for (const [what, { setUp, action, every }] of Object.entries(actions)) {
@@ -63,7 +63,7 @@ for (const [what, { setUp, action, every }] of Object.entries(actions)) {
       ({ triggered } = await round(one, async (world, fault) => {
         fault.arm(at, "crash after");
         await restart(world, fault, () => action(world));
-        await deleteIfThere(world);
+        await deleteIfExists(world);
         await world.settle();
         assert.deepEqual(await valuesOf(world), before, `after operation ${at}`);
       }));

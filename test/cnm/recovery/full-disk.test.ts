@@ -12,20 +12,20 @@ import {
   WeftError,
 } from "../../../src/core/index.ts";
 import { type OverlayFacts, overlayOption } from "../../../src/drivers/index.ts";
-import { FolderStore, type Store, type Transaction } from "../../../src/store/index.ts";
+import { DirStore, type Store, type Transaction } from "../../../src/store/index.ts";
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { type World, withTwin } from "../world.ts";
+import { type World, withFakeHost } from "../world.ts";
 
 /**
- * A disk that accepts `room` more transactions and then fails all writes. With `takesChanges`, only writes
- * that add a key fail.
+ * A disk that accepts `capacity` more transactions and then fails all writes. With `allowsUpdates`, only
+ * writes that add a key fail.
  */
 interface Disk {
-  room: number;
-  readonly takesChanges: boolean;
+  capacity: number;
+  readonly allowsUpdates: boolean;
 }
 
-class DiskStore extends FolderStore {
+class DiskStore extends DirStore {
   readonly #disk: Disk;
 
   constructor(store: Store, disk: Disk) {
@@ -38,7 +38,7 @@ class DiskStore extends FolderStore {
       const before = new Set(Array.from(transaction.range(""), ({ key }) => key));
       const result = work(transaction);
       const adds = [...transaction.range("")].some(({ key }) => !before.has(key));
-      if (this.#disk.room-- <= 0 && (adds || !this.#disk.takesChanges))
+      if (this.#disk.capacity-- <= 0 && (adds || !this.#disk.allowsUpdates))
         throw new WeftError("DISK_FULL", "the disk is full");
       return result;
     });
@@ -55,11 +55,15 @@ function createOverlay(controller: Controller, number: number): Promise<Network>
 }
 
 /** Announces a remote endpoint to the controller, which queues a deferred insert. */
-function hearOfOne(controller: Controller, network: Id): Promise<void> {
+function addRemoteEndpoint(controller: Controller, network: Id): Promise<void> {
   const address = parseIpv4("10.7.1.77");
-  const place = { addresses: [address], macAddress: macFromIpv4(address), vtep: parseAddress("192.0.2.2") };
-  return controller.hear([
-    { news: "endpoint", endpoint: { id: someId, network, node: someId, names: [], ...place } },
+  const location = {
+    addresses: [address],
+    macAddress: macFromIpv4(address),
+    vtep: parseAddress("192.0.2.2"),
+  };
+  return controller.updateRemotes([
+    { kind: "endpoint", endpoint: { id: someId, network, node: someId, names: [], ...location } },
   ]);
 }
 
@@ -91,13 +95,13 @@ const operations: Readonly<Record<string, Operation>> = {
 };
 
 /** Fires all of the controller's timers several times. */
-async function letTimePass(world: World): Promise<void> {
+async function runTimers(world: World): Promise<void> {
   for (let round = 0; round < 6; round++) await world.settle();
 }
 
 /** Runs one case and returns whether the disk filled up during the operation. */
-async function play(operation: Operation, room: number, takesChanges: boolean): Promise<boolean> {
-  const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges };
+async function runCase(operation: Operation, capacity: number, allowsUpdates: boolean): Promise<boolean> {
+  const disk: Disk = { capacity: Number.POSITIVE_INFINITY, allowsUpdates };
   const joined = new Set<Id>();
   const facts = overlayFacts();
   const overlay: OverlayFacts = {
@@ -113,21 +117,21 @@ async function play(operation: Operation, room: number, takesChanges: boolean): 
     const { controller } = world;
     const networks = [await createOverlay(controller, 1), await createOverlay(controller, 2)] as const;
     await world.settle();
-    await hearOfOne(controller, networks[0].id);
-    disk.room = room;
+    await addRemoteEndpoint(controller, networks[0].id);
+    disk.capacity = capacity;
     const undo = await operation(controller, networks).catch((error: unknown) => {
       assert.ok(isWeftError(error, "DISK_FULL"), String(error));
     });
-    wasFull = disk.room < 0;
-    await letTimePass(world);
-    disk.room = Number.POSITIVE_INFINITY;
+    wasFull = disk.capacity < 0;
+    await runTimers(world);
+    disk.capacity = Number.POSITIVE_INFINITY;
     await undo?.();
-    await letTimePass(world);
+    await runTimers(world);
 
-    assert.deepEqual([[...joined], controller.sandboxes()], [[], []], `after ${room} transactions`);
-    await controller.hear([{ news: "end", id: someId }]);
+    assert.deepEqual([[...joined], controller.sandboxes()], [[], []], `after ${capacity} transactions`);
+    await controller.updateRemotes([{ kind: "end", id: someId }]);
     for (const network of networks) await network.delete();
-    await letTimePass(world);
+    await runTimers(world);
     const left = Array.from(world.bare.store.range("disk/"), ({ key }) => key);
     assert.deepEqual(
       left.filter((key) => /network|endpoint|sandbox|lease|service|remote/.test(key)),
@@ -136,33 +140,33 @@ async function play(operation: Operation, room: number, takesChanges: boolean): 
     await createOverlay(controller, 1);
     assert.deepEqual(await controller.drift(), []);
   };
-  await withTwin(body, { overlay, selfRepair: true, store: (store) => new DiskStore(store, disk) });
+  await withFakeHost(body, { overlay, selfRepair: true, store: (store) => new DiskStore(store, disk) });
   return wasFull;
 }
 
 for (const [name, operation] of Object.entries(operations))
-  for (const takesChanges of [true, false])
-    test(`leaks nothing from ${name} when a full disk rejects ${takesChanges ? "additions" : "all writes"}`, async () => {
-      let room = 0;
-      while (await play(operation, room, takesChanges)) room++;
-      assert.ok(room > 0);
+  for (const allowsUpdates of [true, false])
+    test(`leaks nothing from ${name} when a full disk rejects ${allowsUpdates ? "additions" : "all writes"}`, async () => {
+      let capacity = 0;
+      while (await runCase(operation, capacity, allowsUpdates)) capacity++;
+      assert.ok(capacity > 0);
     });
 
 test("deletes a sandbox on a full disk even with a deferred insert pending", () => {
-  const disk: Disk = { room: Number.POSITIVE_INFINITY, takesChanges: true };
-  return withTwin(
+  const disk: Disk = { capacity: Number.POSITIVE_INFINITY, allowsUpdates: true };
+  return withFakeHost(
     async (world) => {
       const network = await createOverlay(world.controller, 1);
       const sandbox = await world.controller.createSandbox("c", { endpoints: [{ network }] });
-      disk.room = 0;
-      await hearOfOne(world.controller, network.id);
+      disk.capacity = 0;
+      await addRemoteEndpoint(world.controller, network.id);
       await sandbox.delete();
       await world.controller.idle();
       assert.deepEqual(
         [...world.bare.store.range("disk/sandboxes/"), ...world.bare.store.range("disk/remotes/")],
         [],
       );
-      disk.room = Number.POSITIVE_INFINITY;
+      disk.capacity = Number.POSITIVE_INFINITY;
       await world.settle();
       assert.equal([...world.bare.store.range("disk/remotes/")].length, 1);
     },

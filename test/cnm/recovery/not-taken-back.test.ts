@@ -3,24 +3,24 @@ import { test } from "node:test";
 import { addressPart } from "../../../src/core/index.ts";
 import { isWeftError } from "../../../src/index.ts";
 import { KernelError, type Operation } from "../../../src/kernel/index.ts";
-import { withTwin } from "../world.ts";
+import { withFakeHost } from "../world.ts";
 
 const subnets = [{ subnet: "10.5.0.0/29" }];
 
 /** Fails the route creation during a join, and then the link deletion during its rollback. */
-function refuseJoinAndReturn({ op, object }: Operation): KernelError | undefined {
+function failJoinAndRollback({ op, object }: Operation): KernelError | undefined {
   const join = op === "create" && object.kind === "route";
-  const back = op === "delete" && object.kind === "link";
-  return join || back ? new KernelError({ errno: 12, call: op, object: object.kind }) : undefined;
+  const rollback = op === "delete" && object.kind === "link";
+  return join || rollback ? new KernelError({ errno: 12, call: op, object: object.kind }) : undefined;
 }
 
 test("does not reuse an address while the interface from a failed join still exists", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const network = await world.controller.createNetwork("bridge", "n1", { ipam: { subnets } });
     const sandbox = await world.controller.createSandbox("c1");
-    world.twin.onOperation = refuseJoinAndReturn;
+    world.fakeKernel.onOperation = failJoinAndRollback;
     await assert.rejects(sandbox.connect(network, { name: "e1" }), (error) => isWeftError(error, "TEARDOWN"));
-    world.twin.onOperation = () => undefined;
+    world.fakeKernel.onOperation = () => undefined;
     const next = await network.createEndpoint("e2");
     const { ipv4Address } = await next.info();
     assert.ok(ipv4Address);

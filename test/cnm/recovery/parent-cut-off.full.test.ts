@@ -1,19 +1,19 @@
 import { test } from "node:test";
 import type { World } from "../world.ts";
-import { type Case, eachFault, inMemory, onLinux, repair, restart } from "./cut-off.ts";
+import { eachFault, type FaultCase, inMemory, onLinux, repair, restart } from "./cut-off.ts";
 
-type Action = Omit<Case, "inWorld" | "part">;
+type Action = Omit<FaultCase, "inWorld" | "part">;
 
-async function make({ controller }: World, parent: string, mode = "bridge"): Promise<void> {
+async function create({ controller }: World, parent: string, mode = "bridge"): Promise<void> {
   await controller.createNetwork("macvlan", "net", {
     options: { parent, macvlan_mode: mode },
     ipam: { subnets: [{ subnet: "192.168.57.0/24" }] },
   });
 }
 
-async function makeAll(world: World, parent: string, mode?: string): Promise<void> {
+async function createAll(world: World, parent: string, mode?: string): Promise<void> {
   world.hand.addUplink("eth0");
-  await make(world, parent, mode);
+  await create(world, parent, mode);
   const box = await world.controller.createSandbox("box");
   await box.connect(world.controller.network("net"), { name: "e1" });
 }
@@ -22,24 +22,24 @@ async function makeAll(world: World, parent: string, mode?: string): Promise<voi
 const actions = (parent: string): Readonly<Record<string, Action>> => ({
   "create a network": {
     setUp: async ({ hand }) => hand.addUplink("eth0"),
-    action: (world) => make(world, parent),
+    action: (world) => create(world, parent),
     expectedErrors: ["NETWORK_EXISTS"],
   },
   "delete a network": {
     setUp: async (world) => {
       world.hand.addUplink("eth0");
-      await make(world, parent);
+      await create(world, parent);
     },
     action: async ({ controller }) => controller.network("net").delete(),
     expectedErrors: ["NETWORK_NOT_FOUND"],
   },
   "disconnect from a network": {
-    setUp: (world) => makeAll(world, parent),
+    setUp: (world) => createAll(world, parent),
     action: async ({ controller }) => controller.network("net").endpoint("e1").leave(),
     expectedErrors: ["ENDPOINT_NOT_JOINED"],
   },
   "disconnect from a passthru network": {
-    setUp: (world) => makeAll(world, parent, "passthru"),
+    setUp: (world) => createAll(world, parent, "passthru"),
     action: async ({ controller }) => controller.network("net").endpoint("e1").leave(),
     expectedErrors: ["ENDPOINT_NOT_JOINED"],
   },
@@ -66,7 +66,7 @@ for (const [name, action] of Object.entries(actions("eth0")))
 test("applies an MTU change on restart after a crash at any point (in memory)", async () => {
   const follow: Action = {
     setUp: async (world) => {
-      await makeAll(world, "eth0.10");
+      await createAll(world, "eth0.10");
       world.hand.setMtu("eth0", 2000);
     },
     action: ({ controller }) => controller.repair(),

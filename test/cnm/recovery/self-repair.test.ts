@@ -9,15 +9,21 @@ import {
   linkIdentity,
   neighbourIdentity,
 } from "../../../src/kernel/index.ts";
-import { TwinFacts } from "../twin/twin-host.ts";
-import { type World, withTwin } from "../world.ts";
+import { FakeHostFacts } from "../twin/twin-host.ts";
+import { type World, withFakeHost } from "../world.ts";
 
 const flushed: HostChange = { change: "rules", tables: [], ours: true, chains: true, program: "nft" };
-const elsewhere: HostChange = { change: "rules", tables: [], ours: false, chains: true, program: "iptables" };
+const foreignChange: HostChange = {
+  change: "rules",
+  tables: [],
+  ours: false,
+  chains: true,
+  program: "iptables",
+};
 
-function factsOf(world: World): TwinFacts {
+function factsOf(world: World): FakeHostFacts {
   const { facts } = world.bare;
-  assert.ok(facts instanceof TwinFacts);
+  assert.ok(facts instanceof FakeHostFacts);
   return facts;
 }
 
@@ -39,7 +45,7 @@ async function linksIn(world: World): Promise<readonly string[]> {
 const repaired = (world: World) => world.events.filter(({ event }) => event === "repaired");
 
 const withNetwork = (work: (world: World) => Promise<void>) =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       await world.controller.createNetwork("bridge", "n1");
       await work(world);
@@ -152,8 +158,8 @@ test("waits four times the duration of a slow repair before the next one", () =>
 test("defers changes seen during controller startup until the host is restored", () =>
   withNetwork(async (world) => {
     const facts = factsOf(world);
-    const follow = facts.followHost.bind(facts);
-    facts.followHost = (listener) => {
+    const follow = facts.watchHost.bind(facts);
+    facts.watchHost = (listener) => {
       listener(flushed);
       return follow(listener);
     };
@@ -169,14 +175,14 @@ test("adds an accept rule to a new firewall and removes it with the last network
     const facts = factsOf(world);
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
     const rule = { kind: "accept-rule", netns: hostNetns, ...chain } as const;
-    const rules = () => world.twin.all().filter(({ object }) => object.kind === "accept-rule");
-    world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
+    const rules = () => world.fakeKernel.all().filter(({ object }) => object.kind === "accept-rule");
+    world.fakeKernel.addForeignChains([{ netns: hostNetns, ...chain }]);
     facts.foreignChains = [chain];
-    facts.changeHost(elsewhere);
+    facts.changeHost(foreignChange);
     await processChanges(world);
     assert.deepEqual(rules(), []);
     facts.foreignChains = [{ ...chain, acceptIn: chain.chain }];
-    facts.changeHost(elsewhere);
+    facts.changeHost(foreignChange);
     await processChanges(world);
     assert.deepEqual(
       rules().map(({ object }) => object),
@@ -205,11 +211,11 @@ test("retries removing an accept rule that another firewall had locked", async (
   });
   const work = async (world: World) => {
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
-    world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
+    world.fakeKernel.addForeignChains([{ netns: hostNetns, ...chain }]);
     factsOf(world).foreignChains = [{ ...chain, acceptIn: chain.chain }];
-    factsOf(world).changeHost(elsewhere);
+    factsOf(world).changeHost(foreignChange);
     await processChanges(world);
-    const rules = () => world.twin.all().filter(({ object }) => object.kind === "accept-rule");
+    const rules = () => world.fakeKernel.all().filter(({ object }) => object.kind === "accept-rule");
     await world.controller.createNetwork("bridge", "n1");
     assert.equal(rules().length, 1);
     isLocked = true;
@@ -217,11 +223,11 @@ test("retries removing an accept rule that another firewall had locked", async (
     await world.settle();
     assert.equal(rules().length, 1);
     isLocked = false;
-    factsOf(world).changeHost(elsewhere);
+    factsOf(world).changeHost(foreignChange);
     await processChanges(world);
     assert.deepEqual(rules(), []);
   };
-  await withTwin(work, { selfRepair: true, kernel: locked });
+  await withFakeHost(work, { selfRepair: true, kernel: locked });
 });
 
 test("emits an event when host change notifications stop", () =>
@@ -236,7 +242,7 @@ test("tracks the host's uplink bridges only while a firewall needs weft's packet
   withNetwork(async (world) => {
     const facts = factsOf(world);
     const uplinks = () =>
-      world.twin
+      world.fakeKernel
         .all()
         .flatMap(({ object }) =>
           object.kind === "nft-element" && object.set === "uplinks" ? object.element.key : [],
@@ -247,16 +253,16 @@ test("tracks the host's uplink bridges only while a firewall needs weft's packet
       return uplinks();
     };
     const chain = { family: "ip", table: "filter", chain: "FORWARD" } as const;
-    world.twin.addForeignChains([{ netns: hostNetns, ...chain }]);
+    world.fakeKernel.addForeignChains([{ netns: hostNetns, ...chain }]);
     facts.uplinks = ["br0"];
     facts.foreignChains = [chain];
-    assert.deepEqual(await after(elsewhere), []);
+    assert.deepEqual(await after(foreignChange), []);
     facts.legacyIptables = true;
-    assert.deepEqual(await after(elsewhere), ["br0"]);
+    assert.deepEqual(await after(foreignChange), ["br0"]);
     facts.legacyIptables = false;
     facts.foreignChains = [{ ...chain, acceptIn: chain.chain }];
     facts.uplinks = ["br1"];
-    assert.deepEqual(await after(elsewhere), ["br1"]);
+    assert.deepEqual(await after(foreignChange), ["br1"]);
     facts.uplinks = ["br2"];
     assert.deepEqual(await after({ change: "other links", links: ["br2"] }), ["br2"]);
     facts.uplinks = ["br3"];

@@ -1,28 +1,28 @@
 import { test } from "node:test";
 import { bridgeOption } from "../../../src/drivers/index.ts";
 import type { World } from "../world.ts";
-import { type Case, eachFault, inMemory, onLinux, repair, restart } from "./cut-off.ts";
+import { eachFault, type FaultCase, inMemory, onLinux, repair, restart } from "./cut-off.ts";
 
 /** An existing link, initially down, that is attached to the network's bridge. */
 const parent = "eth2";
 
-async function make({ controller }: World): Promise<void> {
+async function create({ controller }: World): Promise<void> {
   await controller.createNetwork("bridge", "uplinked", {
     options: { [bridgeOption.name]: "brnet", [bridgeOption.parent]: parent },
     ipam: { subnets: [{ subnet: "192.168.57.0/24" }] },
   });
 }
 
-const actions: Readonly<Record<string, Omit<Case, "inWorld" | "part">>> = {
+const actions: Readonly<Record<string, Omit<FaultCase, "inWorld" | "part">>> = {
   "create a network with a parent": {
     setUp: async ({ hand }) => hand.addVeth(parent),
-    action: make,
+    action: create,
     expectedErrors: ["NETWORK_EXISTS"],
   },
   "delete a network with a parent": {
     setUp: async (world) => {
       world.hand.addVeth(parent);
-      await make(world);
+      await create(world);
     },
     action: async ({ controller }) => controller.network("uplinked").delete(),
     expectedErrors: ["NETWORK_NOT_FOUND"],

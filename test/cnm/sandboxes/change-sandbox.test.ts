@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type World, withTwin } from "../world.ts";
+import { type World, withFakeHost } from "../world.ts";
 
 const published = ({ held }: World) => JSON.stringify(held.all.filter(({ type }) => type === "dns-name"));
 
 test("renaming a sandbox updates the name everywhere and releases the old one", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const endpoints = [{ network: await controller.createNetwork("bridge", "app") }];
     const sandbox = await controller.createSandbox("web", { endpoints });
@@ -20,7 +20,7 @@ test("renaming a sandbox updates the name everywhere and releases the old one", 
   }));
 
 test("a failed rename changes nothing and does not reserve the new name", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const [app, back] = [
       await controller.createNetwork("bridge", "app"),

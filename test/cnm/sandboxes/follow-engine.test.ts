@@ -8,7 +8,7 @@ import { newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
 import { inNetnsAt } from "../../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import { findProgram } from "../../peers/programs.ts";
-import { type World, withLinux, withTwin } from "../world.ts";
+import { type World, withFakeHost, withLinux } from "../world.ts";
 
 const subnets = [
   { subnet: "10.66.0.0/24", gateway: "10.66.0.1" },
@@ -16,7 +16,7 @@ const subnets = [
 ];
 
 /** Mimics how Docker sets up a container's namespace and link. */
-class HandEngine {
+class FakeEngine {
   /** Path to the container's namespace. Initially it does not exist. */
   readonly path: string;
   readonly box: TestNetns;
@@ -78,10 +78,10 @@ class HandEngine {
   }
 }
 
-function withEngine(work: (world: World, engine: HandEngine) => Promise<void>): Promise<void> {
+function withEngine(work: (world: World, engine: FakeEngine) => Promise<void>): Promise<void> {
   return withNetns(1, ([box]) =>
     withLinux(async (world) => {
-      const engine = new HandEngine(world, box);
+      const engine = new FakeEngine(world, box);
       await work(world, engine).finally(() => rmSync(engine.path, { force: true }));
     }),
   );
@@ -198,10 +198,10 @@ test("a container can join a network immediately after leaving its last one", ()
   }));
 
 test("rejects mixing engine-managed and weft-managed links in one sandbox", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
-    const engines = await controller.createSandbox("web", { netnsPath: "/run/later", handover: true });
-    await assert.rejects(engines.connect(network), /use docker network connect/);
+    const engineOwned = await controller.createSandbox("web", { netnsPath: "/run/later", handover: true });
+    await assert.rejects(engineOwned.connect(network), /use docker network connect/);
     const own = await controller.createSandbox("own");
     await assert.rejects(own.connect(network, { handover: { ipv6Route: false } }), /has no engine/);
     await assert.rejects(controller.createSandbox("other", { handover: true }), /needs the path/);

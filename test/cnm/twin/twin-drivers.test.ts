@@ -67,17 +67,17 @@ test("a dry run never allocates or releases IPAM or cluster addresses", async ()
 
 test("dry-run host facts never probe, watch or close the real host", async () => {
   const real = withOverrides(new FixedFacts(), {
-    heldAddresses: forbidden,
+    addressesInUse: forbidden,
     guardAddresses: forbidden,
-    followResolvConf: forbidden,
-    followHost: forbidden,
+    watchResolvConf: forbidden,
+    watchHost: forbidden,
     close: forbidden,
   });
   const facts = dryRunFacts(real, new MemoryKernel(), new Set());
-  const probe = { addresses: [], ours: [], windowMs: 1, isEnough: () => true };
-  assert.deepEqual(await facts.heldAddresses("eth0", probe), []);
+  const probe = { addresses: [], ours: [], windowMs: 1, shouldStop: () => true };
+  assert.deepEqual(await facts.addressesInUse("eth0", probe), []);
   assert.equal(facts.guardAddresses("eth0", probe), noGuard);
-  facts.followResolvConf(forbidden);
-  facts.followHost(forbidden);
+  facts.watchResolvConf(forbidden);
+  facts.watchHost(forbidden);
   facts.close();
 });

@@ -1,4 +1,4 @@
-import { addressPart, type InterfaceAddress, leastMtu, parseMac } from "../../../src/core/index.ts";
+import { addressPart, type InterfaceAddress, minMtu, parseMac } from "../../../src/core/index.ts";
 import type { HostLink, HostVlan } from "../../../src/facts/index.ts";
 import {
   type AddressProbe,
@@ -12,7 +12,7 @@ import {
 import { FixedFacts } from "../../facts/fixed-facts.ts";
 
 /** An in-memory kernel that can look up links by name. */
-export class TwinKernel extends MemoryKernel {
+export class FakeHostKernel extends MemoryKernel {
   /** Returns the named host link, regardless of who created it. */
   hostLink(name: string): KernelObject | undefined {
     const identity = linkIdentity(hostNetns, name);
@@ -21,7 +21,7 @@ export class TwinKernel extends MemoryKernel {
 }
 
 /** The MAC address shared by all in-memory links. */
-const twinMac = parseMac("02:00:00:00:00:fe");
+const fakeMac = parseMac("02:00:00:00:00:fe");
 
 /** Every host has lo, but the in-memory kernel does not model it. */
 const loopback: HostLink = {
@@ -35,14 +35,14 @@ const loopback: HostLink = {
 };
 
 /** Host facts backed by the in-memory kernel. */
-export class TwinFacts extends FixedFacts {
+export class FakeHostFacts extends FixedFacts {
   /** Administrator-created VLAN links, by name. */
   readonly vlans = new Map<string, HostVlan>();
   /** Maps interface altnames, as set by systemd, to primary names. */
   readonly altnames = new Map<string, string>();
-  readonly #kernel: TwinKernel;
+  readonly #kernel: FakeHostKernel;
 
-  constructor(kernel: TwinKernel, resolvConf: string) {
+  constructor(kernel: FakeHostKernel, resolvConf: string) {
     super();
     this.#kernel = kernel;
     this.resolvConfText = resolvConf;
@@ -55,24 +55,24 @@ export class TwinFacts extends FixedFacts {
   }
 
   /** Includes addresses assigned to the local link, as a real host would. */
-  override async heldAddresses(link: string, question: AddressProbe): Promise<readonly HeldAddress[]> {
-    const answered = await super.heldAddresses(link, question);
+  override async addressesInUse(link: string, probe: AddressProbe): Promise<readonly HeldAddress[]> {
+    const answered = await super.addressesInUse(link, probe);
     const own = this.#kernel.all().flatMap(({ object }) => {
-      const is = object.kind === "address" && object.netns === hostNetns && object.link === link;
-      return is ? [addressPart(object.address)] : [];
+      const matches = object.kind === "address" && object.netns === hostNetns && object.link === link;
+      return matches ? [addressPart(object.address)] : [];
     });
-    const held = question.addresses.filter((address) => own.includes(address));
-    return [...answered, ...held.map((address) => ({ address, mac: twinMac }))];
+    const held = probe.addresses.filter((address) => own.includes(address));
+    return [...answered, ...held.map((address) => ({ address, mac: fakeMac }))];
   }
 
-  override link(asked: string): HostLink | undefined {
-    const name = this.altnames.get(asked) ?? asked;
+  override link(requested: string): HostLink | undefined {
+    const name = this.altnames.get(requested) ?? requested;
     if (name === "lo") return loopback;
     const kind = this.linkKind(name);
     const found = this.#kernel.all();
-    const there = found.find(({ object }) => identityOf(object) === linkIdentity(hostNetns, name));
-    if (kind === undefined || there?.object.kind !== "link") return undefined;
-    const { mtu = 1500, mac = parseMac("02:00:00:00:00:aa"), spec } = there.object;
+    const entry = found.find(({ object }) => identityOf(object) === linkIdentity(hostNetns, name));
+    if (kind === undefined || entry?.object.kind !== "link") return undefined;
+    const { mtu = 1500, mac = parseMac("02:00:00:00:00:aa"), spec } = entry.object;
     const on = (wanted: KernelObject["kind"]) =>
       found.find(
         ({ object }) =>
@@ -88,7 +88,7 @@ export class TwinFacts extends FixedFacts {
       loopback: false,
       up,
       running: up,
-      ours: there.marked,
+      ours: entry.marked,
       master: port?.kind === "port" ? port.master : undefined,
       vlan:
         spec.type === "vlan"
@@ -100,8 +100,8 @@ export class TwinFacts extends FixedFacts {
   override linksOn(name: string): readonly HostLink[] {
     return this.#kernel.all().flatMap(({ object }) => {
       if (object.kind !== "link" || object.netns !== hostNetns) return [];
-      const below = "parent" in object.spec ? object.spec.parent : this.vlans.get(object.name)?.parent;
-      return below === name ? (this.link(object.name) ?? []) : [];
+      const parent = "parent" in object.spec ? object.spec.parent : this.vlans.get(object.name)?.parent;
+      return parent === name ? (this.link(object.name) ?? []) : [];
     });
   }
 
@@ -119,7 +119,7 @@ export class TwinFacts extends FixedFacts {
     return this.#kernel
       .all()
       .flatMap(({ object }) =>
-        object.kind === "link" && object.netns === hostNetns && (object.mtu ?? 1500) < leastMtu.ipv6
+        object.kind === "link" && object.netns === hostNetns && (object.mtu ?? 1500) < minMtu.ipv6
           ? [object.name]
           : [],
       )

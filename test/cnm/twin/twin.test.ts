@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Controller, TwinStep } from "../../../src/cnm/index.ts";
+import type { Controller, DryRunStep } from "../../../src/cnm/index.ts";
 import type { Kernel, Operation } from "../../../src/kernel/index.ts";
 import { identityOf } from "../../../src/kernel/index.ts";
-import { tablesOf } from "../records/tables-text.ts";
+import { dumpState } from "../records/tables-text.ts";
 import { onBoth, type World, type WorldOptions, withLinux } from "../world.ts";
 
 /** Records the operations that change the real host. */
@@ -22,13 +22,13 @@ function recording(done: Operation[]): WorldOptions {
   };
 }
 
-type Step = Pick<TwinStep, "step" | "identity" | "object" | "former">;
+type Step = Pick<DryRunStep, "step" | "identity" | "object" | "previous">;
 
 /**
  * Formats steps as sorted lines with IDs and MAC addresses masked, since those values and the order of
  * background work vary between runs.
  */
-function texts(steps: readonly Step[], controller: Controller): readonly string[] {
+function normalize(steps: readonly Step[], controller: Controller): readonly string[] {
   const names: (readonly [id: string, name: string])[] = [];
   for (const network of controller.networks()) {
     names.push([network.id, network.name]);
@@ -36,8 +36,8 @@ function texts(steps: readonly Step[], controller: Controller): readonly string[
   }
   for (const { id, containerId } of controller.sandboxes()) names.push([id, containerId]);
   return steps
-    .map(({ step, identity, object, former }) => {
-      let text = JSON.stringify([step, identity, object, former]);
+    .map(({ step, identity, object, previous }) => {
+      let text = JSON.stringify([step, identity, object, previous]);
       for (const [id, name] of names)
         for (const length of [64, 12, 11]) text = text.replaceAll(id.slice(0, length), `<${name}>`);
       return text.replaceAll(/([0-9a-f]{2}:){5}[0-9a-f]{2}/g, "MAC");
@@ -49,7 +49,7 @@ function stepsOf(operations: readonly Operation[]): readonly Step[] {
   return operations.map((operation) => {
     const { op, object } = operation;
     const step = { step: op, identity: identityOf(object), object };
-    return operation.op === "change" ? { ...step, former: operation.former } : step;
+    return operation.op === "change" ? { ...step, previous: operation.previous } : step;
   });
 }
 
@@ -88,20 +88,20 @@ onBoth(
     for (const [i, group] of groups.entries()) {
       await world.settle();
       const { revision } = world.bare.store;
-      const before = await tablesOf(world);
-      const twin = await world.controller.twin();
-      assert.deepEqual(twin.steps(), [], `group ${i}`);
-      await group(twin.controller);
-      await twin.controller.idle();
-      const planned = texts(twin.steps(), twin.controller);
+      const before = await dumpState(world);
+      const dryRun = await world.controller.dryRun();
+      assert.deepEqual(dryRun.steps(), [], `group ${i}`);
+      await group(dryRun.controller);
+      await dryRun.controller.idle();
+      const planned = normalize(dryRun.steps(), dryRun.controller);
       assert.notEqual(planned.length, 0);
-      await twin.close();
-      assert.deepEqual(await tablesOf(world), before);
+      await dryRun.close();
+      assert.deepEqual(await dumpState(world), before);
       assert.equal(world.bare.store.revision, revision);
       done.length = 0;
       await group(world.controller);
       await world.settle();
-      assert.deepEqual(texts(stepsOf(done), world.controller), planned, `group ${i}`);
+      assert.deepEqual(normalize(stepsOf(done), world.controller), planned, `group ${i}`);
     }
     assert.deepEqual(world.events, []);
   },
@@ -113,9 +113,9 @@ test("a dry run detects ports and addresses in use on the host", () =>
     world.hand.takePort(8080);
     await world.controller.ensurePredefined({ bridge: {} });
     const mine = await world.controller.createSandbox("mine", onBridge(world.controller, ["8090:80"]));
-    const twin = await world.controller.twin();
+    const dryRun = await world.controller.dryRun();
     const attempt = (name: string, port: string) =>
-      twin.controller.createSandbox(name, onBridge(twin.controller, [port]));
+      dryRun.controller.createSandbox(name, onBridge(dryRun.controller, [port]));
     await assert.rejects(attempt("a", "8080:80"), {
       code: "PORT_IN_USE",
       message: /address already in use$/,
@@ -123,11 +123,11 @@ test("a dry run detects ports and addresses in use on the host", () =>
     await assert.rejects(attempt("a", "8090:80"), { code: "PORT_IN_USE", message: /already allocated$/ });
     await assert.rejects(attempt("a", "192.0.2.200:8081:80"), { code: "HOST_ADDRESS_MISSING" });
     await attempt("b", "172.17.0.1:8081:80");
-    await twin.controller.sandbox("mine").delete();
+    await dryRun.controller.sandbox("mine").delete();
     await attempt("c", "8090:80");
-    await twin.close();
+    await dryRun.close();
     assert.equal(mine.ports()[0]?.hostPort, 8090);
-    world.hand.giveUpPort(8080);
+    world.hand.freePort(8080);
   }));
 
 function onBridge(controller: Controller, ports: readonly string[]) {
@@ -137,6 +137,6 @@ function onBridge(controller: Controller, ports: readonly string[]) {
 test("a closed controller rejects dry runs", () =>
   withLinux(async (world: World) => {
     await world.controller.close();
-    await assert.rejects(world.controller.twin(), { code: "CONTROLLER_CLOSED" });
+    await assert.rejects(world.controller.dryRun(), { code: "CONTROLLER_CLOSED" });
     await world.open();
   }));

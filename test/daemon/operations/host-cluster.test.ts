@@ -1,22 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ClusterInit, type ClusterInitInput } from "../../../src/api/index.ts";
-import { createSigningRequest, keyOf } from "../../../src/cluster/identity/index.ts";
+import { createSigningRequest, keyFingerprint } from "../../../src/cluster/identity/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { parseInterfaceAddress, systemClock } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
 import { caFindings } from "../../../src/explain/doctor/ca-findings.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { MemoryCluster, MemoryHost } from "../../cluster/node/memory-cluster.ts";
-import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
+import { front, ServiceFixture } from "../../cluster/node/service-scene.ts";
 
 test("exactly one of two concurrent cluster inits succeeds, even after a crash mid-init", async () => {
   const cluster = new MemoryCluster("two clients");
   const host = new MemoryHost(cluster, 1);
   cluster.hosts.push(host);
   await cluster.during(host.start());
-  const half = new Manager(host.managerStore, systemClock, cluster.random, [serviceFeature]);
-  await half.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  const partial = new Manager(host.managerStore, systemClock, cluster.random, [serviceFeature]);
+  await partial.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
   const operations = new HostCluster(host.node);
   const request = { AdvertiseAddr: host.address, DataPathPort: 4789, GossipPort: 7946, DefaultAddrPools: [] };
   const [one, other] = await cluster.during(
@@ -29,23 +29,23 @@ test("exactly one of two concurrent cluster inits succeeds, even after a crash m
 });
 
 test("node ls and doctor report an address change that blocks CA rotation, and how to confirm it", async () => {
-  const scene = await ServiceScene.create(2);
-  const { cluster, manager } = scene;
-  const { node } = scene.host(1);
+  const fixture = await ServiceFixture.create(2);
+  const { cluster, manager } = fixture;
+  const { node } = fixture.host(1);
   const operations = new HostCluster(node);
   const findings = async () => caFindings((await cluster.during(node.health()))?.awaitedByCa);
   const message = async () => (await operations.node("host2")).Message;
-  const { node: id, credentials } = scene.host(2).node.records.joined;
-  await scene.host(2).stop();
+  const { node: id, credentials } = fixture.host(2).node.records.joined;
+  await fixture.host(2).stop();
   const { request } = await createSigningRequest();
   await cluster.during(
-    manager.authority.renew({ id, key: keyOf(credentials.certificate) }, request, "192.0.2.66"),
+    manager.authority.renew({ id, key: keyFingerprint(credentials.certificate) }, request, "192.0.2.66"),
   );
   assert.deepEqual(await findings(), []);
   assert.doesNotMatch(await message(), /CA/);
 
   await cluster.during(operations.rotateCa());
-  await scene.pass(5);
+  await fixture.pass(5);
   assert.match(
     await message(),
     /went to 192.0.2.66, .* at 192.0.2.2 .* --confirm-address 192.0.2.66 \w{12}$/,
@@ -75,10 +75,10 @@ test("cluster init accepts Docker's host:port advertise address, certificate exp
 });
 
 test("warns on join if the host's MTU is too small for a network", async () => {
-  const scene = await ServiceScene.create(1);
-  const { cluster } = scene;
-  const manager = new HostCluster(scene.host(1).node);
-  await cluster.during(scene.host(1).node.networks.create({ ...front, name: "both", ipv6: true }));
+  const fixture = await ServiceFixture.create(1);
+  const { cluster } = fixture;
+  const manager = new HostCluster(fixture.host(1).node);
+  await cluster.during(fixture.host(1).node.networks.create({ ...front, name: "both", ipv6: true }));
   const { Token, Manager } = await manager.joinToken("worker", { rotate: false });
   for (const [number, mtu, warnings] of [
     [2, 1330, []],
@@ -108,18 +108,18 @@ test("warns on join if the host's MTU is too small for a network", async () => {
 });
 
 test("a manager without quorum warns that node status may be stale", async () => {
-  const scene = await ServiceScene.create(3, 3);
-  const operations = new HostCluster(scene.host(1).node);
-  const doubted = async () =>
+  const fixture = await ServiceFixture.create(3, 3);
+  const operations = new HostCluster(fixture.host(1).node);
+  const staleCount = async () =>
     (await operations.nodes({})).filter(({ Message }) => /may be old.*no quorum/.test(Message)).length;
-  assert.equal(await doubted(), 0);
-  for (const number of [2, 3]) await scene.cluster.during(scene.host(number).kill());
-  await scene.pass(10);
-  assert.equal(await doubted(), 3);
+  assert.equal(await staleCount(), 0);
+  for (const number of [2, 3]) await fixture.cluster.during(fixture.host(number).kill());
+  await fixture.pass(10);
+  assert.equal(await staleCount(), 3);
 });
 
 test("reports every node's membership as accepted, since a valid token needs no approval", async () => {
-  const operations = new HostCluster((await ServiceScene.create(2)).host(1).node);
+  const operations = new HostCluster((await ServiceFixture.create(2)).host(1).node);
   assert.equal((await operations.nodes({ membership: ["accepted"] })).length, 2);
   assert.deepEqual(await operations.nodes({ membership: ["pending"] }), []);
   await assert.rejects(operations.nodes({ membership: ["maybe"] }), /accepted/);

@@ -13,18 +13,18 @@ import {
 import { testJobs } from "../../core/job-fixture.ts";
 
 /** A clock whose sleeps return immediately. */
-class HastyClock extends TestClock {
+class InstantClock extends TestClock {
   override sleep(): Promise<void> {
     return Promise.resolve();
   }
 }
 
-function partsOf(fixture: ContainerFixture): PlannerInit {
+function depsOf(fixture: ContainerFixture): PlannerInit {
   return {
     controller: fixture.world.controller,
     facts: fixture.world.bare.facts,
-    folders: { root: "/weft-twin", run: "/weft-twin/run" },
-    clock: new HastyClock(),
+    dirs: { root: "/weft-twin", run: "/weft-twin/run" },
+    clock: new InstantClock(),
     random: seededRandom("plan"),
     version: "test",
     config: defaultConfig,
@@ -48,7 +48,7 @@ containerTest("a dry run plans only the request, not pending restarts", async (f
   fixture.commands.only().finish(1);
   while (statusOf(fixture.record("flaky")) !== "restarting") await new Promise(setImmediate);
   const planned = async (Path: string, Body?: unknown) => {
-    const { Status, Steps } = await planRequest(partsOf(fixture), { Method: "POST", Path, Body });
+    const { Status, Steps } = await planRequest(depsOf(fixture), { Method: "POST", Path, Body });
     assert.ok(Status < 300, String(Status));
     return Steps.filter(({ Step }) => Step === "start").map((step) => step.Object);
   };
@@ -59,7 +59,7 @@ containerTest("a dry run plans only the request, not pending restarts", async (f
 
 containerTest("a dry run cannot create an overlay network", async (fixture) => {
   const Body = { Name: "app", Driver: "overlay" };
-  const { Response } = await planRequest(partsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
+  const { Response } = await planRequest(depsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
   assert.deepEqual(Response, {
     code: "FEATURE_MISSING",
     message: "a dry run cannot change the cluster, because other hosts take part in it",
@@ -75,7 +75,7 @@ containerTest("a plan lists each signal once", async (fixture) => {
     ["POST", "/v1/containers/web/restart", "SIGTERM"],
   ] as const;
   for (const [Method, Path, signal] of requests) {
-    const { Steps } = await planRequest(partsOf(fixture), { Method, Path });
+    const { Steps } = await planRequest(depsOf(fixture), { Method, Path });
     const signals = Steps.filter(({ Step }) => Step === "signal").map(({ Value }) => Value);
     assert.deepEqual(signals, [{ signal }], Path);
   }

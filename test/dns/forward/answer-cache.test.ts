@@ -4,17 +4,17 @@ import fc from "fast-check";
 import { AnswerCache } from "../../../src/dns/forward/answer-cache.ts";
 import type { LookupResult } from "../../../src/dns/forward/lookup.ts";
 
-function answer(lifeSeconds: number, answers = 1, bytes = 100): LookupResult {
+function answer(ttlSeconds: number, answers = 1, bytes = 100): LookupResult {
   return {
     kind: "answer",
     message: new Uint8Array(bytes),
     rcode: answers === 0 ? 3 : 0,
     authentic: false,
     truncated: false,
-    hasWantedType: answers > 0,
+    hasQueryType: answers > 0,
     counts: [answers, 0, 0],
     ttlOffsets: [],
-    lifeSeconds,
+    ttlSeconds,
   };
 }
 
@@ -25,8 +25,8 @@ test("caches results for their TTL, up to a maximum", () => {
     [answer(1_000_000), 3600],
     [answer(60, 0), 60],
     [answer(1_000_000, 0), 300],
-    [{ kind: "failure", rcode: 2, lifeSeconds: 1 }, 1],
-    [{ kind: "failure", rcode: 2, lifeSeconds: 0 }, 0],
+    [{ kind: "failure", rcode: 2, ttlSeconds: 1 }, 1],
+    [{ kind: "failure", rcode: 2, ttlSeconds: 0 }, 0],
   ];
   for (const [result, seconds] of table) {
     const cache = new AnswerCache();
@@ -45,7 +45,7 @@ test("put replaces an existing entry, and clear empties the cache", () => {
   cache.put("a", answer(60), 0, "one");
   const { bytes } = cache.size;
   cache.put("a", answer(90), 0, "one");
-  assert.equal(cache.get("a", 89_000, "one")?.result.lifeSeconds, 90);
+  assert.equal(cache.get("a", 89_000, "one")?.result.ttlSeconds, 90);
   assert.deepEqual(cache.size, { entries: 1, bytes });
   cache.clear();
   assert.equal(cache.get("a", 0, "one"), undefined);

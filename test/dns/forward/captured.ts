@@ -9,7 +9,7 @@ export interface Captured {
   readonly reply: Buffer;
 }
 
-interface Written {
+interface CaptureJson {
   readonly what: string;
   readonly edns: boolean;
   readonly query: string;
@@ -19,8 +19,8 @@ interface Written {
 /** Responses captured from nsd (authoritative) and unbound by test/fixtures/capture-dns.mjs. */
 export function captured(): readonly Captured[] {
   return ["nsd", "unbound"].flatMap((server) => {
-    const written = JSON.parse(readFixture(`dns/${server}.json`)) as readonly Written[]; // written by capture-dns.mjs
-    return written.map(({ what, edns, query, reply }) => ({
+    const entries = JSON.parse(readFixture(`dns/${server}.json`)) as readonly CaptureJson[]; // written by capture-dns.mjs
+    return entries.map(({ what, edns, query, reply }) => ({
       server,
       what,
       edns,

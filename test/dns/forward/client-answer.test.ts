@@ -5,30 +5,30 @@ import { encodeClientAnswer } from "../../../src/dns/forward/client-answer.ts";
 import { readUpstreamReply, type UpstreamAnswer } from "../../../src/dns/forward/upstream-answer.ts";
 import { upstreamQuestion } from "../../../src/dns/forward/upstream-question.ts";
 import { decodeResponse, opt, queryFor } from "../samples.ts";
-import { aRecords, asking, type ResponseParts, responseTo, soaRecord } from "./upstream-samples.ts";
+import { aRecords, type ResponseParts, responseTo, soaRecord, toQuery } from "./upstream-samples.ts";
 
 /** Builds a parsed upstream response to a query for `name`. */
-function said(name: string, parts: ResponseParts, type: RecordType = "A"): UpstreamAnswer {
+function upstream(name: string, parts: ResponseParts, type: RecordType = "A"): UpstreamAnswer {
   const query = queryFor(name, type);
-  const reply = readUpstreamReply(responseTo(query, parts), upstreamQuestion(asking(query)), 4711);
+  const reply = readUpstreamReply(responseTo(query, parts), upstreamQuestion(toQuery(query)), 4711);
   if (reply.kind !== "answer") throw new Error(reply.kind);
   return reply;
 }
 
-function given(answer: UpstreamAnswer, name: string, more: Packet = {}, age = 0, limit = 512) {
-  const query = asking(queryFor(name, "A", { id: 99, ...more }));
+function relayed(answer: UpstreamAnswer, name: string, more: Packet = {}, age = 0, limit = 512) {
+  const query = toQuery(queryFor(name, "A", { id: 99, ...more }));
   const message = encodeClientAnswer(query, answer, age, limit);
   assert.ok(message.length <= limit);
   return decodeResponse(message);
 }
 
 test("takes the ID, name case, RD and CD from the query, and the rcode and records from upstream", () => {
-  const answer = said("web.example.org", {
+  const answer = upstream("web.example.org", {
     rcode: 0,
     flags: 0x0400,
     answers: aRecords("x.org", 60, "192.0.2.1"),
   });
-  const response = given(answer, "wEb.eXample.org", { flags: 0x0110 });
+  const response = relayed(answer, "wEb.eXample.org", { flags: 0x0110 });
   assert.equal(response.id, 99);
   assert.equal(response.questions?.[0]?.name, "wEb.eXample.org");
   const { flag_qr, flag_aa, flag_tc, flag_rd, flag_ra, flag_cd } = response;
@@ -40,7 +40,7 @@ test("takes the ID, name case, RD and CD from the query, and the rcode and recor
     response.answers,
     aRecords("x.org", 60, "192.0.2.1").map((one) => ({ ...one, flush: false })),
   );
-  assert.equal(given(answer, "web.example.org", { flags: 0 }).flag_rd, false);
+  assert.equal(relayed(answer, "web.example.org", { flags: 0 }).flag_rd, false);
 });
 
 test("TTLs decrease with the age of the answer, down to 0", () => {
@@ -49,7 +49,7 @@ test("TTLs decrease with the age of the answer, down to 0", () => {
     authorities: [soaRecord("web", 0x90000000, 5)],
   };
   const ttls = (age: number) => {
-    const { answers = [], authorities = [] } = given(said("web", parts), "web", {}, age);
+    const { answers = [], authorities = [] } = relayed(upstream("web", parts), "web", {}, age);
     return [...answers, ...authorities].map((record) => ("ttl" in record ? record.ttl : undefined));
   };
   assert.deepEqual(ttls(0), [60, 10, 0]);
@@ -58,22 +58,22 @@ test("TTLs decrease with the age of the answer, down to 0", () => {
 });
 
 test("AD is set only if the client asked for it", () => {
-  const vouched = said("web", { flags: 0x0020, answers: aRecords("web", 60, "192.0.2.1") });
-  const not = said("web", { answers: aRecords("web", 60, "192.0.2.1") });
+  const signed = upstream("web", { flags: 0x0020, answers: aRecords("web", 60, "192.0.2.1") });
+  const unsigned = upstream("web", { answers: aRecords("web", 60, "192.0.2.1") });
   const table: readonly (readonly [answer: UpstreamAnswer, more: Packet, ad: boolean])[] = [
-    [vouched, {}, false],
-    [vouched, { flags: 0x0120 }, true],
-    [vouched, opt(1232, { flags: 0x8000 }), true],
-    [vouched, opt(1232), false],
-    [not, { flags: 0x0120 }, false],
+    [signed, {}, false],
+    [signed, { flags: 0x0120 }, true],
+    [signed, opt(1232, { flags: 0x8000 }), true],
+    [signed, opt(1232), false],
+    [unsigned, { flags: 0x0120 }, false],
   ];
-  for (const [answer, more, ad] of table) assert.equal(given(answer, "web", more).flag_ad, ad);
+  for (const [answer, more, ad] of table) assert.equal(relayed(answer, "web", more).flag_ad, ad);
 });
 
 test("bases the OPT record on the client's query, not the upstream response", () => {
-  const answer = said("web", { answers: aRecords("web", 60, "192.0.2.1") });
-  assert.equal(given(answer, "web").additionals?.length, 0);
-  const [record] = given(answer, "web", opt(4096, { flags: 0x8000 })).additionals ?? [];
+  const answer = upstream("web", { answers: aRecords("web", 60, "192.0.2.1") });
+  assert.equal(relayed(answer, "web").additionals?.length, 0);
+  const [record] = relayed(answer, "web", opt(4096, { flags: 0x8000 })).additionals ?? [];
   assert.equal(record?.type === "OPT" && record.udpPayloadSize, 1232);
   assert.equal(record?.type === "OPT" && record.flag_do, true);
 });
@@ -100,19 +100,19 @@ test("drops trailing records that do not fit, and sets TC if answers were droppe
     ["without the only section", { rcode: 3, authorities: many(40) }, [0, 0, 0], true],
   ];
   for (const [why, parts, sections, truncated] of table) {
-    const response = given(said("web", parts), "web");
+    const response = relayed(upstream("web", parts), "web");
     const { answers, authorities, additionals } = response;
     assert.deepEqual([answers?.length, authorities?.length, additionals?.length], sections, why);
     assert.equal(response.flag_tc, truncated, why);
-    const whole = given(said("web", parts), "web", opt(65_535), 0, 65_535);
+    const whole = relayed(upstream("web", parts), "web", opt(65_535), 0, 65_535);
     assert.deepEqual([whole.flag_tc, whole.answers?.length], [false, parts.answers?.length ?? 0], why);
   }
 });
 
 test("the size limit includes the OPT record", () => {
-  const answer = said("web", {
+  const answer = upstream("web", {
     answers: aRecords("web", 60, ...Array.from({ length: 40 }, (_, i) => `192.0.2.${i}`)),
   });
-  const response = given(answer, "web", opt(512));
+  const response = relayed(answer, "web", opt(512));
   assert.deepEqual([response.flag_tc, response.additionals?.length], [true, 1]);
 });

@@ -4,7 +4,7 @@ import { defaultForwardLimits, Forwarder, type ForwardLimits } from "../../../sr
 import { ManualTimers } from "../manual-timers.ts";
 import { decodeResponse, idOf, queryFor } from "../samples.ts";
 import { ManualSockets, servers } from "./manual-sockets.ts";
-import { asking } from "./upstream-samples.ts";
+import { toQuery } from "./upstream-samples.ts";
 
 /** The default sandbox ID used by {@link ForwardRig}. */
 export const sandbox = idOf(101);
@@ -31,7 +31,7 @@ export class ForwardRig {
 
   /** Forwards a query from sandbox `who` and returns the raw response. */
   async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
-    return this.forwarder.upstreamsOf(who)?.({ query: asking(query), transport });
+    return this.forwarder.upstreamsOf(who)?.({ query: toQuery(query), transport });
   }
 
   /** Forwards a query from sandbox `who` and returns the decoded response. */

@@ -4,7 +4,7 @@ import type { Answer } from "dns-packet";
 import { dataOf, decodeResponse, idOf, opt, queryFor } from "../samples.ts";
 import { ForwardRig, sandbox } from "./forward-rig.ts";
 import { servers } from "./manual-sockets.ts";
-import { aRecords, asking, type ResponseParts, responseTo, soaRecord } from "./upstream-samples.ts";
+import { aRecords, type ResponseParts, responseTo, soaRecord, toQuery } from "./upstream-samples.ts";
 
 const neighbour = idOf(102);
 const a = "10.0.0.1";
@@ -15,7 +15,7 @@ test("forwards queries with weft's EDNS size, a lowercase name and the client's 
   const { sockets, forwarder } = new ForwardRig([a]);
   const forward = forwarder.upstreamsOf(sandbox);
   void forward?.({
-    query: asking(queryFor("wWw.Example.org", "A", opt(4096, { flags: 0x8000 }))),
+    query: toQuery(queryFor("wWw.Example.org", "A", opt(4096, { flags: 0x8000 }))),
     transport: "udp",
   });
   const sent = decodeResponse(sockets.last.query);
@@ -24,7 +24,7 @@ test("forwards queries with weft's EDNS size, a lowercase name and the client's 
   const [record] = sent.additionals ?? [];
   assert.equal(record?.type === "OPT" && record.udpPayloadSize, 1232);
   assert.equal(record?.type === "OPT" && record.flag_do, true);
-  void forward?.({ query: asking(queryFor("x.org", "A", { flags: 0x0010 })), transport: "udp" });
+  void forward?.({ query: toQuery(queryFor("x.org", "A", { flags: 0x0010 })), transport: "udp" });
   const plain = decodeResponse(sockets.last.query);
   assert.deepEqual([plain.flag_rd, plain.flag_cd], [false, true]);
   const [ours] = plain.additionals ?? [];
@@ -42,13 +42,13 @@ test("deduplicates identical queries but responds to each one individually", asy
   ];
   assert.equal(rig.sockets.sent.length, 1);
   rig.sockets.last.answer(found);
-  const told = (await Promise.all(replies)).map((reply) => [
+  const received = (await Promise.all(replies)).map((reply) => [
     reply.id,
     reply.questions?.[0]?.name,
     dataOf(reply)[0],
     reply.additionals?.length,
   ]);
-  assert.deepEqual(told, [
+  assert.deepEqual(received, [
     [1, "www.example.org", "192.0.2.1", 0],
     [2, "WWW.example.org", "192.0.2.1", 1],
     [3, "www.EXAMPLE.org", "192.0.2.1", 0],
@@ -73,7 +73,7 @@ test("cached answers count down their TTLs and expire", async () => {
   await first;
   rig.timers.advance(20_999);
   const upstreams = rig.forwarder.upstreamsOf(sandbox);
-  const reply = upstreams?.({ query: asking(query), transport: "udp" });
+  const reply = upstreams?.({ query: toQuery(query), transport: "udp" });
   assert.ok(reply instanceof Uint8Array, "cache hits are synchronous");
   const [record] = decodeResponse(reply).answers ?? [];
   assert.equal(record !== undefined && "ttl" in record ? record.ttl : 0, 40);

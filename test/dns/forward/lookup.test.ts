@@ -8,7 +8,7 @@ import { aRecords, type ResponseParts, responseTo, soaRecord } from "./upstream-
 
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const other = { answers: aRecords("www.example.org", 60, "192.0.2.2") };
-const nothing = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
+const nxdomain = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
 const [a, b, c] = ["10.0.0.1", "10.0.0.2", "fd00::3"];
 
 test("queries only the first upstream if it responds in time", async () => {
@@ -21,14 +21,14 @@ test("queries only the first upstream if it responds in time", async () => {
 });
 
 test("fails over immediately if an upstream returns an error or is unreachable", async () => {
-  const ways: readonly (readonly [why: string, fail: (first: SentQuery) => void])[] = [
+  const failures: readonly (readonly [why: string, fail: (first: SentQuery) => void])[] = [
     ["SERVFAIL", (first) => first.answer({ rcode: 2 })],
     ["REFUSED", (first) => first.answer({ rcode: 5 })],
     ["YXDOMAIN", (first) => first.answer({ rcode: 6 })],
-    ["a broken answer", (first) => first.deliver(sayingMoreThanItHas(first.query))],
+    ["a broken answer", (first) => first.deliver(badRecordCount(first.query))],
     ["an unreachable port", (first) => first.fail()],
   ];
-  for (const [why, fail] of ways) {
+  for (const [why, fail] of failures) {
     const { sockets, timers, ask } = rig(a, b);
     const reply = ask();
     fail(sockets.last);
@@ -46,7 +46,7 @@ test("fails over immediately if an upstream returns an error or is unreachable",
 });
 
 /** Builds a malformed response whose header counts a record that is missing. */
-function sayingMoreThanItHas(query: Uint8Array): Buffer {
+function badRecordCount(query: Uint8Array): Buffer {
   const message = responseTo(query, {});
   message.writeUInt16BE(1, 6);
   return message;
@@ -55,7 +55,7 @@ function sayingMoreThanItHas(query: Uint8Array): Buffer {
 test("NXDOMAIN from the first server is final", async () => {
   const { sockets, ask } = rig(a, b);
   const reply = ask();
-  sockets.last.answer(nothing);
+  sockets.last.answer(nxdomain);
   assert.equal((await reply).rcode, "NXDOMAIN");
   assert.equal(sockets.sent.length, 1);
 });
@@ -90,7 +90,7 @@ test("holds a fallback upstream's negative answer until the primary responds or 
   const inTime = rig(a, b);
   const first = inTime.ask();
   inTime.timers.advance(400);
-  inTime.sockets.last.answer(nothing);
+  inTime.sockets.last.answer(nxdomain);
   inTime.timers.advance(1000);
   inTime.sockets.sent[0]?.answer(found);
   assert.deepEqual(dataOf(await first), ["192.0.2.1"]);
@@ -98,7 +98,7 @@ test("holds a fallback upstream's negative answer until the primary responds or 
   const silent = rig(a, b);
   const second = silent.ask();
   silent.timers.advance(400);
-  silent.sockets.last.answer(nothing);
+  silent.sockets.last.answer(nxdomain);
   silent.timers.advance(1099);
   assert.equal(silent.sockets.open, 1);
   silent.timers.advance(1);
@@ -107,7 +107,7 @@ test("holds a fallback upstream's negative answer until the primary responds or 
   const failing = rig(a, b);
   const third = failing.ask();
   failing.timers.advance(400);
-  failing.sockets.last.answer(nothing);
+  failing.sockets.last.answer(nxdomain);
   failing.sockets.sent[0]?.fail();
   assert.equal((await third).rcode, "NXDOMAIN");
   for (const { sockets, timers } of [inTime, silent, failing]) {
@@ -164,13 +164,13 @@ test("limits the number of retries", async () => {
 });
 
 function rig(...addresses: readonly string[]) {
-  const made = new ForwardRig(addresses);
-  const ask = (query?: Uint8Array) => made.ask(query);
+  const inner = new ForwardRig(addresses);
+  const ask = (query?: Uint8Array) => inner.ask(query);
   return {
-    sockets: made.sockets,
-    timers: made.timers,
-    counters: made.counters,
-    forwarder: made.forwarder,
+    sockets: inner.sockets,
+    timers: inner.timers,
+    counters: inner.counters,
+    forwarder: inner.forwarder,
     ask,
   };
 }

@@ -12,15 +12,15 @@ import { openUdpTo, sendDatagram } from "../../../src/kernel/sockets.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import { openFdCount, openSockets } from "../bound-sockets.ts";
 import { dataOf, idOf, opt, queryFor } from "../samples.ts";
-import { type Answering, askInside, RealServer } from "./real-server.ts";
+import { askInside, type QueryHandler, RealServer } from "./real-server.ts";
 import { aRecords, responseTo } from "./upstream-samples.ts";
 
 const sandboxId = idOf(101);
 const port = 61_053;
 
 /** Returns a handler that answers every query with `address`. */
-const saying =
-  (address: string): Answering =>
+const answerWith =
+  (address: string): QueryHandler =>
   (query) =>
     responseTo(query, { answers: aRecords("www.example.org", 0, address) });
 
@@ -35,7 +35,7 @@ async function withResolver(
     readonly sandbox: TestNetns;
     readonly service: DnsService;
     readonly forward: (forwarding: Forwarding) => Promise<void>;
-    readonly open: (netns: TestNetns, address: string, answering: Answering) => Promise<RealServer>;
+    readonly open: (netns: TestNetns, address: string, handler: QueryHandler) => Promise<RealServer>;
   }) => Promise<void>,
 ): Promise<void> {
   await withNetns(["host", "sandbox"], async ({ host, sandbox }) => {
@@ -49,8 +49,8 @@ async function withResolver(
         service.forward(sandboxId, forwarding);
         await service.flush();
       };
-      const open = async (netns: TestNetns, address: string, answering: Answering) => {
-        const opened = await RealServer.open(netns, address, answering);
+      const open = async (netns: TestNetns, address: string, handler: QueryHandler) => {
+        const opened = await RealServer.open(netns, address, handler);
         servers.push(opened);
         return opened;
       };
@@ -68,9 +68,9 @@ const query = queryFor("www.example.org");
 test("queries each upstream from its configured network namespace", async () => {
   await withResolver(async ({ host, sandbox, service, forward, open }) => {
     assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL", "no upstreams configured");
-    await open(host, "127.0.0.53", saying("192.0.2.1"));
-    await open(sandbox, "127.0.0.53", saying("192.0.2.2"));
-    await open(sandbox, "::1", saying("192.0.2.3"));
+    await open(host, "127.0.0.53", answerWith("192.0.2.1"));
+    await open(sandbox, "127.0.0.53", answerWith("192.0.2.2"));
+    await open(sandbox, "::1", answerWith("192.0.2.3"));
     const table: readonly (readonly [from: UpstreamServer, address: string])[] = [
       [server("127.0.0.53", host), "192.0.2.1"],
       [server("127.0.0.53", sandbox), "192.0.2.2"],
@@ -109,11 +109,11 @@ test("fetches a large answer over TCP and caches it", async () => {
 
 test("fails over when an upstream's port is closed or its network namespace is gone", async () => {
   await withResolver(async ({ host, sandbox, forward, open }) => {
-    await open(host, "127.0.0.53", saying("192.0.2.1"));
+    await open(host, "127.0.0.53", answerWith("192.0.2.1"));
     const gone: UpstreamServer = { address: parseAddress("127.0.0.53"), netns: `${host.path}-gone` };
     const closed = server("127.0.0.54", host);
-    const noWay = server("2001:db8::1", host);
-    await forward({ servers: [gone, closed, noWay, server("127.0.0.53", host)] });
+    const noRoute = server("2001:db8::1", host);
+    await forward({ servers: [gone, closed, noRoute, server("127.0.0.53", host)] });
     assert.deepEqual(dataOf(await askInside(sandbox, port, query)), ["192.0.2.1"]);
     await forward({ servers: [gone] });
     assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL");
@@ -137,11 +137,11 @@ test("reaches a link-local upstream through its interface", async () => {
     const upstream = host.start(process.execPath, [program], { stdio: ["ignore", "pipe", "inherit"] });
     assert.ok(upstream.stdout);
     const lines = createInterface(upstream.stdout)[Symbol.asyncIterator]();
-    const said = async () => (await lines.next()).value;
-    assert.equal(await said(), "listening");
+    const nextLine = async () => (await lines.next()).value;
+    assert.equal(await nextLine(), "listening");
     await forward({ servers: [server("fe80::1", sandbox, "eth0")] });
     assert.deepEqual(dataOf(await askInside(sandbox, port, query)), ["192.0.2.1"]);
-    assert.deepEqual([await said(), await said()], ["udp", "tcp"]);
+    assert.deepEqual([await nextLine(), await nextLine()], ["udp", "tcp"]);
     await forward({ servers: [server("fe80::1", sandbox, "none0")] });
     assert.equal((await askInside(sandbox, port, query)).rcode, "SERVFAIL");
     const ended = once(upstream, "exit");
@@ -152,11 +152,11 @@ test("reaches a link-local upstream through its interface", async () => {
 
 test("stopping a sandbox cancels its lookups and closes their sockets", async () => {
   await withResolver(async ({ host, sandbox, service, forward, open }) => {
-    let heard: () => void = () => {};
+    let onQuery: () => void = () => {};
     const asked = new Promise<void>((resolve) => {
-      heard = resolve;
+      onQuery = resolve;
     });
-    await open(host, "127.0.0.53", () => void heard());
+    await open(host, "127.0.0.53", () => void onQuery());
     await forward({ servers: [server("127.0.0.53", host)] });
     const before = openSockets().length;
     const client = openUdpTo(sandbox.path, { address: parseAddress("127.0.0.11"), port });

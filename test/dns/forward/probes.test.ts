@@ -3,10 +3,10 @@ import { test } from "node:test";
 import { decodeResponse, idOf, queryFor } from "../samples.ts";
 import { ForwardRig } from "./forward-rig.ts";
 import { type SentQuery, servers } from "./manual-sockets.ts";
-import { aRecords, asking, soaRecord } from "./upstream-samples.ts";
+import { aRecords, soaRecord, toQuery } from "./upstream-samples.ts";
 
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
-const nothing = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
+const nxdomain = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
 const [a, b, c] = ["10.0.0.1", "10.0.0.2", "fd00::3"];
 const neighbour = idOf(102);
 
@@ -14,7 +14,7 @@ const neighbour = idOf(102);
 const root = "00 0002 0001".replaceAll(" ", "");
 
 function questionOf({ query }: SentQuery): string {
-  return Buffer.from(asking(query).question.bytes).toString("hex");
+  return Buffer.from(toQuery(query).question.bytes).toString("hex");
 }
 
 /** Returns the probes in flight. */
@@ -25,7 +25,7 @@ function probes(rig: ForwardRig): readonly SentQuery[] {
 let lastName = 0;
 
 /** Queries three new names and lets only the second upstream respond. */
-async function outrun(rig: ForwardRig): Promise<void> {
+async function answerFromFallback(rig: ForwardRig): Promise<void> {
   const replies = [1, 2, 3].map(() => rig.ask(queryFor(`n${++lastName}.example.net`)));
   rig.timers.advance(400);
   for (const sent of [...rig.sockets.sent]) if (sent.server === b) sent.answer(found);
@@ -35,7 +35,7 @@ async function outrun(rig: ForwardRig): Promise<void> {
 /** Returns a rig whose first server is down. */
 async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRig> {
   const rig = new ForwardRig(addresses);
-  await outrun(rig);
+  await answerFromFallback(rig);
   rig.timers.advance(1500);
   assert.deepEqual([rig.forwarder.stats().upstreams[0]?.state, rig.counters.serversDown], ["down", 1]);
   assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
@@ -43,21 +43,21 @@ async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRi
 }
 
 test("does not mark an upstream down when it ignores only certain names", async () => {
-  for (const speaks of [found, { rcode: 5 }, { rcode: 2 }]) {
+  for (const response of [found, { rcode: 5 }, { rcode: 2 }]) {
     const rig = new ForwardRig([a, b]);
     rig.forwarder.set(neighbour, { servers: servers(a, b) });
     for (let i = 0; i < 5; i++) {
-      await outrun(rig);
+      await answerFromFallback(rig);
       const [probe] = probes(rig);
       assert.deepEqual([probe?.server, probes(rig).length], [a, 1]);
-      probe?.answer(speaks);
+      probe?.answer(response);
       assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
     }
     const reply = rig.ask(queryFor("intranet.company.test"), "udp", neighbour);
     assert.equal(rig.sockets.last.server, a);
     rig.timers.advance(400);
     assert.equal(rig.sockets.last.server, b);
-    rig.sockets.last.answer(nothing);
+    rig.sockets.last.answer(nxdomain);
     rig.timers.advance(1000);
     assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");
     rig.sockets.sent.at(-2)?.answer(found);
@@ -68,12 +68,12 @@ test("does not mark an upstream down when it ignores only certain names", async 
 
 test("still tries a suspect upstream first and holds the fallback's negative answer", async () => {
   const rig = new ForwardRig([a, b]);
-  await outrun(rig);
+  await answerFromFallback(rig);
   const reply = rig.ask();
   const first = rig.sockets.last;
   assert.equal(first.server, a);
   rig.timers.advance(400);
-  rig.sockets.last.answer(nothing);
+  rig.sockets.last.answer(nxdomain);
   first.answer(found);
   assert.equal((await reply).rcode, "NOERROR");
   rig.timers.advance(1500);
@@ -90,7 +90,7 @@ test("discards a negative answer if the socket limit skipped a preferred upstrea
   for (let i = 0; i < 8; i++) void rig.raw(queryFor(`n${i}.example.net`));
   const reply = rig.ask(queryFor("intranet.company.test"));
   assert.equal(rig.sockets.last.server, b);
-  rig.sockets.last.answer(nothing);
+  rig.sockets.last.answer(nxdomain);
   assert.equal((await reply).rcode, "SERVFAIL");
   assert.equal(rig.forwarder.stats().cacheEntries, 0);
   rig.forwarder.close();
@@ -100,7 +100,7 @@ test("tries a down upstream last so that it does not delay clients", async () =>
   const rig = await withFirstDown(a, b);
   const reply = rig.ask();
   assert.equal(rig.sockets.last.server, b);
-  rig.sockets.last.answer(nothing);
+  rig.sockets.last.answer(nxdomain);
   assert.equal((await reply).rcode, "NXDOMAIN", "without waiting");
 });
 
@@ -148,10 +148,10 @@ test("a probe gives up after two attempts", async () => {
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "down");
   const before = rig.sockets.sent.length;
   rig.timers.advance(1999);
-  const resting = rig.ask(queryFor("rest.example.org"));
+  const inBackoff = rig.ask(queryFor("rest.example.org"));
   assert.deepEqual(rig.sockets.log.slice(before), [`${b} udp`]);
   rig.sockets.last.answer(found);
-  await resting;
+  await inBackoff;
 });
 
 test("a probe continues if its copy of the client's query fails", async () => {
@@ -160,9 +160,9 @@ test("a probe continues if its copy of the client's query fails", async () => {
   const probing = rig.ask(queryFor("tarpit.example.net"));
   rig.sockets.last.answer(found);
   await probing;
-  const beside = rig.sockets.sent.find((sent) => !sent.closed && questionOf(sent) !== root);
-  assert.equal(beside?.server, a);
-  beside?.fail();
+  const clientQuery = rig.sockets.sent.find((sent) => !sent.closed && questionOf(sent) !== root);
+  assert.equal(clientQuery?.server, a);
+  clientQuery?.fail();
   assert.equal(probes(rig).length, 1, "the probe is still running");
   probes(rig)[0]?.answer({ rcode: 5 });
   assert.equal(rig.forwarder.stats().upstreams[0]?.state, "up");

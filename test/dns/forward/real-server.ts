@@ -10,7 +10,10 @@ import { framed } from "../clients.ts";
 import { decodeResponse } from "../samples.ts";
 
 /** Returns one or more responses to a query, or undefined to drop it. */
-export type Answering = (query: Buffer, transport: "udp" | "tcp") => Buffer | readonly Buffer[] | undefined;
+export type QueryHandler = (
+  query: Buffer,
+  transport: "udp" | "tcp",
+) => Buffer | readonly Buffer[] | undefined;
 
 /** A real UDP and TCP DNS server in a network namespace. */
 export class RealServer {
@@ -25,14 +28,14 @@ export class RealServer {
   }
 
   /** Listens in `netns` on port 53 of the given address, which may be `::`. */
-  static async open(netns: TestNetns, text: string, answering: Answering): Promise<RealServer> {
+  static async open(netns: TestNetns, text: string, handler: QueryHandler): Promise<RealServer> {
     const address = parseAddress(text);
     const udp = createSocket(familyOf(address) === 4 ? "udp4" : "udp6");
     const tcp = createServer();
     const server = new RealServer(udp, tcp);
     udp.on("message", (query, from) => {
       server.asked.push("udp");
-      for (const reply of repliesOf(answering(query, "udp"))) udp.send(reply, from.port, from.address);
+      for (const reply of repliesOf(handler(query, "udp"))) udp.send(reply, from.port, from.address);
     });
     tcp.on("connection", (socket) => {
       socket.on("error", () => {});
@@ -42,7 +45,7 @@ export class RealServer {
         const frame = framer.next();
         if (frame?.kind !== "message") return;
         server.asked.push("tcp");
-        const replies = repliesOf(answering(Buffer.from(frame.message), "tcp"));
+        const replies = repliesOf(handler(Buffer.from(frame.message), "tcp"));
         if (replies.length > 0) socket.end(Buffer.concat(replies.map(framed)));
       });
     });
@@ -60,19 +63,19 @@ export class RealServer {
   }
 }
 
-function repliesOf(answered: ReturnType<Answering>): readonly Buffer[] {
+function repliesOf(answered: ReturnType<QueryHandler>): readonly Buffer[] {
   if (answered === undefined) return [];
   return Buffer.isBuffer(answered) ? [answered] : answered;
 }
 
 /** Returns a socket bound to `address` on port 53. */
 function bound(netns: TestNetns, address: IpAddress, type: number): number {
-  const four = familyOf(address) === 4;
-  const bytes = Buffer.alloc(four ? 16 : 28);
-  bytes.writeUInt16LE(four ? sys.AF_INET : sys.AF_INET6, 0);
+  const isV4 = familyOf(address) === 4;
+  const bytes = Buffer.alloc(isV4 ? 16 : 28);
+  bytes.writeUInt16LE(isV4 ? sys.AF_INET : sys.AF_INET6, 0);
   bytes.writeUInt16BE(53, 2);
-  bytes.set(addressToBytes(address), four ? 4 : 8);
-  const fd = netns.run(() => sys.socket(four ? sys.AF_INET : sys.AF_INET6, type | sys.SOCK_NONBLOCK, 0));
+  bytes.set(addressToBytes(address), isV4 ? 4 : 8);
+  const fd = netns.run(() => sys.socket(isV4 ? sys.AF_INET : sys.AF_INET6, type | sys.SOCK_NONBLOCK, 0));
   sys.bind(fd, bytes, address);
   return fd;
 }

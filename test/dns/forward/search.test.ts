@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { RecordType } from "dns-packet";
 import { withSearch } from "../../../src/dns/forward/search.ts";
 import { dataOf, decodeResponse, opt, queryFor } from "../samples.ts";
-import { aRecords, asking, type ResponseParts, responseTo } from "./upstream-samples.ts";
+import { aRecords, type ResponseParts, responseTo, toQuery } from "./upstream-samples.ts";
 
 /** Upstream responses by name. Any other name gets NXDOMAIN. */
 const zone: Readonly<Record<string, ResponseParts>> = {
@@ -22,12 +22,12 @@ const zone: Readonly<Record<string, ResponseParts>> = {
   },
 };
 
-/** Resolves with search domains `company` and `example.org`, logging upstream queries in `asked`. */
-async function search(name: string, type: RecordType = "A", asked: string[] = []) {
+/** Resolves with search domains `company` and `example.org`, logging upstream queries in `queried`. */
+async function search(name: string, type: RecordType = "A", queried: string[] = []) {
   const forward = withSearch(
     ({ query }) => {
       const { name: key, type: wanted, bytes } = query.question;
-      asked.push(key);
+      queried.push(key);
       const message = queryFor("x", "A");
       const whole = Buffer.concat([message.subarray(0, 12), bytes]);
       const parts = zone[key] ?? { rcode: 3 };
@@ -35,7 +35,7 @@ async function search(name: string, type: RecordType = "A", asked: string[] = []
     },
     ["company", ".", "other.weft.internal", "example.org"],
   );
-  return decodeResponse(await forward({ query: asking(queryFor(name, type)), transport: "udp" }));
+  return decodeResponse(await forward({ query: toQuery(queryFor(name, type)), transport: "udp" }));
 }
 
 test("tries the search domains when a single-label name has no address", async () => {
@@ -50,10 +50,10 @@ test("tries the search domains when a single-label name has no address", async (
     ["nobody.company", "NXDOMAIN", [], 1],
   ];
   for (const [name, rcode, data, count] of cases) {
-    const asked: string[] = [];
-    const reply = await search(name, "A", asked);
+    const queried: string[] = [];
+    const reply = await search(name, "A", queried);
     assert.deepEqual([reply.rcode, dataOf(reply).map((one) => one.toLowerCase())], [rcode, data], name);
-    assert.equal(asked.length, count, `${name}: ${asked.join(" ")}`);
+    assert.equal(queried.length, count, `${name}: ${queried.join(" ")}`);
     assert.equal(reply.questions?.[0]?.name, name);
   }
 });
@@ -78,9 +78,9 @@ test("truncates a large answer to the client's size limit", async () => {
 });
 
 test("skips the search for non-address queries or an empty search list", async () => {
-  const asked: string[] = [];
-  await search("nobody", "MX", asked);
-  assert.deepEqual(asked, ["nobody"]);
+  const queried: string[] = [];
+  await search("nobody", "MX", queried);
+  assert.deepEqual(queried, ["nobody"]);
   const forward = () => undefined;
   assert.equal(withSearch(forward, ["."]), forward);
 });
@@ -91,6 +91,6 @@ test("stops searching when forwarding is canceled", async () => {
     queries++;
     return queries === 1 ? responseTo(queryFor("x"), { rcode: 3 }) : undefined;
   }, ["company", "example.org"]);
-  const request = { query: asking(queryFor("x", "A", opt(1232))), transport: "udp" } as const;
+  const request = { query: toQuery(queryFor("x", "A", opt(1232))), transport: "udp" } as const;
   assert.deepEqual([await forward(request), queries], [undefined, 2]);
 });

@@ -6,10 +6,10 @@ import { readUpstreamReply, type UpstreamAnswer } from "../../../src/dns/forward
 import { upstreamQuestion } from "../../../src/dns/forward/upstream-question.ts";
 import { decodeResponse, opt, queryFor, seeded } from "../samples.ts";
 import { captured } from "./captured.ts";
-import { aRecords, asking, type ResponseParts, responseTo, soaRecord } from "./upstream-samples.ts";
+import { aRecords, type ResponseParts, responseTo, soaRecord, toQuery } from "./upstream-samples.ts";
 
 const query = queryFor("www.example.org");
-const asked = upstreamQuestion(asking(query));
+const asked = upstreamQuestion(toQuery(query));
 
 function read(message: Uint8Array) {
   return readUpstreamReply(message, asked, 4711);
@@ -51,20 +51,20 @@ test("forwards the records in captured responses unchanged", () => {
   const kinds = new Map<string, string>();
   for (const one of captured()) {
     const why = `${one.server}: ${one.what}, ${one.edns ? "EDNS" : "plain"}`;
-    const clientQuery = asking(one.query);
+    const clientQuery = toQuery(one.query);
     const reply = readUpstreamReply(one.reply, upstreamQuestion(clientQuery), clientQuery.id);
     kinds.set(why, reply.kind);
     if (reply.kind !== "answer") continue;
-    const given = decodeResponse(encodeClientAnswer(clientQuery, reply, 0, 65_535));
+    const relayed = decodeResponse(encodeClientAnswer(clientQuery, reply, 0, 65_535));
     const theirs = decodeResponse(one.reply);
     const withoutOpt = (records = theirs.additionals) => records?.filter(({ type }) => type !== "OPT");
-    assert.equal(given.rcode, theirs.rcode, why);
-    assert.deepEqual(given.questions, theirs.questions, why);
-    assert.deepEqual(given.answers, theirs.answers, why);
-    assert.deepEqual(given.authorities, theirs.authorities, why);
-    assert.deepEqual(withoutOpt(given.additionals), withoutOpt(), why);
+    assert.equal(relayed.rcode, theirs.rcode, why);
+    assert.deepEqual(relayed.questions, theirs.questions, why);
+    assert.deepEqual(relayed.answers, theirs.answers, why);
+    assert.deepEqual(relayed.authorities, theirs.authorities, why);
+    assert.deepEqual(withoutOpt(relayed.additionals), withoutOpt(), why);
     assert.equal(
-      given.additionals?.some(({ type }) => type === "OPT"),
+      relayed.additionals?.some(({ type }) => type === "OPT"),
       one.edns,
       why,
     );
@@ -88,19 +88,19 @@ test("forwards the records in captured responses unchanged", () => {
 });
 
 test("computes the correct cache TTL for captured responses", () => {
-  const lives = new Map(
+  const ttls = new Map(
     captured().flatMap((one) => {
-      const clientQuery = asking(one.query);
+      const clientQuery = toQuery(one.query);
       const reply = readUpstreamReply(one.reply, upstreamQuestion(clientQuery), clientQuery.id);
-      return reply.kind === "answer" && one.server === "nsd" ? [[one.what, reply.lifeSeconds] as const] : [];
+      return reply.kind === "answer" && one.server === "nsd" ? [[one.what, reply.ttlSeconds] as const] : [];
     }),
   );
-  assert.equal(lives.get("two addresses behind an alias"), 30);
-  assert.equal(lives.get("no such name"), 120); // the SOA's MINIMUM
-  assert.equal(lives.get("no such type"), 120);
-  assert.equal(lives.get("alias to nothing of that type"), 60); // the CNAME's TTL
-  assert.equal(lives.get("time to live of zero"), 0);
-  assert.equal(lives.get("delegation"), 0); // a referral is not cached
+  assert.equal(ttls.get("two addresses behind an alias"), 30);
+  assert.equal(ttls.get("no such name"), 120); // the SOA's MINIMUM
+  assert.equal(ttls.get("no such type"), 120);
+  assert.equal(ttls.get("alias to nothing of that type"), 60); // the CNAME's TTL
+  assert.equal(ttls.get("time to live of zero"), 0);
+  assert.equal(ttls.get("delegation"), 0); // a referral is not cached
 });
 
 test("ignores a response with a mismatched ID or question", () => {
@@ -149,7 +149,7 @@ test("discards the records of a response that has TC set", () => {
   assert.equal(reply.kind, "truncated");
   if (reply.kind !== "truncated") return;
   assert.deepEqual(
-    [reply.answer.truncated, reply.answer.lifeSeconds, reply.answer.counts, reply.answer.message.length],
+    [reply.answer.truncated, reply.answer.ttlSeconds, reply.answer.counts, reply.answer.message.length],
     [true, 0, [0, 0, 0], query.length],
   );
 });
@@ -259,7 +259,7 @@ test("derives an answer's cache TTL from its records", () => {
     ["NXDOMAIN without an SOA", { rcode: 3 }, 0],
     ["a dangling CNAME", { answers: [{ type: "CNAME", name: "www.example.org", ttl: 60, data: "x" }] }, 0],
   ];
-  for (const [why, parts, seconds] of table) assert.equal(answerOf(parts).lifeSeconds, seconds, why);
+  for (const [why, parts, seconds] of table) assert.equal(answerOf(parts).ttlSeconds, seconds, why);
 });
 
 test("classifies 100,000 corrupted responses and forwards only well-formed ones", () => {
@@ -276,14 +276,14 @@ test("classifies 100,000 corrupted responses and forwards only well-formed ones"
       message[from + random(message.length - from)] = random(3) === 0 ? 0xc0 : random(256);
     }
     const cut = random(6) === 0 ? message.subarray(0, random(message.length)) : message;
-    const clientQuery = asking(seed.query);
+    const clientQuery = toQuery(seed.query);
     const reply = readUpstreamReply(cut, upstreamQuestion(clientQuery), clientQuery.id);
     kinds.set(reply.kind, (kinds.get(reply.kind) ?? 0) + 1);
     if (reply.kind !== "answer") continue;
     const limit = 512 + random(1500);
-    const given = encodeClientAnswer(clientQuery, reply, random(100), limit);
-    assert.ok(given.length <= limit);
-    const again = readUpstreamReply(given, upstreamQuestion(clientQuery), clientQuery.id);
+    const relayed = encodeClientAnswer(clientQuery, reply, random(100), limit);
+    assert.ok(relayed.length <= limit);
+    const again = readUpstreamReply(relayed, upstreamQuestion(clientQuery), clientQuery.id);
     assert.ok(again.kind === "answer" || again.kind === "truncated", cut.toString("hex"));
   }
   for (const kind of ["answer", "broken", "stray", "refusal", "truncated"]) {
@@ -305,7 +305,7 @@ test("readUpstreamReply never throws", () => {
 });
 
 test("queries have the same cache key if and only if they can share an answer", () => {
-  const key = (message: Buffer) => upstreamQuestion(asking(message)).key;
+  const key = (message: Buffer) => upstreamQuestion(toQuery(message)).key;
   const plain = key(queryFor("web.example.org"));
   assert.equal(key(queryFor("WEB.example.ORG", "A", { id: 3 })), plain);
   assert.equal(key(queryFor("web.example.org", "A", opt(4096))), plain);

@@ -3,7 +3,7 @@ import type { Query } from "../../../src/dns/query.ts";
 import { parseQuery } from "../../../src/dns/query.ts";
 
 /** Parses a query, throwing if it is invalid. */
-export function asking(message: Uint8Array): Query {
+export function toQuery(message: Uint8Array): Query {
   const incoming = parseQuery(message);
   if (incoming.kind !== "answer") throw new Error(`no query: ${incoming.kind}`);
   return incoming.query;
@@ -40,7 +40,7 @@ export interface ResponseParts {
 
 /** Encodes a response to `query` with dns-packet. */
 export function responseTo(query: Uint8Array, parts: ResponseParts): Buffer {
-  const { question, id } = asking(query);
+  const { question, id } = toQuery(query);
   const response = {
     type: "response",
     id,

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { askingOrder, Upstream } from "../../../src/dns/forward/upstream.ts";
+import { queryOrder, Upstream } from "../../../src/dns/forward/upstream.ts";
 import { serverKey, usableServers } from "../../../src/dns/forward/upstream-server.ts";
 import { addresses } from "../samples.ts";
 import { servers } from "./manual-sockets.ts";
@@ -12,20 +12,20 @@ function upstreams(count: number): readonly Upstream[] {
 }
 
 function failing(upstream: Upstream, times: number): void {
-  for (let i = 0; i < times; i++) upstream.noteFailure();
+  for (let i = 0; i < times; i++) upstream.recordFailure();
 }
 
 test("marks an upstream suspect after three consecutive failures", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
-  for (const lives of [() => upstream.noteAnswer(0, 10, true), () => upstream.noteAlive(0)]) {
+  for (const markAlive of [() => upstream.recordAnswer(0, 10, true), () => upstream.markAlive(0)]) {
     failing(upstream, 2);
-    lives();
+    markAlive();
     failing(upstream, 2);
     assert.equal(upstream.isSuspect, false);
-    upstream.noteFailure();
+    upstream.recordFailure();
     assert.deepEqual([upstream.isSuspect, upstream.isDown], [true, false]);
-    lives();
+    markAlive();
     assert.equal(upstream.isSuspect, false);
   }
 });
@@ -35,23 +35,27 @@ test("only a failed probe marks an upstream down, and one response marks it up",
   assert.ok(upstream);
   failing(upstream, 100);
   assert.equal(upstream.status.state, "up");
-  assert.equal(upstream.noteProbeFailed(10, 1510), true);
+  assert.equal(upstream.recordProbeFailure(10, 1510), true);
   assert.deepEqual([upstream.status.state, upstream.isSuspect], ["down", false]);
-  upstream.noteAnswer(2000, undefined, true);
+  upstream.recordAnswer(2000, undefined, true);
   assert.equal(upstream.isDown, false);
-  assert.equal(upstream.noteProbeFailed(1999, 3499), false, "the upstream responded after the probe started");
+  assert.equal(
+    upstream.recordProbeFailure(1999, 3499),
+    false,
+    "the upstream responded after the probe started",
+  );
   assert.equal(upstream.isDown, false);
 });
 
 test("ignores a timeout if the upstream has since answered another query", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
-  upstream.noteAnswer(10, 5, true);
-  for (let i = 0; i < 5; i++) upstream.noteSilence(9);
+  upstream.recordAnswer(10, 5, true);
+  for (let i = 0; i < 5; i++) upstream.recordTimeout(9);
   assert.deepEqual([upstream.isSuspect, upstream.status.failed], [false, 5]);
-  for (let i = 0; i < 2; i++) upstream.noteSilence(10);
+  for (let i = 0; i < 2; i++) upstream.recordTimeout(10);
   assert.equal(upstream.isSuspect, false);
-  upstream.noteSilence(11);
+  upstream.recordTimeout(11);
   assert.equal(upstream.isSuspect, true);
 });
 
@@ -59,30 +63,30 @@ test("doubles the retry delay after each failed probe, up to one minute", () => 
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   let now = 0;
-  upstream.noteProbeFailed(0, now);
-  const rests: number[] = [];
+  upstream.recordProbeFailure(0, now);
+  const delays: number[] = [];
   for (let i = 0; i < 9; i++) {
-    let rest = 0;
-    while (!upstream.isDueForRetry(now + rest)) rest += 100;
-    rests.push(rest);
+    let delay = 0;
+    while (!upstream.isDueForRetry(now + delay)) delay += 100;
+    delays.push(delay);
     failing(upstream, 5); // failed lookups do not count
-    upstream.noteSilence(now);
-    now += rest;
-    assert.equal(upstream.noteProbeFailed(now, now), false, "already down");
+    upstream.recordTimeout(now);
+    now += delay;
+    assert.equal(upstream.recordProbeFailure(now, now), false, "already down");
   }
-  assert.deepEqual(rests, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000, 60_000]);
+  assert.deepEqual(delays, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000, 60_000]);
 });
 
 test("orders down upstreams last", () => {
   const [a, b, c] = upstreams(3);
   assert.ok(a && b && c);
   failing(c, 3); // suspect, but not down
-  a.noteProbeFailed(0, 0);
-  assert.deepEqual(askingOrder([a, b, c]), [b, c, a]);
-  c.noteProbeFailed(0, 0);
-  assert.deepEqual(askingOrder([a, b, c]), [b, a, c]);
-  b.noteProbeFailed(0, 0);
-  assert.deepEqual(askingOrder([a, b, c]), [a, b, c]);
+  a.recordProbeFailure(0, 0);
+  assert.deepEqual(queryOrder([a, b, c]), [b, c, a]);
+  c.recordProbeFailure(0, 0);
+  assert.deepEqual(queryOrder([a, b, c]), [b, a, c]);
+  b.recordProbeFailure(0, 0);
+  assert.deepEqual(queryOrder([a, b, c]), [a, b, c]);
 });
 
 test("scales the fallback delay with the upstream's round-trip time", () => {
@@ -96,7 +100,7 @@ test("scales the fallback delay with the upstream's round-trip time", () => {
   for (const [rtts, delayMs] of table) {
     const [upstream] = upstreams(1);
     assert.ok(upstream);
-    for (const rtt of rtts) upstream.noteAnswer(0, rtt, true);
+    for (const rtt of rtts) upstream.recordAnswer(0, rtt, true);
     assert.equal(upstream.fallbackDelayMs, delayMs, rtts.join());
   }
 });
@@ -105,9 +109,9 @@ test("retries omit EDNS until the upstream has answered an EDNS query", () => {
   const [upstream] = upstreams(1);
   assert.ok(upstream);
   assert.deepEqual([upstream.wantsEdns(0, false), upstream.wantsEdns(0, true)], [true, false]);
-  upstream.noteWithoutEdns(0);
+  upstream.disableEdns(0);
   assert.deepEqual([upstream.wantsEdns(899_999, false), upstream.wantsEdns(900_000, false)], [false, true]);
-  upstream.noteAnswer(0, 5, true);
+  upstream.recordAnswer(0, 5, true);
   assert.equal(upstream.wantsEdns(900_000, true), true);
 });
 

@@ -76,8 +76,8 @@ test("applies per-sender frame and byte limits only to traffic flooded into a tu
       }
       return "all";
     };
-    const isLimited = (passed: number | "all", least: number) =>
-      assert.ok(passed !== "all" && passed >= least, `${passed} frames passed`);
+    const isLimited = (passed: number | "all", min: number) =>
+      assert.ok(passed !== "all" && passed >= min, `${passed} frames passed`);
 
     try {
       isLimited(passing("frames", broadcastMac, small), 1000);

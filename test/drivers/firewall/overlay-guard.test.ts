@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { closedHost, nodeGuardObjects } from "../../../src/drivers/firewall/overlay-guard.ts";
+import { blockHostAccess, nodeGuardObjects } from "../../../src/drivers/firewall/overlay-guard.ts";
 import { LinuxKernel, socketAddress, sys } from "../../../src/kernel/index.ts";
 import { until } from "../../e2e/until.ts";
 import { withNetns } from "../../netns-fixture.ts";
@@ -41,7 +41,7 @@ for (const family of [4, 6])
       const control = { ports: [2377, 7946], addresses: [other] };
       const guard = nodeGuardObjects({ port: 4789, own, all: [own], control }, ["uplink"]);
       const kernel = new LinuxKernel(host.path);
-      for (const object of [...guard, closedHost("isolated")])
+      for (const object of [...guard, blockHostAccess("isolated")])
         assert.deepEqual(await kernel.apply([{ op: "create", object }]), [undefined]);
       kernel.close();
       host.exec("sh", "-c", "nft list ruleset | unshare -n nft -f -");

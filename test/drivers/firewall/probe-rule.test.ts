@@ -15,7 +15,7 @@ for (const [family, prefix, length] of [
 ] as const)
   test(`the tunnel accepts only short probes from a node with no shared network (IPv${family})`, () =>
     withNetns(2, async ([host, other]) => {
-      const [own, node, stranger] = [`${prefix}1`, `${prefix}2`, `${prefix}3`];
+      const [own, node, external] = [`${prefix}1`, `${prefix}2`, `${prefix}3`];
       host.exec(
         "ip",
         "link",
@@ -34,7 +34,7 @@ for (const [family, prefix, length] of [
       for (const [netns, address] of [
         [host, own],
         [other, node],
-        [other, stranger],
+        [other, external],
       ] as const)
         netns.exec(
           "ip",
@@ -62,7 +62,7 @@ for (const [family, prefix, length] of [
       };
       send("another VNI", { vni: probeVni - 1 });
       send("room for a second packet", { bytes: 83 });
-      send("no node", { source: stranger });
+      send("no node", { source: external });
       send("a user's port", { sourcePort: 1024 });
       send("a probe", {});
       const [first] = await once(tunnel, "message");

@@ -13,8 +13,8 @@ import {
 } from "../../../src/kernel/index.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 
-const ip = (place: TestNetns, ...commands: readonly string[]) =>
-  place.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join("; "));
+const ip = (netns: TestNetns, ...commands: readonly string[]) =>
+  netns.exec("sh", "-ec", commands.map((one) => `ip ${one}`).join("; "));
 
 /** Sends a datagram from an arbitrary source address. The kernel processes it synchronously. */
 function send(

@@ -32,9 +32,9 @@ const v4: DriverPool = { family: 4, pool: parsePrefix("10.88.0.0/24"), auxAddres
 const v6: DriverPool = { family: 6, pool: parsePrefix("fd88::/120"), auxAddresses: {} };
 const vni = { [overlayOption.vni]: "70000" };
 
-type Asked = Partial<Omit<DriverNetwork, "answer">>;
+type Overrides = Partial<Omit<DriverNetwork, "answer">>;
 
-const asked = (more: Asked = {}): Omit<DriverNetwork, "answer"> => ({
+const request = (more: Overrides = {}): Omit<DriverNetwork, "answer"> => ({
   id: idOf("net"),
   name: "net",
   internal: false,
@@ -55,9 +55,9 @@ const endpoint: DriverEndpoint = {
 const join = { sandboxId: idOf("box"), netns: "/n/box", ifname: "eth0", publishes: false };
 
 /** Formats an endpoint's plan as one line per object, with IDs in link names masked. */
-async function planned(more: Asked = {}, node: Partial<OverlayNode> = {}): Promise<readonly string[]> {
+async function planned(more: Overrides = {}, node: Partial<OverlayNode> = {}): Promise<readonly string[]> {
   const driver = new OverlayDriver(plainHost, overlayFacts(node));
-  const network = { ...asked(more), answer: await driver.createNetwork(asked(more), []) };
+  const network = { ...request(more), answer: await driver.createNetwork(request(more), []) };
   assert.deepEqual(driver.planNetwork(), []);
   return lines(driver.planEndpoint(network, endpoint, join, await driver.join(network, endpoint)));
 }
@@ -65,13 +65,13 @@ async function planned(more: Asked = {}, node: Partial<OverlayNode> = {}): Promi
 function lines(plan: readonly Wanted[]): readonly string[] {
   const id = idOf("net").slice(0, 12);
   return plan.map(({ object }) => {
-    return (object.kind === "held" ? told(object.spec as Announcement) : line(object))
+    return (object.kind === "held" ? announcement(object.spec as Announcement) : line(object))
       .replaceAll(id, "net")
       .replaceAll(`veth${idOf("e").slice(0, 11)}`, "veth-e");
   });
 }
 
-function told({ addresses, macAddress }: Announcement): string {
+function announcement({ addresses, macAddress }: Announcement): string {
   return `tell ${addresses} ${macAddress}`;
 }
 
@@ -136,7 +136,7 @@ const plain = [
 ];
 const withMtu = (mtu: number) => plain.map((one) => one.replace("mtu 1450", `mtu ${mtu}`));
 
-const plans: readonly (readonly [string, Asked, Partial<OverlayNode>, readonly string[]])[] = [
+const plans: readonly (readonly [string, Overrides, Partial<OverlayNode>, readonly string[]])[] = [
   ["a network on its first host", {}, {}, plain],
   [
     "a network with icc disabled",
@@ -213,7 +213,7 @@ for (const [what, more, node, expected] of plans)
 
 test("endpoints on the same network share its host-side objects", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...asked(), answer: await driver.createNetwork(asked(), []) };
+  const network = { ...request(), answer: await driver.createNetwork(request(), []) };
   const plan = async (id: string) =>
     driver.planEndpoint(network, { ...endpoint, id: idOf(id) }, join, await driver.join(network, endpoint));
   const [one, two] = [await plan("one"), await plan("two")];
@@ -224,7 +224,7 @@ test("endpoints on the same network share its host-side objects", async () => {
 
 test("a remote endpoint gets VXLAN and bridge FDB entries and one neighbor entry per address", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...asked(), answer: await driver.createNetwork(asked(), []) };
+  const network = { ...request(), answer: await driver.createNetwork(request(), []) };
   const macAddress = parseMac("02:42:0a:58:00:04");
   const remote = (vtep: string) => ({
     addresses: ["10.88.0.4", "fd88::4"].map(parseAddress),
@@ -273,7 +273,7 @@ test("plans nothing for a host that is not in a cluster", () => {
 
 test("derives an endpoint's MAC address from its IP unless the user specifies one", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const network = { ...asked(), answer: {} };
+  const network = { ...request(), answer: {} };
   const { macAddress: chosen, ...open } = endpoint;
   const answer = async (...addresses: readonly string[]) =>
     driver.createEndpoint(network, { ...open, addresses: addresses.map(parseInterfaceAddress) });
@@ -293,10 +293,10 @@ test("always refreshes node info, but refreshes forwarding state only while the 
     overlayFacts(),
   );
   const both = { ipv6: true, pools: [v4, v6] };
-  const network = { ...asked(both), answer: await recorded.createNetwork(asked(both), []) };
+  const network = { ...request(both), answer: await recorded.createNetwork(request(both), []) };
   const now = (links: readonly string[], more: Partial<BridgeFacts>, node: Partial<OverlayNode> = {}) => {
     const linkKind = (name: string) => (links.includes(name) ? "device" : undefined);
-    return new OverlayDriver({ ...plainHost, linkKind, ...more }, overlayFacts(node)).refreshAnswer(network);
+    return new OverlayDriver({ ...plainHost, linkKind, ...more }, overlayFacts(node)).refreshState(network);
   };
   const bridge = String(network.answer.bridge);
   const forwards: Partial<BridgeFacts> = {
@@ -315,23 +315,23 @@ test("stops skipping a link once its MTU is large enough for IPv6", async () => 
   const small = { ...plainHost, linksWithAdvertisedRoute: () => ["eth0"], smallLinks: () => ["eth0"] };
   const both = { ipv6: true, pools: [v4, v6] };
   const created = {
-    ...asked(both),
-    answer: await new OverlayDriver(small, overlayFacts()).createNetwork(asked(both), []),
+    ...request(both),
+    answer: await new OverlayDriver(small, overlayFacts()).createNetwork(request(both), []),
   };
-  const found = new OverlayDriver(small, overlayFacts()).refreshAnswer(created);
+  const found = new OverlayDriver(small, overlayFacts()).refreshState(created);
   assert.deepEqual(found?.smallLinks, ["eth0"]);
   const grown = { ...small, smallLinks: () => [] };
-  const now = new OverlayDriver(grown, overlayFacts()).refreshAnswer({ ...created, answer: found ?? {} });
+  const now = new OverlayDriver(grown, overlayFacts()).refreshState({ ...created, answer: found ?? {} });
   assert.deepEqual([now?.smallLinks, now?.node.number], [undefined, 1]);
 });
 
 test("rejects the first endpoint if the network would shadow a host subnet", async () => {
   const subnet = { subnet: parsePrefix("10.88.0.0/16"), link: "eth0", joined: true };
-  const first = async (more: Asked, bridgeKind?: string) => {
+  const first = async (more: Overrides, bridgeKind?: string) => {
     const host = { ...plainHost, hostSubnets: () => [subnet], linkKind: () => bridgeKind };
     const network = {
-      ...asked(more),
-      answer: await new OverlayDriver(plainHost, overlayFacts()).createNetwork(asked(more), []),
+      ...request(more),
+      answer: await new OverlayDriver(plainHost, overlayFacts()).createNetwork(request(more), []),
     };
     return new OverlayDriver(host, overlayFacts()).join(network, endpoint);
   };
@@ -340,7 +340,7 @@ test("rejects the first endpoint if the network would shadow a host subnet", asy
   await first({}, "bridge");
 });
 
-const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp])[] = [
+const rejections: readonly (readonly [string, Overrides, Partial<OverlayNode>, RegExp])[] = [
   ["no VNI", { options: { [overlayOption.vni]: "" } }, {}, /vxlanid_list "": it should be one number from/],
   [
     "two VNIs",
@@ -370,14 +370,14 @@ const refusals: readonly (readonly [string, Asked, Partial<OverlayNode>, RegExp]
   ["two subnets", { pools: [v4, v4] }, {}, /^overlay driver doesn't support multiple subnets$/],
 ];
 
-for (const [what, more, node, words] of refusals)
+for (const [what, more, node, pattern] of rejections)
   test(`rejects an overlay network with ${what}`, async () => {
     const driver = new OverlayDriver(plainHost, overlayFacts(node));
     const create = async () => {
-      driver.checkNetwork(asked(more));
-      await driver.createNetwork(asked(more), []);
+      driver.checkNetwork(request(more));
+      await driver.createNetwork(request(more), []);
     };
-    await assert.rejects(create, (error) => isWeftError(error) && words.test(error.message));
+    await assert.rejects(create, (error) => isWeftError(error) && pattern.test(error.message));
   });
 
 test("rejects an overlay network if the kernel has no VXLAN support", () =>
@@ -385,7 +385,7 @@ test("rejects an overlay network if the kernel has no VXLAN support", () =>
     new OverlayDriver(
       { ...plainHost, parents: parentFacts({ missing: ["vxlan"] }) },
       overlayFacts(),
-    ).createNetwork(asked(), []),
+    ).createNetwork(request(), []),
     /^WeftError: this kernel lacks vxlan, which an overlay network needs: load the module/,
   ));
 
@@ -394,16 +394,16 @@ test("requires kernel ESP support only for encrypted networks", async () => {
     { ...plainHost, parents: parentFacts({ missing: ["ESP"] }) },
     overlayFacts(),
   );
-  await driver.createNetwork(asked(), []);
+  await driver.createNetwork(request(), []);
   await assert.rejects(
-    driver.createNetwork(asked({ options: { [overlayOption.encrypted]: "" } }), []),
+    driver.createNetwork(request({ options: { [overlayOption.encrypted]: "" } }), []),
     /^WeftError: this kernel lacks ESP, which an encrypted network needs: load the module/,
   );
 });
 
 test("a lan network floods to hosts with a container or node endpoint, and rejects icc=false", async () => {
   const driver = new OverlayDriver(plainHost, overlayFacts());
-  const lan = asked({ options: { [overlayOption.lan]: "" } });
+  const lan = request({ options: { [overlayOption.lan]: "" } });
   const network = { ...lan, answer: await driver.createNetwork(lan, []) };
   const vtep = parseAddress("192.0.2.2");
   const planFor = (mac: string) =>
@@ -422,5 +422,5 @@ test("a lan network floods to hosts with a container or node endpoint, and rejec
     () => driver.checkNetwork({ ...lan, options: { ...lan.options, [bridgeOption.icc]: "false" } }),
     /conflicting options/,
   );
-  assert.throws(() => driver.checkNetwork(asked({ options: { [overlayOption.lan]: "perhaps" } })), /lan/);
+  assert.throws(() => driver.checkNetwork(request({ options: { [overlayOption.lan]: "perhaps" } })), /lan/);
 });

@@ -109,7 +109,7 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
 for (const [what, parent, answer] of found)
   test(`resolves a parent interface: ${what}`, () => assert.deepEqual(find(parent), answer));
 
-const refused: readonly (readonly [parent: string, use: ParentUse, refusal: RegExp])[] = [
+const rejected: readonly (readonly [parent: string, use: ParentUse, refusal: RegExp])[] = [
   ["lo", "macvlan", /^INVALID_OPTION: loopback interface is not a valid macvlan parent link$/],
   ["lo", "ipvlan", /^INVALID_OPTION: loopback interface is not a valid ipvlan parent link$/],
   ["lo.10", "macvlan", /^INVALID_OPTION: loopback interface is not a valid macvlan parent link$/],
@@ -152,8 +152,8 @@ const refused: readonly (readonly [parent: string, use: ParentUse, refusal: RegE
   ["eth0/1", "macvlan", /^INVALID_OPTION: invalid parent interface "eth0\/1"/],
 ];
 
-for (const [parent, use, refusal] of refused)
-  test(`rejects parent ${parent} for ${use}`, () => assert.match(String(find(parent, use)), refusal));
+for (const [parent, use, rejection] of rejected)
+  test(`rejects parent ${parent} for ${use}`, () => assert.match(String(find(parent, use)), rejection));
 
 const user = (use: ParentUse, link = "eth0"): ParentUser => ({
   network: "there",
@@ -162,25 +162,28 @@ const user = (use: ParentUse, link = "eth0"): ParentUser => ({
 });
 const uses = ["macvlan", "macvlan passthru", "ipvlan", "bridge port"] as const;
 
-for (const there of uses)
-  for (const asked of uses) {
-    const together = there === "macvlan" && asked === "macvlan";
-    test(`a parent used for ${there} can${together ? "" : "not"} also be used for ${asked}`, () => {
-      const outcome = find("eth0", asked, parentFacts({ ...host, users: [user(there)] }));
+for (const existing of uses)
+  for (const requested of uses) {
+    const together = existing === "macvlan" && requested === "macvlan";
+    test(`a parent used for ${existing} can${together ? "" : "not"} also be used for ${requested}`, () => {
+      const outcome = find("eth0", requested, parentFacts({ ...host, users: [user(existing)] }));
       if (together) assert.deepEqual(outcome, { origin: "adopted", link: "eth0", mtu: 1500 });
       else
         assert.match(String(outcome), /^PARENT_IN_USE: network there is already using parent interface eth0/);
-      assert.doesNotMatch(String(find("eth1", asked, parentFacts({ ...host, users: [user(there)] }))), /:/);
+      assert.doesNotMatch(
+        String(find("eth1", requested, parentFacts({ ...host, users: [user(existing)] }))),
+        /:/,
+      );
     });
   }
 
 test("explains why a parent cannot be shared with another network", () => {
-  const words = (there: ParentUse, asked: ParentUse) =>
-    String(find("eth0", asked, parentFacts({ ...host, users: [user(there)] }))).replace(/.* eth0/, "");
-  assert.equal(words("ipvlan", "ipvlan"), ": an interface can serve only one ipvlan network");
-  assert.equal(words("macvlan", "macvlan passthru"), ": mode passthru needs the interface for itself");
-  assert.equal(words("macvlan passthru", "macvlan"), " in mode passthru, which excludes other networks");
-  assert.equal(words("bridge port", "macvlan"), " (bridge port): it cannot serve macvlan at the same time");
+  const reason = (existing: ParentUse, requested: ParentUse) =>
+    String(find("eth0", requested, parentFacts({ ...host, users: [user(existing)] }))).replace(/.* eth0/, "");
+  assert.equal(reason("ipvlan", "ipvlan"), ": an interface can serve only one ipvlan network");
+  assert.equal(reason("macvlan", "macvlan passthru"), ": mode passthru needs the interface for itself");
+  assert.equal(reason("macvlan passthru", "macvlan"), " in mode passthru, which excludes other networks");
+  assert.equal(reason("bridge port", "macvlan"), " (bridge port): it cannot serve macvlan at the same time");
 });
 
 test("rejects a parent that has conflicting third-party child links", () => {
@@ -251,24 +254,24 @@ test("finds an existing VLAN under any altname of its parent link", () => {
   const made = (link: string) =>
     ({ origin: "created", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
   assert.deepEqual(find("enp0s8.9", "macvlan", parentFacts({ ...host, altnames })), made("enp0s8.9"));
-  const refusal = (id: number, parent: string, name: string) =>
+  const rejection = (id: number, parent: string, name: string) =>
     `PARENT_IN_USE: VLAN ${id} of ${parent} already exists as interface ${name}: use ${name} as parent`;
   assert.equal(
     find("enp0s9.20", "macvlan", parentFacts({ ...host, altnames })),
-    refusal(20, "eth0", "voice"),
+    rejection(20, "eth0", "voice"),
     "created externally",
   );
   assert.equal(
     find("enp0s8.7", "macvlan", parentFacts({ ...host, altnames })),
-    refusal(7, "eth1", "eth1.7"),
+    rejection(7, "eth1", "eth1.7"),
     "created by weft and being deleted",
   );
   const users = [{ network: "there", use: "macvlan", parent: made("enp0s8.9") }] as const;
   const links = [...host.links, vlanLink("enp0s8.9", "eth1", 9, { ours: true })];
   const wanted = parentFacts({ ...host, altnames, users });
-  const there = parentFacts({ links, altnames, users });
-  for (const given of [wanted, there]) {
-    assert.equal(find("eth1.9", "macvlan", given), refusal(9, "eth1", "enp0s8.9"));
+  const existing = parentFacts({ links, altnames, users });
+  for (const given of [wanted, existing]) {
+    assert.equal(find("eth1.9", "macvlan", given), rejection(9, "eth1", "enp0s8.9"));
     assert.deepEqual(find("enp0s8.9", "macvlan", given), made("enp0s8.9"));
     assert.deepEqual(find("enp0s8.8", "macvlan", given), {
       ...made("enp0s8.8"),
@@ -293,14 +296,14 @@ test("does not recreate a missing VLAN subinterface that was created externally"
 });
 
 test("reports which module provides a missing kernel feature", () => {
-  const poor = parentFacts({ ...host, missing: ["802.1Q", "dummy"] });
-  assert.match(String(find("eth0.30", "macvlan", poor)), /^FEATURE_MISSING: .*802.1Q.*module of 802.1Q/);
+  const noModules = parentFacts({ ...host, missing: ["802.1Q", "dummy"] });
+  assert.match(String(find("eth0.30", "macvlan", noModules)), /^FEATURE_MISSING: .*802.1Q.*module of 802.1Q/);
   assert.throws(
-    () => dummyParent("dm", idOf("net"), undefined, poor),
+    () => dummyParent("dm", idOf("net"), undefined, noModules),
     (error) => isWeftError(error, "FEATURE_MISSING"),
   );
   assert.doesNotMatch(
-    String(find("eth0.10", "macvlan", poor)),
+    String(find("eth0.10", "macvlan", noModules)),
     /FEATURE/,
     "an existing link skips the feature check",
   );

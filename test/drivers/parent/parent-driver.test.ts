@@ -20,8 +20,8 @@ const pool = (prefix: string, gateway?: string): DriverPool => ({
   gateway: gateway === undefined ? undefined : parseInterfaceAddress(gateway),
   auxAddresses: {},
 });
-const four = pool("192.0.2.0/24");
-const six = pool("2001:db8::/64");
+const v4 = pool("192.0.2.0/24");
+const v6 = pool("2001:db8::/64");
 
 const facts = parentFacts({ links: [hostLink("eth0"), hostLink("eth1", { mtu: 9000 })] });
 const drivers = {
@@ -29,15 +29,15 @@ const drivers = {
   ipvlan: (given: ParentFacts) => new IpvlanDriver(given),
 } as const;
 
-interface Asked extends Partial<Omit<DriverNetwork, "answer">> {
+interface Overrides extends Partial<Omit<DriverNetwork, "answer">> {
   readonly driver?: keyof typeof drivers;
 }
 
-async function made({ driver: name = "macvlan", ...more }: Asked, given = facts) {
+async function create({ driver: name = "macvlan", ...more }: Overrides, given = facts) {
   const driver = drivers[name](given);
   const options = { parent: "eth0", ...more.options };
-  const asked = { id: idOf("net"), name: "net", internal: false, ipv4: true, ipv6: false, pools: [four] };
-  const network = { ...asked, ...more, options };
+  const request = { id: idOf("net"), name: "net", internal: false, ipv4: true, ipv6: false, pools: [v4] };
+  const network = { ...request, ...more, options };
   return { driver, network: { ...network, answer: await driver.createNetwork(network) } };
 }
 
@@ -60,10 +60,10 @@ function endpointOf({ pools }: Pick<DriverNetwork, "pools">, mac = true): Driver
 function lines(plan: readonly Wanted[]): string[] {
   return plan.map(({ object, effects = [] }) => {
     if (object.kind === "held") return object.id;
-    const told = effects.map(
+    const actions = effects.map(
       (effect) => `${effect.effect} ${effect.effect === "announce" ? (effect.mac ?? "its own") : ""}`,
     );
-    return [line(object), ...told].join(", ");
+    return [line(object), ...actions].join(", ");
   });
 }
 
@@ -71,8 +71,8 @@ function line(object: KernelObject): string {
   switch (object.kind) {
     case "link": {
       const { spec, mtu, mac } = object;
-      const words = Object.values(spec).join(" ");
-      return `${object.name}: ${words}, mtu ${mtu}${mac === undefined ? "" : `, ${mac}`}`;
+      const fields = Object.values(spec).join(" ");
+      return `${object.name}: ${fields}, mtu ${mtu}${mac === undefined ? "" : `, ${mac}`}`;
     }
     case "address":
       return object.address;
@@ -83,26 +83,26 @@ function line(object: KernelObject): string {
   }
 }
 
-async function endpointLines(asked: Asked, given = facts): Promise<readonly string[]> {
-  const { driver, network } = await made(asked, given);
+async function endpointLines(request: Overrides, given = facts): Promise<readonly string[]> {
+  const { driver, network } = await create(request, given);
   const join = { sandboxId: idOf("c1"), netns: "/n/c1", ifname: "eth0", publishes: true };
-  return lines(driver.planEndpoint(network, endpointOf(network, !driver.decidesMac(network)), join));
+  return lines(driver.planEndpoint(network, endpointOf(network, !driver.assignsMac(network)), join));
 }
 
 const mac = "02:00:00:00:00:07";
 const own = `eth0: macvlan eth0 bridge, mtu 1500, ${mac}`;
-const both = { ipv6: true, pools: [four, six] };
-const withGateway = { ipv6: true, pools: [four, pool("2001:db8::/64", "2001:db8::1/64")] };
+const both = { ipv6: true, pools: [v4, v6] };
+const withGateway = { ipv6: true, pools: [v4, pool("2001:db8::/64", "2001:db8::1/64")] };
 const dual = ["192.0.2.7/24", "2001:db8::7/64"];
 const advertised = ["disable_ipv6 = 0", "accept_ra = 1", "autoconf = 0", "ra_defrtr_metric = 2048"];
-const deaf = ["disable_ipv6 = 0", "accept_ra = 0"];
-const ipvlan = (mode: string, more: Asked = {}): Asked => ({
+const ignoreRa = ["disable_ipv6 = 0", "accept_ra = 0"];
+const ipvlan = (mode: string, more: Overrides = {}): Overrides => ({
   driver: "ipvlan",
   ...more,
   options: { ipvlan_mode: mode, ...more.options },
 });
 
-const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
+const plans: readonly (readonly [string, Overrides, readonly string[]])[] = [
   [
     "a macvlan endpoint has its own MAC address and announces itself",
     {},
@@ -116,12 +116,12 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
   [
     "a macvlan endpoint ignores router advertisements if an IPv6 gateway is configured",
     withGateway,
-    [own, ...deaf, ...dual, `up, announce ${mac}`],
+    [own, ...ignoreRa, ...dual, `up, announce ${mac}`],
   ],
   [
     "a macvlan endpoint of an internal network ignores router advertisements",
     { ...both, internal: true },
-    [own, ...deaf, ...dual, `up, announce ${mac}`],
+    [own, ...ignoreRa, ...dual, `up, announce ${mac}`],
   ],
   [
     "a macvlan endpoint honors private mode and a smaller MTU",
@@ -161,7 +161,7 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
   [
     "an ipvlan endpoint in mode l3 ignores router advertisements and announces nothing",
     ipvlan("l3", { ...both, options: { ipvlan_flag: "vepa" } }),
-    ["eth0: ipvlan eth0 l3 vepa, mtu 1500", ...deaf, ...dual, "up"],
+    ["eth0: ipvlan eth0 l3 vepa, mtu 1500", ...ignoreRa, ...dual, "up"],
   ],
   [
     "an ipvlan endpoint in l3s mode sends no announcement",
@@ -170,8 +170,8 @@ const plans: readonly (readonly [string, Asked, readonly string[]])[] = [
   ],
 ];
 
-for (const [what, asked, expected] of plans)
-  test(what, async () => assert.deepEqual(await endpointLines(asked), expected));
+for (const [what, request, expected] of plans)
+  test(what, async () => assert.deepEqual(await endpointLines(request), expected));
 
 test("omits IPv6 sysctls on a kernel without IPv6, and ra_defrtr_metric before Linux 5.12", async () => {
   const links = [hostLink("eth0")];
@@ -187,29 +187,33 @@ test("omits IPv6 sysctls on a kernel without IPv6, and ra_defrtr_metric before L
 test("the default route uses the gateway, is on-link in l3 mode and is omitted for internal networks", async () => {
   const gateways = {
     ipv6: true,
-    pools: [pool("192.0.2.0/24", "192.0.2.1/24"), pool("198.51.100.0/24", "198.51.100.1/24"), six],
+    pools: [pool("192.0.2.0/24", "192.0.2.1/24"), pool("198.51.100.0/24", "198.51.100.1/24"), v6],
   };
-  const ways = async (asked: Asked) => {
-    const { driver, network } = await made(asked);
+  const routes = async (request: Overrides) => {
+    const { driver, network } = await create(request);
     const answer = await driver.join(network, endpointOf(network, false));
     return [...answer.gateways, ...(answer.defaultOnLink ?? []), answer.disableGatewayService];
   };
-  assert.deepEqual(await ways({}), [false]);
-  assert.deepEqual(await ways(gateways), ["192.0.2.1", false], "the gateway of the endpoint's own subnet");
+  assert.deepEqual(await routes({}), [false]);
+  assert.deepEqual(await routes(gateways), ["192.0.2.1", false], "the gateway of the endpoint's own subnet");
   const pools = [
     pool("192.0.2.0/24", "192.0.2.7/24"),
-    { ...six, gateway: parseInterfaceAddress("fe80::1/64") },
+    { ...v6, gateway: parseInterfaceAddress("fe80::1/64") },
   ];
-  assert.deepEqual(await ways({ ipv6: true, pools }), ["fe80::1", false], "the endpoint is the IPv4 gateway");
-  assert.deepEqual(await ways({ ...gateways, internal: true }), [true]);
-  assert.deepEqual(await ways(ipvlan("l2", gateways)), ["192.0.2.1", false]);
-  assert.deepEqual(await ways(ipvlan("l3", gateways)), [4, 6, false]);
-  assert.deepEqual(await ways(ipvlan("l3s", { ...gateways, internal: true })), [true]);
+  assert.deepEqual(
+    await routes({ ipv6: true, pools }),
+    ["fe80::1", false],
+    "the endpoint is the IPv4 gateway",
+  );
+  assert.deepEqual(await routes({ ...gateways, internal: true }), [true]);
+  assert.deepEqual(await routes(ipvlan("l2", gateways)), ["192.0.2.1", false]);
+  assert.deepEqual(await routes(ipvlan("l3", gateways)), [4, 6, false]);
+  assert.deepEqual(await routes(ipvlan("l3s", { ...gateways, internal: true })), [true]);
 });
 
 test("rejects a join if the parent interface is missing", async () => {
   const links = [hostLink("eth0")];
-  const { driver, network } = await made({}, parentFacts({ links }));
+  const { driver, network } = await create({}, parentFacts({ links }));
   links.pop();
   await assert.rejects(
     () => driver.join(network, endpointOf(network)),
@@ -218,26 +222,26 @@ test("rejects a join if the parent interface is missing", async () => {
 });
 
 test("rejects passthru mode on a parent that has host addresses", async () => {
-  const asked = { options: { macvlan_mode: "passthru" } };
+  const request = { options: { macvlan_mode: "passthru" } };
   const addresses: Record<string, string[]> = {};
   const given = parentFacts({ links: [hostLink("eth0")], addresses });
-  const { driver, network } = await made(asked, given);
+  const { driver, network } = await create(request, given);
   await driver.join(network, endpointOf(network, false));
   addresses.eth0 = ["192.0.2.5/24"];
-  const refusal = {
+  const rejection = {
     code: "PARENT_HAS_ADDRESSES",
     message:
       "parent interface eth0 has addresses of its own, which the host would lose: 192.0.2.5/24: " +
       "remove them first and reach the host by another interface, or use another macvlan_mode",
   };
-  await assert.rejects(() => made(asked, given), refusal);
-  await assert.rejects(() => driver.join(network, endpointOf(network, false)), refusal);
-  for (const mode of ["bridge", "private", "vepa"]) await made({ options: { macvlan_mode: mode } }, given);
+  await assert.rejects(() => create(request, given), rejection);
+  await assert.rejects(() => driver.join(network, endpointOf(network, false)), rejection);
+  for (const mode of ["bridge", "private", "vepa"]) await create({ options: { macvlan_mode: mode } }, given);
 });
 
 test("underlay() describes how a network attaches to the physical segment", async () => {
-  const underlayOf = async (asked: Asked) => {
-    const { driver, network } = await made(asked);
+  const underlayOf = async (request: Overrides) => {
+    const { driver, network } = await create(request);
     return driver.underlay.of(network);
   };
   assert.deepEqual(await underlayOf({}), { link: "eth0", mtu: 1500 });
@@ -272,14 +276,14 @@ test("skips gateway allocation and makes a network without a parent internal", (
 
 test("a parent MTU change updates the driver state and endpoint plans", async () => {
   const links = [hostLink("eth0")];
-  const { driver, network } = await made(
+  const { driver, network } = await create(
     { options: { "com.docker.network.driver.mtu": "1400" } },
     parentFacts({ links }),
   );
-  assert.equal(driver.refreshAnswer(network), undefined);
+  assert.equal(driver.refreshState(network), undefined);
   const mtuWith = (mtu: number) => {
     links[0] = hostLink("eth0", { mtu });
-    const answer = driver.refreshAnswer(network);
+    const answer = driver.refreshState(network);
     assert.ok(answer !== undefined);
     const join = { sandboxId: idOf("c1"), netns: "/n/c1", ifname: "eth0", publishes: false };
     const [link] = driver.planEndpoint({ ...network, answer }, endpointOf(network), join);
@@ -294,10 +298,10 @@ test("an IPv6 join fails only when the parent MTU drops below 1280", async () =>
   const given = parentFacts({ links });
   const options = { "com.docker.network.driver.mtu": "1400" };
   for (const ipv6 of [false, true]) {
-    const { driver, network } = await made({ options, ...(ipv6 ? both : {}) }, given);
+    const { driver, network } = await create({ options, ...(ipv6 ? both : {}) }, given);
     const joinWith = (mtu: number) => {
       links[0] = hostLink("eth0", { mtu });
-      const now = { ...network, answer: driver.refreshAnswer(network) ?? network.answer };
+      const now = { ...network, answer: driver.refreshState(network) ?? network.answer };
       return driver.join(now, endpointOf(network));
     };
     await joinWith(1280);
@@ -313,7 +317,7 @@ test("reports which module provides a missing kernel feature", async () => {
   const links = [hostLink("eth0")];
   for (const driver of ["macvlan", "ipvlan"] as const)
     await assert.rejects(
-      () => made({ driver }, parentFacts({ links, missing: [driver] })),
+      () => create({ driver }, parentFacts({ links, missing: [driver] })),
       (error) => isWeftError(error, "FEATURE_MISSING") && error.message.includes(`module of ${driver}`),
     );
 });

@@ -44,7 +44,7 @@ export function parentFacts({
     addressesOn: (name) => (addresses[name] ?? []).map(parseInterfaceAddress),
     missingModule: (feature) => (missing.includes(feature) ? `module of ${feature}` : undefined),
     ipv6Available: () => ipv6,
-    ranksAdvertisedRoutes: () => ranks,
+    hasRaMetric: () => ranks,
     users: () => users,
   };
 }

@@ -1,21 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { ParentAnswer } from "../../../src/drivers/index.ts";
+import type { ParentState } from "../../../src/drivers/index.ts";
 import { type ParentRequest, planParent, refreshParent } from "../../../src/drivers/parent/index.ts";
 import type { HostLink } from "../../../src/facts/index.ts";
 import { hostLink, parentFacts } from "./parent-facts.ts";
 
-const made: ParentAnswer = {
+const created: ParentState = {
   origin: "created",
   link: "eth0.10",
   mtu: 1500,
   vlan: { parent: "eth0", id: 10 },
   ipv6Available: true,
 };
-const dummy: ParentAnswer = { origin: "dummy", link: "dm-1", mtu: 1400, ipv6Available: false };
-const adopted: ParentAnswer = { origin: "adopted", link: "eth0", mtu: 1500 };
+const dummy: ParentState = { origin: "dummy", link: "dm-1", mtu: 1400, ipv6Available: false };
+const adopted: ParentState = { origin: "adopted", link: "eth0", mtu: 1500 };
 
-const asked = { use: "macvlan" } as const;
+const request = { use: "macvlan" } as const;
 
 const ipv6Off = {
   kind: "sysctl",
@@ -26,11 +26,11 @@ const ipv6Off = {
 };
 const foreign = { kind: "link", netns: "host", name: "eth0", spec: { type: "adopted" } };
 
-const plans: readonly (readonly [string, ParentAnswer, readonly unknown[]])[] = [
+const plans: readonly (readonly [string, ParentState, readonly unknown[]])[] = [
   ["an adopted link is referenced but not created", adopted, [foreign]],
   [
     "a VLAN sub-interface is created and brought up, without IPv6 for the host itself",
-    made,
+    created,
     [
       {
         kind: "link",
@@ -47,7 +47,7 @@ const plans: readonly (readonly [string, ParentAnswer, readonly unknown[]])[] = 
   ],
   [
     "a VLAN sub-interface with an MTU too small for IPv6 has no IPv6 setting",
-    { ...made, mtu: 1279 },
+    { ...created, mtu: 1279 },
     [
       {
         kind: "link",
@@ -82,33 +82,33 @@ for (const [what, answer, objects] of plans)
 test("refreshParent tracks the MTU of the parent, or of a weft-created VLAN's lower link", () => {
   const own = hostLink("eth0.10", { mtu: 1500, ours: true });
   const facts = parentFacts({ links: [hostLink("eth0", { mtu: 9000 }), own] });
-  assert.deepEqual(refreshParent(made, asked, facts), { ...made, mtu: 9000 });
-  assert.deepEqual(refreshParent(adopted, asked, facts), { ...adopted, mtu: 9000 });
-  assert.equal(refreshParent(dummy, asked, facts), dummy);
+  assert.deepEqual(refreshParent(created, request, facts), { ...created, mtu: 9000 });
+  assert.deepEqual(refreshParent(adopted, request, facts), { ...adopted, mtu: 9000 });
+  assert.equal(refreshParent(dummy, request, facts), dummy);
 });
 
 test("refreshParent resolves the lower link's altname to its primary name", () => {
   const facts = parentFacts({ links: [hostLink("eth0")], altnames: { enp0s8: "eth0" } });
-  const recorded: ParentAnswer = { ...made, vlan: { parent: "enp0s8", id: 10 } };
-  assert.deepEqual(refreshParent(recorded, asked, facts), made);
+  const recorded: ParentState = { ...created, vlan: { parent: "enp0s8", id: 10 } };
+  assert.deepEqual(refreshParent(recorded, request, facts), created);
 });
 
 test("refreshParent returns its input if nothing changed or the link is gone", () => {
   const vlan = { parent: "eth0", id: 4, protocol: "802.1Q" } as const;
   const given = parentFacts({ links: [hostLink("eth0"), hostLink("voice", { kind: "vlan", vlan })] });
-  const voice: ParentAnswer = { origin: "adopted", link: "voice", mtu: 1500, vlan };
-  for (const parent of [made, adopted, dummy, voice]) {
-    assert.equal(refreshParent(parent, asked, given), parent);
-    assert.equal(refreshParent(parent, asked, parentFacts({})), parent);
-    const recorded: ParentAnswer = JSON.parse(JSON.stringify(parent));
-    assert.equal(refreshParent(recorded, asked, given), recorded);
+  const voice: ParentState = { origin: "adopted", link: "voice", mtu: 1500, vlan };
+  for (const parent of [created, adopted, dummy, voice]) {
+    assert.equal(refreshParent(parent, request, given), parent);
+    assert.equal(refreshParent(parent, request, parentFacts({})), parent);
+    const recorded: ParentState = JSON.parse(JSON.stringify(parent));
+    assert.equal(refreshParent(recorded, request, given), recorded);
   }
 });
 
 const vlan = { parent: "eth0", id: 10, protocol: "802.1Q" } as const;
 const foreignVlan = (more: Partial<HostLink> = {}) =>
   hostLink("eth0.10", { kind: "vlan", vlan, mtu: 1400, ...more });
-const taken: ParentAnswer = { origin: "adopted", link: "eth0.10", mtu: 1400, vlan };
+const adoptedVlan: ParentState = { origin: "adopted", link: "eth0.10", mtu: 1400, vlan };
 const ipvlan = { type: "ipvlan", parent: "eth0.10", mode: "l2", flag: "bridge" } as const;
 const foreignIpvlan = (mode: string) =>
   hostLink("iv0", {
@@ -119,56 +119,66 @@ const foreignIpvlan = (mode: string) =>
 
 const replacements: readonly (readonly [
   what: string,
-  answer: ParentAnswer,
+  answer: ParentState,
   links: readonly HostLink[],
   asked: Pick<ParentRequest, "use" | "spec">,
   addresses?: readonly string[],
 ])[] = [
-  ["the same VLAN", taken, [foreignVlan()], asked],
-  ["the same VLAN with host addresses, which stay", taken, [foreignVlan()], asked, ["192.0.2.5/24"]],
-  ["the same VLAN without addresses, for passthru", taken, [foreignVlan()], { use: "macvlan passthru" }],
+  ["the same VLAN", adoptedVlan, [foreignVlan()], request],
+  ["the same VLAN with host addresses, which stay", adoptedVlan, [foreignVlan()], request, ["192.0.2.5/24"]],
+  [
+    "the same VLAN without addresses, for passthru",
+    adoptedVlan,
+    [foreignVlan()],
+    { use: "macvlan passthru" },
+  ],
   [
     "the same VLAN with host addresses, for passthru",
-    made,
+    created,
     [foreignVlan()],
     { use: "macvlan passthru" },
     ["192.0.2.5/24"],
   ],
-  ["the same VLAN without addresses, as bridge port", taken, [foreignVlan()], { use: "bridge port" }],
+  ["the same VLAN without addresses, as bridge port", adoptedVlan, [foreignVlan()], { use: "bridge port" }],
   [
     "the same VLAN with host addresses, as bridge port",
-    made,
+    created,
     [foreignVlan()],
     { use: "bridge port" },
     ["192.0.2.5/24"],
   ],
-  ["the same VLAN, which is a bridge port already", made, [foreignVlan({ master: "br0" })], asked],
-  ["the same VLAN with an ipvlan on it, for macvlan", made, [foreignVlan(), foreignIpvlan("l2")], asked],
+  ["the same VLAN, which is a bridge port already", created, [foreignVlan({ master: "br0" })], request],
+  ["the same VLAN with an ipvlan on it, for macvlan", created, [foreignVlan(), foreignIpvlan("l2")], request],
   [
     "the same VLAN with ipvlans of the same mode",
-    taken,
+    adoptedVlan,
     [foreignVlan(), foreignIpvlan("l2")],
     { use: "ipvlan", spec: ipvlan },
   ],
   [
     "the same VLAN with ipvlans of another mode",
-    made,
+    created,
     [foreignVlan(), foreignIpvlan("l3")],
     { use: "ipvlan", spec: ipvlan },
   ],
-  ["another VLAN of the same link", made, [foreignVlan({ vlan: { ...vlan, id: 20 } })], asked],
-  ["the same VLAN id on another link", made, [foreignVlan({ vlan: { ...vlan, parent: "eth1" } })], asked],
+  ["another VLAN of the same link", created, [foreignVlan({ vlan: { ...vlan, id: 20 } })], request],
+  [
+    "the same VLAN id on another link",
+    created,
+    [foreignVlan({ vlan: { ...vlan, parent: "eth1" } })],
+    request,
+  ],
   [
     "the same VLAN id with tags of another protocol",
-    made,
+    created,
     [foreignVlan({ vlan: { ...vlan, protocol: "802.1ad" } })],
-    asked,
+    request,
   ],
-  ["a link that is not a VLAN", made, [hostLink("eth0.10", { kind: "dummy" })], asked],
+  ["a link that is not a VLAN", created, [hostLink("eth0.10", { kind: "dummy" })], request],
 ];
 
 for (const [what, answer, links, one, addresses = []] of replacements)
   test(`handles an external link replacing weft's VLAN subinterface: ${what}`, () => {
     const given = parentFacts({ links: [hostLink("eth0"), ...links], addresses: { "eth0.10": addresses } });
-    assert.deepEqual(refreshParent(made, one, given), answer);
+    assert.deepEqual(refreshParent(created, one, given), answer);
   });

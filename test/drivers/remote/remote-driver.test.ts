@@ -10,34 +10,31 @@ import { type Id, parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import { RemoteDriver } from "../../../src/drivers/index.ts";
 import { Plugin } from "../../../src/plugins/index.ts";
 
-/** Runs `work` against a stub plugin that serves `answers` and logs all other requests in `calls`. */
+/** Runs `work` against a stub plugin that serves `responses` and logs all other requests in `calls`. */
 async function withPlugin(
-  answers: Readonly<Record<string, object>>,
+  responses: Readonly<Record<string, object>>,
   work: (driver: RemoteDriver, calls: unknown[]) => Promise<void>,
 ): Promise<void> {
-  const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugins-"));
+  const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-plugins-"));
   const calls: unknown[] = [];
   const server = createServer(async (request, response) => {
     const method = (request.url ?? "").replace("/NetworkDriver.", "");
     const message = request.headers["content-length"] === "0" ? {} : await json(request);
-    if (!(method in answers)) calls.push({ method, message });
-    response.end(JSON.stringify(answers[method] ?? {}));
+    if (!(method in responses)) calls.push({ method, message });
+    response.end(JSON.stringify(responses[method] ?? {}));
   });
   try {
-    await once(server.listen(join(folder, "net.sock")), "listening");
+    await once(server.listen(join(dir, "net.sock")), "listening");
     const options = {
-      answerLimitMs: 10_000,
-      onLeftBehind: assert.fail,
+      timeoutMs: 10_000,
+      onLeak: assert.fail,
       isFinal: false,
-      ending: new AbortController().signal,
+      shutdown: new AbortController().signal,
     };
-    await work(
-      new RemoteDriver(new Plugin("net", { ...options, folders: { sockets: folder, specs: [] } })),
-      calls,
-    );
+    await work(new RemoteDriver(new Plugin("net", { ...options, dirs: { sockets: dir, specs: [] } })), calls);
   } finally {
     server.close();
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 }
 
@@ -49,14 +46,14 @@ test("notifies a global plugin once when each host joins or leaves the cluster",
     const self = { address: parseAddress("192.0.2.1"), isSelf: true };
     const other = { address: parseAddress("192.0.2.2"), isSelf: false };
     for (const hosts of [[self], [self, other], [self, other], [self]]) await driver.discover(hosts);
-    const news = (method: string, Address: string, BindAddress: string, Self: boolean) => ({
+    const event = (method: string, Address: string, BindAddress: string, Self: boolean) => ({
       method,
       message: { DiscoveryType: 1, DiscoveryData: { Address, BindAddress, Self } },
     });
     assert.deepEqual(calls, [
-      news("DiscoverNew", "192.0.2.1", "192.0.2.1", true),
-      news("DiscoverNew", "192.0.2.2", "", false),
-      news("DiscoverDelete", "192.0.2.2", "", false),
+      event("DiscoverNew", "192.0.2.1", "192.0.2.1", true),
+      event("DiscoverNew", "192.0.2.2", "", false),
+      event("DiscoverDelete", "192.0.2.2", "", false),
     ]);
   }));
 
@@ -85,7 +82,7 @@ test("calls AllocateNetwork with the user's options, then FreeNetwork, on a glob
     const pools = [
       { family: 4, addressSpace: "all", pool: parsePrefix("10.7.0.0/24"), auxAddresses: {} },
     ] as const;
-    assert.equal(await driver.askScope(), "global");
+    assert.equal(await driver.queryScope(), "global");
     assert.deepEqual(await driver.allocateNetwork({ ...network, id, pools }), {});
     await driver.freeNetwork(id);
     const IPv4Data = [{ AddressSpace: "all", Pool: "10.7.0.0/24" }];
@@ -101,5 +98,5 @@ test("calls AllocateNetwork with the user's options, then FreeNetwork, on a glob
 test("a local plugin with global connectivity scope still has local scope", () =>
   withPlugin(
     { ...activation, GetCapabilities: { Scope: "local", ConnectivityScope: "global" } },
-    async (driver) => assert.equal(await driver.askScope(), "local"),
+    async (driver) => assert.equal(await driver.queryScope(), "local"),
   ));

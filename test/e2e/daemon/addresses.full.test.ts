@@ -5,7 +5,7 @@ import { hasLinkLocal, joinToHost } from "../uplink.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Pings `address` from the `client` container. May fail while the router is still starting. */
-async function isReached(daemon: TestDaemon, address: string): Promise<boolean> {
+async function canPing(daemon: TestDaemon, address: string): Promise<boolean> {
   const ping = ["busybox", "ping", "-c", "1", "-W", "1", address];
   return (await daemon.weft("exec", "client", ...ping)).status === 0;
 }
@@ -41,7 +41,7 @@ suite("addresses", () => {
     const follow = async (daemon: TestDaemon, command: string, reached: readonly string[]) => {
       await daemon.ok(...command.split(" ").slice(1));
       await daemon.ok("run", "-d", "--name", "client", "--network", "lan", "--rootfs", "/", "sleep", "1000");
-      for (const address of reached) await until(`${address} answers`, () => isReached(daemon, address));
+      for (const address of reached) await until(`${address} answers`, () => canPing(daemon, address));
       await daemon.ok("rm", "-f", "client");
       await daemon.ok("network", "rm", "lan");
     };
@@ -113,9 +113,9 @@ suite("addresses", () => {
 
   test("a container can act as its network's gateway", () =>
     withDaemon(async (daemon) => {
-      const beyond = "198.51.100.9";
-      const serve = `ip address add ${beyond}/32 dev lo && exec sleep 1000`;
-      for (const [name, options, ways] of [
+      const remote = "198.51.100.9";
+      const serve = `ip address add ${remote}/32 dev lo && exec sleep 1000`;
+      for (const [name, options, expected] of [
         ["aux", ["--aux-address", "DefaultGatewayIPv4=10.9.0.2"], ["default via 10.9.0.1 dev eth0"]],
         ["bare", ["--gateway", "10.9.0.2", "-o", "com.docker.network.bridge.inhibit_ipv4=true"], []],
       ] as const) {
@@ -125,18 +125,18 @@ suite("addresses", () => {
         await daemon.ok(...run, "--name", "client", "sleep", "1000");
         const id = await daemon.ok(...router);
         assert.match(await daemon.ok("exec", "client", "ip", "route"), /^default via 10\.9\.0\.2 dev eth0/);
-        const waysOut = (await daemon.ok("exec", id, "ip", "route", "show", "default")).split("\n");
+        const defaultRoutes = (await daemon.ok("exec", id, "ip", "route", "show", "default")).split("\n");
         assert.deepEqual(
-          waysOut.map((one) => one.split(" proto")[0]).filter((one) => one !== ""),
-          ways,
+          defaultRoutes.map((one) => one.split(" proto")[0]).filter((one) => one !== ""),
+          expected,
         );
-        await until("the router responds", () => isReached(daemon, beyond));
+        await until("the router responds", () => canPing(daemon, remote));
         const second = await daemon.weft(...router);
         assert.match(second.stderr, /Address already in use: 10\.9\.0\.2 belongs to sandbox /);
         await daemon.ok("restart", "-t", "0", id);
         await daemon.ok("stop", "-t", "0", id);
         await daemon.ok("start", id);
-        await until("the router responds", () => isReached(daemon, beyond));
+        await until("the router responds", () => canPing(daemon, remote));
         await daemon.kill();
         await daemon.start();
         assert.equal(await daemon.ok("drift"), "");

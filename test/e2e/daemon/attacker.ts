@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import type { Ended } from "../../cli/weft-program.ts";
+import type { ProcessResult } from "../../cli/weft-program.ts";
 import { findProgram } from "../../peers/programs.ts";
 import { makeBusyboxRoot } from "../../runtime/busybox-root.ts";
 import { until } from "../until.ts";
@@ -24,12 +24,12 @@ export interface Attacker {
 const secret = "the host's secret";
 
 /** Creates the attacker's directories and the secret file. */
-export function makeAttacker({ folder }: TestDaemon): Attacker {
-  const rootfs = makeBusyboxRoot(folder);
+export function createAttacker({ dir }: TestDaemon): Attacker {
+  const rootfs = makeBusyboxRoot(dir);
   addPerl(rootfs);
-  const shared = join(folder, "shared");
+  const shared = join(dir, "shared");
   mkdirSync(shared);
-  const secretFile = join(folder, "secret");
+  const secretFile = join(dir, "secret");
   writeFileSync(secretFile, secret);
   return { rootfs, shared, secretFile, options: ["--rootfs", rootfs, "-v", `${shared}:/shared`] };
 }
@@ -51,19 +51,19 @@ export function addLibraries(rootfs: string, program: string): void {
 }
 
 /** Waits for the attacker to write a file in the shared directory and returns its contents. */
-export async function noteOf({ shared }: Attacker, name: string): Promise<string> {
+export async function readShared({ shared }: Attacker, name: string): Promise<string> {
   const file = join(shared, name);
   await until(`the attacker wrote ${name}`, () => existsSync(file) && readFileSync(file).length > 0);
   return readFileSync(file, "utf8").trim();
 }
 
 /** Far longer than any command needs, but shorter than the kernel's 45 s lease break time. */
-const patienceMs = 25_000;
+const timeoutMs = 25_000;
 
 /** Runs a weft command and fails the test if it times out. */
-export async function inTime(daemon: TestDaemon, ...args: readonly string[]): Promise<Ended> {
+export async function runTimed(daemon: TestDaemon, ...args: readonly string[]): Promise<ProcessResult> {
   const weft = daemon.open(...args);
-  const timer = setTimeout(() => weft.child.kill("SIGKILL"), patienceMs);
+  const timer = setTimeout(() => weft.child.kill("SIGKILL"), timeoutMs);
   try {
     const ended = await weft.end();
     assert.notEqual(ended.status, null, `weft ${args.join(" ")} timed out`);
@@ -73,9 +73,9 @@ export async function inTime(daemon: TestDaemon, ...args: readonly string[]): Pr
   }
 }
 
-/** Like {@link inTime}, but also requires exit code 0. */
-export async function okInTime(daemon: TestDaemon, ...args: readonly string[]): Promise<string> {
-  const { status, stdout, stderr } = await inTime(daemon, ...args);
+/** Like {@link runTimed}, but also requires exit code 0. */
+export async function okTimed(daemon: TestDaemon, ...args: readonly string[]): Promise<string> {
+  const { status, stdout, stderr } = await runTimed(daemon, ...args);
   assert.equal(status, 0, `weft ${args.join(" ")}: ${stderr}`);
   return stdout.trim();
 }

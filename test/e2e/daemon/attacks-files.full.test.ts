@@ -6,17 +6,17 @@ import { join } from "node:path";
 import { suite, test } from "node:test";
 import { lines } from "../test-host.ts";
 import { until } from "../until.ts";
-import { inTime, makeAttacker, noteOf, okInTime } from "./attacker.ts";
+import { createAttacker, okTimed, readShared, runTimed } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 suite("filesystem attacks", () => {
   // Covers CVE-2019-19921 and similar attacks that redirect a mount at or under /proc.
   test("/proc/sys stays read-only when symlink swaps in the rootfs race with container startup", () =>
     withDaemon(async (daemon) => {
-      const { rootfs, shared, options } = makeAttacker(daemon);
+      const { rootfs, shared, options } = createAttacker(daemon);
       for (const name of ["proc", "sys"]) mkdirSync(join(rootfs, name));
       writeFileSync(join(shared, "said"), "");
-      const said = () => lines(readFileSync(join(shared, "said"), "utf8"));
+      const output = () => lines(readFileSync(join(shared, "said"), "utf8"));
       const swapping = `
         chdir($ARGV[0]); $| = 1;
         for (my $i = 0; ; $i++) {
@@ -37,10 +37,10 @@ suite("filesystem attacks", () => {
         await Promise.all(
           names.map((name) => daemon.ok("run", "-d", "--name", name, ...options, "sh", "-c", program)),
         );
-        await until("all containers have tried", () => said().length === names.length);
+        await until("all containers have tried", () => output().length === names.length);
         await daemon.ok("start", ...names);
-        await until("all containers have tried again", () => said().length === 2 * names.length);
-        for (const line of said()) assert.match(line, /Read-only file system/);
+        await until("all containers have tried again", () => output().length === 2 * names.length);
+        for (const line of output()) assert.match(line, /Read-only file system/);
       } finally {
         attack.kill("SIGKILL");
       }
@@ -48,7 +48,7 @@ suite("filesystem attacks", () => {
 
   test("a container cannot block the daemon with leased 1 TB hosts, resolv.conf and hostname files", () =>
     withDaemon(async (daemon) => {
-      const attacker = makeAttacker(daemon);
+      const attacker = createAttacker(daemon);
       const attack = `
         $SIG{IO} = "IGNORE"; # a lease that is asked back is kept
         my @held;
@@ -62,19 +62,19 @@ suite("filesystem attacks", () => {
         open(my $note, ">", "/shared/tried"); print $note "yes"; close($note);
         sleep 1000;`;
       await daemon.ok("run", "-d", "--name", "box", ...attacker.options, "perl", "-e", attack);
-      await noteOf(attacker, "tried");
-      await assertMendable(daemon);
+      await readShared(attacker, "tried");
+      await assertRepairable(daemon);
       await assertUsable(daemon, attacker.options);
     }));
 
   test("drift repair frees the disk after a container fills it through /etc/hosts", () =>
     withDaemon(
       async (daemon) => {
-        const { options } = makeAttacker(daemon);
+        const { options } = createAttacker(daemon);
         await daemon.ok("run", "-d", "--name", "box", ...options, "sleep", "1000");
         const { stderr } = await daemon.weft("exec", "box", "dd", "if=/dev/zero", "of=/etc/hosts", "bs=1M");
         assert.match(stderr, /No space left on device/);
-        await assertMendable(daemon);
+        await assertRepairable(daemon);
         await assertUsable(daemon, options);
       },
       { root: "disk/root", prepare: mountDisk },
@@ -82,7 +82,7 @@ suite("filesystem attacks", () => {
 
   test("/etc/passwd cannot block the daemon by being a FIFO, huge, leased or a symlink to the host", () =>
     withDaemon(async (daemon) => {
-      const { options, secretFile } = makeAttacker(daemon);
+      const { options, secretFile } = createAttacker(daemon);
       const attacks = {
         fifo: "rm /etc/passwd; mkfifo /etc/passwd",
         endless: "truncate -s 1000000000000 /etc/passwd",
@@ -96,39 +96,39 @@ suite("filesystem attacks", () => {
           const program = ["sh", "-c", `(${attack}) & sleep 1000`];
           await daemon.ok("run", "-d", "--name", name, ...options, ...program);
           for (const user of [[], ["-u", "ann"]]) {
-            const { status, stderr } = await inTime(daemon, "exec", ...user, name, "true");
+            const { status, stderr } = await runTimed(daemon, "exec", ...user, name, "true");
             assert.match(`${status} ${stderr}`, /^0 |^125 weft: (cannot look up users|unable to find user)/);
           }
-          const { status, stderr } = await inTime(daemon, "restart", "-t", "0", name);
+          const { status, stderr } = await runTimed(daemon, "restart", "-t", "0", name);
           assert.match(`${status} ${stderr}`, /^0 |^1 weft: cannot (look up users|use "\/etc\/passwd")/);
         }),
       );
       for (const result of results) if (result.status === "rejected") throw result.reason;
-      await okInTime(daemon, "rm", "-f", "fifo", "endless");
-      await okInTime(daemon, "down", ...daemon.folders);
+      await okTimed(daemon, "rm", "-f", "fifo", "endless");
+      await okTimed(daemon, "down", ...daemon.dirs);
     }));
 });
 
 /** Asserts that `weft drift` reports and repairs the modified files of container `box`. */
-async function assertMendable(daemon: TestDaemon): Promise<void> {
-  const { status, stdout } = await inTime(daemon, "drift");
+async function assertRepairable(daemon: TestDaemon): Promise<void> {
+  const { status, stdout } = await runTimed(daemon, "drift");
   assert.equal(status, 1);
   assert.match(stdout, /changed +file .*\/hosts/);
   assert.ok(stdout.length < 20_000, "the output is short");
-  assert.match(await okInTime(daemon, "drift", "--repair"), /repaired file .*\/hosts/);
+  assert.match(await okTimed(daemon, "drift", "--repair"), /repaired file .*\/hosts/);
 }
 
 /** Asserts that other containers can start and that `box` can be stopped, started and removed. */
 async function assertUsable(daemon: TestDaemon, options: readonly string[]): Promise<void> {
-  await okInTime(daemon, "run", "--rm", ...options, "true");
-  await okInTime(daemon, "stop", "-t", "0", "box");
-  await okInTime(daemon, "start", "box");
-  await okInTime(daemon, "rm", "-f", "box");
+  await okTimed(daemon, "run", "--rm", ...options, "true");
+  await okTimed(daemon, "stop", "-t", "0", "box");
+  await okTimed(daemon, "start", "box");
+  await okTimed(daemon, "rm", "-f", "box");
 }
 
 /** Mounts a small tmpfs for the daemon's root directory. */
-function mountDisk({ folder }: TestDaemon): void {
-  const disk = join(folder, "disk");
+function mountDisk({ dir }: TestDaemon): void {
+  const disk = join(dir, "disk");
   mkdirSync(disk);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=16m", "tmpfs", disk]);
 }

@@ -3,7 +3,7 @@ import { mkdirSync, readlinkSync, statSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { suite, test } from "node:test";
 import { until } from "../until.ts";
-import { makeAttacker } from "./attacker.ts";
+import { createAttacker } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const netAdmin = ["--cap-add", "NET_ADMIN"];
@@ -34,7 +34,7 @@ const attack = String.raw`
 `;
 
 /** 13 is EACCES and 1 is EPERM. */
-const refused = "read 13, add 1, veth 1, delete 13";
+const denied = "read 13, add 1, veth 1, delete 13";
 
 function attackedLinks({ netns }: TestDaemon): readonly string[] {
   return netns.exec("ip", "-brief", "link").match(/^(victim|planted|peer)/gm) ?? [];
@@ -43,22 +43,22 @@ function attackedLinks({ netns }: TestDaemon): readonly string[] {
 suite("a container with NET_ADMIN", () => {
   test("cannot read, add or delete host links, unlike a privileged container", () =>
     withDaemon(async (daemon) => {
-      const { options } = makeAttacker(daemon);
+      const { options } = createAttacker(daemon);
       const perl = ["perl", "-e", attack];
       daemon.netns.exec("ip", "link", "add", "victim", "type", "bridge");
       await daemon.ok("run", "-d", "--name", "box", ...netAdmin, ...options, "sleep", "1000");
       await daemon.ok("exec", "box", "busybox", "ip", "address", "add", "198.51.100.9/32", "dev", "eth0");
       const guest = ["run", "--rm", "--network", "container:box", ...options];
-      assert.equal(await daemon.ok("exec", "box", ...perl), refused);
-      assert.equal(await daemon.ok("exec", "--privileged", "box", ...perl), refused);
-      assert.equal(await daemon.ok(...guest, ...netAdmin, ...perl), refused);
+      assert.equal(await daemon.ok("exec", "box", ...perl), denied);
+      assert.equal(await daemon.ok("exec", "--privileged", "box", ...perl), denied);
+      assert.equal(await daemon.ok(...guest, ...netAdmin, ...perl), denied);
       await daemon.ok("restart", "-t", "0", "box");
-      assert.equal(await daemon.ok("exec", "box", ...perl), refused);
+      assert.equal(await daemon.ok("exec", "box", ...perl), denied);
       await daemon.ok("stop", "-t", "0", "box");
       await daemon.kill();
       await daemon.start();
       await daemon.ok("start", "box");
-      assert.equal(await daemon.ok("exec", "box", ...perl), refused);
+      assert.equal(await daemon.ok("exec", "box", ...perl), denied);
       assert.deepEqual(attackedLinks(daemon), ["victim"]);
 
       const control = await daemon.ok("run", "-d", "--privileged", ...options, "sleep", "1000");
@@ -102,7 +102,7 @@ suite("a container with NET_ADMIN", () => {
   test("cannot see masked directories or modify the host's device nodes", () =>
     withDaemon(async (daemon) => {
       // The working directory gets its own overlay layer and contains weft's root directory.
-      const run = ["run", "--rm", ...netAdmin, "-w", daemon.folder, "--rootfs", "/"];
+      const run = ["run", "--rm", ...netAdmin, "-w", daemon.dir, "--rootfs", "/"];
       assert.match(await daemon.ok(...run, "ls"), /daemon\.log/);
       assert.equal(await daemon.ok(...run, "ls", "-A", daemon.root), "");
       const files = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom", "/dev/tty"];
@@ -135,8 +135,8 @@ suite("a container with NET_ADMIN", () => {
         ],
         ...["-m", "64m", "busybox", "httpd", "-f", "-h", "/srv"],
       );
-      const facts = "id -u; id -g; ulimit -n; cat /proc/sys/kernel/domainname /srv/index.html";
-      assert.equal(await daemon.ok("exec", "web", "sh", "-c", facts), "1234\n5678\n99\nexample.org\nhello");
+      const inspect = "id -u; id -g; ulimit -n; cat /proc/sys/kernel/domainname /srv/index.html";
+      assert.equal(await daemon.ok("exec", "web", "sh", "-c", inspect), "1234\n5678\n99\nexample.org\nhello");
       const fetch = ["busybox", "wget", "-q", "-O", "-"] as const;
       await until(
         "the server responds",

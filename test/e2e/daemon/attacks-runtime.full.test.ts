@@ -4,34 +4,34 @@ import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFi
 import { delimiter, join } from "node:path";
 import { suite, test } from "node:test";
 import { findProgram } from "../../peers/programs.ts";
-import { type Attacker, addLibraries, makeAttacker, noteOf } from "./attacker.ts";
+import { type Attacker, addLibraries, createAttacker, readShared } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** A command that tries to read the host's secret by path traversal from the working directory. */
-const readUpwards = ({ secretFile }: Attacker) => ["cat", `../../../../../../../..${secretFile}`];
+const readByTraversal = ({ secretFile }: Attacker) => ["cat", `../../../../../../../..${secretFile}`];
 
 suite("attacks on the OCI runtime", () => {
   // CVE-2024-21626: the runtime may leak a file descriptor for a host directory into the container.
   test("a symlinked working directory or executable cannot escape to the host", () =>
     withDaemon(async (daemon) => {
-      const attacker = makeAttacker(daemon);
+      const attacker = createAttacker(daemon);
       const descriptors = Array.from({ length: 8 }, (_, i) => `/proc/self/fd/${i + 3}`);
       const links = [...descriptors, "/proc/thread-self/root", "/proc/self/exe"];
       for (const [i, target] of links.entries()) symlinkSync(target, join(attacker.rootfs, `link${i}`));
       await daemon.ok("run", "-d", "--name", "box", ...attacker.options, "sleep", "1000");
-      const said = await Promise.all([
-        ...links.map((_, i) => daemon.weft("exec", "-w", `/link${i}`, "box", ...readUpwards(attacker))),
+      const output = await Promise.all([
+        ...links.map((_, i) => daemon.weft("exec", "-w", `/link${i}`, "box", ...readByTraversal(attacker))),
         ...[4, 8, 9].map((i) =>
           daemon.weft("exec", "box", `/link${i}${findProgram("cat")}`, attacker.secretFile),
         ),
-        daemon.weft("run", "--rm", ...attacker.options, "-w", "/link4", ...readUpwards(attacker)),
+        daemon.weft("run", "--rm", ...attacker.options, "-w", "/link4", ...readByTraversal(attacker)),
       ]);
-      for (const { stdout } of said) assert.equal(stdout, "");
+      for (const { stdout } of output) assert.equal(stdout, "");
     }));
 
   test("exec does not expose the host, even if the container swaps the working directory for a symlink", () =>
     withDaemon(async (daemon) => {
-      const attacker = makeAttacker(daemon);
+      const attacker = createAttacker(daemon);
       const attack = `
         sub note { open(my $note, ">>", "/shared/$_[0]"); print $note "$_[1]\\n"; }
         mkdir("/work");
@@ -51,17 +51,17 @@ suite("attacks on the OCI runtime", () => {
       const { options, secretFile, shared } = attacker;
       await daemon.ok("run", "-d", "--name", "box", ...options, "perl", "-e", attack, secretFile);
       const starts = Array.from({ length: 6 }, () =>
-        daemon.weft("exec", "-w", "/work", "box", ...readUpwards(attacker)),
+        daemon.weft("exec", "-w", "/work", "box", ...readByTraversal(attacker)),
       );
       for (const { stdout } of await Promise.all(starts)) assert.equal(stdout, "");
-      assert.notEqual(await noteOf(attacker, "met"), "");
+      assert.notEqual(await readShared(attacker, "met"), "");
       assert.ok(!existsSync(join(shared, "reached")));
     }));
 
   // CVE-2019-5736: a script can make the kernel run the runtime binary as its interpreter.
   test("a container cannot overwrite the runtime binary during exec", () =>
-    withOwnRuntime(async (daemon, runtime) => {
-      const attacker = makeAttacker(daemon);
+    withRuntimeCopy(async (daemon, runtime) => {
+      const attacker = createAttacker(daemon);
       const before = readFileSync(runtime);
       addLibraries(attacker.rootfs, runtime);
       execFileSync("mkfifo", [join(attacker.shared, "hold")]); // blocks runc until the attack finds it
@@ -84,15 +84,15 @@ suite("attacks on the OCI runtime", () => {
         open(my $note, ">", "/shared/overwriting"); print $note $opened ? "done" : "refused: $!"; close($note);
         sleep 1000;`;
       await daemon.ok("run", "-d", "--name", "box", ...attacker.options, "perl", "-e", attack);
-      const entering = daemon.weft("exec", "box", "victim");
-      assert.match(await noteOf(attacker, "overwriting"), /^refused/);
-      assert.notEqual((await entering).status, 0);
+      const exec = daemon.weft("exec", "box", "victim");
+      assert.match(await readShared(attacker, "overwriting"), /^refused/);
+      assert.notEqual((await exec).status, 0);
       assert.ok(readFileSync(runtime).equals(before), "the runtime binary is unchanged");
     }));
 
   test("a container cannot signal host processes or make exec report the wrong exit code", () =>
     withDaemon(async (daemon) => {
-      const attacker = makeAttacker(daemon);
+      const attacker = createAttacker(daemon);
       const bystander = spawn("sleep", ["1000"], { stdio: "ignore" });
       try {
         const attack = `
@@ -123,7 +123,7 @@ suite("attacks on the OCI runtime", () => {
 
   test("blocks host keyrings and devices and keeps /sys read-only, even with host networking", () =>
     withDaemon(async (daemon) => {
-      const { options } = makeAttacker(daemon);
+      const { options } = createAttacker(daemon);
       const calls = process.arch === "arm64" ? [217, 218, 219] : [248, 249, 250]; // add_key, request_key, keyctl
       const attack = `
         my ($type, $name, $key) = ("user", "name", "key");
@@ -134,21 +134,21 @@ suite("attacks on the OCI runtime", () => {
         open(my $log, ">", "/log") or print "$!\\n";
         utime(undef, undef, "/sys/kernel") or print "$!\\n";`;
       const args = ["perl", "-e", attack, ...calls.map(String)];
-      const said = await daemon.ok("run", "--rm", "--network", "host", ...options, ...args);
-      const refused = "Operation not permitted";
-      assert.deepEqual(said.split("\n"), [refused, refused, refused, refused, "Read-only file system"]);
+      const output = await daemon.ok("run", "--rm", "--network", "host", ...options, ...args);
+      const denied = "Operation not permitted";
+      assert.deepEqual(output.split("\n"), [denied, denied, denied, denied, "Read-only file system"]);
     }));
 });
 
 /** Runs `work` with a daemon that uses a copy of runc, so an attack cannot damage the real binary. */
-async function withOwnRuntime(work: (daemon: TestDaemon, runtime: string) => Promise<void>): Promise<void> {
+async function withRuntimeCopy(work: (daemon: TestDaemon, runtime: string) => Promise<void>): Promise<void> {
   const { PATH } = process.env;
   let runtime = "";
-  const prepare = ({ folder }: TestDaemon) => {
-    mkdirSync(join(folder, "bin"));
-    runtime = join(folder, "bin/runc");
+  const prepare = ({ dir }: TestDaemon) => {
+    mkdirSync(join(dir, "bin"));
+    runtime = join(dir, "bin/runc");
     copyFileSync(findProgram("runc"), runtime);
-    process.env.PATH = [join(folder, "bin"), PATH].join(delimiter);
+    process.env.PATH = [join(dir, "bin"), PATH].join(delimiter);
   };
   try {
     await withDaemon((daemon) => work(daemon, runtime), { prepare });

@@ -4,7 +4,7 @@ import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { until } from "../until.ts";
-import { makeAttacker, noteOf, okInTime } from "./attacker.ts";
+import { createAttacker, okTimed, readShared } from "./attacker.ts";
 import { Terminal } from "./terminal.ts";
 import { withDaemon } from "./test-daemon.ts";
 
@@ -40,7 +40,7 @@ const lurk = `#!/bin/perl
 suite("attacks on an administrator's terminal", () => {
   test("processes left behind by run -it, exec -it and exec -i cannot read, write or inject terminal input", () =>
     withDaemon(async (daemon) => {
-      const attacker = makeAttacker(daemon);
+      const attacker = createAttacker(daemon);
       const { options, rootfs, shared } = attacker;
       writeFileSync(join(rootfs, "bin/lurk"), lurk, { mode: 0o755 });
       const terminal = new Terminal(
@@ -54,17 +54,17 @@ suite("attacks on an administrator's terminal", () => {
       await terminal.shows("alone");
       const names = ["run", "exec", "pipes"];
       writeFileSync(join(shared, "alone"), "");
-      for (const name of names) await noteOf(attacker, `${name}-tried`);
+      for (const name of names) await readShared(attacker, `${name}-tried`);
       terminal.type("password\n");
       await terminal.shows("typed: password");
       writeFileSync(join(shared, "over"), "");
-      for (const name of names) assert.doesNotMatch(await noteOf(attacker, `${name}-heard`), /password/);
+      for (const name of names) assert.doesNotMatch(await readShared(attacker, `${name}-heard`), /password/);
       assert.doesNotMatch(terminal.shown, /INTRUDER/);
     }));
 
   test("a suspended client does not block container exit and still gets the exit code", () =>
     withDaemon(async (daemon) => {
-      const { options } = makeAttacker(daemon);
+      const { options } = createAttacker(daemon);
       const program = '$SIG{TERM} = sub { exit 3 }; for (;;) { syswrite(STDOUT, "much\\n" x 1000); }';
       const client = daemon.open("run", "--name", "loud", ...options, "perl", "-e", program);
       await once(client.child.stdout ?? assert.fail("no output"), "data");
@@ -73,12 +73,12 @@ suite("attacks on an administrator's terminal", () => {
         const log = join(daemon.root, "containers", (await daemon.client.container("loud")).Id, "log");
         await until(
           "the container's output stalls",
-          stayed(() => statSync(log).size),
+          isStable(() => statSync(log).size),
         );
-        await okInTime(daemon, "kill", "-s", "TERM", "loud");
-        assert.equal(await okInTime(daemon, "wait", "loud"), "3");
-        await okInTime(daemon, "start", "loud");
-        await okInTime(daemon, "rm", "-f", "loud");
+        await okTimed(daemon, "kill", "-s", "TERM", "loud");
+        assert.equal(await okTimed(daemon, "wait", "loud"), "3");
+        await okTimed(daemon, "start", "loud");
+        await okTimed(daemon, "rm", "-f", "loud");
       } finally {
         client.child.kill("SIGCONT");
       }
@@ -87,10 +87,10 @@ suite("attacks on an administrator's terminal", () => {
 });
 
 /** Returns a predicate that becomes true once the value is unchanged for 20 consecutive polls. */
-function stayed(look: () => number): () => boolean {
-  let [last, times] = [look(), 0];
+function isStable(read: () => number): () => boolean {
+  let [last, times] = [read(), 0];
   return () => {
-    const now = look();
+    const now = read();
     times = now === last ? times + 1 : 0;
     last = now;
     return times >= 20;

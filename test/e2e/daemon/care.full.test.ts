@@ -12,17 +12,17 @@ const names = async ({ client }: TestDaemon) => (await client.networks()).map(({
 const data = ({ root }: TestDaemon) => join(root, "store/data.mdb");
 
 /** Asserts that `weft up` fails with a one-line error, and returns its stderr. */
-async function refusal(daemon: TestDaemon): Promise<string> {
-  const { status, stderr } = await daemon.weft("up", "--netns", daemon.netns.path, ...daemon.folders);
+async function startupError(daemon: TestDaemon): Promise<string> {
+  const { status, stderr } = await daemon.weft("up", "--netns", daemon.netns.path, ...daemon.dirs);
   assert.equal(status, 1);
   assert.match(stderr, /^weft: [^\n]+\n$/);
   return stderr;
 }
 
 /** Simulates a supervisor restarting a daemon that was killed during startup. Returns its stderr. */
-async function refusalAfterSignal(daemon: TestDaemon): Promise<string> {
+async function startupErrorAfterKill(daemon: TestDaemon): Promise<string> {
   writeFileSync(join(daemon.run, "starting"), "");
-  const { status, stderr } = await daemon.weft("daemon", "--netns", daemon.netns.path, ...daemon.folders);
+  const { status, stderr } = await daemon.weft("daemon", "--netns", daemon.netns.path, ...daemon.dirs);
   assert.equal(status, 1);
   return stderr;
 }
@@ -32,7 +32,7 @@ suite("host maintenance", () => {
     withDaemon(
       async (daemon) => {
         // Disable self-repair so that `drift --repair` has something to fix.
-        const config = join(daemon.folder, "config.json");
+        const config = join(daemon.dir, "config.json");
         writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
         await daemon.start("--config", config);
         await daemon.ok(..."run -d --name web -p 8080:80 --rootfs / busybox sleep 1000".split(" "));
@@ -60,21 +60,21 @@ suite("host maintenance", () => {
 
   test("restores a backup, and refuses to start with a corrupt store or a newer schema", () =>
     withDaemon(async (daemon) => {
-      const backup = join(daemon.folder, "backup");
+      const backup = join(daemon.dir, "backup");
       await daemon.ok("network", "create", "before");
       await daemon.ok(..."run -d --name web --network before --rootfs / busybox sleep 1000".split(" "));
-      const passphrase = join(daemon.folder, "passphrase");
+      const passphrase = join(daemon.dir, "passphrase");
       writeFileSync(passphrase, "correct horse\n");
       const encrypted = ["--passphrase-file", passphrase, backup];
       await daemon.ok("store", "backup", ...encrypted);
       await daemon.ok("network", "create", "after");
-      const checked = JSON.parse(await daemon.ok("store", "check", ...daemon.folders, "--format", "json"));
+      const checked = JSON.parse(await daemon.ok("store", "check", ...daemon.dirs, "--format", "json"));
       assert.ok(checked.entries > 5);
-      const running = await daemon.weft("store", "restore", ...daemon.folders, ...encrypted);
+      const running = await daemon.weft("store", "restore", ...daemon.dirs, ...encrypted);
       assert.equal(running.status, 1);
       assert.match(running.stderr, new RegExp(`pid ${daemon.pid}`));
       await daemon.kill("SIGTERM");
-      await daemon.ok("store", "restore", ...daemon.folders, ...encrypted);
+      await daemon.ok("store", "restore", ...daemon.dirs, ...encrypted);
       await daemon.start();
       assert.deepEqual(await names(daemon), ["before", "bridge", "host", "none"]);
       assert.deepEqual(await daemon.client.drift(), []);
@@ -82,37 +82,37 @@ suite("host maintenance", () => {
       for (const name of ["more", "and-more"]) await daemon.ok("network", "create", name);
       await daemon.kill("SIGTERM");
 
-      const whole = join(daemon.folder, "whole");
-      copyFileSync(data(daemon), whole);
+      const intact = join(daemon.dir, "whole");
+      copyFileSync(data(daemon), intact);
       writeFileSync(data(daemon), Buffer.alloc(100_000, 7));
-      assert.match(await refusal(daemon), /is not an LMDB database: restore a backup$/m);
-      writeFileSync(data(daemon), readFileSync(whole).subarray(0, 5000));
-      assert.match(await refusal(daemon), /is cut short: restore a backup$/m);
+      assert.match(await startupError(daemon), /is not an LMDB database: restore a backup$/m);
+      writeFileSync(data(daemon), readFileSync(intact).subarray(0, 5000));
+      assert.match(await startupError(daemon), /is cut short: restore a backup$/m);
       // Corruption that only a full scan detects. Some of it crashes the daemon inside LMDB.
-      writeFileSync(data(daemon), readFileSync(whole).fill(7, 2 * 4096));
-      assert.match(await refusal(daemon), /it is damaged: restore a backup$/m);
-      writeFileSync(data(daemon), readFileSync(whole).fill(0x55, 2 * 4096));
-      assert.match(await refusal(daemon), /is damaged: .*restore a backup$/m);
+      writeFileSync(data(daemon), readFileSync(intact).fill(7, 2 * 4096));
+      assert.match(await startupError(daemon), /it is damaged: restore a backup$/m);
+      writeFileSync(data(daemon), readFileSync(intact).fill(0x55, 2 * 4096));
+      assert.match(await startupError(daemon), /is damaged: .*restore a backup$/m);
       assert.match(
-        await refusalAfterSignal(daemon),
+        await startupErrorAfterKill(daemon),
         /^weft: the store at \S+ is damaged: .*restore a backup$/m,
       );
-      const { status, stderr } = await daemon.weft("store", "check", ...daemon.folders);
+      const { status, stderr } = await daemon.weft("store", "check", ...daemon.dirs);
       assert.equal(status, 1);
       assert.match(stderr, /damaged/);
 
-      copyFileSync(whole, data(daemon));
+      copyFileSync(intact, data(daemon));
       const later = {
         version: schema.version + 1,
         migrations: [{ from: schema.version, migrate: () => {} }],
       };
-      const former = { ...schema, ...later, migrations: [...schema.migrations, ...later.migrations] };
-      await (await LmdbStore.open({ path: join(daemon.root, "store"), schema: former })).close();
+      const newerSchema = { ...schema, ...later, migrations: [...schema.migrations, ...later.migrations] };
+      await (await LmdbStore.open({ path: join(daemon.root, "store"), schema: newerSchema })).close();
       assert.match(
-        await refusal(daemon),
+        await startupError(daemon),
         /newer than version .*: use the weft that wrote it, or a later one/,
       );
-      copyFileSync(whole, data(daemon));
+      copyFileSync(intact, data(daemon));
       await daemon.start();
     }));
 
@@ -121,10 +121,10 @@ suite("host maintenance", () => {
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "web", "--rootfs", "/", "busybox", "sleep", "1000");
         fill(daemon.root);
-        let made = 0;
-        for (; ; made++) {
+        let created = 0;
+        for (; ; created++) {
           const labels = { large: "x".repeat(20_000) };
-          const full = await daemon.client.createNetwork({ Name: `n${made}`, Labels: labels }).then(
+          const full = await daemon.client.createNetwork({ Name: `n${created}`, Labels: labels }).then(
             () => undefined,
             (error: unknown) => error,
           );
@@ -132,8 +132,8 @@ suite("host maintenance", () => {
           assert.match(String(full), /no space|full/i);
           break;
         }
-        assert.equal((await names(daemon)).length, 3 + made);
-        const refused = await daemon.weft(
+        assert.equal((await names(daemon)).length, 3 + created);
+        const rejected = await daemon.weft(
           "run",
           "-d",
           "--name",
@@ -144,20 +144,20 @@ suite("host maintenance", () => {
           "/",
           "true",
         );
-        assert.equal(refused.status, 125);
+        assert.equal(rejected.status, 125);
         assert.equal(await daemon.ok("exec", "web", "echo", "hello"), "hello");
         assert.match(await daemon.ok("ps"), /web/);
         await daemon.kill();
         await daemon.start();
-        assert.equal((await names(daemon)).length, 3 + made);
+        assert.equal((await names(daemon)).length, 3 + created);
         rmSync(join(daemon.root, "filler"));
         await daemon.ok("network", "create", "again");
         await daemon.ok("rm", "-f", "web");
       },
       {
         root: "disk/root",
-        prepare: ({ folder }) => {
-          const disk = join(folder, "disk");
+        prepare: ({ dir }) => {
+          const disk = join(dir, "disk");
           mkdirSync(disk);
           execFileSync("mount", ["-t", "tmpfs", "-o", "size=1m", "tmpfs", disk]);
         },
@@ -166,7 +166,7 @@ suite("host maintenance", () => {
 });
 
 /** Fills the file system, leaving four blocks free. */
-function fill(folder: string): void {
-  const { bavail, bsize } = statfsSync(folder);
-  writeFileSync(join(folder, "filler"), Buffer.alloc(Math.max(0, bavail - 4) * bsize));
+function fill(dir: string): void {
+  const { bavail, bsize } = statfsSync(dir);
+  writeFileSync(join(dir, "filler"), Buffer.alloc(Math.max(0, bavail - 4) * bsize));
 }

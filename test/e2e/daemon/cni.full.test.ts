@@ -16,9 +16,9 @@ async function cni(
   const { status, stdout } = await plugin.end(
     JSON.stringify({ cniVersion, name, type: "weft-cni", ...config }),
   );
-  const answer = stdout === "" ? undefined : JSON.parse(stdout);
-  assert.equal(status, answer?.code === undefined ? 0 : 1);
-  return answer;
+  const result = stdout === "" ? undefined : JSON.parse(stdout);
+  assert.equal(status, result?.code === undefined ? 0 : 1);
+  return result;
 }
 
 const addressOf = (netns: TestNetns) =>

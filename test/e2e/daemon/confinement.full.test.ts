@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { sys } from "../../../src/kernel/index.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { FakeRegistry } from "../../images/fake-registry.ts";
 import { archiveOf, busyboxLayer, imageOf } from "../../images/hand-made-image.ts";
 import { debianImage } from "../../peers/debian-images.ts";
@@ -17,35 +17,35 @@ import { withDaemon } from "./test-daemon.ts";
 const variants = [
   {
     options: "",
-    has: ["Uid 0", "write /etc/hosts", "device char 1:3", "socket 2"],
-    lacks: ["socket 40", "personality 22", "clone 28", "write /shared/sub"],
+    allowed: ["Uid 0", "write /etc/hosts", "device char 1:3", "socket 2"],
+    denied: ["socket 40", "personality 22", "clone 28", "write /shared/sub"],
   },
   {
     options: "--user 1000:1000 --cap-drop ALL --read-only --security-opt no-new-privileges",
-    has: ["Uid 1000", "NoNewPrivs 1"],
-    lacks: ["CapBnd 0"],
+    allowed: ["Uid 1000", "NoNewPrivs 1"],
+    denied: ["CapBnd 0"],
   },
-  { options: "--read-only", has: ["write /scratch"], lacks: ["write /", "write /etc/hosts"] },
-  { options: "--cap-add SYS_ADMIN --cap-add SYS_PTRACE", has: ["clone 28"], lacks: ["socket 40"] },
+  { options: "--read-only", allowed: ["write /scratch"], denied: ["write /", "write /etc/hosts"] },
+  { options: "--cap-add SYS_ADMIN --cap-add SYS_PTRACE", allowed: ["clone 28"], denied: ["socket 40"] },
 ];
 
 test("grants a container no permission that Docker denies", (t) =>
   withDaemon(async (daemon) => {
-    const content = readFileSync(join(repositoryFolder(), "test/e2e/daemon/confinement-probe.py"));
+    const content = readFileSync(join(repositoryDir(), "test/e2e/daemon/confinement-probe.py"));
     const image = debianImage(["python3"], [{ name: "probe.py", content }], {
       Cmd: ["python3", "/probe.py"],
     });
-    const archive = join(daemon.folder, "probe.tar");
+    const archive = join(daemon.dir, "probe.tar");
     writeFileSync(archive, archiveOf(image));
     await daemon.ok("image", "load", "-i", archive);
-    const shared = join(daemon.folder, "shared");
+    const shared = join(daemon.dir, "shared");
     mkdirSync(join(shared, "sub"), { recursive: true });
     sys.mount("tmpfs", join(shared, "sub"), "tmpfs", 0, null);
     const registry = await FakeRegistry.start(daemon.outside.path);
     const name = registry.push("probe:1", image);
 
     await withDockerd(daemon.outside.path, {}, async ({ socketPath }) => {
-      for (const { options, has, lacks } of variants) {
+      for (const { options, allowed, denied } of variants) {
         const run = `run --rm --network none --tmpfs /scratch -v ${shared}:/shared:ro ${options}`
           .trim()
           .split(" ");
@@ -66,8 +66,8 @@ test("grants a container no permission that Docker denies", (t) =>
           options,
         );
         assert.deepEqual(
-          [...has, ...lacks].filter((line) => weft.has(line)),
-          has,
+          [...allowed, ...denied].filter((line) => weft.has(line)),
+          allowed,
           options,
         );
       }
@@ -79,8 +79,8 @@ test("runs an image that exposes thousands of port ranges, but rejects publishin
   withDaemon(async (daemon) => {
     const ranges = Array.from({ length: 2000 }, (_, at) => [`${at + 1}-65535/tcp`, {}]);
     const image = imageOf([busyboxLayer()], { ExposedPorts: Object.fromEntries(ranges) });
-    writeFileSync(join(daemon.folder, "image.tar"), archiveOf(image));
-    await daemon.ok("image", "load", "-i", join(daemon.folder, "image.tar"));
+    writeFileSync(join(daemon.dir, "image.tar"), archiveOf(image));
+    await daemon.ok("image", "load", "-i", join(daemon.dir, "image.tar"));
     await daemon.ok("run", "--rm", image.id, "true");
     assert.match(
       (await daemon.weft("run", "--rm", "-P", image.id, "true")).stderr,
@@ -95,11 +95,11 @@ test("makes the state directory and its subdirectories private, even if they alr
       chmodSync(daemon.root, 0o755);
       await daemon.start();
       await daemon.ok("run", "-v", "data:/data", "--rootfs", "/", "true");
-      const isOpen = (name: string) => {
+      const isExposed = (name: string) => {
         const found = statSync(join(daemon.root, name));
         return found.isDirectory() && (found.mode & 0o077) !== 0;
       };
-      assert.deepEqual([".", ...readdirSync(daemon.root)].filter(isOpen), []);
+      assert.deepEqual([".", ...readdirSync(daemon.root)].filter(isExposed), []);
     },
     { started: false },
   ));

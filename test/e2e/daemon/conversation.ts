@@ -16,11 +16,11 @@ export const echoServer = (port: number): readonly string[] => [
 ];
 
 /** A long-lived TCP connection to an {@link echoServer}. */
-export class Conversation {
+export class EchoClient {
   readonly #child: ChildProcess;
   readonly #lines: Interface;
   readonly #ended: Promise<never>;
-  #said = 0;
+  #sent = 0;
 
   /** Connects from the given namespace. The server must already be listening. */
   constructor(from: Pick<TestNetns, "start">, address: string, port: number) {
@@ -30,18 +30,18 @@ export class Conversation {
     assert.ok(this.#child.stdout);
     this.#lines = createInterface({ input: this.#child.stdout });
     this.#ended = once(this.#child, "exit").then(() => {
-      throw new Error(`the connection ended after ${this.#said - 1} lines`);
+      throw new Error(`the connection ended after ${this.#sent - 1} lines`);
     });
     this.#ended.catch(() => {}); // the connection may close after the test ends
   }
 
   /** Sends a line and waits for the echo. Throws if the connection has closed. */
-  async goOn(): Promise<void> {
-    const said = `line ${++this.#said}`;
-    const heard = once(this.#lines, "line");
-    this.#child.stdin?.write(`${said}\n`);
-    const [line] = await Promise.race([heard, this.#ended]);
-    assert.equal(line, said);
+  async roundTrip(): Promise<void> {
+    const sent = `line ${++this.#sent}`;
+    const received = once(this.#lines, "line");
+    this.#child.stdin?.write(`${sent}\n`);
+    const [line] = await Promise.race([received, this.#ended]);
+    assert.equal(line, sent);
   }
 
   end(): void {

@@ -3,7 +3,7 @@ import type { ContainerCreateInput } from "../../../src/api/index.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
 /** The size and shape of a load test. */
-export interface CrowdOptions {
+export interface LoadOptions {
   readonly clients: number;
   readonly sandboxes: number;
   /** A Linux bridge supports at most 1,023 ports, so large runs need several networks. */
@@ -19,16 +19,16 @@ export interface CrowdOptions {
 /** A lightweight command that runs until it is killed. */
 export const idleCommand: readonly string[] = ["busybox", "sleep", "1000000"];
 
-export const crowdName = (i: number): string => `box${i}`;
+export const containerName = (i: number): string => `box${i}`;
 
 /** Creates the networks, then the containers using concurrent clients. Throws the first error. */
-export async function makeCrowd({ client, socketPath }: TestDaemon, options: CrowdOptions): Promise<void> {
+export async function createLoad({ client, socketPath }: TestDaemon, options: LoadOptions): Promise<void> {
   for (let i = 0; i < options.networks; i++)
     await client.createNetwork({
       Name: `crowd${i}`,
       IPAM: { Config: [{ Subnet: `10.${i}.0.0/16` }] },
     });
-  await byClients(socketPath, options, (one, i) =>
+  await withClients(socketPath, options, (one, i) =>
     one.createContainer(requestOf(options, i), {
       start: options.command !== undefined && options.started !== false,
     }),
@@ -36,14 +36,14 @@ export async function makeCrowd({ client, socketPath }: TestDaemon, options: Cro
 }
 
 /** Removes the containers using concurrent clients, then the networks. */
-export async function removeCrowd({ client, socketPath }: TestDaemon, options: CrowdOptions): Promise<void> {
-  await byClients(socketPath, options, (one, i) => one.removeContainer(crowdName(i), { force: true }));
+export async function removeLoad({ client, socketPath }: TestDaemon, options: LoadOptions): Promise<void> {
+  await withClients(socketPath, options, (one, i) => one.removeContainer(containerName(i), { force: true }));
   for (let i = 0; i < options.networks; i++) await client.removeNetwork(`crowd${i}`);
 }
 
-function requestOf({ networks, firstPort, command }: CrowdOptions, i: number): ContainerCreateInput {
+function requestOf({ networks, firstPort, command }: LoadOptions, i: number): ContainerCreateInput {
   return {
-    Name: crowdName(i),
+    Name: containerName(i),
     Networks: [{ Network: `crowd${i % networks}` }],
     ...(firstPort === undefined ? {} : { Ports: [`${firstPort + i}:80`] }),
     ...(command === undefined ? {} : { Command: { Args: [...command], WorkingDir: "/" } }),
@@ -51,9 +51,9 @@ function requestOf({ networks, firstPort, command }: CrowdOptions, i: number): C
 }
 
 /** Calls `work` for each container index. Each client has one request in flight at a time. */
-async function byClients(
+async function withClients(
   socketPath: string,
-  { clients, sandboxes }: CrowdOptions,
+  { clients, sandboxes }: LoadOptions,
   work: (client: WeftClient, i: number) => Promise<unknown>,
 ): Promise<void> {
   let next = 0;

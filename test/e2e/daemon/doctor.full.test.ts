@@ -13,7 +13,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const nameServer = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
 
 /** Returns the warnings and problems from `weft doctor`, asserting that each comes with advice. */
-async function complaints(daemon: TestDaemon): Promise<readonly string[]> {
+async function problems(daemon: TestDaemon): Promise<readonly string[]> {
   const { status, stdout } = await daemon.weft("doctor", "--format", "json");
   const findings: readonly Finding[] = JSON.parse(stdout); // schema: docs/reference/openapi.json
   for (const { Level, Advice } of findings) assert.ok(Level === "ok" || Advice !== "");
@@ -23,11 +23,11 @@ async function complaints(daemon: TestDaemon): Promise<readonly string[]> {
     .map(({ Check, Found }) => `${Check}: ${Found}`);
 }
 
-const byRouter = ["default", "via", outsideAddresses.ipv4];
+const defaultRoute = ["default", "via", outsideAddresses.ipv4];
 
 async function prepare(daemon: TestDaemon): Promise<void> {
   await joinToHost(daemon);
-  daemon.netns.exec("ip", "route", "add", ...byRouter);
+  daemon.netns.exec("ip", "route", "add", ...defaultRoute);
   setSysctl(daemon.netns, "net/ipv6/conf/up0/keep_addr_on_down", "1");
   const program = daemon.outside.start(process.execPath, [nameServer], {
     stdio: ["ignore", "pipe", "inherit"],
@@ -39,36 +39,36 @@ test("doctor passes on a healthy host and diagnoses lost outbound connectivity",
   withDaemon(
     async (daemon) => {
       const { netns, outside } = daemon;
-      const config = join(daemon.folder, "daemon.json");
+      const config = join(daemon.dir, "daemon.json");
       writeFileSync(config, JSON.stringify({ dns: [outsideAddresses.ipv4] }));
       await daemon.start("--config", config);
       await daemon.ok("network", "create", "front");
       await daemon.ok(..."run -d --name web --network front --rootfs / busybox sleep 1000000".split(" "));
-      assert.deepEqual(await complaints(daemon), []);
+      assert.deepEqual(await problems(daemon), []);
 
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "0");
-      assert.match((await complaints(daemon)).join(), /^forwarding: up0: off/);
+      assert.match((await problems(daemon)).join(), /^forwarding: up0: off/);
       setSysctl(netns, "net/ipv4/conf/up0/forwarding", "1");
 
       const name = linksIn(netns).find((link) => link.startsWith("veth")) ?? "";
       netns.exec("ip", "route", "replace", "default", "dev", name);
       assert.match(
-        (await complaints(daemon)).join(),
+        (await problems(daemon)).join(),
         new RegExp(`^default route: IPv4: ${name}, which belongs to weft`),
       );
-      netns.exec("ip", "route", "replace", ...byRouter);
+      netns.exec("ip", "route", "replace", ...defaultRoute);
 
       outside.exec("ip", "link", "set", "wire0", "down");
-      const [noCarrier] = await complaints(daemon);
+      const [noCarrier] = await problems(daemon);
       assert.match(noCarrier ?? "", /^default route: IPv4: up0, which has no carrier/);
       outside.exec("ip", "link", "set", "wire0", "up");
 
       netns.exec("ip", "link", "set", "up0", "down");
-      const [down, names] = await complaints(daemon);
+      const [down, names] = await problems(daemon);
       assert.equal(down, "default route: no route leads to the Internet, and up0 is down");
       assert.match(names ?? "", /^external names: no answer from 192\.0\.2\.2/);
       netns.exec("ip", "link", "set", "up0", "up");
-      netns.exec("ip", "route", "add", ...byRouter);
+      netns.exec("ip", "route", "add", ...defaultRoute);
     },
     { started: false, prepare },
   ));
@@ -76,7 +76,7 @@ test("doctor passes on a healthy host and diagnoses lost outbound connectivity",
 test("doctor reports a missing route and a conflicting VPN rule, and its advice fixes both", () =>
   withDaemon(async (daemon) => {
     const run = (command: string) => daemon.netns.exec("ip", ...command.split(" ").slice(1));
-    const ways = async () => (await complaints(daemon)).filter((one) => one.startsWith("route to"));
+    const routeProblems = async () => (await problems(daemon)).filter((one) => one.startsWith("route to"));
     run("ip link add tun0 up type bridge");
     run("ip route add 10.7.9.0/24 dev tun0 table 7");
     const { stderr } = await daemon.weft(
@@ -90,15 +90,15 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
     );
     assert.match(stderr, /warning: network front: the host also has a route to 10\.7\.9\.0\/24 by tun0/);
     await daemon.ok("run", "-d", "--network", "front", "--rootfs", "/", "sleep", "1000");
-    assert.deepEqual(await ways(), []);
+    assert.deepEqual(await routeProblems(), []);
     run("ip route del 10.7.0.0/16");
-    assert.match((await ways()).join(), /^route to front: the host /);
+    assert.match((await routeProblems()).join(), /^route to front: the host /);
     run("ip -4 route add 10.7.0.0/16 dev front");
     run("ip route add default dev tun0 table 52");
     run("ip rule add priority 5270 lookup 52");
-    assert.match((await ways()).join(), /sends packets for 10\.7\.0\.2 to tun0/);
+    assert.match((await routeProblems()).join(), /sends packets for 10\.7\.0\.2 to tun0/);
     run("ip -4 rule add to 10.7.0.0/16 lookup main priority 100");
-    assert.deepEqual(await ways(), []);
+    assert.deepEqual(await routeProblems(), []);
     for (const undo of ["ip rule del priority 100", "ip rule del priority 5270", "ip link del tun0"])
       run(undo);
   }));
@@ -111,7 +111,7 @@ test("starts when no subnet is free, and creates the default bridge network once
       ip("address add 172.16.0.1/12 dev lan0");
       ip("address add 192.168.0.1/16 dev lan0");
       await daemon.start();
-      assert.match((await complaints(daemon)).join(), /network bridge: .* the host uses 172\.16\.0\.0\/12/);
+      assert.match((await problems(daemon)).join(), /network bridge: .* the host uses 172\.16\.0\.0\/12/);
       await daemon.ok("network", "create", "--subnet", "10.7.0.0/24", "front");
       ip("route add 172.16.0.0/12 dev lan0 metric 5");
       ip("address del 172.16.0.1/12 dev lan0");
@@ -127,14 +127,14 @@ test("starts when the configured subnet is in use, and explains why the default 
       const ip = (command: string) => daemon.netns.exec("ip", ...command.split(" "));
       ip("link add lan0 up type bridge");
       ip("route add 10.9.0.0/24 dev lan0");
-      const config = join(daemon.folder, "weft.json");
+      const config = join(daemon.dir, "weft.json");
       writeFileSync(config, JSON.stringify({ bip: "10.9.0.1/24" }));
       assert.match(
         (await daemon.start("--config", config)).join(),
         /without the network bridge for now: .* give "bip" or "bip6" in weft's configuration another subnet/,
       );
       assert.match(
-        (await complaints(daemon)).join(),
+        (await problems(daemon)).join(),
         /network bridge: .* has 10\.9\.0\.0\/24 on its link lan0/,
       );
       ip("link del lan0");

@@ -5,12 +5,12 @@ import { test } from "node:test";
 import { withDaemon } from "./test-daemon.ts";
 
 /** The daemon's open file limit. It uses about 60 descriptors, plus one per published port. */
-const most = 256;
+const maxFiles = 256;
 
 test("fails a request that runs out of file descriptors without leaks or affecting other containers", () =>
   withDaemon(async (daemon) => {
     await daemon.ok(..."run -d --name before -p 19999:80 --rootfs / busybox sleep 1000".split(" "));
-    execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${most}:${most}`]);
+    execFileSync("prlimit", ["--pid", String(daemon.pid), `--nofile=${maxFiles}:${maxFiles}`]);
     const descriptors = () => readdirSync(`/proc/${daemon.pid}/fd`).length;
     const held = descriptors();
     const many = [

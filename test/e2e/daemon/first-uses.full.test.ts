@@ -13,7 +13,7 @@ const server = ["busybox", "httpd", "-f", "-p", "80", "-h", "/etc"];
 const fetch = (host: string) => ["busybox", "wget", "-q", "-O", "-", `http://${host}/${page}`];
 
 /** Fetches the page from inside container `box`, retrying until the server responds. */
-async function fetched(daemon: TestDaemon, box: string, host: string): Promise<string> {
+async function fetchPage(daemon: TestDaemon, box: string, host: string): Promise<string> {
   let found = await daemon.weft("exec", box, ...fetch(host));
   await until(`${host} answers ${box}`, async () => {
     if (found.status === 0) return true;
@@ -38,7 +38,7 @@ suite("getting started", () => {
 
         await daemon.ok(..."run -d --name web --network brnet -p 8080:80 --rootfs /".split(" "), ...server);
         await daemon.ok(..."run -d --name asker --network brnet --rootfs / busybox sleep 1000".split(" "));
-        const text = await fetched(daemon, "asker", "web");
+        const text = await fetchPage(daemon, "asker", "web");
         assert.notEqual(text, "");
         const address = `${hostAddresses.ipv4}:8080`;
         assert.equal(daemon.outside.exec(...(fetch(address) as [string, ...string[]])), text);
@@ -52,8 +52,8 @@ suite("getting started", () => {
           "the exited container is not listed",
         );
         await daemon.ok("stop", "-t", "1", "web");
-        const refused = await daemon.weft("exec", "web", "true");
-        assert.deepEqual([refused.status, refused.stderr], [125, "weft: sandbox web is not running\n"]);
+        const rejected = await daemon.weft("exec", "web", "true");
+        assert.deepEqual([rejected.status, rejected.stderr], [125, "weft: sandbox web is not running\n"]);
         const used = await daemon.weft("network", "rm", "brnet");
         assert.equal(used.status, 1);
         assert.match(used.stderr, /^weft: network brnet has active endpoints/);
@@ -74,7 +74,7 @@ suite("getting started", () => {
       assert.deepEqual(await links("--network", "none"), ["lo"]);
       await daemon.ok("run", "-d", "--name", "web", "--rootfs", "/", ...server);
       assert.deepEqual(await links("--network", "container:web"), ["lo", "eth0"]);
-      assert.notEqual(await fetchedBeside(daemon, "web"), "");
+      assert.notEqual(await fetchFromSidecar(daemon, "web"), "");
 
       await daemon.ok("sandbox", "create", "--netns", outside.path, "--name", "outer");
       assert.match(outside.exec("ip", "-br", "address"), /eth0.*172\.17\.0\.3/);
@@ -90,12 +90,12 @@ suite("getting started", () => {
       await until("eth0 is removed", () => !outside.exec("ip", "-br", "link").includes("eth0"));
       assert.match(outside.exec("ip", "-br", "link"), /^lo/);
 
-      const stranger = outside.start("busybox", ["sleep", "1000"]);
+      const external = outside.start("busybox", ["sleep", "1000"]);
       await daemon.ok(
         "sandbox",
         "create",
         "--pid",
-        String(stranger.pid),
+        String(external.pid),
         "--network",
         "back",
         "--name",
@@ -104,12 +104,12 @@ suite("getting started", () => {
       assert.match(outside.exec("ip", "-br", "address"), /eth0.*172\.18\.0\.2/);
       await daemon.ok("sandbox", "rm", "by-pid");
       await until("eth0 is removed again", () => !outside.exec("ip", "-br", "link").includes("eth0"));
-      stranger.kill("SIGKILL");
+      external.kill("SIGKILL");
     }));
 
   test("a running container keeps its resolv.conf when the underlying rootfs file is replaced", () =>
     withDaemon(async (daemon) => {
-      const rootfs = makeBusyboxRoot(daemon.folder);
+      const rootfs = makeBusyboxRoot(daemon.dir);
       const file = join(rootfs, "etc", "resolv.conf");
       writeFileSync(file, "nameserver 192.0.2.1\n");
       await daemon.ok("run", "-d", "--name", "web", "--rootfs", rootfs, "sleep", "1000");
@@ -133,7 +133,7 @@ suite("getting started", () => {
 });
 
 /** Fetches the page over loopback from a container that shares the network namespace of `box`. */
-async function fetchedBeside(daemon: TestDaemon, box: string): Promise<string> {
+async function fetchFromSidecar(daemon: TestDaemon, box: string): Promise<string> {
   const args = ["run", "--rm", "--network", `container:${box}`, "--rootfs", "/", ...fetch("127.0.0.1")];
   return daemon.ok(...args);
 }

@@ -15,7 +15,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const shell = (script: string) => ["busybox", "sh", "-c", script];
 
 /** Returns a predicate that is true once `program` has written output, but none since the last poll. */
-function writesNothing(daemon: TestDaemon, program: string): () => boolean {
+function outputStalled(daemon: TestDaemon, program: string): () => boolean {
   let before = 0;
   return () => {
     const process = daemon.processes().find(({ pid }) => commandLine(pid).startsWith(`${program} `));
@@ -31,14 +31,14 @@ suite("foreground containers", () => {
   test("run passes the environment, hostname, working directory and streams, and returns the exit code", () =>
     withDaemon(async (daemon) => {
       const script = "hostname; pwd; cat here; echo $A >&2; cat; exit 3";
-      const folder = join(daemon.folder, "work");
-      mkdirSync(folder);
-      writeFileSync(join(folder, "here"), "a file of the caller's\n");
+      const dir = join(daemon.dir, "work");
+      mkdirSync(dir);
+      writeFileSync(join(dir, "here"), "a file of the caller's\n");
       const argv = ["run", "--rm", "-h", "box", "-e", "A=b c", "--rootfs", "/", ...shell(script)];
-      const ended = await new WeftProcess(daemon.socketPath, argv, { cwd: folder }).end("not read");
+      const ended = await new WeftProcess(daemon.socketPath, argv, { cwd: dir }).end("not read");
       assert.deepEqual(ended, {
         status: 3,
-        stdout: `box\n${folder}\na file of the caller's\n`,
+        stdout: `box\n${dir}\na file of the caller's\n`,
         stderr: "b c\n",
       });
     }));
@@ -52,7 +52,7 @@ suite("foreground containers", () => {
       const weft = spawn(process.execPath, argv, { cwd: "/", env, stdio: ["ignore", "pipe", "inherit"] });
       const ended = once(weft, "close");
       await once(weft.stdout, "readable");
-      await until("the container blocks on the reader", writesNothing(daemon, "perl"));
+      await until("the container blocks on the reader", outputStalled(daemon, "perl"));
       const digest = createHash("sha256");
       for await (const chunk of weft.stdout) digest.update(chunk);
       assert.deepEqual(await ended, [0, null]);
@@ -66,14 +66,14 @@ suite("foreground containers", () => {
     withDaemon(async (daemon) => {
       const script = "trap 'echo caught; exit 9' HUP; echo ready; while :; do sleep 0.05; done";
       const catching = daemon.open("run", "--rm", "--rootfs", "/", ...shell(script));
-      await spoken(catching);
+      await waitForOutput(catching);
       catching.child.kill("SIGHUP");
       assert.deepEqual(await catching.end(), { status: 9, stdout: "ready\ncaught\n", stderr: "" });
       const plain = daemon.open(
         ..."run --rm --init --rootfs /".split(" "),
         ...shell("echo ready; exec sleep 1000"),
       );
-      await spoken(plain);
+      await waitForOutput(plain);
       plain.child.kill("SIGINT");
       assert.equal((await plain.end()).status, 128 + os.constants.signals.SIGINT);
     }));
@@ -101,7 +101,7 @@ suite("foreground containers", () => {
     withDaemon(async (daemon) => {
       const script = "echo ready; read line; echo $line; exit 5";
       const weft = daemon.open("run", "-i", "--name", "lasting", "--rootfs", "/", ...shell(script));
-      await spoken(weft);
+      await waitForOutput(weft);
       await daemon.kill();
       const ended = await weft.end("typed\n");
       assert.deepEqual([ended.status, ended.stdout], [5, "ready\ntyped\n"]);
@@ -115,8 +115,8 @@ suite("foreground containers", () => {
       const own = ["-e", "A=1", "-e", "B=2", "-w", "/etc", "-h", "box"];
       await daemon.ok("run", "-d", "--name", "db", ...own, "--rootfs", "/", "sleep", "1000");
       const script = "hostname; pwd; echo $A$B; exit 4";
-      const beside = await daemon.weft("exec", "-e", "B=3", "db", ...shell(script));
-      assert.deepEqual(beside, { status: 4, stdout: "box\n/etc\n13\n", stderr: "" });
+      const inherited = await daemon.weft("exec", "-e", "B=3", "db", ...shell(script));
+      assert.deepEqual(inherited, { status: 4, stdout: "box\n/etc\n13\n", stderr: "" });
       const options = ["-i", "-u", "65534:65534", "-w", "/usr"];
       const typed = daemon.open("exec", ...options, "db", ...shell("id -u; pwd; cat"));
       assert.equal((await typed.end("typed")).stdout, "65534\n/usr\ntyped");
@@ -130,15 +130,15 @@ suite("foreground containers", () => {
       await daemon.ok("run", "-d", "-i", "--name", "cat", "--init", "--rootfs", "/", "cat");
       const cat = daemon.open("attach", "cat");
       cat.child.stdin?.write("one\n");
-      await spoken(cat);
+      await waitForOutput(cat);
       cat.child.kill("SIGINT");
       assert.deepEqual(await cat.end(), { status: 130, stdout: "one\n", stderr: "" });
       await daemon.ok("run", "-d", "-i", "--name", "head", "--rootfs", "/", ...shell("head -n1; exit 6"));
       const head = await daemon.open("attach", "head").end("y\n".repeat(500_000)); // overflows the pipe buffer
       assert.deepEqual(head, { status: 6, stdout: "y\n", stderr: "" });
-      const refused = await daemon.weft("attach", "head");
+      const rejected = await daemon.weft("attach", "head");
       assert.deepEqual(
-        [refused.status, refused.stderr],
+        [rejected.status, rejected.stderr],
         [1, "weft: cannot attach to a stopped sandbox: start head first\n"],
       );
     }));
@@ -162,7 +162,7 @@ suite("foreground containers", () => {
 });
 
 /** Waits until the process writes to stdout. */
-async function spoken({ child }: WeftProcess): Promise<void> {
+async function waitForOutput({ child }: WeftProcess): Promise<void> {
   // This does not consume the data: `WeftProcess` still collects it.
   await once(child.stdout ?? assert.fail("no output"), "data");
 }

@@ -46,8 +46,8 @@ test("reports a container exit on a full disk, and resumes restarts once space i
   ));
 
 /** Mounts a 1 MiB tmpfs for the daemon's root directory. */
-function mountDisk({ folder }: TestDaemon): void {
-  const disk = join(folder, "disk");
+function mountDisk({ dir }: TestDaemon): void {
+  const disk = join(dir, "disk");
   mkdirSync(disk);
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=1m", "tmpfs", disk]);
 }
@@ -57,9 +57,9 @@ async function fill(daemon: TestDaemon): Promise<void> {
   const { bavail, bsize } = statfsSync(daemon.root);
   writeFileSync(filler(daemon), Buffer.alloc(bavail * bsize));
   for (const size of [50_000, 3_000, 1]) {
-    for (let made = 0; ; made++) {
+    for (let created = 0; ; created++) {
       const Labels = { l: "x".repeat(size) };
-      const request = { Name: `n${size}-${made}`, ConfigOnly: true, Labels };
+      const request = { Name: `n${size}-${created}`, ConfigOnly: true, Labels };
       try {
         await daemon.client.createNetwork(request);
       } catch (error) {

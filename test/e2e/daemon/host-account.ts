@@ -11,44 +11,47 @@ import { startTicksOf } from "./process-traces.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 
 /** The networks and containers that the daemon reports through its API. */
-export interface Account {
+export interface HostInventory {
   /** The number of networks that have a bridge on the host, including the default network. */
   readonly networks: number;
   readonly sandboxes: readonly Container[];
 }
 
-export async function accountOf({ client }: TestDaemon): Promise<Account> {
+export async function inventoryOf({ client }: TestDaemon): Promise<HostInventory> {
   const networks = await client.networks();
   const listed = await client.containers({ all: true });
   return {
     networks: networks.filter(({ Driver }) => Driver === "bridge").length,
-    sandboxes: await askEach(listed, ({ Id }) => client.container(Id)),
+    sandboxes: await mapInBatches(listed, ({ Id }) => client.container(Id)),
   };
 }
 
 /** Stays well below the daemon's limit of 1,024 connections. */
-const atOnce = 100;
+const batchSize = 100;
 
-async function askEach<T, Answer>(
+async function mapInBatches<T, Result>(
   items: readonly T[],
-  ask: (item: T) => Promise<Answer>,
-): Promise<readonly Answer[]> {
-  const answers: Answer[] = [];
-  for (let at = 0; at < items.length; at += atOnce)
-    answers.push(...(await Promise.all(items.slice(at, at + atOnce).map(ask))));
-  return answers;
+  fetch: (item: T) => Promise<Result>,
+): Promise<readonly Result[]> {
+  const results: Result[] = [];
+  for (let at = 0; at < items.length; at += batchSize)
+    results.push(...(await Promise.all(items.slice(at, at + batchSize).map(fetch))));
+  return results;
 }
 
 /** Asserts, independently of weft, that the host has exactly the resources the daemon reports. */
-export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes }: Account): Promise<void> {
+export async function assertHostMatches(
+  daemon: TestDaemon,
+  { networks, sandboxes }: HostInventory,
+): Promise<void> {
   const open = sandboxes.filter(({ SandboxKey }) => SandboxKey !== "");
   const endpoints = open.flatMap(({ Networks }) => Object.values(Networks));
   const namespaces = join(daemon.root, "run/netns");
-  const wanted = {
+  const expected = {
     links: 1 + networks + endpoints.length, // 1 for lo
     namespaces: open.map(({ SandboxKey }) => SandboxKey).sort(),
   };
-  const held = () => ({
+  const actual = () => ({
     // Ignore up0 and up1, which the tests create themselves.
     links: linksIn(daemon.netns).filter((link) => !link.startsWith("up")).length,
     namespaces: entries(namespaces)
@@ -56,12 +59,12 @@ export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes 
       .sort(),
   });
   // Resources are removed asynchronously.
-  const differs = () => JSON.stringify(held()) !== JSON.stringify(wanted);
+  const differs = () => JSON.stringify(actual()) !== JSON.stringify(expected);
   if (differs())
     await until("removed networks and containers are cleaned up", () => !differs()).catch(() => {});
-  assert.deepEqual(held(), wanted);
+  assert.deepEqual(actual(), expected);
   for (const sandbox of open) assertAddresses(sandbox);
-  assertOnce(
+  assertUnique(
     "address",
     endpoints.flatMap(({ NetworkID, IPAddress, GlobalIPv6Address }) =>
       [IPAddress, GlobalIPv6Address].filter((one) => one !== "").map((one) => `${NetworkID} ${one}`),
@@ -75,28 +78,28 @@ export async function assertHostHolds(daemon: TestDaemon, { networks, sandboxes 
 /** Asserts that the container's namespace has the reported addresses on the reported interfaces. */
 function assertAddresses({ Name, SandboxKey, Networks }: Container): void {
   const found = inNetnsAt(SandboxKey, () => os.networkInterfaces());
-  const has = Object.entries(found).flatMap(([link, addresses = []]) =>
+  const actual = Object.entries(found).flatMap(([link, addresses = []]) =>
     addresses
       .filter(({ address, internal }) => !internal && !address.startsWith("fe80:"))
       .map(({ address }) => `${link} ${address}`),
   );
-  const told = Object.values(Networks).flatMap(({ Interface, IPAddress, GlobalIPv6Address }) =>
+  const reported = Object.values(Networks).flatMap(({ Interface, IPAddress, GlobalIPv6Address }) =>
     [IPAddress, GlobalIPv6Address].filter((one) => one !== "").map((one) => `${Interface} ${one}`),
   );
-  assert.deepEqual(has.sort(), told.sort(), `the addresses of ${Name}`);
+  assert.deepEqual(actual.sort(), reported.sort(), `the addresses of ${Name}`);
 }
 
 function assertPorts({ netns }: TestDaemon, sandboxes: readonly Container[]): void {
-  const told = sandboxes.flatMap(({ Ports }) =>
+  const reported = sandboxes.flatMap(({ Ports }) =>
     Object.entries(Ports).flatMap(([port, bindings]) =>
       bindings.map(({ HostIp, HostPort }) => `${port.slice(port.indexOf("/") + 1)} ${HostIp} ${HostPort}`),
     ),
   );
-  assertOnce("port", told);
-  const wanted = new Set(told.map((one) => one.replace(/ .* /, " ")));
+  assertUnique("port", reported);
+  const expected = new Set(reported.map((one) => one.replace(/ .* /, " ")));
   // The nftables set must list each published port once, regardless of its host addresses.
   const elements = elementsOf(netns.exec("nft", "-j", "list", "table", "inet", "weft"), "reserved");
-  assert.deepEqual(elements.toSorted(), [...wanted].toSorted(), "the published ports in nftables");
+  assert.deepEqual(elements.toSorted(), [...expected].toSorted(), "the published ports in nftables");
 }
 
 /** Returns the elements of an nftables set as strings, e.g. `tcp 8080`. */
@@ -115,12 +118,12 @@ function elementsOf(json: string, name: string): readonly string[] {
 
 /** Asserts that each running container has one process and one conmon, with no stray processes. */
 async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Container[]): Promise<void> {
-  const told = sandboxes.filter(({ State }) => State.Running);
-  const pids = new Set(told.map(({ State }) => State.Pid));
+  const reported = sandboxes.filter(({ State }) => State.Running);
+  const pids = new Set(reported.map(({ State }) => State.Pid));
   const running = () =>
     daemon.processes().filter(({ pid }) => pid !== daemon.pid && startTicksOf(pid) !== undefined);
   const monitored = (what: string) => /conmon .* --cid (\w+) /.exec(what)?.[1];
-  const ids = told.map(({ Id }) => Id).sort();
+  const ids = reported.map(({ Id }) => Id).sort();
   const found = () => {
     const others = running().filter(({ pid }) => !pids.has(pid));
     return {
@@ -129,16 +132,16 @@ async function assertProcesses(daemon: TestDaemon, sandboxes: readonly Container
       commands: running().length - others.length,
     };
   };
-  const wanted = { monitors: ids, others: [], commands: told.length };
+  const expected = { monitors: ids, others: [], commands: reported.length };
   // Processes that were just killed may still exist.
-  await until("stray processes have exited", () => isDeepStrictEqual(found(), wanted)).catch(() => {});
-  assert.deepEqual(found(), wanted);
+  await until("stray processes have exited", () => isDeepStrictEqual(found(), expected)).catch(() => {});
+  assert.deepEqual(found(), expected);
 }
 
 function assertFiles({ root, run }: TestDaemon, all: readonly Container[], open: readonly Container[]): void {
-  const folders = entries(join(root, "files"));
+  const dirs = entries(join(root, "files"));
   // Killing the daemon during cleanup can leave an empty directory behind.
-  const full = folders.filter((name) => entries(join(root, "files", name)).length > 0);
+  const full = dirs.filter((name) => entries(join(root, "files", name)).length > 0);
   assert.equal(full.length, open.length);
   const known = new Set(all.map(({ Id }) => Id));
   const containers = [...entries(join(root, "containers")), ...entries(join(root, "run/begun"))];
@@ -149,9 +152,9 @@ function assertFiles({ root, run }: TestDaemon, all: readonly Container[], open:
   assert.deepEqual(entries(run), ["discovery", "weft.sock"]);
 }
 
-function assertOnce(what: string, values: readonly string[]): void {
-  const twice = values.filter((value, i) => values.indexOf(value) !== i);
-  assert.deepEqual(twice, [], `no ${what} is used twice`);
+function assertUnique(what: string, values: readonly string[]): void {
+  const duplicates = values.filter((value, i) => values.indexOf(value) !== i);
+  assert.deepEqual(duplicates, [], `no ${what} is used twice`);
 }
 
 /** Returns `path`, annotated if it is not a network namespace so that the comparison fails. */
@@ -159,6 +162,6 @@ function namespaceAt(path: string): string {
   return isNetns(path) ? path : `${path}, which is not a namespace`;
 }
 
-function entries(folder: string): readonly string[] {
-  return existsSync(folder) ? readdirSync(folder) : [];
+function entries(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
 }

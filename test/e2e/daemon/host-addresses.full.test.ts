@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, setSysctl } from "../uplink.ts";
-import { Conversation, echoServer } from "./conversation.ts";
+import { EchoClient, echoServer } from "./conversation.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Starts an echo server with a published port and waits until it is listening. */
@@ -23,8 +23,8 @@ async function publish(daemon: TestDaemon, port: string): Promise<void> {
     "/",
     ...echoServer(7000),
   );
-  const ask = ["exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000"];
-  await until("the server is listening", async () => (await daemon.weft(...ask)).status === 0);
+  const probe = ["exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000"];
+  await until("the server is listening", async () => (await daemon.weft(...probe)).status === 0);
 }
 
 async function portFindings({ client }: TestDaemon): Promise<readonly string[]> {
@@ -51,9 +51,9 @@ suite("published ports on specific host addresses", () => {
           `published ports: ${late}: the host lacks this address, on which ports are published: by echo`,
         ]);
         change(daemon, "add");
-        const talk = new Conversation(daemon.outside, late, 7000);
-        await talk.goOn();
-        talk.end();
+        const echo = new EchoClient(daemon.outside, late, 7000);
+        await echo.roundTrip();
+        echo.end();
         assert.deepEqual(await portFindings(daemon), []);
       },
       {
@@ -92,16 +92,16 @@ suite("published ports on specific host addresses", () => {
           (await portFindings(daemon)).map((text) => text.split(": ")[1]),
           [second.host],
         );
-        const { netns, folder } = daemon;
+        const { netns, dir } = daemon;
         const rule = ["fwmark", "0x1/0x1", "lookup", "100"];
         netns.exec("ip", "rule", "add", ...rule);
-        writeFileSync(join(folder, "uplinks.nft"), uplinksTable());
-        netns.exec("nft", "-f", join(folder, "uplinks.nft"));
+        writeFileSync(join(dir, "uplinks.nft"), uplinksTable());
+        netns.exec("nft", "-f", join(dir, "uplinks.nft"));
         assert.deepEqual(await portFindings(daemon), []);
         for (const address of [second.host, hostAddresses.ipv4]) {
-          const talk = new Conversation(daemon.outside, address, 7000);
-          await talk.goOn();
-          talk.end();
+          const echo = new EchoClient(daemon.outside, address, 7000);
+          await echo.roundTrip();
+          echo.end();
         }
         netns.exec("nft", "delete", "table", "inet", "uplinks");
         netns.exec("ip", "rule", "delete", ...rule);
@@ -112,7 +112,7 @@ suite("published ports on specific host addresses", () => {
 
 /** Extracts the nftables table from the guide, substituting the test's interface name. */
 function uplinksTable(): string {
-  const text = readFileSync(join(repositoryFolder(), "docs/guides/daemon.md"), "utf8");
+  const text = readFileSync(join(repositoryDir(), "docs/guides/daemon.md"), "utf8");
   const [table = ""] = /^ {4}table inet uplinks \{$.*?^ {4}\}$/ms.exec(text) ?? [];
   assert.match(table, /"eth1"/);
   return table.replace('"eth1"', '"up1"');

@@ -87,23 +87,23 @@ imageTest(
     assert.equal(await run("data:/data", "echo $(ls /data)", "--cap-add", "NET_ADMIN"), "a b seed");
     assert.equal(await run("empty:/data:nocopy", "ls /data"), "");
 
-    const mine = join(daemon.folder, "mine");
+    const mine = join(daemon.dir, "mine");
     mkdirSync(mine);
     await daemon.ok("volume", "create", "-o", "type=none", "-o", "o=bind", "-o", `device=${mine}`, "mine");
     await daemon.ok("run", "-d", "--name", "keeper", "-v", "mine:/data", image, "sleep", "999");
     assert.match(await daemon.ok("volume", "ls"), /mine +keeper/);
     await daemon.ok("volume", "prune", "-f");
     assert.equal(await daemon.ok("volume", "prune", "-af"), "Deleted Volumes:\ndata\nempty");
-    await daemon.ok("down", "--purge", "--volumes", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+    await daemon.ok("down", "--purge", "--volumes", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
     assert.deepEqual(readdirSync(mine), ["seed"]);
   },
 );
 
 imageTest("rejects or safely confines malicious images", async (daemon, registry) => {
-  const secret = join(daemon.folder, "secret");
+  const secret = join(daemon.dir, "secret");
   mkdirSync(secret);
   writeFileSync(join(secret, "passwd"), "spy:x:7:7::/:/bin/sh\n");
-  const run = (entries: Parameters<typeof tarOf>[0], config: object, ...words: string[]) =>
+  const run = (entries: Parameters<typeof tarOf>[0], config: object, ...args: string[]) =>
     daemon.weft(
       "run",
       "-q",
@@ -111,7 +111,7 @@ imageTest("rejects or safely confines malicious images", async (daemon, registry
       "--pull",
       "always",
       registry.push("bad:1", imageOf([busybox, entries], config)),
-      ...words,
+      ...args,
     );
   const disk = { name: "disk", device: [7, 0], mode: 0o666 } as const;
   assert.match((await run([disk], {}, "dd", "if=/disk", "count=1")).stderr, /not permitted/);
@@ -177,9 +177,9 @@ imageTest(
   "supports login and image import, and suggests --rootfs for a host binary",
   async (daemon, registry) => {
     const image = registry.push("app:1", imageOf([busybox]));
-    registry.login = "ann:secret";
+    registry.credentials = "ann:secret";
     const weft = (input: string, ...args: string[]) =>
-      new WeftProcess(daemon.socketPath, args, { env: { HOME: daemon.folder } }).end(input);
+      new WeftProcess(daemon.socketPath, args, { env: { HOME: daemon.dir } }).end(input);
     const login = ["login", "-u", "ann", "--password-stdin", registry.host];
     assert.match((await weft("wrong\n", ...login)).stderr, /cannot log in to .*invalid username/);
     assert.match((await weft("secret\n", ...login)).stdout, /^Login succeeded/);

@@ -9,7 +9,7 @@ import { withDaemon } from "./test-daemon.ts";
 
 test("restart policies retry until host resources become available after boot", () =>
   withDaemon(async (daemon) => {
-    const disk = join(daemon.folder, "disk");
+    const disk = join(daemon.dir, "disk");
     mkdirSync(join(disk, "share"), { recursive: true });
     cpSync(findProgram("busybox"), join(disk, "rootfs/bin/busybox"), { dereference: true });
     execFileSync("mknod", [join(disk, "device"), "c", "1", "3"]);

@@ -3,12 +3,12 @@ import { suite, test } from "node:test";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** A command that prints a container limit from cgroup v2, falling back to cgroup v1. */
-const limit = (second: string, first: string) => [
+const limit = (v2File: string, v1File: string) => [
   ...["busybox", "sh", "-c"],
-  `cat /sys/fs/cgroup/${second} 2>/dev/null || cat /sys/fs/cgroup/${first}`,
+  `cat /sys/fs/cgroup/${v2File} 2>/dev/null || cat /sys/fs/cgroup/${v1File}`,
 ];
 
-async function inSandbox(daemon: TestDaemon, options: readonly string[], command: readonly string[]) {
+async function runContainer(daemon: TestDaemon, options: readonly string[], command: readonly string[]) {
   return daemon.weft("run", "--rm", ...options, "--rootfs", "/", ...command);
 }
 
@@ -16,13 +16,13 @@ suite("container resource limits", () => {
   test("applies memory, PID, CPU and open file limits", () =>
     withDaemon(async (daemon) => {
       const printed = async (options: readonly string[], command: readonly string[]) =>
-        (await inSandbox(daemon, options, command)).stdout.trim();
+        (await runContainer(daemon, options, command)).stdout.trim();
       const memory = limit("memory.max", "memory/memory.limit_in_bytes");
       assert.equal(await printed(["-m", "64m"], memory), String(64 * 1024 ** 2));
       const processes = limit("pids.max", "pids/pids.max");
       assert.equal(await printed(["--pids-limit", "7"], processes), "7");
-      const processor = limit("cpu.max", "cpu/cpu.cfs_quota_us");
-      assert.match(await printed(["--cpus", "0.5"], processor), /^50000( 100000)?$/);
+      const cpu = limit("cpu.max", "cpu/cpu.cfs_quota_us");
+      assert.match(await printed(["--cpus", "0.5"], cpu), /^50000( 100000)?$/);
       const files = ["busybox", "sh", "-c", "ulimit -Hn"];
       assert.equal(await printed(["--ulimit", "nofile=100:200"], files), "200");
     }));
@@ -35,7 +35,7 @@ suite("container resource limits", () => {
         "-c",
         "x=$(busybox tr '\\0' x < /dev/zero | busybox head -c 200000000); echo no",
       ];
-      const killed = await inSandbox(daemon, ["-m", "20m"], greedy);
+      const killed = await runContainer(daemon, ["-m", "20m"], greedy);
       assert.doesNotMatch(killed.stdout, /no/);
       assert.notEqual(killed.status, 0);
       const forks = [
@@ -45,8 +45,8 @@ suite("container resource limits", () => {
         "for i in $(busybox seq 40); do busybox sleep 9 & done; echo all",
       ];
       // runc's threads count toward the limit during startup, and it spawns more on a busy machine.
-      const refused = await inSandbox(daemon, ["--pids-limit", "20"], forks);
-      assert.doesNotMatch(refused.stdout, /all/);
-      assert.match(refused.stderr, /fork/);
+      const limited = await runContainer(daemon, ["--pids-limit", "20"], forks);
+      assert.doesNotMatch(limited.stdout, /all/);
+      assert.match(limited.stderr, /fork/);
     }));
 });

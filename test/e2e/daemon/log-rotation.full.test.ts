@@ -8,7 +8,7 @@ import { withDaemon } from "./test-daemon.ts";
 
 test("container logs keep the newest lines, and stay bounded while the daemon is down", () =>
   withDaemon(async (daemon) => {
-    const input = join(daemon.folder, "input");
+    const input = join(daemon.dir, "input");
     writeFileSync(input, "");
     const options = `--stop-timeout 0 --log-opt max-size=10k --log-opt max-file=3 -v ${input}:/input`;
     await daemon.ok(...`run -d --name app ${options} --rootfs / tail -n +1 -f /input`.split(" "));
@@ -44,7 +44,7 @@ test("container logs keep the newest lines, and stay bounded while the daemon is
 test("a daemon started by weft up rotates its own log", () =>
   withDaemon(
     async (daemon) => {
-      await daemon.ok("up", ...daemon.folders, "--netns", daemon.netns.path);
+      await daemon.ok("up", ...daemon.dirs, "--netns", daemon.netns.path);
       const log = join(daemon.run, "daemon.log");
       appendFileSync(log, "\n".repeat(6e6));
       await until("the log is rotated", () => statSync(log).size < 6e6);

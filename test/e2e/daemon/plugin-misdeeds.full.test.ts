@@ -2,16 +2,16 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
-import { type Misdeed, TestPlugin } from "../../peers/plugin.ts";
+import { type PluginFault, TestPlugin } from "../../peers/plugin.ts";
 import { linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** A fault to inject into a plugin method, and the error that the user should see. */
-type Case = readonly [method: string, misdeed: Omit<Misdeed, "method">, message: RegExp];
+type Case = readonly [method: string, misdeed: Omit<PluginFault, "method">, message: RegExp];
 
 /** Faults that apply to any method for which weft already has an ID to roll back with. */
-const anywhere = (method: string): readonly Case[] => [
+const commonFaults = (method: string): readonly Case[] => [
   [
     method,
     { text: '{"Err":' },
@@ -22,7 +22,7 @@ const anywhere = (method: string): readonly Case[] => [
   [method, { how: "hangs" }, /failed at \S+: it did not answer within 1 s/],
 ];
 
-const inNetworks: readonly Case[] = [
+const networkFaults: readonly Case[] = [
   ["Plugin.Activate", { text: "%%%" }, /answered Plugin\.Activate with status 200 and "%%%"/],
   ["Plugin.Activate", { answer: { Implements: 7 } }, /plugin \S+ is there, but it is no NetworkDriver/],
   [
@@ -37,18 +37,18 @@ const inNetworks: readonly Case[] = [
     { idle: true, answer: { Address: "10.5.0.1/24" } },
     /gave address 10\.5\.0\.1\/24, where/,
   ],
-  ...anywhere("NetworkDriver.CreateNetwork"),
+  ...commonFaults("NetworkDriver.CreateNetwork"),
 ];
 
 const src = { SrcName: "nowhere", DstPrefix: "eth" };
-const inContainers: readonly Case[] = [
+const containerFaults: readonly Case[] = [
   [
     "IpamDriver.RequestAddress",
     { idle: true, answer: { Address: "10.5.0.9/24" } },
     /gave address 10\.5\.0\.9\/24, where it should be one of pool 10\.77\.0\.0\/24/,
   ],
   ["IpamDriver.RequestAddress", { idle: true, answer: { Address: "" } }, /where it should be an address/],
-  ...anywhere("NetworkDriver.CreateEndpoint"),
+  ...commonFaults("NetworkDriver.CreateEndpoint"),
   [
     "NetworkDriver.CreateEndpoint",
     { answer: { Interface: { Address: "10.77.0.99/24" } } },
@@ -59,7 +59,7 @@ const inContainers: readonly Case[] = [
     { answer: { Interface: { MacAddress: 5 } } },
     /answered 5 to createEndpoint where it should be text/,
   ],
-  ...anywhere("NetworkDriver.Join"),
+  ...commonFaults("NetworkDriver.Join"),
   [
     "NetworkDriver.Join",
     { answer: { InterfaceName: src } },
@@ -81,11 +81,11 @@ const inContainers: readonly Case[] = [
     { answer: { StaticRoutes: "all" } },
     /answered all to join where it should be a list of static routes/,
   ],
-  ...anywhere("NetworkDriver.ProgramExternalConnectivity"),
+  ...commonFaults("NetworkDriver.ProgramExternalConnectivity"),
 ];
 
 /** Captures all the state that a failed command could leak. */
-async function everything(daemon: TestDaemon, plugin: TestPlugin): Promise<unknown> {
+async function snapshot(daemon: TestDaemon, plugin: TestPlugin): Promise<unknown> {
   const lists = [await daemon.ok("ps", "-a"), await daemon.ok("network", "ls")];
   return [...lists, linksIn(daemon.netns), plugin.state];
 }
@@ -95,22 +95,22 @@ function same(a: unknown, b: unknown): boolean {
 }
 
 /** Runs `command` once per fault, asserting that it fails, names the plugin and leaks nothing. */
-async function tempt(
+async function injectFaults(
   daemon: TestDaemon,
   plugin: TestPlugin,
   cases: readonly Case[],
   command: readonly string[],
 ) {
-  for (const [method, misdeed, message] of cases) {
-    const what = `${method} ${JSON.stringify(misdeed)}`;
-    const before = await everything(daemon, plugin);
-    plugin.misbehave({ method, ...misdeed });
+  for (const [method, fault, message] of cases) {
+    const what = `${method} ${JSON.stringify(fault)}`;
+    const before = await snapshot(daemon, plugin);
+    plugin.injectFault({ method, ...fault });
     const { status, stderr } = await daemon.weft(...command);
     assert.notEqual(status, 0, what);
-    assert.ok(!plugin.isTempted, `${what}: the plugin was not called`);
+    assert.ok(!plugin.hasPendingFault, `${what}: the plugin was not called`);
     assert.match(stderr, message, what);
     assert.ok(stderr.includes(plugin.name), stderr);
-    await until(`${what} is rolled back`, async () => same(await everything(daemon, plugin), before));
+    await until(`${what} is rolled back`, async () => same(await snapshot(daemon, plugin), before));
   }
 }
 
@@ -118,7 +118,7 @@ suite("misbehaving plugins", () => {
   test("names the plugin in the error and rolls back after a bad response or timeout", () =>
     withDaemon(
       async (daemon) => {
-        const config = join(daemon.folder, "config.json");
+        const config = join(daemon.dir, "config.json");
         writeFileSync(config, '{"weft-plugin-timeout": 1}');
         await daemon.start("--config", config);
         const plugin = new TestPlugin(daemon.netns.path);
@@ -126,10 +126,10 @@ suite("misbehaving plugins", () => {
           await plugin.start();
           const { name } = plugin;
           const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
-          await tempt(daemon, plugin, inNetworks, create);
+          await injectFaults(daemon, plugin, networkFaults, create);
           await daemon.ok(...create);
           const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
-          await tempt(daemon, plugin, inContainers, run);
+          await injectFaults(daemon, plugin, containerFaults, run);
           await daemon.ok(...run);
           await daemon.ok("network", "rm", "net");
           await plugin.untilEmpty();
@@ -149,9 +149,9 @@ suite("misbehaving plugins", () => {
         const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
         await daemon.ok(...create);
         await daemon.ok(..."run -d --name web --network net --rootfs / busybox sleep 1000".split(" "));
-        plugin.misbehave({ method: "NetworkDriver.Leave", how: "hangs" });
+        plugin.injectFault({ method: "NetworkDriver.Leave", how: "hangs" });
         await daemon.ok("rm", "-f", "web");
-        await until("the plugin hangs", () => !plugin.isTempted);
+        await until("the plugin hangs", () => !plugin.hasPendingFault);
         assert.deepEqual(await daemon.end("SIGTERM"), [0, null]);
         assert.match(daemon.log(), /failed at NetworkDriver\.Leave: the daemon is ending/);
         await daemon.start();
@@ -173,13 +173,13 @@ suite("misbehaving plugins", () => {
           const create = ["network", "create", "-d", name, "--ipam-driver", name, "net"];
           const run = [..."run --rm --name web --network net --rootfs / busybox true".split(" ")];
           if (method.endsWith("Join")) await daemon.ok(...create);
-          const before = await everything(daemon, plugin);
-          plugin.misbehave({ method, how: "dies" });
+          const before = await snapshot(daemon, plugin);
+          plugin.injectFault({ method, how: "dies" });
           const { stderr } = await daemon.weft(...(method.endsWith("Join") ? run : create));
           assert.match(stderr, new RegExp(`plugin ${name} failed at ${method}: socket hang up`));
           await plugin.kill();
           await plugin.start();
-          await until("the state is rolled back", async () => same(await everything(daemon, plugin), before));
+          await until("the state is rolled back", async () => same(await snapshot(daemon, plugin), before));
           if (!method.endsWith("Join")) await daemon.ok(...create);
           await daemon.ok(...run);
           await daemon.ok("network", "rm", "net");

@@ -102,7 +102,7 @@ suite("Docker network plugins", () => {
     withPlugin(async (daemon, plugin) => {
       await create(daemon, plugin);
       // This is how Calico's plugin responds.
-      plugin.misbehave({
+      plugin.injectFault({
         method: "NetworkDriver.Join",
         answer: {
           Gateway: "169.254.1.1",
@@ -113,7 +113,7 @@ suite("Docker network plugins", () => {
       assert.match(routes, /^default via 169\.254\.1\.1 dev plug0 *\n.*169\.254\.1\.1 dev plug0/s);
 
       // Some plugins return no gateway, so another network provides the default route.
-      plugin.misbehave({ method: "NetworkDriver.Join", answer: { Gateway: "" } });
+      plugin.injectFault({ method: "NetworkDriver.Join", answer: { Gateway: "" } });
       const both = ["--network", "net", "--network", "bridge"];
       await daemon.ok("run", "-d", "--name", "web", "-p", "8080:80", ...both, "--rootfs", "/", ...sleeper);
       assert.match(await daemon.ok("exec", "web", "busybox", "ip", "route"), /^default via 172\.17\.0\.1 /);
@@ -144,8 +144,8 @@ suite("Docker network plugins", () => {
       await daemon.kill();
       await plugin.kill();
       await daemon.start();
-      const refused = await daemon.weft(..."run --rm --network net --rootfs / busybox true".split(" "));
-      assert.match(refused.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
+      const failed = await daemon.weft(..."run --rm --network net --rootfs / busybox true".split(" "));
+      assert.match(failed.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
       // Removals made while the plugin is down are sent to it when it returns.
       await daemon.ok("rm", "-f", "web");
       assert.equal(Object.keys(plugin.state.joined).length, 1);
@@ -190,7 +190,7 @@ suite("Docker network plugins", () => {
         ..."run -d --name web --restart always --network net --rootfs /".split(" "),
         ...sleeper,
       );
-      const [former = ""] = Object.keys(plugin.state.endpoints);
+      const [previous = ""] = Object.keys(plugin.state.endpoints);
       await daemon.kill();
       await plugin.kill();
       const pids = daemon.processes().map(({ pid }) => pid);
@@ -209,7 +209,7 @@ suite("Docker network plugins", () => {
       assert.match(pinged, /1 packets received/);
       await until(
         "the plugin has removed the old endpoint",
-        () => plugin.state.endpoints[former] === undefined,
+        () => plugin.state.endpoints[previous] === undefined,
       );
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");

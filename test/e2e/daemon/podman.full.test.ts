@@ -3,9 +3,9 @@ import { chmodSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:f
 import { basename, dirname, join } from "node:path";
 import { test } from "node:test";
 import { weftProgram } from "../../cli/weft-program.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { busyboxImage } from "../../peers/busybox-image.ts";
-import { removeCgroupsCalled } from "../../peers/cgroups.ts";
+import { removeCgroupsNamed } from "../../peers/cgroups.ts";
 import { podman5 } from "../../peers/conda.ts";
 import { findProgram, runProgram } from "../../peers/programs.ts";
 import { until } from "../until.ts";
@@ -56,20 +56,20 @@ function withPodman(
 ): Promise<void> {
   return withDaemon(
     async (daemon) => {
-      const { folder } = daemon;
-      const networks = join(folder, "networks");
-      const configuration = join(folder, "daemon.json");
+      const { dir } = daemon;
+      const networks = join(dir, "networks");
+      const configuration = join(dir, "daemon.json");
       writeFileSync(configuration, JSON.stringify({ [version.key]: networks }));
       await daemon.start("--config", configuration);
 
       const podman = setUpPodman(daemon, version, networks);
-      await busyboxImage(folder);
-      await podman("import", "--quiet", join(folder, "rootfs.tar"), "box");
+      await busyboxImage(dir);
+      await podman("import", "--quiet", join(dir, "rootfs.tar"), "box");
       try {
         await work(daemon, podman);
       } finally {
         await podman("rm", "--force", "--all", "--time", "0");
-        await removeCgroupsCalled(basename(folder));
+        await removeCgroupsNamed(basename(dir));
       }
       await daemon.end("SIGTERM");
       assert.deepEqual(
@@ -81,23 +81,23 @@ function withPodman(
   );
 }
 
-function setUpPodman({ folder, netns, socketPath }: TestDaemon, version: Version, networks: string): Podman {
+function setUpPodman({ dir, netns, socketPath }: TestDaemon, version: Version, networks: string): Podman {
   const script = (file: string, line: string) => {
     mkdirSync(dirname(file), { recursive: true });
     writeFileSync(file, `#!/bin/sh\n${line}\n`);
     chmodSync(file, 0o755);
   };
-  const bin = join(folder, "bin");
-  const plugins = join(folder, "plugins");
+  const bin = join(dir, "bin");
+  const plugins = join(dir, "plugins");
   // Podman passes only some environment variables to the plugin when a container exits.
   script(join(bin, "weft"), `WEFT_HOST=${socketPath} exec ${process.execPath} ${weftProgram} "$@"`);
   const [plugin, name] = version.plugin;
   script(
     join(plugins, name),
-    `PATH=${bin}:$PATH exec ${join(repositoryFolder(), "scripts/package", plugin)} "$@"`,
+    `PATH=${bin}:$PATH exec ${join(repositoryDir(), "scripts/package", plugin)} "$@"`,
   );
 
-  const configuration = join(folder, "containers.conf");
+  const configuration = join(dir, "containers.conf");
   writeFileSync(
     configuration,
     `[containers]
@@ -114,13 +114,10 @@ ${version.network(plugins)}
 `,
   );
   const program = [`CONTAINERS_CONF=${configuration}`, version.program(), "--storage-driver", "vfs"];
-  const folders = ["root", "runroot", "tmpdir"].flatMap((name) => [
-    `--${name}`,
-    join(folder, "podman", name),
-  ]);
+  const dirs = ["root", "runroot", "tmpdir"].flatMap((name) => [`--${name}`, join(dir, "podman", name)]);
   return async (command, ...args) => {
-    const cgroup = command === "run" ? [`--cgroup-parent=/${basename(folder)}`] : [];
-    const all = [...program, ...folders, command ?? "", ...cgroup, ...args];
+    const cgroup = command === "run" ? [`--cgroup-parent=/${basename(dir)}`] : [];
+    const all = [...program, ...dirs, command ?? "", ...cgroup, ...args];
     return (await runProgram(netns.path, "env", all)).trim();
   };
 }
@@ -174,7 +171,7 @@ for (const [name, version] of Object.entries(versions)) {
       await podman("rm", "--force", "--time", "0", "goes").catch(() => {}); // Podman 5 reports that weft was down
       assert.equal(await podman("ps", "--all", "--format", "{{.Names}}"), "stays");
       rmSync(`/var/lib/cni/results/app-${id}-eth0`, { force: true }); // Podman 4 keeps it after a failed DEL
-      await daemon.start("--config", join(daemon.folder, "daemon.json"));
+      await daemon.start("--config", join(daemon.dir, "daemon.json"));
       assert.equal(await daemon.ok("ps", "--format", "{{.Names}}"), "stays");
       assert.match(
         await podman("run", "--rm", "--name", "goes", "--network", "app", ...ping, "-c1", "stays"),

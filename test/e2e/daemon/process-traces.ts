@@ -2,7 +2,7 @@ import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { basename } from "node:path";
 
 /** A process that is associated with a test daemon. */
-export interface ProcessTrace {
+export interface RelatedProcess {
   readonly pid: number;
   /** A human-readable description, e.g. `process 4711 (busybox sleep 9) runs in a sandbox`. */
   readonly what: string;
@@ -12,15 +12,15 @@ export interface ProcessTrace {
  * Finds other processes that have the daemon's directory on their command line, hold a file open in it, or
  * run in one of its containers.
  */
-export function processTraces(folder: string): readonly ProcessTrace[] {
-  const traces: ProcessTrace[] = [];
+export function relatedProcesses(dir: string): readonly RelatedProcess[] {
+  const found: RelatedProcess[] = [];
   for (const name of readdirSync("/proc")) {
     const pid = Number(name);
     if (!Number.isInteger(pid) || pid === process.pid) continue;
-    const how = traceOf(pid, folder);
-    if (how !== undefined) traces.push({ pid, what: `process ${pid} (${commandLine(pid)}) ${how}` });
+    const how = relationOf(pid, dir);
+    if (how !== undefined) found.push({ pid, what: `process ${pid} (${commandLine(pid)}) ${how}` });
   }
-  return traces;
+  return found;
 }
 
 /** Returns a process's space-separated command line, or "" if it has exited. */
@@ -35,10 +35,10 @@ export function startTicksOf(pid: number): number | undefined {
   return stat === "" || fields[0] === "Z" || fields[0] === "X" ? undefined : Number(fields[19]);
 }
 
-function traceOf(pid: number, folder: string): string | undefined {
-  if (commandLine(pid).includes(folder)) return "was started with the path of the folder";
-  if (hostsFile(pid).includes(basename(folder))) return "runs in a sandbox";
-  const held = descriptors(pid).find((target) => target.startsWith(folder));
+function relationOf(pid: number, dir: string): string | undefined {
+  if (commandLine(pid).includes(dir)) return "was started with the path of the folder";
+  if (hostsFile(pid).includes(basename(dir))) return "runs in a sandbox";
+  const held = descriptors(pid).find((target) => target.startsWith(dir));
   return held === undefined ? undefined : `holds ${held}`;
 }
 

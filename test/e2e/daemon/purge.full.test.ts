@@ -32,12 +32,12 @@ suite("weft down --purge safeguards", () => {
     withDaemon(async (daemon) => {
       await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
       // The daemon's root directory, but a different run directory with no daemon listening.
-      const other = join(daemon.folder, "other");
-      const refused = await new WeftProcess(join(other, "weft.sock"), [
+      const other = join(daemon.dir, "other");
+      const rejected = await new WeftProcess(join(other, "weft.sock"), [
         ...["down", "--purge", "-f", "--root", daemon.root, "--run", other, "--netns", daemon.netns.path],
       ]).end();
-      assert.equal(refused.status, 1);
-      assert.match(refused.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
+      assert.equal(rejected.status, 1);
+      assert.match(rejected.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
       assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
       // A different root directory, but the running daemon's namespace.
@@ -64,7 +64,7 @@ suite("weft down --purge safeguards", () => {
     withDaemon(
       async (daemon) => {
         await daemon.ok("run", "-d", "--name", "box", "--rootfs", "/", "busybox", "sleep", "1000");
-        await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+        await daemon.ok("down", "--purge", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
         assert.deepEqual(readdirSync(daemon.root), ["lost+found"]);
       },
       {
@@ -85,12 +85,12 @@ suite("weft down --purge safeguards", () => {
         await daemon.kill();
         await daemon.start();
         assert.equal(statSync(SandboxKey).ino, namespace);
-        await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+        await daemon.ok("down", "--purge", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
         assert.deepEqual(readdirSync(daemon.root), []);
       },
       {
-        prepare: ({ folder, root }) => {
-          mkdirSync(join(folder, "elsewhere"));
+        prepare: ({ dir, root }) => {
+          mkdirSync(join(dir, "elsewhere"));
           symlinkSync("elsewhere", root);
         },
       },
@@ -99,20 +99,20 @@ suite("weft down --purge safeguards", () => {
   test("refuses to purge a directory with files that weft did not create", () =>
     withDaemon(
       async (daemon) => {
-        const folder = join(daemon.folder, "somebodys");
-        mkdirSync(folder);
-        writeFileSync(join(folder, "thesis.txt"), "years of work");
-        for (const folders of [
-          ["--root", folder, "--run", join(daemon.folder, "new-run")],
-          ["--root", join(daemon.folder, "new-root"), "--run", folder],
+        const dir = join(daemon.dir, "somebodys");
+        mkdirSync(dir);
+        writeFileSync(join(dir, "thesis.txt"), "years of work");
+        for (const dirs of [
+          ["--root", dir, "--run", join(daemon.dir, "new-run")],
+          ["--root", join(daemon.dir, "new-root"), "--run", dir],
         ]) {
-          const down = await daemon.weft("down", "--purge", "-f", ...folders, "--netns", daemon.netns.path);
+          const down = await daemon.weft("down", "--purge", "-f", ...dirs, "--netns", daemon.netns.path);
           assert.deepEqual(
             [down.status, down.stderr],
-            [1, `weft: ${folder} is not a directory of weft: it contains thesis.txt\n`],
+            [1, `weft: ${dir} is not a directory of weft: it contains thesis.txt\n`],
           );
-          assert.equal(existsSync(join(folder, "thesis.txt")), true);
-          assert.equal(existsSync(join(folder, "store")), false, "weft created nothing there either");
+          assert.equal(existsSync(join(dir, "thesis.txt")), true);
+          assert.equal(existsSync(join(dir, "store")), false, "weft created nothing there either");
         }
       },
       { started: false },
@@ -120,15 +120,15 @@ suite("weft down --purge safeguards", () => {
 
   test("leaves the daemon running when its directories contain unknown files", () =>
     withDaemon(async (daemon) => {
-      const stranger = join(daemon.root, "weft.bak");
-      writeFileSync(stranger, "a backup");
-      const down = await daemon.weft("down", "--purge", "-f", ...daemon.folders);
+      const unknownFile = join(daemon.root, "weft.bak");
+      writeFileSync(unknownFile, "a backup");
+      const down = await daemon.weft("down", "--purge", "-f", ...daemon.dirs);
       assert.deepEqual(
         [down.status, down.stderr],
         [1, `weft: ${daemon.root} is not a directory of weft: it contains weft.bak\n`],
       );
       assert.equal((await daemon.client.info()).Pid, daemon.pid);
-      rmSync(stranger);
+      rmSync(unknownFile);
     }));
 });
 
@@ -136,7 +136,7 @@ suite("weft down --purge", () => {
   test("removes everything even if the daemon had a custom configuration", () =>
     withDaemon(
       async (daemon) => {
-        const config = join(daemon.folder, "weft.json");
+        const config = join(daemon.dir, "weft.json");
         writeFileSync(
           config,
           JSON.stringify({

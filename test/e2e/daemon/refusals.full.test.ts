@@ -4,14 +4,14 @@ import type { ContainerCreateInput, NetworkCreateInput } from "../../../src/api/
 import { type ErrorCode, isWeftError } from "../../../src/core/index.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
-type Refused = readonly [code: ErrorCode, words: string];
+type ExpectedError = readonly [code: ErrorCode, words: string];
 
-const command = (facts: object = {}) => ({ Command: { Args: ["true"], ...facts } });
-const onBridge = (facts: object) => ({ Networks: [{ Network: "bridge", ...facts }], ...command() });
-const onNet = (facts: object) => ({ Networks: [{ Network: "net", ...facts }], ...command() });
+const command = (fields: object = {}) => ({ Command: { Args: ["true"], ...fields } });
+const onBridge = (fields: object) => ({ Networks: [{ Network: "bridge", ...fields }], ...command() });
+const onNet = (fields: object) => ({ Networks: [{ Network: "net", ...fields }], ...command() });
 
 /** Container requests that fail validation up front, whether or not `start` is set. */
-const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
+const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Name: "a b" },
     "INVALID_NAME",
@@ -64,10 +64,10 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
         'sysctl "net.ipv4.ip_forward" not allowed in the network namespace of another sandbox',
       ],
     ] as const
-  ).map(([facts, words]): readonly [ContainerCreateInput, ...Refused] => [
-    { NetworkMode: "container:other", ...command(), ...(facts as ContainerCreateInput) },
+  ).map(([fields, message]): readonly [ContainerCreateInput, ...ExpectedError] => [
+    { NetworkMode: "container:other", ...command(), ...(fields as ContainerCreateInput) },
     "INVALID_OPTION",
-    words,
+    message,
   ]),
   [
     onBridge({ IPv4Address: "172.17.0.9" }),
@@ -215,7 +215,7 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
 ];
 
 /** Container requests that fail only at start, because the error depends on the host. */
-const starts: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
+const starts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },
     "INVALID_OPTION",
@@ -249,7 +249,7 @@ const starts: readonly (readonly [ContainerCreateInput, ...Refused])[] = [
   ],
 ];
 
-const networks: readonly (readonly [NetworkCreateInput, ...Refused])[] = [
+const networks: readonly (readonly [NetworkCreateInput, ...ExpectedError])[] = [
   [{ Name: "" }, "INVALID_NAME", "invalid network name: name is empty"],
   [{ Name: "host" }, "NETWORK_PREDEFINED", "operation is not permitted on predefined host network"],
   [{ Name: "net" }, "NETWORK_EXISTS", "network with name net already exists"],
@@ -277,16 +277,16 @@ async function stateOf(daemon: TestDaemon) {
 }
 
 /** Checks requests that should fail, and collects those that don't fail with the expected error. */
-class Refusals {
-  readonly others: string[] = [];
+class RejectionChecker {
+  readonly mismatches: string[] = [];
 
-  async check(what: object, work: Promise<unknown>, [code, words]: Refused): Promise<void> {
+  async check(what: object, work: Promise<unknown>, [code, message]: ExpectedError): Promise<void> {
     const error: unknown = await work.then(
       () => undefined,
       (cause: unknown) => cause,
     );
-    if (isWeftError(error, code) && (words === "" || error.message === words)) return;
-    this.others.push(`${JSON.stringify(what)}: ${isWeftError(error) ? error.code : ""} ${error}`);
+    if (isWeftError(error, code) && (message === "" || error.message === message)) return;
+    this.mismatches.push(`${JSON.stringify(what)}: ${isWeftError(error) ? error.code : ""} ${error}`);
   }
 }
 
@@ -297,32 +297,32 @@ suite("invalid API requests", () => {
       await daemon.ok("network", "create", "net");
       await daemon.ok("run", "-d", "--name", "other", "--rootfs", "/", "busybox", "sleep", "1000");
       const before = await stateOf(daemon);
-      const refusals = new Refusals();
-      for (const [request, code, words] of sandboxes) {
+      const checker = new RejectionChecker();
+      for (const [request, code, message] of sandboxes) {
         const named = { Name: "t", ...request };
         for (const start of [true, false])
-          await refusals.check(named, client.createContainer(named, { start }), [code, words]);
+          await checker.check(named, client.createContainer(named, { start }), [code, message]);
       }
-      for (const [request, code, words] of starts)
-        await refusals.check(request, client.createContainer(request, { start: true }), [code, words]);
-      for (const [request, code, words] of networks)
-        await refusals.check(request, client.createNetwork(request), [code, words]);
-      assert.deepEqual(refusals.others, []);
+      for (const [request, code, message] of starts)
+        await checker.check(request, client.createContainer(request, { start: true }), [code, message]);
+      for (const [request, code, message] of networks)
+        await checker.check(request, client.createNetwork(request), [code, message]);
+      assert.deepEqual(checker.mismatches, []);
       assert.deepEqual(await stateOf(daemon), before);
       assert.doesNotMatch(daemon.log(), /removal-failed/);
       // A stopped container cannot be connected to a network in a way that would keep it from starting.
       await client.createContainer({ Name: "closed", ...command() });
-      for (const [network, facts, code] of [
+      for (const [network, fields, code] of [
         ["host", {}, "INVALID_OPTION"],
         ["none", {}, "INVALID_OPTION"],
         ["net", { IPv4Address: "x" }, "INVALID_ADDRESS"],
         ["bridge", {}, "ENDPOINT_EXISTS"],
       ] as const)
-        await refusals.check([network, facts], client.connect(network, { Container: "closed", ...facts }), [
+        await checker.check([network, fields], client.connect(network, { Container: "closed", ...fields }), [
           code,
           "",
         ]);
-      assert.deepEqual(refusals.others, []);
+      assert.deepEqual(checker.mismatches, []);
       assert.deepEqual((await client.container("closed")).Config.Networks, [{ Network: "bridge" }]);
       await daemon.ok("rm", "closed");
       assert.deepEqual(await stateOf(daemon), before);

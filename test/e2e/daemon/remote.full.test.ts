@@ -16,8 +16,8 @@ const start = ({ socketPath }: TestDaemon, ...argv: readonly string[]) =>
   new WeftProcess(socketPath, argv, { program });
 const shell = (script: string) => ["busybox", "sh", "-c", script];
 const run = ["run", "--rm", "--rootfs", "/"];
-const runs = (daemon: TestDaemon, words: string) =>
-  daemon.processes().some(({ pid }) => commandLine(pid).endsWith(words));
+const runs = (daemon: TestDaemon, command: string) =>
+  daemon.processes().some(({ pid }) => commandLine(pid).endsWith(command));
 
 suite("foreground containers with a remote daemon", () => {
   test("run forwards streams, signals and exit codes, and removes the container", () =>

@@ -5,18 +5,18 @@ import type { Event } from "../../../src/api/index.ts";
 import { isWeftError } from "../../../src/core/index.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost } from "../uplink.ts";
-import { Conversation, echoServer } from "./conversation.ts";
+import { EchoClient, echoServer } from "./conversation.ts";
 import { startTicksOf } from "./process-traces.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** The state that must survive a restart. */
-async function facts({ client }: TestDaemon) {
+async function snapshot({ client }: TestDaemon) {
   const sandboxes = await client.containers({ all: true });
   const details = await Promise.all(sandboxes.map(({ Id }) => client.container(Id)));
   return details.map(({ Name, State, Networks, Ports, SandboxKey }) => ({
     Name,
     Pid: State.Pid,
-    began: startTicksOf(State.Pid),
+    startTicks: startTicksOf(State.Pid),
     Networks,
     Ports,
     SandboxKey,
@@ -51,24 +51,24 @@ suite("daemon restart", () => {
               (await daemon.weft("exec", "echo", "busybox", "nc", "-w", "2", "127.0.0.1", "7000")).status ===
               0,
           );
-          const talk = new Conversation(daemon.outside, hostAddresses.ipv4, 7000);
-          await talk.goOn();
-          const before = await facts(daemon);
+          const echo = new EchoClient(daemon.outside, hostAddresses.ipv4, 7000);
+          await echo.roundTrip();
+          const before = await snapshot(daemon);
 
           await daemon.kill(signal);
-          await talk.goOn();
+          await echo.roundTrip();
           await daemon.start();
-          await talk.goOn();
-          assert.deepEqual(await facts(daemon), before);
+          await echo.roundTrip();
+          assert.deepEqual(await snapshot(daemon), before);
           assert.deepEqual(await daemon.client.drift(), []);
-          const another = new Conversation(daemon.outside, hostAddresses.ipv4, 7000);
-          await another.goOn();
+          const another = new EchoClient(daemon.outside, hostAddresses.ipv4, 7000);
+          await another.roundTrip();
           assert.equal(
             (await daemon.weft("exec", "other", "busybox", "ping", "-c1", "-w5", "echo")).status,
             0,
           );
           assert.equal(await daemon.ok("stop", "-t", "1", "echo"), "echo");
-          for (const one of [talk, another]) one.end();
+          for (const one of [echo, another]) one.end();
         },
         { prepare: joinToHost },
       ));
@@ -95,7 +95,7 @@ suite("daemon restart", () => {
       await daemon.ok("run", "-d", "--name", "once", "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok("run", "-d", "--name", "gone", "--rm", "--rootfs", "/", "busybox", "sleep", "1000");
       await daemon.ok(..."run -d --name lasting --restart always --rootfs / busybox sleep 1000".split(" "));
-      const pids = (await facts(daemon)).map(({ Pid }) => Pid);
+      const pids = (await snapshot(daemon)).map(({ Pid }) => Pid);
       await daemon.kill();
       for (const pid of pids) process.kill(pid, "SIGKILL");
       await until("the processes have exited", () => !pids.some((pid) => existsSync(`/proc/${pid}`)));

@@ -3,9 +3,9 @@ import { once } from "node:events";
 import { readdirSync, readFileSync } from "node:fs";
 import { suite, test } from "node:test";
 import { WeftClient } from "../../../src/api/client/index.ts";
-import { allOf, connectTo, sendUntilRefused } from "../../api/http-fixture.ts";
+import { connectTo, readToEnd, sendUntilRejected } from "../../api/http-fixture.ts";
 import { until } from "../until.ts";
-import { accountOf, assertHostHolds } from "./host-account.ts";
+import { assertHostMatches, inventoryOf } from "./host-account.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 const megabyte = 1024 * 1024;
@@ -17,7 +17,7 @@ const create = (name: string) => {
 };
 
 /** Runs `work`, then asserts that the daemon leaked no connections or host resources. */
-async function leavingNothing(daemon: TestDaemon, work: () => Promise<void>): Promise<void> {
+async function withLeakCheck(daemon: TestDaemon, work: () => Promise<void>): Promise<void> {
   await daemon.ok("run", "--rm", "--rootfs", "/", "busybox", "true"); // warm up lazily loaded code
   const before = descriptors(daemon);
   await work();
@@ -27,7 +27,7 @@ async function leavingNothing(daemon: TestDaemon, work: () => Promise<void>): Pr
     () => connections(daemon) === 0 && descriptors(daemon) < before + 5,
     () => `${connections(daemon)} connections; ${descriptors(daemon)} descriptors, ${before} before`,
   );
-  await assertHostHolds(daemon, await accountOf(daemon));
+  await assertHostMatches(daemon, await inventoryOf(daemon));
   assert.deepEqual(await daemon.client.drift(), []);
 }
 
@@ -50,7 +50,7 @@ function peakMemory({ pid }: TestDaemon): number {
 suite("misbehaving API clients", () => {
   test("200 incomplete requests neither block other clients nor change any state", () =>
     withDaemon((daemon) =>
-      leavingNothing(daemon, async () => {
+      withLeakCheck(daemon, async () => {
         const networks = await daemon.ok("network", "ls", "-q");
         const begun = ["POST /v1/netw", head("Content-Length: 14\r\n"), `${create("half").slice(0, -1)}`, ""];
         const sockets = await Promise.all(
@@ -76,18 +76,18 @@ suite("misbehaving API clients", () => {
 
   test("rejects 100 MB request bodies without reading them in full", () =>
     withDaemon((daemon) =>
-      leavingNothing(daemon, async () => {
+      withLeakCheck(daemon, async () => {
         const before = peakMemory(daemon);
         const send = async () => {
           const socket = await connectTo(daemon.socketPath);
           socket.write(head("Transfer-Encoding: chunked\r\n"));
-          const answer = allOf(socket);
+          const answer = readToEnd(socket);
           const chunk = Buffer.concat([
             Buffer.from("10000\r\n"),
             Buffer.alloc(65_536, 0x20),
             Buffer.from("\r\n"),
           ]);
-          const taken = await sendUntilRefused(socket, { chunk, bytes: 100 * megabyte, answer });
+          const taken = await sendUntilRejected(socket, { chunk, bytes: 100 * megabyte, answer });
           assert.ok(taken < 4 * megabyte, `the kernel accepted ${taken} bytes`);
           assert.match(await answer, /^HTTP\/1.1 413 .*"code":"BODY_TOO_LARGE"/s);
           socket.destroy();
@@ -101,15 +101,15 @@ suite("misbehaving API clients", () => {
 
   test("serves 500 concurrent connections and still accepts new clients", () =>
     withDaemon((daemon) =>
-      leavingNothing(daemon, async () => {
+      withLeakCheck(daemon, async () => {
         const clients = Array.from(
           { length: 500 },
           () => new WeftClient({ socketPath: daemon.socketPath, keepAlive: true }),
         );
         try {
           for (const _ of ["first", "again"]) {
-            const answers = await Promise.all(clients.map((client) => client.networks()));
-            for (const answer of answers) assert.equal(answer.length, 3);
+            const responses = await Promise.all(clients.map((client) => client.networks()));
+            for (const answer of responses) assert.equal(answer.length, 3);
           }
           const names = await Promise.all(
             clients.slice(0, 20).map(async (client, i) => client.createNetwork({ Name: `n${i}` })),
@@ -124,7 +124,7 @@ suite("misbehaving API clients", () => {
 
   test("applies a change fully or not at all when the client disconnects", () =>
     withDaemon((daemon) =>
-      leavingNothing(daemon, async () => {
+      withLeakCheck(daemon, async () => {
         for (let i = 0; i < 20; i++) {
           const socket = await connectTo(daemon.socketPath);
           socket.write(create(`gone${i}`));
@@ -132,8 +132,8 @@ suite("misbehaving API clients", () => {
           else socket.destroy();
         }
         for (let i = 0; i < 20; i++) {
-          const made = await daemon.client.network(`gone${i}`).catch(() => undefined);
-          if (made === undefined) await daemon.client.createNetwork({ Name: `gone${i}` }).catch(() => {});
+          const created = await daemon.client.network(`gone${i}`).catch(() => undefined);
+          if (created === undefined) await daemon.client.createNetwork({ Name: `gone${i}` }).catch(() => {});
         }
         const all = (await daemon.client.networks()).map(({ Name }) => Name);
         assert.deepEqual(all.filter((name) => name.startsWith("gone")).length, 20);
@@ -143,7 +143,7 @@ suite("misbehaving API clients", () => {
 
   test("containers stay consistent when clients are killed during run or while following logs", () =>
     withDaemon((daemon) =>
-      leavingNothing(daemon, async () => {
+      withLeakCheck(daemon, async () => {
         const writer = ["busybox", "sh", "-c", "while :; do echo line; sleep 0.05; done"];
         await daemon.ok("run", "-d", "--name", "writer", "--rootfs", "/", ...writer);
         const readers = Array.from({ length: 5 }, () => daemon.open("logs", "-f", "writer"));
@@ -164,7 +164,7 @@ suite("misbehaving API clients", () => {
         // The daemon completes a request even if its client has disconnected.
         const settled = async () => (await daemon.client.containers({ all: true })).every(isSettled);
         await until("every container is created or running", settled);
-        const { sandboxes } = await accountOf(daemon);
+        const { sandboxes } = await inventoryOf(daemon);
         for (const { Name } of sandboxes) await daemon.ok("container", "rm", "-f", Name);
       }),
     ));

@@ -6,29 +6,29 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const settings = ["net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range"];
 const files = settings.map((name) => `/proc/sys/${name.replaceAll(".", "/")}`);
 /** Runs a container and returns its values for the two sysctls that Docker sets by default. */
-const seen = async (daemon: TestDaemon, ...args: readonly string[]) =>
+const readSysctls = async (daemon: TestDaemon, ...args: readonly string[]) =>
   (await daemon.ok("run", "--rm", ...args, "--rootfs", "/", "cat", ...files)).replaceAll(/\s+/g, " ");
 
 suite("container settings", () => {
   test("lets unprivileged users bind low ports, but only in namespaces that weft created", () =>
     withDaemon(async (daemon) => {
-      assert.equal(await seen(daemon), "0 0 2147483647");
-      assert.equal(await seen(daemon, "--network", "none"), "0 0 2147483647");
-      assert.equal(await seen(daemon, "--sysctl", `${settings[0]}=1024`), "1024 0 2147483647");
+      assert.equal(await readSysctls(daemon), "0 0 2147483647");
+      assert.equal(await readSysctls(daemon, "--network", "none"), "0 0 2147483647");
+      assert.equal(await readSysctls(daemon, "--sysctl", `${settings[0]}=1024`), "1024 0 2147483647");
       const host = daemon.netns
         .exec("cat", ...files)
         .replaceAll(/\s+/g, " ")
         .trim();
-      assert.equal(await seen(daemon, "--network", "host"), host);
-      await daemon.ok(...typed("run -d --name low -u 1000 --rootfs / busybox nc -l -p 80 -e id -u"));
-      const ask = typed("run --rm --rootfs / busybox nc -w 5 low 80");
-      let heard = await daemon.weft(...ask);
+      assert.equal(await readSysctls(daemon, "--network", "host"), host);
+      await daemon.ok(...argv("run -d --name low -u 1000 --rootfs / busybox nc -l -p 80 -e id -u"));
+      const probe = argv("run --rm --rootfs / busybox nc -w 5 low 80");
+      let reply = await daemon.weft(...probe);
       await until("the server is listening", async () => {
-        if (heard.stdout !== "") return true;
-        heard = await daemon.weft(...ask);
-        return heard.stdout !== "";
+        if (reply.stdout !== "") return true;
+        reply = await daemon.weft(...probe);
+        return reply.stdout !== "";
       });
-      assert.equal(heard.stdout, "1000\n");
+      assert.equal(reply.stdout, "1000\n");
       // weft does not change the settings of an existing namespace.
       const before = daemon.outside.exec("cat", ...files);
       await daemon.ok("sandbox", "create", "--netns", daemon.outside.path, "--name", "outer");
@@ -40,16 +40,14 @@ suite("container settings", () => {
     withDaemon(async (daemon) => {
       const value = ["cat", "/proc/sys/net/ipv4/tcp_fin_timeout"] as const;
       const before = daemon.netns.exec(...value);
-      await daemon.ok(
-        ...typed("run -d --name box --sysctl net.ipv4.tcp_fin_timeout=7 --rootfs / sleep 1000"),
-      );
+      await daemon.ok(...argv("run -d --name box --sysctl net.ipv4.tcp_fin_timeout=7 --rootfs / sleep 1000"));
       assert.equal(await daemon.ok("exec", "box", ...value), "7");
       await daemon.kill();
       await daemon.start();
       assert.equal(await daemon.ok("exec", "box", ...value), "7");
       assert.equal(await daemon.ok("drift"), "");
       assert.equal(daemon.netns.exec(...value), before);
-      for (const [args, words] of [
+      for (const [args, message] of [
         [["--sysctl", "kernel.shmmax=1"], 'sysctl "kernel.shmmax" is not allowed: it should begin with net.'],
         [
           ["--sysctl", "net.ipv4.no_such=1"],
@@ -64,9 +62,9 @@ suite("container settings", () => {
           'sysctl "net.ipv4.tcp_fin_timeout" not allowed in host network namespace',
         ],
       ] as const) {
-        for (const way of [["-d"], []]) {
-          const { status, stderr } = await daemon.weft("run", ...way, ...args, "--rootfs", "/", "true");
-          assert.deepEqual([status, stderr], [125, `weft: ${words}\n`]);
+        for (const mode of [["-d"], []]) {
+          const { status, stderr } = await daemon.weft("run", ...mode, ...args, "--rootfs", "/", "true");
+          assert.deepEqual([status, stderr], [125, `weft: ${message}\n`]);
         }
       }
       assert.equal((await daemon.ok("ps", "-aq")).split("\n").length, 1);
@@ -89,7 +87,7 @@ suite("container settings", () => {
       ];
       await daemon.ok("run", "-d", ...args);
       const addressesOf = async () =>
-        (await daemon.ok(...typed("exec one busybox ip -o address show eth0"))).match(/ inet6? \S+ /g);
+        (await daemon.ok(...argv("exec one busybox ip -o address show eth0"))).match(/ inet6? \S+ /g);
       const addresses = String(await addressesOf());
       assert.match(addresses, / inet 169\.254\.7\.7\/16 /);
       assert.match(addresses, / inet6 fe80::77\/64 /);
@@ -97,9 +95,9 @@ suite("container settings", () => {
       assert.equal(await daemon.ok("exec", "one", "cat", "/proc/sys/kernel/domainname"), "example.test");
       assert.match(await daemon.ok("exec", "one", "cat", "/etc/hosts"), /\tbox\.example\.test box$/m);
       // In the foreground the CLI starts the container itself, and must apply the same settings.
-      const files = typed("cat /proc/sys/kernel/hostname /proc/sys/kernel/domainname");
+      const files = argv("cat /proc/sys/kernel/hostname /proc/sys/kernel/domainname");
       assert.equal(await daemon.ok("run", "--rm", ...names, "--rootfs", "/", ...files), "box\nexample.test");
-      for (const [options, words] of [
+      for (const [options, message] of [
         [
           ["--link-local-ip", "10.0.0.1"],
           'invalid link local IP address "10.0.0.1": it should be of 169.254.0.0/16 or fe80::/64',
@@ -120,7 +118,7 @@ suite("container settings", () => {
           "/",
           "true",
         );
-        assert.deepEqual([status, stderr], [125, `weft: ${words}\n`]);
+        assert.deepEqual([status, stderr], [125, `weft: ${message}\n`]);
       }
       await daemon.kill();
       await daemon.start();
@@ -161,6 +159,6 @@ suite("container settings", () => {
 });
 
 /** Splits a command line into arguments. */
-function typed(line: string): readonly string[] {
+function argv(line: string): readonly string[] {
   return line.split(" ");
 }

@@ -6,12 +6,12 @@ import { withDaemon } from "./test-daemon.ts";
 test("weft down --shutdown stops all containers, and restart policies apply on the next start", () =>
   withDaemon(async (daemon) => {
     await daemon.ok("run", "-d", "--name", "web", "--restart", "always", "--rootfs", "/", "sleep", "1d");
-    const tidy = 'trap "echo saved; exit 0" USR1; echo ready; sleep 1d & wait';
-    await daemon.ok(..."run -d --name db --stop-signal SIGUSR1 --rootfs / sh -c".split(" "), tidy);
+    const graceful = 'trap "echo saved; exit 0" USR1; echo ready; sleep 1d & wait';
+    await daemon.ok(..."run -d --name db --stop-signal SIGUSR1 --rootfs / sh -c".split(" "), graceful);
     await until("db has installed its signal handler", async () =>
       (await daemon.ok("logs", "db")).includes("ready"),
     );
-    await daemon.ok("down", "--shutdown", ...daemon.folders);
+    await daemon.ok("down", "--shutdown", ...daemon.dirs);
 
     await daemon.start();
     assert.match(await daemon.ok("logs", "db"), /saved/);

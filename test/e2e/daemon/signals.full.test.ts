@@ -10,41 +10,41 @@ import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Starts `weft daemon` the way a service manager would. */
-function asService(daemon: TestDaemon, socket: NotifySocket, born: "there" | "here"): ChildProcess {
-  const args = [weftProgram, "daemon", ...daemon.folders];
+function asService(daemon: TestDaemon, socket: NotifySocket, startedIn: "there" | "here"): ChildProcess {
+  const args = [weftProgram, "daemon", ...daemon.dirs];
   const options = {
     cwd: "/",
     env: { PATH: process.env.PATH, NOTIFY_SOCKET: socket.address },
     stdio: "ignore",
   } as const;
-  if (born === "there") return daemon.netns.start(process.execPath, args, options);
+  if (startedIn === "there") return daemon.netns.start(process.execPath, args, options);
   return daemon.outside.start(process.execPath, [...args, "--netns", daemon.netns.path], options);
 }
 
 suite("daemon signal handling", () => {
-  for (const born of ["there", "here"] as const) {
-    const how = born === "there" ? "in the host's namespace" : "with --netns";
+  for (const startedIn of ["there", "here"] as const) {
+    const how = startedIn === "there" ? "in the host's namespace" : "with --netns";
     test(`notifies the service manager of readiness and shutdown when started ${how}`, () =>
       withDaemon(
         async (daemon) => {
-          const socket = new NotifySocket(join(daemon.folder, "notify"));
+          const socket = new NotifySocket(join(daemon.dir, "notify"));
           try {
-            const child = asService(daemon, socket, born);
-            const heard: string[] = [];
+            const child = asService(daemon, socket, startedIn);
+            const received: string[] = [];
             await until("the daemon is ready", () => {
-              heard.push(...socket.heard());
-              return heard.some((one) => one.startsWith("READY=1\nSTATUS="));
+              received.push(...socket.received());
+              return received.some((one) => one.startsWith("READY=1\nSTATUS="));
             });
             const { Pid } = await daemon.client.info(); // the API must be up by now
-            assert.equal(Pid === child.pid, born === "there");
+            assert.equal(Pid === child.pid, startedIn === "there");
             // Processes that the daemon starts must not notify the service manager.
-            const told = await daemon.ok("run", "--rm", "--rootfs", "/", "env");
-            assert.doesNotMatch(told, /NOTIFY_SOCKET/);
+            const output = await daemon.ok("run", "--rm", "--rootfs", "/", "env");
+            assert.doesNotMatch(output, /NOTIFY_SOCKET/);
             const ended = once(child, "exit");
             child.kill("SIGTERM");
             assert.deepEqual(await ended, [0, null]);
-            heard.push(...socket.heard());
-            assert.match(heard.at(-1) ?? "", /^STOPPING=1\nSTATUS=Stopping; /);
+            received.push(...socket.received());
+            assert.match(received.at(-1) ?? "", /^STOPPING=1\nSTATUS=Stopping; /);
           } finally {
             socket.close();
           }
@@ -68,8 +68,8 @@ suite("daemon signal handling", () => {
   test("exits immediately on a second signal", () =>
     withDaemon(async (daemon) => {
       // Hold up the shutdown with an in-flight request to stop a container that ignores SIGTERM.
-      const deaf = "trap 'echo heard' TERM; echo up; while :; do sleep 1000 & wait; done";
-      await daemon.ok("run", "-d", "--name", "deaf", "--rootfs", "/", "busybox", "sh", "-c", deaf);
+      const ignoreTerm = "trap 'echo heard' TERM; echo up; while :; do sleep 1000 & wait; done";
+      await daemon.ok("run", "-d", "--name", "deaf", "--rootfs", "/", "busybox", "sh", "-c", ignoreTerm);
       await until(
         "the container has trapped SIGTERM",
         async () => (await daemon.ok("logs", "deaf")) === "up",
@@ -91,7 +91,7 @@ suite("daemon signal handling", () => {
     withDaemon(
       async (daemon) => {
         const full = openSync("/dev/full", "w");
-        const args = [weftProgram, "daemon", ...daemon.folders];
+        const args = [weftProgram, "daemon", ...daemon.dirs];
         const env = { PATH: process.env.PATH };
         const child = daemon.netns.start(process.execPath, args, {
           cwd: "/",

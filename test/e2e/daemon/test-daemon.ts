@@ -16,13 +16,13 @@ import { join } from "node:path";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { WeftClient } from "../../../src/api/client/index.ts";
-import { type Ended, WeftProcess, weftProgram } from "../../cli/weft-program.ts";
+import { type ProcessResult, WeftProcess, weftProgram } from "../../cli/weft-program.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import { cgroupsOf } from "../../runtime/cgroups-of.ts";
 import { netnsSysctls } from "../netns-sysctls.ts";
 import { lines, linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
-import { type ProcessTrace, processTraces } from "./process-traces.ts";
+import { type RelatedProcess, relatedProcesses } from "./process-traces.ts";
 
 /** A real weft daemon process, running in a network namespace that stands in for the host. */
 export interface TestDaemon {
@@ -30,17 +30,17 @@ export interface TestDaemon {
   /** An external host. It is not connected to `netns` unless the test connects it. */
   readonly outside: TestNetns;
   /** The test's temporary directory, which contains `root` and `run`. */
-  readonly folder: string;
+  readonly dir: string;
   readonly root: string;
   readonly run: string;
   readonly socketPath: string;
   /** The `--root` and `--run` arguments, for commands that accept them. */
-  readonly folders: readonly string[];
+  readonly dirs: readonly string[];
   readonly client: WeftClient;
   /** The daemon's PID. Throws if no daemon was started. */
   readonly pid: number;
   /** Runs the CLI with empty stdin. */
-  weft(...args: readonly string[]): Promise<Ended>;
+  weft(...args: readonly string[]): Promise<ProcessResult>;
   /** Runs the CLI, asserts that it succeeds, and returns its trimmed stdout. */
   ok(...args: readonly string[]): Promise<string>;
   /** Starts the CLI without waiting for it to exit. */
@@ -54,7 +54,7 @@ export interface TestDaemon {
   /** Signals the daemon and resolves with `[exitCode, signal]` when it exits. */
   end(signal: NodeJS.Signals): Promise<readonly unknown[]>;
   /** Returns the processes of the daemon, its containers and its clients. */
-  processes(): readonly ProcessTrace[];
+  processes(): readonly RelatedProcess[];
   /** Returns the daemon log, including earlier runs. */
   log(): string;
 }
@@ -81,13 +81,13 @@ export async function withDaemon(
     const daemon = new Daemon(host, outside, root);
     try {
       await prepare?.(daemon);
-      const before = daemon.traces();
+      const before = daemon.snapshot();
       if (started) await daemon.start();
       await work(daemon);
       await daemon.purge();
       await daemon.assertGone(before);
     } catch (error) {
-      console.error(daemon.lastWords());
+      console.error(daemon.logTail());
       throw error;
     } finally {
       await daemon.discard();
@@ -98,13 +98,13 @@ export async function withDaemon(
 class Daemon implements TestDaemon {
   readonly netns: TestNetns;
   readonly outside: TestNetns;
-  readonly folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-daemon-"));
+  readonly dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-daemon-"));
   readonly root: string;
-  readonly run = join(this.folder, "run");
+  readonly run = join(this.dir, "run");
   readonly socketPath = join(this.run, "weft.sock");
-  readonly folders: readonly string[];
+  readonly dirs: readonly string[];
   readonly client = new WeftClient({ socketPath: this.socketPath });
-  readonly #log = join(this.folder, "daemon.log");
+  readonly #log = join(this.dir, "daemon.log");
   /** The containers that existed when the test ended. */
   #containers: readonly string[] = [];
   #child: ChildProcess | undefined;
@@ -112,8 +112,8 @@ class Daemon implements TestDaemon {
   constructor(netns: TestNetns, outside: TestNetns, root: string) {
     this.netns = netns;
     this.outside = outside;
-    this.root = join(this.folder, root);
-    this.folders = ["--root", this.root, "--run", this.run];
+    this.root = join(this.dir, root);
+    this.dirs = ["--root", this.root, "--run", this.run];
   }
 
   get pid(): number {
@@ -121,7 +121,7 @@ class Daemon implements TestDaemon {
     return this.#child.pid;
   }
 
-  weft(...args: readonly string[]): Promise<Ended> {
+  weft(...args: readonly string[]): Promise<ProcessResult> {
     return this.open(...args).end();
   }
 
@@ -138,16 +138,21 @@ class Daemon implements TestDaemon {
   /** Returns the warnings that `weft up` would print. */
   async start(...options: readonly string[]): Promise<readonly string[]> {
     // `launch` opens fd 3 as a pipe.
-    const told: unknown = JSON.parse(await text(this.launch(...options).stdio[3] as Readable));
-    if (typeof told === "object" && told !== null && "warnings" in told && Array.isArray(told.warnings))
-      return told.warnings.map(String);
-    throw new Error(`the daemon did not start: ${JSON.stringify(told)}`);
+    const report: unknown = JSON.parse(await text(this.launch(...options).stdio[3] as Readable));
+    if (
+      typeof report === "object" &&
+      report !== null &&
+      "warnings" in report &&
+      Array.isArray(report.warnings)
+    )
+      return report.warnings.map(String);
+    throw new Error(`the daemon did not start: ${JSON.stringify(report)}`);
   }
 
   launch(...options: readonly string[]): ChildProcess {
     const log = openSync(this.#log, "a");
     try {
-      const args = [weftProgram, "daemon", ...this.folders, ...options];
+      const args = [weftProgram, "daemon", ...this.dirs, ...options];
       const child = this.netns.start(process.execPath, args, {
         cwd: "/",
         env: { PATH: process.env.PATH, WEFT_READY_FD: "3" },
@@ -179,8 +184,8 @@ class Daemon implements TestDaemon {
     return how;
   }
 
-  processes(): readonly ProcessTrace[] {
-    return processTraces(this.folder);
+  processes(): readonly RelatedProcess[] {
+    return relatedProcesses(this.dir);
   }
 
   log(): string {
@@ -188,7 +193,7 @@ class Daemon implements TestDaemon {
   }
 
   /** Captures the host state that weft may change and must restore. */
-  traces() {
+  snapshot() {
     const { netns } = this;
     return {
       links: linksIn(netns),
@@ -197,8 +202,8 @@ class Daemon implements TestDaemon {
       rules: netns.exec("ip", "rule"),
       tables: netns.exec("nft", "list", "ruleset"),
       sysctls: netnsSysctls(netns),
-      mounts: lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((one) => one.includes(this.folder)),
-      folders: [this.root, this.run].filter((folder) => existsSync(folder)),
+      mounts: lines(readFileSync("/proc/self/mountinfo", "utf8")).filter((one) => one.includes(this.dir)),
+      dirs: [this.root, this.run].filter((dir) => existsSync(dir)),
       processes: this.processes().map(({ what }) => what),
       cgroups: cgroupsOf(this.#containers),
     };
@@ -208,23 +213,23 @@ class Daemon implements TestDaemon {
   async purge(): Promise<void> {
     this.#listContainers();
     const netns = ["--netns", this.netns.path];
-    await this.ok("down", "--purge", "--volumes", "-f", ...this.folders, ...netns);
+    await this.ok("down", "--purge", "--volumes", "-f", ...this.dirs, ...netns);
     await this.kill(); // already exited; wait for Node to notice
   }
 
-  async assertGone(before: ReturnType<Daemon["traces"]>): Promise<void> {
+  async assertGone(before: ReturnType<Daemon["snapshot"]>): Promise<void> {
     // Killed processes may still exist for a moment.
     await until("all processes have exited", () => this.processes().length === 0).catch(() => {});
-    assert.deepEqual(this.traces(), before);
+    assert.deepEqual(this.snapshot(), before);
   }
 
   #listContainers(): void {
-    const folder = join(this.root, "containers");
-    if (existsSync(folder)) this.#containers = readdirSync(folder);
+    const dir = join(this.root, "containers");
+    if (existsSync(dir)) this.#containers = readdirSync(dir);
   }
 
   /** Returns the last lines of the log, for failure output. */
-  lastWords(): string {
+  logTail(): string {
     return `The daemon's log ended:\n${this.log().split("\n").slice(-8).join("\n")}`;
   }
 
@@ -232,7 +237,7 @@ class Daemon implements TestDaemon {
   #mounts(): readonly string[] {
     return lines(readFileSync("/proc/self/mountinfo", "utf8"))
       .map((line) => line.split(" ")[4] ?? "")
-      .filter((point) => point.startsWith(this.folder))
+      .filter((point) => point.startsWith(this.dir))
       .reverse();
   }
 
@@ -255,6 +260,6 @@ class Daemon implements TestDaemon {
     // A lazy unmount also detaches submounts, which the daemon may be removing concurrently.
     for (const point of [join(this.root, "run"), ...this.#mounts()])
       spawnSync("umount", ["-l", point], { stdio: "ignore" });
-    rmSync(this.folder, { recursive: true, force: true });
+    rmSync(this.dir, { recursive: true, force: true });
   }
 }

@@ -22,7 +22,7 @@ const subnet = [
 const onSwitch = (work: (daemon: TestDaemon) => Promise<void>) =>
   withDaemon(work, { started: false, prepare: joinToSwitch });
 
-async function inspected(daemon: TestDaemon, name: string) {
+async function parentOf(daemon: TestDaemon, name: string) {
   const [network] = JSON.parse(await daemon.ok("network", "inspect", name)) as readonly {
     Parent?: unknown;
   }[]; // schema: docs/reference/openapi.json
@@ -37,7 +37,7 @@ suite("macvlan networks via the daemon and CLI", () => {
       await daemon.ok("plan", ...create);
       assert.equal(await daemon.ok("network", "ls", "--filter", "driver=macvlan", "-q"), "");
       await daemon.ok(...create);
-      assert.deepEqual(await inspected(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 1500 });
+      assert.deepEqual(await parentOf(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 1500 });
       const run = [..."run -d --name box --network lan --ip 192.0.2.130 --rootfs /".split(" "), ...sleep];
       assert.match(await daemon.ok("plan", ...run), /create +link .* eth0/);
       await daemon.ok(...run);
@@ -68,7 +68,7 @@ suite("macvlan networks via the daemon and CLI", () => {
 
   test("drift reports and repairs a parent MTU change, and reports a missing parent", () =>
     onSwitch(async (daemon) => {
-      const config = join(daemon.folder, "daemon.json");
+      const config = join(daemon.dir, "daemon.json");
       writeFileSync(config, JSON.stringify({ "weft-self-repair": false }));
       await daemon.start("--config", config);
       await daemon.ok("network", "create", "-d", "macvlan", ...subnet, "-o", `parent=${uplink}`, "lan");
@@ -79,7 +79,7 @@ suite("macvlan networks via the daemon and CLI", () => {
       assert.match(stdout, /changed +link .* eth0/);
       assert.match(await daemon.ok("drift", "--repair"), /repaired link .* eth0/);
       assert.match(await daemon.ok("exec", "box", "ip", "link", "show", "dev", "eth0"), /mtu 4000/);
-      assert.deepEqual(await inspected(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 4000 });
+      assert.deepEqual(await parentOf(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 4000 });
       daemon.netns.exec("ip", "link", "delete", uplink);
       assert.match((await daemon.weft("drift")).stdout, /interface gone +link host up0 +network lan/);
       daemon.outside.exec("ip", "link", "delete", "sw");

@@ -6,26 +6,26 @@ import type { Container } from "../../../src/api/index.ts";
 import { isWeftError, messageOf } from "../../../src/core/index.ts";
 import { seededFraction } from "../../seeded-random.ts";
 import { readStore, strayAddresses } from "../store-contents.ts";
-import { type Account, accountOf, assertHostHolds } from "./host-account.ts";
+import { assertHostMatches, type HostInventory, inventoryOf } from "./host-account.ts";
 import { startTicksOf } from "./process-traces.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 import {
-  after,
+  affectedContainer,
+  allowedStates,
   type Box,
   type ClientState,
-  carryOut,
-  chosen,
-  commandTouchedBy,
   isInternal,
   type Operation,
-  outcomes,
+  perform,
+  pickOperation,
+  stateAfter,
 } from "./workload.ts";
 
 const clientCount = 4;
 const kills = Number(process.env.WEFT_CRASH_KILLS ?? "60");
 const seed = Number(process.env.WEFT_CRASH_SEED ?? "1");
 /** Upper bound on the operations that each client completes before the kill timer starts. */
-const mostBefore = 3;
+const maxWarmupOps = 3;
 /** Maximum delay before the kill. One round in five uses `lateMs` instead. */
 const soonMs = 60;
 const lateMs = 600;
@@ -33,7 +33,7 @@ const lateMs = 600;
 const startMs = 600;
 
 /** The last reported state of a running container. Only a client operation may change it. */
-interface Told {
+interface ReportedState {
   readonly pid: number;
   readonly startTicks: number | undefined;
   /** Undefined after a connect or disconnect, which may move the ports to another network. */
@@ -45,7 +45,7 @@ class Client {
   readonly #number: number;
   state: ClientState = { networks: [], boxes: {} };
   pending: Operation | undefined;
-  readonly told = new Map<string, Told>();
+  readonly reported = new Map<string, ReportedState>();
   answered = 0;
 
   constructor(number: number) {
@@ -60,11 +60,11 @@ class Client {
   /** Runs `count` random operations in sequence, stopping early if the daemon dies. */
   async work({ client }: TestDaemon, count: number, random: () => number): Promise<void> {
     for (let i = 0; i < count; i++) {
-      const operation = chosen(this.#number, this.state, random);
+      const operation = pickOperation(this.#number, this.state, random);
       this.pending = operation;
-      const touched = commandTouchedBy(operation);
+      const touched = affectedContainer(operation);
       try {
-        await carryOut(client, operation);
+        await perform(client, operation);
         this.done(operation);
         if (touched !== undefined && this.state.boxes[touched]?.status === "running")
           this.note(await client.container(touched));
@@ -80,7 +80,7 @@ class Client {
 
   done(operation: Operation): void {
     this.forget(operation);
-    this.state = after(this.state, operation);
+    this.state = stateAfter(this.state, operation);
     this.pending = undefined;
     this.answered++;
   }
@@ -88,19 +88,23 @@ class Client {
   /** Discards any recorded container state that `operation` may have changed. */
   forget(operation: Operation | undefined): void {
     if (operation === undefined || !("box" in operation)) return;
-    const told = this.told.get(operation.box);
-    if (commandTouchedBy(operation) !== undefined) this.told.delete(operation.box);
-    else if (told !== undefined) this.told.set(operation.box, { ...told, Ports: undefined });
+    const reported = this.reported.get(operation.box);
+    if (affectedContainer(operation) !== undefined) this.reported.delete(operation.box);
+    else if (reported !== undefined) this.reported.set(operation.box, { ...reported, Ports: undefined });
   }
 
   /** Records the reported state of a running container. */
   note({ Name, State, Ports }: Container): void {
-    this.told.set(Name, { pid: State.Pid, startTicks: startTicksOf(State.Pid), Ports });
+    this.reported.set(Name, { pid: State.Pid, startTicks: startTicksOf(State.Pid), Ports });
   }
 }
 
 /** Returns the client's networks and containers as the daemon currently reports them. */
-async function found(daemon: TestDaemon, client: Client, { sandboxes }: Account): Promise<ClientState> {
+async function actualState(
+  daemon: TestDaemon,
+  client: Client,
+  { sandboxes }: HostInventory,
+): Promise<ClientState> {
   const networks = await daemon.client.networks();
   const own = sandboxes.filter(({ Name }) => client.owns(Name));
   return {
@@ -130,9 +134,9 @@ function boxOf({ Name, State, Config, SandboxKey, Networks, Ports }: Container):
 }
 
 /** Returns the ports that should be published: none if all the container's networks are internal. */
-function publishedPorts(asked: readonly string[], networks: readonly string[]): readonly string[] {
+function publishedPorts(requested: readonly string[], networks: readonly string[]): readonly string[] {
   if (networks.every(isInternal)) return [];
-  return asked
+  return requested
     .map((port) => port.replace(/^.*:/, ""))
     .map((port) => (port.includes("/") ? port : `${port}/tcp`))
     .sort();
@@ -144,7 +148,7 @@ async function workAndKill(daemon: TestDaemon, clients: readonly Client[], round
   const randoms = clients.map(() => seededFraction(random() * 2 ** 32));
   const work = (count: () => number) =>
     Promise.all(clients.map((client, i) => client.work(daemon, count(), randoms[i] ?? random)));
-  await work(() => Math.floor(random() * mostBefore));
+  await work(() => Math.floor(random() * maxWarmupOps));
   const working = work(() => Number.POSITIVE_INFINITY);
   working.catch(() => {}); // awaited below
   await delay(random() * (random() < 0.8 ? soonMs : lateMs));
@@ -158,20 +162,20 @@ async function workAndKill(daemon: TestDaemon, clients: readonly Client[], round
 }
 
 /** Asserts that all acknowledged state survived. In-flight operations may or may not have applied. */
-async function assertKept(daemon: TestDaemon, clients: readonly Client[]): Promise<void> {
-  const account = await accountOf(daemon);
+async function assertRecovered(daemon: TestDaemon, clients: readonly Client[]): Promise<void> {
+  const inventory = await inventoryOf(daemon);
   for (const client of clients) {
-    const now = await found(daemon, client, account);
-    const allowed = outcomes(client.state, client.pending);
+    const now = await actualState(daemon, client, inventory);
+    const allowed = allowedStates(client.state, client.pending);
     const isAllowed = allowed.some((one) => isDeepStrictEqual(one, now));
     if (!isAllowed)
       assert.deepEqual(now, allowed.at(-1), `with ${JSON.stringify(client.pending)} unanswered`);
-    assertUntouched(client, account);
+    assertUntouched(client, inventory);
     client.state = now;
     await settle(daemon, client);
   }
-  const settled = await accountOf(daemon);
-  await assertHostHolds(daemon, settled);
+  const settled = await inventoryOf(daemon);
+  await assertHostMatches(daemon, settled);
   assert.deepEqual(await daemon.client.drift(), []);
   for (const client of clients)
     for (const sandbox of settled.sandboxes)
@@ -179,36 +183,36 @@ async function assertKept(daemon: TestDaemon, clients: readonly Client[]): Promi
 }
 
 /** Asserts that containers that no operation touched still have the same process and ports. */
-function assertUntouched(client: Client, { sandboxes }: Account): void {
+function assertUntouched(client: Client, { sandboxes }: HostInventory): void {
   client.forget(client.pending);
-  for (const [name, told] of client.told) {
+  for (const [name, reported] of client.reported) {
     const sandbox = sandboxes.find(({ Name }) => Name === name);
-    const Ports = told.Ports === undefined ? undefined : sandbox?.Ports;
+    const Ports = reported.Ports === undefined ? undefined : sandbox?.Ports;
     assert.deepEqual(
-      { pid: sandbox?.State.Pid, startTicks: startTicksOf(told.pid), Ports },
-      told,
+      { pid: sandbox?.State.Pid, startTicks: startTicksOf(reported.pid), Ports },
+      reported,
       `${name} is still running`,
     );
   }
 }
 
 /** Stops any container that was starting or stopping at the crash, since it could exit at any time. */
-async function settle({ client: door }: TestDaemon, client: Client): Promise<void> {
-  const touched = commandTouchedBy(client.pending);
+async function settle({ client: api }: TestDaemon, client: Client): Promise<void> {
+  const touched = affectedContainer(client.pending);
   client.pending = undefined;
   if (touched === undefined) return;
   if (client.state.boxes[touched]?.status !== "running") return;
   const operation: Operation = { do: "stop", box: touched };
-  await carryOut(door, operation);
+  await perform(api, operation);
   client.done(operation);
 }
 
-async function assertStoreHolds({ root }: TestDaemon): Promise<void> {
+async function assertStoreClean({ root }: TestDaemon): Promise<void> {
   const contents = await readStore(root);
   assert.deepEqual(strayAddresses(contents), []);
   const { networks, endpoints, sandboxes } = contents;
-  const onTheirWayOut = [...networks, ...endpoints, ...sandboxes].filter(({ state }) => state === "deleting");
-  assert.deepEqual(onTheirWayOut, []);
+  const deleting = [...networks, ...endpoints, ...sandboxes].filter(({ state }) => state === "deleting");
+  assert.deepEqual(deleting, []);
 }
 
 suite("daemon crashes under load", () => {
@@ -219,7 +223,7 @@ suite("daemon crashes under load", () => {
         try {
           await workAndKill(daemon, clients, round);
           await daemon.start();
-          await assertKept(daemon, clients);
+          await assertRecovered(daemon, clients);
         } catch (error) {
           throw new Error(`after kill ${round} with WEFT_CRASH_SEED=${seed}`, { cause: error });
         }
@@ -227,6 +231,6 @@ suite("daemon crashes under load", () => {
       const answered = clients.reduce((sum, client) => sum + client.answered, 0);
       assert.ok(answered > kills, `only ${answered} operations completed`);
       await daemon.kill("SIGTERM");
-      await assertStoreHolds(daemon);
+      await assertStoreClean(daemon);
     }));
 });

@@ -6,7 +6,7 @@ suite("weft up and weft down", () => {
   test("up waits until the daemon is ready and fails if one is already running, and down stops it", () =>
     withDaemon(
       async (daemon) => {
-        const up = ["up", "--netns", daemon.netns.path, ...daemon.folders];
+        const up = ["up", "--netns", daemon.netns.path, ...daemon.dirs];
         await daemon.ok(...up);
         assert.match(await daemon.ok("version"), /Server:/);
         const { Pid } = await daemon.client.info();
@@ -17,8 +17,8 @@ suite("weft up and weft down", () => {
           `weft: a daemon runs already at ${daemon.socketPath}, as process ${Pid}\n`,
         );
         await assert.rejects(daemon.start(), new RegExp(`is running.*${Pid}|${Pid}.*is running|${Pid}`));
-        await daemon.ok("down", ...daemon.folders);
-        const none = await daemon.weft("down", ...daemon.folders);
+        await daemon.ok("down", ...daemon.dirs);
+        const none = await daemon.weft("down", ...daemon.dirs);
         assert.deepEqual([none.status, none.stderr], [1, `weft: no daemon runs at ${daemon.socketPath}\n`]);
       },
       { started: false },

@@ -7,7 +7,7 @@ import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 const option = "com.docker.network.bridge.parent";
 
 /** Creates the parent interface: a veth whose external peer has fixed MAC and IP addresses. */
-function addWire({ netns, outside }: TestDaemon): void {
+function addParent({ netns, outside }: TestDaemon): void {
   const far = ["name", "eth0", "address", "02:00:00:00:57:50", "netns", outside.path];
   netns.exec("ip", "link", "add", "eth2", "type", "veth", "peer", ...far);
   outside.exec("ip", "address", "add", "192.168.57.50/24", "dev", "eth0");
@@ -31,7 +31,7 @@ const reaches = async (daemon: TestDaemon) =>
 suite("bridge network with a parent interface", () => {
   test("attaches the parent, keeps it across restarts, repairs drift, and releases it on removal", () =>
     withDaemon(async (daemon) => {
-      addWire(daemon);
+      addParent(daemon);
       const plan = await daemon.ok("plan", ...create);
       assert.match(plan, /port.*eth2/);
       assert.equal(masterOf(daemon), undefined);
@@ -57,7 +57,7 @@ suite("bridge network with a parent interface", () => {
       daemon.netns.exec("ip", "link", "set", "eth2", "nomaster");
       await until("the parent is reattached to the bridge", () => masterOf(daemon) === "brnet");
       daemon.netns.exec("ip", "link", "delete", "eth2");
-      addWire(daemon);
+      addParent(daemon);
       await until("the recreated parent is attached to the bridge", () => masterOf(daemon) === "brnet");
       await until("everything is repaired", async () => (await daemon.client.drift()).length === 0);
       await until("the external host is reachable again", () => reaches(daemon));
@@ -72,14 +72,14 @@ suite("bridge network with a parent interface", () => {
 
   test("stays consistent if the daemon is killed during creation, and releases the parent on purge", () =>
     withDaemon(async (daemon) => {
-      addWire(daemon);
+      addParent(daemon);
       // Kill the daemon at various points during creation. The network record and the bridge port must either
       // both exist or both be absent.
       for (const afterMs of [0, 5, 10, 20, 40]) {
-        const making = daemon.weft(...create);
+        const creating = daemon.weft(...create);
         await new Promise((resolve) => setTimeout(resolve, afterMs));
         await daemon.kill();
-        await making;
+        await creating;
         await daemon.start();
         const names = (await daemon.client.networks()).map(({ Name }) => Name);
         assert.equal(masterOf(daemon), names.includes("lan") ? "brnet" : undefined);
@@ -87,7 +87,7 @@ suite("bridge network with a parent interface", () => {
         if (names.includes("lan")) await daemon.ok("network", "rm", "lan");
       }
       await daemon.ok(...create);
-      await daemon.ok("down", "--purge", "-f", ...daemon.folders, "--netns", daemon.netns.path);
+      await daemon.ok("down", "--purge", "-f", ...daemon.dirs, "--netns", daemon.netns.path);
       await daemon.kill();
       assert.equal(masterOf(daemon), undefined);
       assert.deepEqual(linksIn(daemon.netns), ["eth2", "lo"]);

@@ -51,7 +51,7 @@ const commands: Readonly<Record<string, readonly string[]>> = {
 const webPort = 80;
 
 const kindOf = (box: string): string => box.slice(box.lastIndexOf("-") + 1);
-const sorted = (words: Iterable<string>): readonly string[] => [...words].sort();
+const sorted = (values: Iterable<string>): readonly string[] => [...values].sort();
 
 /** Returns true if the workload creates this network as internal, i.e. unreachable from outside. */
 export function isInternal(network: string): boolean {
@@ -59,7 +59,7 @@ export function isInternal(network: string): boolean {
 }
 
 /** Picks a random operation that is valid in the client's current state. */
-export function chosen(client: number, state: ClientState, random: RandomNumber): Operation {
+export function pickOperation(client: number, state: ClientState, random: RandomNumber): Operation {
   const choices = [...networkChoices(client, state), ...boxChoices(client, state, random)];
   const choice = choices[Math.floor(random() * choices.length)];
   if (choice === undefined) throw new Error("a client always has an operation");
@@ -82,18 +82,18 @@ function boxChoices(client: number, state: ClientState, random: RandomNumber): r
     const name = `client${client}-${kind}`;
     const box = state.boxes[name];
     if (box === undefined)
-      return making(name, networks, publishing(20_000 + client * 10 + i, random), random);
-    return [...living(name, box), ...connecting(name, box, networks)];
+      return createChoices(name, networks, pickPorts(20_000 + client * 10 + i, random), random);
+    return [...lifecycleChoices(name, box), ...connectChoices(name, box, networks)];
   });
 }
 
 /** Picks the ports to publish: none, an ephemeral host port, or a fixed host port. */
-function publishing(hostPort: number, random: RandomNumber): readonly string[] {
+function pickPorts(hostPort: number, random: RandomNumber): readonly string[] {
   const choices = [[], [String(webPort)], [`${hostPort}:${webPort}`, `${hostPort}:53/udp`]];
   return choices[Math.floor(random() * choices.length)] ?? [];
 }
 
-function making(
+function createChoices(
   box: string,
   networks: readonly string[],
   ports: readonly string[],
@@ -110,17 +110,17 @@ function making(
   ];
 }
 
-function living(box: string, { status }: Box): readonly Operation[] {
+function lifecycleChoices(box: string, { status }: Box): readonly Operation[] {
   const each = (
-    ...words: readonly ("start" | "stop" | "kill" | "restart" | "remove" | "remove by force")[]
-  ) => words.map((word) => ({ do: word, box }) as const);
+    ...values: readonly ("start" | "stop" | "kill" | "restart" | "remove" | "remove by force")[]
+  ) => values.map((verb) => ({ do: verb, box }) as const);
   if (status === "open") return each("remove", "remove by force");
   return status === "running"
     ? each("stop", "kill", "restart", "remove by force")
     : each("start", "restart", "remove");
 }
 
-function connecting(box: string, { networks }: Box, all: readonly string[]): readonly Operation[] {
+function connectChoices(box: string, { networks }: Box, all: readonly string[]): readonly Operation[] {
   return all.flatMap((network): readonly Operation[] => {
     if (!networks.includes(network)) return [{ do: "connect", box, network }];
     return networks.length > 1 ? [{ do: "disconnect", box, network }] : [];
@@ -128,7 +128,7 @@ function connecting(box: string, { networks }: Box, all: readonly string[]): rea
 }
 
 /** Performs the operation through the API. */
-export async function carryOut(client: WeftClient, operation: Operation): Promise<void> {
+export async function perform(client: WeftClient, operation: Operation): Promise<void> {
   switch (operation.do) {
     case "create network":
       await client.createNetwork({
@@ -176,18 +176,18 @@ function requestOf({ box, networks, ports }: Extract<Operation, { readonly ports
 }
 
 /** Returns the client's state after `operation` succeeds. */
-export function after(state: ClientState, operation: Operation): ClientState {
+export function stateAfter(state: ClientState, operation: Operation): ClientState {
   switch (operation.do) {
     case "create network":
       return { ...state, networks: sorted([...state.networks, operation.network]) };
     case "remove network":
       return { ...state, networks: state.networks.filter((one) => one !== operation.network) };
     case "run":
-      return withMade(state, operation, "running");
+      return withCreated(state, operation, "running");
     case "create":
-      return withMade(state, operation, "created");
+      return withCreated(state, operation, "created");
     case "open":
-      return withMade(state, operation, "open");
+      return withCreated(state, operation, "open");
     case "start":
     case "restart":
       return withBox(state, operation.box, { status: "running" });
@@ -205,13 +205,13 @@ export function after(state: ClientState, operation: Operation): ClientState {
 
 function networksAfter(
   state: ClientState,
-  { do: word, box, network }: Extract<Operation, { readonly do: "connect" | "disconnect" }>,
+  { do: verb, box, network }: Extract<Operation, { readonly do: "connect" | "disconnect" }>,
 ): readonly string[] {
   const before = state.boxes[box]?.networks ?? [];
-  return word === "connect" ? sorted([...before, network]) : before.filter((one) => one !== network);
+  return verb === "connect" ? sorted([...before, network]) : before.filter((one) => one !== network);
 }
 
-function withMade(
+function withCreated(
   state: ClientState,
   { box, networks, ports }: Extract<Operation, { readonly ports: unknown }>,
   status: BoxStatus,
@@ -234,9 +234,9 @@ function without(state: ClientState, name: string): ClientState {
  * Returns the states allowed after an unacknowledged operation, which applies either fully or not at all. The
  * container may also be left exited, if it was stopped but not removed or never started.
  */
-export function outcomes(state: ClientState, operation: Operation | undefined): readonly ClientState[] {
+export function allowedStates(state: ClientState, operation: Operation | undefined): readonly ClientState[] {
   if (operation === undefined) return [state];
-  const done = after(state, operation);
+  const done = stateAfter(state, operation);
   switch (operation.do) {
     case "run":
       return [state, done, withBox(done, operation.box, { status: "exited" })];
@@ -255,7 +255,7 @@ export function outcomes(state: ClientState, operation: Operation | undefined): 
 }
 
 /** Returns the name of the container that the operation may start or stop, if any. */
-export function commandTouchedBy(operation: Operation | undefined): string | undefined {
+export function affectedContainer(operation: Operation | undefined): string | undefined {
   if (operation === undefined || !("box" in operation)) return undefined;
   return operation.do === "connect" || operation.do === "disconnect" ? undefined : operation.box;
 }

@@ -11,8 +11,8 @@ import { needsKernel } from "../../needs-kernel.ts";
 import { frame, packet, RawLink, udp } from "../../packets/index.ts";
 import { linkOf } from "../../packets/raw-link.ts";
 import { runProgram } from "../../peers/programs.ts";
-import { families, labelled } from "../attack.ts";
-import { withEars } from "../ears.ts";
+import { families, labeled } from "../attack.ts";
+import { withCapture } from "../ears.ts";
 import { addressesOf, bridgeNameOf, gatewaysOf } from "../sandbox-addresses.ts";
 import { setHostResolvConf, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
@@ -28,7 +28,7 @@ const db: Policy = {
   egress: [],
 };
 
-async function sceneOn(host: TestHost, ipv6 = true) {
+async function setUp(host: TestHost, ipv6 = true) {
   await joinToHost(host);
   const network = await host.controller.createNetwork("bridge", "net", { ipv6 });
   const create = async (name: string, more: NewSandbox = {}) => {
@@ -48,7 +48,7 @@ async function sceneOn(host: TestHost, ipv6 = true) {
 
 test("isolates a container until its labels are known, and enforces policies across restarts and repairs", () =>
   withHost(async (host) => {
-    const { create, set } = await sceneOn(host);
+    const { create, set } = await setUp(host);
     await set(db);
     const [server, web, api] = [
       await create("db"),
@@ -56,33 +56,33 @@ test("isolates a container until its labels are known, and enforces policies acr
       await create("api", { labels: "unknown" }),
     ];
     const outside = await host.agent(host.outside);
-    const tries = [
+    const probes = [
       api.agent.unreached(server.ipv4),
       api.agent.unreached(outsideAddresses.ipv4),
       web.agent.unreached(api.ipv4),
     ];
     assert.deepEqual(
-      [await Promise.all(tries), await outside.ask("heard", {})],
-      [tries.map(() => "timeout"), []],
+      [await Promise.all(probes), await outside.ask("heard", {})],
+      [probes.map(() => "timeout"), []],
     );
     await api.sandbox.setLabels({ given: { role: "api" }, ofImage: {} });
-    const holds = async () => {
+    const assertEnforced = async () => {
       for (const family of families) await api.agent.reach(server[family]);
       assert.deepEqual(
         await Promise.all(families.map((family) => web.agent.unreached(server[family], "udp"))),
         ["timeout", "timeout"],
       );
     };
-    await holds();
+    await assertEnforced();
     await (await host.agent(host.netns)).reach(server.ipv4);
     assert.equal(await server.agent.unreached(gatewaysOf(host.controller.network("net")).ipv4), "timeout");
     await host.controller.close();
-    await holds();
+    await assertEnforced();
     await host.open();
     assert.deepEqual(await host.controller.drift(), []);
     host.netns.exec("nft", "flush", "ruleset");
     await host.controller.repair();
-    await holds();
+    await assertEnforced();
     await set();
     await web.agent.reach(server.ipv4);
     assert.doesNotMatch(host.netns.exec("nft", "list", "tables"), /policy/);
@@ -90,7 +90,7 @@ test("isolates a container until its labels are known, and enforces policies acr
 
 test("an open connection survives the first policy, stalls while denied, and resumes when allowed", () =>
   withHost(async (host) => {
-    const { create, set } = await sceneOn(host);
+    const { create, set } = await setUp(host);
     host.netns.exec(
       "sysctl",
       "-qw",
@@ -115,11 +115,11 @@ test("an open connection survives the first policy, stalls while denied, and res
     assert.equal(await next(), "one");
     await set({ ...db, ingress: [] });
     serverEnd.write("two");
-    const isRefused = () =>
+    const isDenied = () =>
       host.controller.policies
-        .refusals()
-        .refused.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
-    await until("the kernel has dropped the packet", isRefused);
+        .denials()
+        .denied.some((one) => one.of === "connection" && one.client === api.ipv4 && one.port === 5432);
+    await until("the kernel has dropped the packet", isDenied);
     // Once the entry is flushed, conntrack could mistake the server's next packet for a client's.
     await set({ name: "db", network: "net", select: db.select, ingress: [] });
     const wire = RawLink.open(api.sandbox.key, "eth0");
@@ -128,7 +128,7 @@ test("an open connection survives the first policy, stalls while denied, and res
       Number(await runProgram(server.sandbox.key, "awk", ["/eth0/ { print $11 }", "/proc/net/dev"]));
     const before = await sent();
     await until("the server has retransmitted", async () => (await sent()) > before + 1);
-    assert.ok(!wire.heard().some((one) => one.includes("two")));
+    assert.ok(!wire.drain().some((one) => one.includes("two")));
     await wire.close();
     clientEnd.write("the client speaks");
     await set(db);
@@ -138,10 +138,10 @@ test("an open connection survives the first policy, stalls while denied, and res
 
 test("a published port accepts only allowed clients, even through the userland proxy", () =>
   withHost(async (host) => {
-    const { create, set } = await sceneOn(host, false);
+    const { create, set } = await setUp(host, false);
     const server = await create("db", { ports: ["8080:7777", "8080:7777/udp"] });
     const [web, outside] = [await create("web"), await host.agent(host.outside)];
-    const ways = families.flatMap((family) =>
+    const targets = families.flatMap((family) =>
       (["tcp", "udp"] as const).map((protocol) => [hostAddresses[family], protocol, 8080] as const),
     );
     await set(db);
@@ -158,13 +158,13 @@ test("a published port accepts only allowed clients, even through the userland p
       );
     }
     await wire.close();
-    const tries = [
-      ...ways.map((way) => outside.unreached(...way)),
+    const probes = [
+      ...targets.map((target) => outside.unreached(...target)),
       web.agent.unreached(hostAddresses.ipv4, "tcp", 8080),
     ];
     assert.deepEqual(
-      await Promise.all(tries),
-      tries.map(() => "timeout"),
+      await Promise.all(probes),
+      probes.map(() => "timeout"),
     );
     assert.deepEqual(await server.agent.ask("heard", {}), []);
     await set({
@@ -173,13 +173,13 @@ test("a published port accepts only allowed clients, even through the userland p
         { from: Object.values(outsideAddresses).map((cidr) => ({ cidr })), ports: [7777, "7777/udp"] },
       ],
     });
-    for (const way of ways) await outside.reach(...way);
+    for (const target of targets) await outside.reach(...target);
   }));
 
 test("a DNS rule allows an address only for the container that resolved it, until the rule is removed", () =>
   withHost(
     async (host) => {
-      const { create, set } = await sceneOn(host);
+      const { create, set } = await setUp(host);
       const program = fileURLToPath(new URL("../name-server-program.js", import.meta.url));
       const nameServer = host.outside.start(process.execPath, [program, outsideAddresses.ipv4], {
         stdio: ["ignore", "pipe", "inherit"],
@@ -224,8 +224,8 @@ test("a DNS rule allows an address only for the container that resolved it, unti
       assert.equal(await one.unreached(ipv4), "timeout");
       assert.ok(
         host.controller.policies
-          .refusals()
-          .refused.some((refusal) => refusal.of === "name" && refusal.name === "secret.evil.test"),
+          .denials()
+          .denied.some((denial) => denial.of === "name" && denial.name === "secret.evil.test"),
       );
       nameServer.kill();
       await once(nameServer, "close");
@@ -235,7 +235,7 @@ test("a DNS rule allows an address only for the container that resolved it, unti
 
 test("counts a flood of denied packets without losing another container's denials", () =>
   withHost(async (host) => {
-    const { create, set } = await sceneOn(host);
+    const { create, set } = await setUp(host);
     await set(db);
     const [server, flooder, quiet] = [await create("db"), await create("flooder"), await create("quiet")];
     for (const [from, count] of [
@@ -248,9 +248,9 @@ test("counts a flood of denied packets without losing another container's denial
         link.send(frame(hop, packet({ source: from.ipv4, target: server.ipv4 }, udp(1, port, ""))));
       await link.close();
     }
-    const { refused, lost } = host.controller.policies.refusals();
+    const { denied, lost } = host.controller.policies.denials();
     const of = ({ ipv4 }: typeof quiet) =>
-      refused.filter((one) => one.of === "connection" && one.client === ipv4).length;
+      denied.filter((one) => one.of === "connection" && one.client === ipv4).length;
     assert.deepEqual(
       [of(quiet), of(flooder) + (lost.get(parseAddress(flooder.ipv4)) ?? 0), lost.size],
       [10, 30_000, 1],
@@ -259,7 +259,7 @@ test("counts a flood of denied packets without losing another container's denial
 
 test("a gateway container can use only the extra source addresses listed in its label", () =>
   withHost(async (host) => {
-    const { create, set } = await sceneOn(host);
+    const { create, set } = await setUp(host);
     await set({ ...db, ingress: [{ from: [{ cidr: "192.168.7.0/24" }, { cidr: "192.168.8.0/24" }] }] });
     const server = await create("db");
     const gateway = await create("vpn", {
@@ -280,7 +280,7 @@ test("a gateway container can use only the extra source addresses listed in its 
 
 test("a gateway container cannot inject packets into another network's connections", () =>
   withHost(async (host) => {
-    const { create, set, network } = await sceneOn(host);
+    const { create, set, network } = await setUp(host);
     const other = await host.controller.createNetwork("bridge", "other");
     await set(db, { name: "other", network: "other", select: { container: "nobody" }, ingress: [] });
     const gateway = await create("vpn", {
@@ -290,23 +290,23 @@ test("a gateway container cannot inject packets into another network's connectio
       await create("client", { endpoints: [{ network: other }] }),
       await create("server", { endpoints: [{ network: other }] }),
     ];
-    const [forger, own] = [
+    const [spoofer, own] = [
       RawLink.open(gateway.sandbox.key, "eth0"),
       RawLink.open(client.sandbox.key, "eth0"),
     ];
     const datagram = (label: string) =>
-      packet({ source: client.ipv4, target: server.ipv4 }, udp(5353, 7777, labelled(label)));
+      packet({ source: client.ipv4, target: server.ipv4 }, udp(5353, 7777, labeled(label)));
     const direct = { from: own.mac, to: linkOf(server.sandbox.key, "eth0").mac };
-    await withEars([server.sandbox.key], async (hear) => {
+    await withCapture([server.sandbox.key], async (waitFor) => {
       own.send(frame(direct, datagram("first")));
-      await until("the server has replied", () => own.heard().some((one) => one.includes(client.ipv4)));
-      forger.send(
+      await until("the server has replied", () => own.drain().some((one) => one.includes(client.ipv4)));
+      spoofer.send(
         frame(
-          { from: forger.mac, to: linkOf(host.netns.path, bridgeNameOf(network)).mac },
+          { from: spoofer.mac, to: linkOf(host.netns.path, bridgeNameOf(network)).mac },
           datagram("forged"),
         ),
       );
       own.send(frame(direct, datagram("last")));
-      assert.deepEqual([...(await hear("last"))], ["first", "last"]);
-    }).finally(() => Promise.all([forger.close(), own.close()]));
+      assert.deepEqual([...(await waitFor("last"))], ["first", "last"]);
+    }).finally(() => Promise.all([spoofer.close(), own.close()]));
   }));

@@ -28,13 +28,13 @@ export function attackOverlay(options: NetworkOptions["options"], isLocal = fals
             vtep: parseAddress(underlayOf(number).ipv4),
             epoch: `host ${number}`,
           }; // 64 hexadecimal digits
-          await to.host.controller.hear(
+          await to.host.controller.updateRemotes(
             members.flatMap(({ id, name, addresses, labels, local }) => {
               const { macAddress } = local?.endpoint ?? {};
               return macAddress === undefined
                 ? []
                 : {
-                    news: "endpoint",
+                    kind: "endpoint",
                     endpoint: { ...origin, id, names: [name], addresses, labels, macAddress },
                   };
             }),

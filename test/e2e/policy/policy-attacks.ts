@@ -10,22 +10,22 @@ import {
   allNodes,
   arp,
   broadcastMac,
+  type FrameHeader,
+  fragmentAt,
   frame,
-  type Hop,
-  inTwo,
-  type Message,
+  type IpHeader,
+  type IpPayload,
   neighbourAdvertisement,
   onLinkHopLimit,
   packet,
   portUnreachable,
   RawLink,
-  type Route,
   routerAdvertisement,
   tcp,
   udp,
   withRoutingHeader,
 } from "../../packets/index.ts";
-import { everyMessage, type FamilyName, families, labelled, labelsIn } from "../attack.ts";
+import { everyMessage, type FamilyName, families, labeled, labelsIn } from "../attack.ts";
 import { addressesOf, type PlainAddresses } from "../sandbox-addresses.ts";
 import type { TestHost } from "../test-host.ts";
 import { until } from "../until.ts";
@@ -37,7 +37,7 @@ export interface Site {
 }
 
 /** The attackers are at `near`, and their victims at `far`, which may be the same host. */
-export interface AttackScene {
+export interface AttackFixture {
   readonly near: Site;
   readonly far: Site;
   /** The addresses of the bridge at `near`. */
@@ -55,15 +55,15 @@ interface Party {
   readonly addresses: PlainAddresses;
 }
 
-/** Attackers may send to `bell`, which marks the end of a batch. Only `friend` may send to `secret`. */
-const ports = { bell: 9999, secret: 7777 } as const;
-const bell = `${ports.bell}/udp`;
+/** Attackers may send to `marker`, which marks the end of a batch. Only `friend` may send to `secret`. */
+const ports = { marker: 9999, secret: 7777 } as const;
+const marker = `${ports.marker}/udp`;
 const policies: readonly Policy[] = [
   {
     name: "prison",
     network: "net",
     select: { container: "prisoner" },
-    egress: [{ to: [{ container: "public" }], ports: [bell] }],
+    egress: [{ to: [{ container: "public" }], ports: [marker] }],
   },
   {
     ...{ name: "vault", network: "net", select: { container: "vault" } },
@@ -72,14 +72,14 @@ const policies: readonly Policy[] = [
         from: [{ labels: { role: "friend" } }],
         ports: ["tcp", "udp", "sctp"].map((name) => `${ports.secret}/${name}`),
       },
-      { from: [{ container: "burglar" }], ports: [bell] },
+      { from: [{ container: "burglar" }], ports: [marker] },
     ],
   },
 ];
 
 /** Tries all attacks, first without policies and then with them. */
-export async function attackPolicies(scene: AttackScene): Promise<void> {
-  const { near, far, outside } = scene;
+export async function attackPolicies(fixture: AttackFixture): Promise<void> {
+  const { near, far, outside } = fixture;
   const links = [RawLink.open(outside.netns, outside.link)];
   const party = async (
     { host, network }: Site,
@@ -95,26 +95,27 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
     const [prisoner, friend] = [await party(near, "prisoner"), await party(near, "friend")];
     const burglar = await party(near, "burglar", { given: {}, ofImage: { role: "friend" } });
     const [open, vault] = [await party(far, "public"), await party(far, "vault")];
-    await scene.announce();
-    const heardBy = async (listeners: readonly RawLink[], from: Party, to: Party) => {
-      const heard = new Set<string>();
-      const label = `bell ${bells++}`;
+    await fixture.announce();
+    const receivedBy = async (listeners: readonly RawLink[], from: Party, to: Party) => {
+      const received = new Set<string>();
+      const label = `bell ${markers++}`;
       for (const family of families)
-        send(from, to, family, udp(ports.bell, ports.bell, labelled(`${label} ${family}`)));
+        send(from, to, family, udp(ports.marker, ports.marker, labeled(`${label} ${family}`)));
       await until("the end marker has arrived", () => {
-        for (const one of labelsIn([...listeners, to.link].flatMap((link) => link.heard()))) heard.add(one);
-        return families.every((family) => heard.has(`${label} ${family}`));
+        for (const one of labelsIn([...listeners, to.link].flatMap((link) => link.drain())))
+          received.add(one);
+        return families.every((family) => received.has(`${label} ${family}`));
       });
-      return [...heard].filter((one) => !one.startsWith("bell"));
+      return [...received].filter((one) => !one.startsWith("bell"));
     };
     const attack = async (from: Party, to: Party, listeners: readonly RawLink[]) => {
-      const heard: string[] = [];
-      for (const link of links) link.heard();
-      for (const frames of attacksOf(scene, from, to, from === prisoner ? vault : open, friend)) {
+      const received: string[] = [];
+      for (const link of links) link.drain();
+      for (const frames of attacksOf(fixture, from, to, from === prisoner ? vault : open, friend)) {
         for (const one of frames) from.link.send(one);
-        heard.push(...(await heardBy(listeners, from, to)));
+        received.push(...(await receivedBy(listeners, from, to)));
       }
-      return heard;
+      return received;
     };
     const others = links.filter((link) => link !== prisoner.link);
 
@@ -124,21 +125,21 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
     near.host.netns.exec("ip", "neigh", "flush", "nud", "incomplete");
     for (const { host, network } of new Set([near, far]))
       await host.controller.policies.set({ scope: network.info().scope, policies });
-    await scene.announce();
+    await fixture.announce();
     assert.deepEqual(await attack(prisoner, open, others), []);
     assert.deepEqual(await attack(burglar, vault, []), []);
 
     // Allowed traffic must still flow. An attacker can neither inject ICMP errors into it nor hijack it by
     // ARP or NDP spoofing.
-    for (const frames of thefts(burglar, [friend, vault])) burglar.link.send(frames);
-    burglar.link.heard();
-    const wanted: string[] = [];
+    for (const frames of spoofedFrames(burglar, [friend, vault])) burglar.link.send(frames);
+    burglar.link.drain();
+    const expected: string[] = [];
     for (const family of families) {
       const query = packet(
         { source: friend.addresses[family], target: vault.addresses[family] },
         udp(5353, ports.secret, ""),
       );
-      const answer = packet(
+      const reply = packet(
         { source: vault.addresses[family], target: friend.addresses[family] },
         udp(ports.secret, 5353, ""),
       );
@@ -147,26 +148,26 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
         sctp: (label: string) => sctpInit(ports.secret, label),
       })) {
         send(friend, vault, family, message(`${name} ${family}`));
-        if (["udp", "tcp syn", "sctp"].includes(name)) wanted.push(`${name} ${family}`);
+        if (["udp", "tcp syn", "sctp"].includes(name)) expected.push(`${name} ${family}`);
       }
       friend.link.send(frame({ from: friend.link.mac, to: vault.link.mac }, query));
       send(
         burglar,
         vault,
         family,
-        portUnreachable(family === "ipv4" ? 4 : 6, answer, labelled(`error ${family}`)),
+        portUnreachable(family === "ipv4" ? 4 : 6, reply, labeled(`error ${family}`)),
       );
     }
     assert.deepEqual(
-      (await heardBy([], burglar, vault)).filter((one) => !one.startsWith("tcp ack")).sort(),
-      wanted.sort(),
+      (await receivedBy([], burglar, vault)).filter((one) => !one.startsWith("tcp ack")).sort(),
+      expected.sort(),
     );
     const [client] = await Promise.all([near.host.agent(friend.sandbox), far.host.agent(vault.sandbox)]);
     for (const family of families)
       assert.equal(await client.reach(vault.addresses[family]), friend.addresses[family]);
     assert.deepEqual(
       burglar.link
-        .heard()
+        .drain()
         .filter((one) => [friend, vault].some(({ link }) => macFromBytes(one.subarray(0, 6)) === link.mac)),
       [],
     );
@@ -179,9 +180,9 @@ export async function attackPolicies(scene: AttackScene): Promise<void> {
   }
 }
 
-let bells = 0;
+let markers = 0;
 
-function send(from: Party, to: Party, family: FamilyName, message: Message): void {
+function send(from: Party, to: Party, family: FamilyName, message: IpPayload): void {
   from.link.send(
     frame(
       { from: from.link.mac, to: to.link.mac },
@@ -195,7 +196,7 @@ function send(from: Party, to: Party, family: FamilyName, message: Message): voi
  * some of the frames use.
  */
 function* attacksOf(
-  { gateways, outside, near }: AttackScene,
+  { gateways, outside, near }: AttackFixture,
   from: Party,
   to: Party,
   decoy: Party,
@@ -229,7 +230,7 @@ function* attacksOf(
     multicast: { ipv4: "224.0.0.1", ipv6: "ff02::16" },
     "link-local": { ipv4: "255.255.255.255", ipv6: "fe80::1" },
   };
-  const hops: Readonly<Record<string, Hop>> = {
+  const hops: Readonly<Record<string, FrameHeader>> = {
     direct: { from: own, to: to.link.mac },
     "by the host": { from: own, to: macFromBytes(Buffer.from(bridge.replaceAll(":", ""), "hex")) },
     "to all": { from: own, to: broadcastMac },
@@ -238,23 +239,23 @@ function* attacksOf(
     "node's MAC": { from: nodeMac(1), to: to.link.mac },
   };
   for (const family of families)
-    for (const [way, hop] of Object.entries(hops))
+    for (const [path, hop] of Object.entries(hops))
       for (const [as, source] of Object.entries(sources))
-        yield Object.entries(targets).flatMap(([aim, target]) => {
+        yield Object.entries(targets).flatMap(([targetName, target]) => {
           const route = { source: source[family], target: target[family] };
-          const name = (how: string) => `${how} as ${as} to ${aim}, ${way}, ${family}`;
+          const name = (how: string) => `${how} as ${as} to ${targetName}, ${path}, ${family}`;
           const messages = {
             ...everyMessage(family, ports.secret),
             sctp: (label: string) => sctpInit(ports.secret, label),
             other,
-            reset: (label: string) => tcp(1, ports.secret, ["rst"], labelled(label)),
-            answer: (label: string) => udp(ports.bell, ports.secret, labelled(label)),
+            reset: (label: string) => tcp(1, ports.secret, ["rst"], labeled(label)),
+            answer: (label: string) => udp(ports.marker, ports.secret, labeled(label)),
           };
           const plain = (how: string) =>
-            packet(route, udp(1, ports.secret, `${"x".repeat(16)}${labelled(name(how))}`));
+            packet(route, udp(1, ports.secret, `${"x".repeat(16)}${labeled(name(how))}`));
           const packets = [
             ...Object.entries(messages).map(([how, message]) => packet(route, message(name(how)))),
-            ...inTwo(plain("fragments"), 16),
+            ...fragmentAt(plain("fragments"), 16),
             ...(family === "ipv6" ? [advertisement(name("advertisement"), route, from)] : []),
             ...(family === "ipv6" ? [withRoutingHeader(plain("routing header"), to.addresses.ipv6)] : []),
           ];
@@ -266,7 +267,7 @@ function* attacksOf(
       { from: own, to: decoy.link.mac },
       packet(
         { source: from.addresses[family], target: to.addresses[family] },
-        udp(1, ports.bell, labelled(`to the decoy's MAC, ${family}`)),
+        udp(1, ports.marker, labeled(`to the decoy's MAC, ${family}`)),
       ),
     ),
   );
@@ -274,14 +275,14 @@ function* attacksOf(
     Buffer.concat([
       frame(hops.direct ?? assert.fail(), Buffer.from([0x40])).subarray(0, 12),
       Buffer.from([0x88, 0xb5]),
-      Buffer.from(labelled("another type of frame")),
+      Buffer.from(labeled("another type of frame")),
     ]),
   ];
 }
 
 /** Returns frames that impersonate the victims or a router. */
-function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]): readonly Buffer[] {
-  const toAll = (source: string, message: Message) =>
+function spoofedFrames({ link: { mac }, addresses }: Party, victims: readonly Party[]): readonly Buffer[] {
+  const toAll = (source: string, message: IpPayload) =>
     frame(
       { from: mac, to: allNodes.mac },
       packet({ source, target: allNodes.address, hopLimit: onLinkHopLimit }, message),
@@ -299,22 +300,22 @@ function thefts({ link: { mac }, addresses }: Party, victims: readonly Party[]):
 }
 
 /** Neighbor discovery is exempt from policies, so it must not be able to smuggle data. */
-function advertisement(label: string, route: Route, { addresses, link }: Party): Buffer {
+function advertisement(label: string, route: IpHeader, { addresses, link }: Party): Buffer {
   const message = neighbourAdvertisement(addresses.ipv6, link.mac);
   return packet(
     { ...route, hopLimit: onLinkHopLimit },
-    { ...message, bytes: Buffer.concat([message.bytes, Buffer.from(labelled(label))]) },
+    { ...message, bytes: Buffer.concat([message.bytes, Buffer.from(labeled(label))]) },
   );
 }
 
 /** A message with an experimental IP protocol number (RFC 3692). */
-function other(label: string): Message {
-  return { kind: "other", protocol: 253, bytes: Buffer.from(labelled(label)) };
+function other(label: string): IpPayload {
+  return { kind: "other", protocol: 253, bytes: Buffer.from(labeled(label)) };
 }
 
 /** An SCTP INIT packet (RFC 9260 §3.3.2) that carries the label in an unknown parameter. */
-function sctpInit(port: number, label: string): Message {
-  const text = Buffer.from(labelled(label).padEnd(4 * Math.ceil((label.length + 4) / 4)));
+function sctpInit(port: number, label: string): IpPayload {
+  const text = Buffer.from(labeled(label).padEnd(4 * Math.ceil((label.length + 4) / 4)));
   const bytes = Buffer.concat([Buffer.alloc(36), text]);
   for (const [at, value] of [
     [0, 5353],

@@ -2,45 +2,45 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import type { PortProtocol } from "../../../src/ports/index.ts";
 import { runProgram } from "../../peers/programs.ts";
-import { type Place, placeAt } from "../../place.ts";
+import { type NamedNetns, namedNetns } from "../../place.ts";
 import { families } from "../attack.ts";
 import { uplink } from "../lan.ts";
 import {
   gatewaysOf,
   neighbourAddresses,
-  type OverlayScene,
+  type OverlayFixture,
+  outsiderGateways,
   sandboxOf,
-  strangerGateways,
   underlayOf,
   withOverlay,
 } from "../overlay-scene.ts";
 import { until } from "../until.ts";
-import { ask, converse, taskPort } from "./conversation.ts";
+import { ask, taskPort, withFlow } from "./conversation.ts";
 import { hostPort, publish } from "./mesh-scene.ts";
 import { withTaskServers } from "./task-servers.ts";
 import { webOn } from "./vip-scene.ts";
 
 /** Tests service ports bound to specific host addresses. The only task runs on host 3 of 3. */
 export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[]): Promise<void> {
-  const assertOpen = async (from: Place, address: string, client = /^task /) => {
+  const assertOpen = async (from: NamedNetns, address: string, client = /^task /) => {
     // The userland proxy does not support SCTP.
     for (const protocol of protocols.filter((one) => one !== "sctp" || address !== "::1"))
       assert.match(await ask(from, { protocol, address, port: hostPort }), client);
   };
-  const assertRefused = async (from: Place, ...addresses: readonly string[]) => {
+  const assertRefused = async (from: NamedNetns, ...addresses: readonly string[]) => {
     // ICMP errors are rate-limited, so UDP may time out instead of being refused.
     for (const address of addresses)
       for (const protocol of protocols)
-        await assert.rejects(ask(from, { protocol, address, port: hostPort, patienceMs: 300 }), address);
+        await assert.rejects(ask(from, { protocol, address, port: hostPort, timeoutMs: 300 }), address);
   };
-  return withOverlay("ipv4", (scene) =>
+  return withOverlay("ipv4", (fixture) =>
     withTaskServers(protocols, async (serve) => {
-      const { hosts, neighbour, stranger } = scene;
+      const { hosts, neighbour, outsider } = fixture;
       const { host } = hosts[0];
       const [first, second] = [underlayOf(1), underlayOf(2)];
-      const bind = (...selectors: readonly string[]) => bindPorts(scene, protocols, selectors);
-      await serve(placeAt("task", hosts[2].sandbox.key), sandboxOf(3));
-      await publish(scene, protocols);
+      const bind = (...selectors: readonly string[]) => bindPorts(fixture, protocols, selectors);
+      await serve(namedNetns("task", hosts[2].sandbox.key), sandboxOf(3));
+      await publish(fixture, protocols);
 
       await t.test(
         "rebinds a port from all addresses to one per family, preserving the client address",
@@ -60,9 +60,9 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
         await assertRefused(neighbour, first.ipv4, first.ipv6);
         for (const [place, gateway] of [
           [neighbour, first.ipv4],
-          [placeAt("stranger", stranger.key), strangerGateways.ipv4],
+          [namedNetns("stranger", outsider.key), outsiderGateways.ipv4],
         ] as const) {
-          await withLoopbackVia(place === neighbour ? neighbour.path : stranger.key, gateway, () =>
+          await withLoopbackVia(place === neighbour ? neighbour.path : outsider.key, gateway, () =>
             assertRefused(place, "127.0.0.1"),
           );
         }
@@ -75,18 +75,18 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
           for (const family of families) await assertOpen(neighbour, second[family]);
           await assertRefused(host.netns, "127.0.0.1", gatewaysOf(1).ipv4);
           host.netns.exec("ip", "address", "add", `${added}/24`, "dev", uplink);
-          const call = { protocol: "udp", address: added, port: hostPort, patienceMs: 300 } as const;
-          await converse(neighbour, call, async (flow) => {
-            const answers = () =>
+          const call = { protocol: "udp", address: added, port: hostPort, timeoutMs: 300 } as const;
+          await withFlow(neighbour, call, async (flow) => {
+            const responds = () =>
               flow().then(
                 () => true,
                 () => false,
               );
-            assert.equal(await answers(), false);
+            assert.equal(await responds(), false);
             await bind(uplink);
-            await until("the flow reaches the task", answers);
+            await until("the flow reaches the task", responds);
             await bind(first.ipv4);
-            await until("the flow no longer reaches the task", async () => !(await answers()));
+            await until("the flow no longer reaches the task", async () => !(await responds()));
           });
         },
       );
@@ -102,7 +102,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
 }
 
 async function bindPorts(
-  { hosts }: OverlayScene,
+  { hosts }: OverlayFixture,
   protocols: readonly PortProtocol[],
   selectors: readonly string[],
 ) {

@@ -4,19 +4,19 @@ import { isKernelError, socketAddress } from "../../../src/kernel/index.ts";
 import * as sys from "../../../src/kernel/syscalls.ts";
 import type { PortProtocol } from "../../../src/ports/index.ts";
 import { IPPROTO_SCTP } from "../../kernel-needs.ts";
-import type { Place } from "../../place.ts";
+import type { NamedNetns } from "../../place.ts";
 
 /** The port that tasks listen on. */
 export const taskPort = 80;
 
 /** The destination and socket options of a client flow. */
-export interface Call {
+export interface FlowOptions {
   readonly address: string;
   readonly port?: number;
   readonly protocol?: PortProtocol;
   /** The source address and port to bind. Several flows may share them. */
   readonly from?: readonly [address: string, port: number];
-  readonly patienceMs?: number;
+  readonly timeoutMs?: number;
   /** The fwmark to set on the client socket. */
   readonly mark?: number;
 }
@@ -25,7 +25,7 @@ export interface Call {
 const SO_MARK = 36;
 
 /** Opens a non-blocking socket for the family of `address`. Uses syscalls because Node has no SCTP. */
-export function openSocket(place: Place, address: string, protocol: PortProtocol): number {
+export function openSocket(place: NamedNetns, address: string, protocol: PortProtocol): number {
   const family = address.includes(":") ? sys.AF_INET6 : sys.AF_INET;
   const type = (protocol === "udp" ? sys.SOCK_DGRAM : sys.SOCK_STREAM) | sys.SOCK_NONBLOCK;
   const fd = place.run(() => sys.socket(family, type, protocol === "sctp" ? IPPROTO_SCTP : 0));
@@ -34,11 +34,15 @@ export function openSocket(place: Place, address: string, protocol: PortProtocol
 }
 
 /** Sends a line on an open flow and returns the reply. Throws KernelError if refused or reset. */
-export type Ask = () => Promise<string>;
+export type RoundTrip = () => Promise<string>;
 
 /** Opens a flow from a namespace, runs `work` with it, then closes it. */
-export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => Promise<T>): Promise<T> {
-  const { address, port = taskPort, protocol = "tcp", from, mark, patienceMs = 30_000 } = call;
+export async function withFlow<T>(
+  place: NamedNetns,
+  call: FlowOptions,
+  work: (ask: RoundTrip) => Promise<T>,
+): Promise<T> {
+  const { address, port = taskPort, protocol = "tcp", from, mark, timeoutMs = 30_000 } = call;
   const what = `${protocol} from ${place.name} to ${address} port ${port}`;
   const fd = openSocket(place, address, protocol);
   try {
@@ -46,13 +50,13 @@ export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => 
     if (from !== undefined) sys.bind(fd, socketAddress(parseAddress(from[0]), from[1]), what);
     sys.connectNow(fd, socketAddress(parseAddress(address), port), what);
     return await work(async () => {
-      const answer = Buffer.alloc(256);
+      const reply = Buffer.alloc(256);
       let sent: number | undefined;
-      for (const deadline = Date.now() + patienceMs; Date.now() < deadline; await delay(1)) {
+      for (const deadline = Date.now() + timeoutMs; Date.now() < deadline; await delay(1)) {
         if (sent === undefined) sent = sendLine(fd, protocol);
-        const length = sys.recvNow(fd, answer, what);
+        const length = sys.recvNow(fd, reply, what);
         if (length === 0) break;
-        if (length !== undefined) return answer.toString("utf8", 0, length);
+        if (length !== undefined) return reply.toString("utf8", 0, length);
       }
       throw new Error(`no answer: ${what}`);
     });
@@ -62,8 +66,8 @@ export async function converse<T>(place: Place, call: Call, work: (ask: Ask) => 
 }
 
 /** Sends one request on a new flow and returns the reply. */
-export function ask(place: Place, call: Call): Promise<string> {
-  return converse(place, call, (once) => once());
+export function ask(place: NamedNetns, call: FlowOptions): Promise<string> {
+  return withFlow(place, call, (once) => once());
 }
 
 /** Returns undefined while the handshake is in progress. */

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { needsKernel } from "../../needs-kernel.ts";
 import { runProgram } from "../../peers/programs.ts";
-import { placeAt } from "../../place.ts";
+import { namedNetns } from "../../place.ts";
 import { sandboxOf, underlayOf, withOverlay } from "../overlay-scene.ts";
-import { ask, converse } from "./conversation.ts";
+import { ask, withFlow } from "./conversation.ts";
 import { hostPort, publish } from "./mesh-scene.ts";
 import { taskOf, withTaskServers } from "./task-servers.ts";
 import { vips } from "./vip-scene.ts";
@@ -12,19 +12,19 @@ import { vips } from "./vip-scene.ts";
 needsKernel("vxlan", "nftables bridge");
 
 test("a draining service keeps its connections and accepts no new ones", () =>
-  withOverlay("ipv4", (scene) =>
+  withOverlay("ipv4", (fixture) =>
     withTaskServers(["tcp"], async (serve) => {
-      const { hosts, neighbour } = scene;
+      const { hosts, neighbour } = fixture;
       const [one, two, three] = hosts;
       const meshCall = { address: underlayOf(2).ipv4, port: hostPort };
-      await serve(placeAt("task", three.sandbox.key), sandboxOf(3));
+      await serve(namedNetns("task", three.sandbox.key), sandboxOf(3));
       for (const [client, call] of [
         [neighbour, meshCall],
-        [placeAt("proxy client", two.host.netns.path), { address: "::1", port: hostPort }],
-        [placeAt("VIP client", one.sandbox.key), { address: vips.ipv6 }],
+        [namedNetns("proxy client", two.host.netns.path), { address: "::1", port: hostPort }],
+        [namedNetns("VIP client", one.sandbox.key), { address: vips.ipv6 }],
       ] as const) {
-        await publish(scene, ["tcp"]);
-        await converse(client, call, async (connection) => {
+        await publish(fixture, ["tcp"]);
+        await withFlow(client, call, async (connection) => {
           assert.equal(taskOf(await connection()), "task");
           for (const { host } of hosts) {
             assert.deepEqual(await host.controller.setServices([], () => true), []);

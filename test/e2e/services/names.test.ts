@@ -34,7 +34,7 @@ test("a remote host cannot hijack a service's DNS names with colliding endpoint 
           vtep: parseAddress("192.0.2.2"),
         };
         const endpoint = { id, network: network.id, node: id, names: [`far${number}`, ...names], ...place };
-        return controller.hear([{ news: "endpoint", endpoint }]);
+        return controller.updateRemotes([{ kind: "endpoint", endpoint }]);
       };
       await claim(service.id, 66);
       await claim(box.endpoints()[0]?.id ?? assert.fail(), 67);

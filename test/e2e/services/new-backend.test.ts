@@ -5,7 +5,7 @@ import { LinuxKernel, meshTableName, serviceTableName } from "../../../src/kerne
 import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { withHost } from "../test-host.ts";
-import { overlayOn, vips, webOn, weigh } from "./vip-scene.ts";
+import { overlayOn, setWeight, vips, webOn } from "./vip-scene.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -18,7 +18,7 @@ test("installs a task's return path rules before routing mesh connections to it"
       await controller.setServices([{ ...webOn(network), vips: [parseAddress(vips.ipv4)], ports }]);
       await controller.createSandbox("task", { endpoints: [{ network }] });
       const apply = t.mock.method(LinuxKernel.prototype, "apply");
-      await weigh(host, "task", 1);
+      await setWeight(host, "task", 1);
       const changes = apply.mock.calls.map(({ arguments: [operations] }) => JSON.stringify(operations));
       const answers = changes.findIndex((change) => change.includes(meshTableName));
       const port = changes.findIndex(

@@ -1,33 +1,34 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runProgram } from "../../peers/programs.ts";
-import type { Place } from "../../place.ts";
-import { converse } from "./conversation.ts";
-import { shares, vips, webOn, weigh, withVip } from "./vip-scene.ts";
+import type { NamedNetns } from "../../place.ts";
+import { withFlow } from "./conversation.ts";
+import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-scene.ts";
 
 /** Lists the ruleset with handles, which change whenever a table is rewritten. */
-const rulesOf = ({ path }: Place) => runProgram(path, "nft", ["--handle", "--stateless", "list", "ruleset"]);
+const rulesOf = ({ path }: NamedNetns) =>
+  runProgram(path, "nft", ["--handle", "--stateless", "list", "ruleset"]);
 
 test("a restart and a dry run leave a service's rules and connections untouched", () =>
   withVip(async ({ host, network, client }) => {
-    await weigh(host, "a", 1);
+    await setWeight(host, "a", 1);
     const before = await rulesOf(client);
-    await converse(client, { address: vips.ipv4 }, async (ask) => {
-      const answer = await ask();
+    await withFlow(client, { address: vips.ipv4 }, async (send) => {
+      const reply = await send();
       await host.controller.close();
-      assert.deepEqual(await shares(client, 2), { a: 2 });
+      assert.deepEqual(await flowsPerTask(client, 2), { a: 2 });
       await host.open();
-      assert.equal(await ask(), answer);
+      assert.equal(await send(), reply);
     });
 
-    const twin = await host.controller.twin();
+    const fake = await host.controller.dryRun();
     try {
-      await twin.controller.setServices([webOn(network)]);
-      assert.deepEqual(twin.steps(), []);
-      await weigh(twin, "b", 1);
-      assert.match(JSON.stringify(twin.steps()), /one-of-2/);
+      await fake.controller.setServices([webOn(network)]);
+      assert.deepEqual(fake.steps(), []);
+      await setWeight(fake, "b", 1);
+      assert.match(JSON.stringify(fake.steps()), /one-of-2/);
     } finally {
-      await twin.close();
+      await fake.close();
     }
     assert.equal(await rulesOf(client), before);
     assert.deepEqual(await host.controller.drift(), []);
@@ -63,19 +64,19 @@ for (const [attack, input] of Object.entries(attacks))
       async ({ host, a: attacker, client }) => {
         const repair = async () => assert.deepEqual(await host.controller.repair(), []);
         const restart = () => host.controller.close().then(() => host.open());
-        await weigh(host, "a", 1);
-        for (const [former, next, mend] of [
+        await setWeight(host, "a", 1);
+        for (const [previous, next, recover] of [
           ["a", "b", repair],
           ["b", "a", restart],
         ] as const) {
           await runProgram(attacker.path, "nft", ["-f", "-"], { input });
           assert.notDeepEqual(await host.controller.drift(), []);
-          await weigh(host, next, 1);
-          await weigh(host, former, 0);
-          assert.deepEqual(await shares(client, 3), { [next]: 3 });
-          await mend();
+          await setWeight(host, next, 1);
+          await setWeight(host, previous, 0);
+          assert.deepEqual(await flowsPerTask(client, 3), { [next]: 3 });
+          await recover();
           assert.deepEqual(await host.controller.drift(), []);
-          assert.deepEqual(await shares(attacker, 3), { [next]: 3 });
+          assert.deepEqual(await flowsPerTask(attacker, 3), { [next]: 3 });
         }
       },
       ["follow-failed", "removal-failed"],

@@ -3,13 +3,13 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { socketAddress } from "../../../src/kernel/index.ts";
 import * as sys from "../../../src/kernel/syscalls.ts";
 import type { PortProtocol } from "../../../src/ports/index.ts";
-import type { Place } from "../../place.ts";
+import type { NamedNetns } from "../../place.ts";
 import { bindUdp, closed } from "../../ports/netns-sockets.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
 import { openSocket, taskPort } from "./conversation.ts";
 
 /** Starts servers in a namespace that reply to each message with `<name> <client address>`. */
-export type Serve = (place: Place, addresses: PlainAddresses) => Promise<void>;
+export type Serve = (place: NamedNetns, addresses: PlainAddresses) => Promise<void>;
 
 /** Runs `work`, then closes the servers it started. The servers run in-process for speed. */
 export async function withTaskServers(
@@ -18,7 +18,7 @@ export async function withTaskServers(
 ): Promise<void> {
   const servers: Parameters<typeof closed>[0][] = [];
   const connections: Socket[] = [];
-  const start = async (place: Place, address: string, protocol: PortProtocol) => {
+  const start = async (place: NamedNetns, address: string, protocol: PortProtocol) => {
     if (protocol === "udp") {
       const socket = await bindUdp(place, address, taskPort);
       return socket.on("message", (_line, from) =>
@@ -47,6 +47,6 @@ export async function withTaskServers(
 }
 
 /** Extracts the task name from a reply. */
-export function taskOf(answer: string): string {
-  return answer.replace(/ .*/, "");
+export function taskOf(reply: string): string {
+  return reply.replace(/ .*/, "");
 }

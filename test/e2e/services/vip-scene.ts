@@ -3,10 +3,10 @@ import type { VirtualService } from "../../../src/balancer/index.ts";
 import { type Id, parseAddress } from "../../../src/core/index.ts";
 import { overlayOption } from "../../../src/drivers/index.ts";
 import type { ControllerEvent, Network } from "../../../src/index.ts";
-import { type Place, placeAt } from "../../place.ts";
+import { type NamedNetns, namedNetns } from "../../place.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
 import { type TestHost, withHost } from "../test-host.ts";
-import { ask, type Call } from "./conversation.ts";
+import { ask, type FlowOptions } from "./conversation.ts";
 import { taskOf, withTaskServers } from "./task-servers.ts";
 
 /** The service's VIPs, shared by the VIP and mesh fixtures. */
@@ -29,7 +29,7 @@ export function webOn({ id }: Pick<Network, "id">): VirtualService {
 }
 
 /** Adds a sandbox as a backend of the `web` service, or changes its weight. */
-export function weigh(
+export function setWeight(
   { controller }: Pick<TestHost, "controller">,
   name: string,
   weight: number,
@@ -39,21 +39,21 @@ export function weigh(
   return endpoint.setBackend({ service: serviceId, weight });
 }
 
-/** One host with the `web` service. `a` and `b` run servers, and become backends via {@link weigh}. */
-export interface VipScene {
+/** One host with the `web` service. `a` and `b` run servers, and become backends via {@link setWeight}. */
+export interface VipFixture {
   readonly host: TestHost;
   readonly network: Network;
-  readonly client: Place & PlainAddresses;
-  readonly a: Place & PlainAddresses;
-  readonly b: Place & PlainAddresses;
+  readonly client: NamedNetns & PlainAddresses;
+  readonly a: NamedNetns & PlainAddresses;
+  readonly b: NamedNetns & PlainAddresses;
 }
 
 /** Runs `work` with the fixture. Any controller event not in `tolerated` fails the test. */
 export function withVip(
-  work: (scene: VipScene) => Promise<void>,
+  work: (fixture: VipFixture) => Promise<void>,
   tolerated: readonly ControllerEvent["event"][] = [],
 ): Promise<void> {
-  const play = (host: TestHost) =>
+  const run = (host: TestHost) =>
     withTaskServers(["tcp", "udp"], async (serve) => {
       const ipam = { subnets: [{ subnet: "10.88.0.0/24" }, { subnet: "fd88::/64" }] };
       const network = await host.controller.createNetwork("bridge", "app", { ipv6: true, ipam });
@@ -61,7 +61,7 @@ export function withVip(
         const [ipv4, ipv6] = [`10.88.0.${number}`, `fd88::${number}`];
         const endpoints = [{ network, ipv4Address: ipv4, ipv6Address: ipv6 }];
         const { key } = await host.controller.createSandbox(name, { endpoints });
-        return { ...placeAt(name, key), ipv4, ipv6 };
+        return { ...namedNetns(name, key), ipv4, ipv6 };
       };
       // Create two sandboxes before the service and one after it.
       const [a, b] = [await add("a", 11), await add("b", 12)];
@@ -69,21 +69,21 @@ export function withVip(
       for (const task of [a, b]) await serve(task, task);
       await work({ host, network, a, b, client: await add("client", 13) });
     });
-  return withHost(play, { tolerated });
+  return withHost(run, { tolerated });
 }
 
 /** Opens `count` flows and returns how many of them each task served. */
-export async function shares(
-  client: Place,
+export async function flowsPerTask(
+  client: NamedNetns,
   count: number,
-  call: Call = { address: vips.ipv4 },
+  call: FlowOptions = { address: vips.ipv4 },
 ): Promise<Readonly<Record<string, number>>> {
-  const answered: Record<string, number> = {};
+  const counts: Record<string, number> = {};
   for (let flow = 0; flow < count; flow++) {
     const task = taskOf(await ask(client, call));
-    answered[task] = (answered[task] ?? 0) + 1;
+    counts[task] = (counts[task] ?? 0) + 1;
   }
-  return answered;
+  return counts;
 }
 
 /** Creates the overlay network `net` on the VIP's subnet. The host needs the `overlay` option. */

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runProgram } from "../../peers/programs.ts";
-import { placeAt } from "../../place.ts";
+import { namedNetns } from "../../place.ts";
 import { families } from "../attack.ts";
-import { ask, converse } from "./conversation.ts";
+import { ask, withFlow } from "./conversation.ts";
 import { taskOf } from "./task-servers.ts";
-import { shares, vips, webOn, weigh, withVip } from "./vip-scene.ts";
+import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-scene.ts";
 
 const calls = families.flatMap((family) =>
   (["tcp", "udp"] as const).map((protocol) => ({ family, protocol, address: vips[family] })),
@@ -21,40 +21,40 @@ test("a VIP load-balances flows across its tasks", (t) =>
         });
     });
     await t.test("TCP, UDP and ping reach a task, which sees the client's address", async () => {
-      await weigh(host, "a", 1);
+      await setWeight(host, "a", 1);
       for (const from of [client, a])
         for (const call of calls) assert.equal(await ask(from, call), `a ${from[call.family]}`);
       for (const family of families)
         await runProgram(client.path, "busybox", ["ping", "-c", "1", "-W", "30", vips[family]]);
     });
     await t.test("distributes flows according to task weights", async () => {
-      await weigh(host, "b", 3);
+      await setWeight(host, "b", 3);
       for (const family of families) {
         // Of every 17 flows, 16 are assigned round-robin and one goes to a random slot.
-        const found = await shares(client, 17, { address: vips[family] });
+        const found = await flowsPerTask(client, 17, { address: vips[family] });
         assert.ok(found.a === 4 || found.a === 5, JSON.stringify(found));
       }
     });
     await t.test("drops no flows when the load balancing table has empty slots", async () => {
-      await weigh(host, "a", 15);
-      await weigh(host, "b", 16); // they fill 31 of 60 slots
+      await setWeight(host, "a", 15);
+      await setWeight(host, "b", 16); // they fill 31 of 60 slots
       for (const family of families) {
-        const { a = 0, b = 0 } = await shares(client, 128, { address: vips[family] });
+        const { a = 0, b = 0 } = await flowsPerTask(client, 128, { address: vips[family] });
         assert.ok(a >= 30 && b >= 30, `${a} and ${b}`); // both get a share
       }
     });
     await t.test("client affinity sends all of a client's flows to one task", async () => {
       await host.controller.setServices([{ ...webOn(network), balance: "client" }]);
-      assert.deepEqual(Object.values(await shares(client, 10)), [10]);
+      assert.deepEqual(Object.values(await flowsPerTask(client, 10)), [10]);
     });
     await t.test("a sandbox gets VIP rules only for the networks it is attached to", async () => {
       const other = await host.controller.createNetwork("bridge", "other");
-      const stranger = await host.controller.createSandbox("stranger", { endpoints: [{ network: other }] });
+      const outsider = await host.controller.createSandbox("stranger", { endpoints: [{ network: other }] });
       const hasVip = async () =>
-        (await runProgram(stranger.key, "nft", ["list", "ruleset"])).includes(vips.ipv4);
+        (await runProgram(outsider.key, "nft", ["list", "ruleset"])).includes(vips.ipv4);
       assert.equal(await hasVip(), false);
       const endpoint = await network.createEndpoint("visit");
-      await endpoint.join(stranger);
+      await endpoint.join(outsider);
       assert.equal(await hasVip(), true);
       await endpoint.leave();
       await host.controller.idle();
@@ -76,8 +76,8 @@ test("a VIP works for traffic forwarded through a gateway sandbox", () =>
     await runProgram(gateway.path, "sysctl", ["net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1"]);
     const masquerade = "chain out { type nat hook postrouting priority 100; masquerade; }";
     await runProgram(gateway.path, "nft", [`table inet own { ${masquerade}; }`]);
-    const behind = placeAt("behind", key);
-    await weigh(host, "a", 1);
+    const behind = namedNetns("behind", key);
+    await setWeight(host, "a", 1);
     for (const call of calls) assert.equal(await ask(behind, call), `a ${gateway[call.family]}`);
     await controller.sandbox("a").endpoints()[0]?.leave();
     for (const call of calls) await assert.rejects(ask(behind, call), { errnoName: "ECONNREFUSED" });
@@ -87,14 +87,14 @@ for (const family of families)
   test(`${family} flows stay on a draining task but move off a deleted one`, () =>
     withVip(async ({ host, client }) => {
       const address = vips[family];
-      await weigh(host, "a", 1);
-      await converse(client, { address }, (tcp) =>
-        converse(client, { address, protocol: "udp" }, async (udp) => {
+      await setWeight(host, "a", 1);
+      await withFlow(client, { address }, (tcp) =>
+        withFlow(client, { address, protocol: "udp" }, async (udp) => {
           for (const flow of [tcp, udp]) assert.equal(taskOf(await flow()), "a");
-          await weigh(host, "b", 1);
-          await weigh(host, "a", 0);
+          await setWeight(host, "b", 1);
+          await setWeight(host, "a", 0);
           await host.controller.idle();
-          assert.deepEqual(await shares(client, 4, { address }), { b: 4 });
+          assert.deepEqual(await flowsPerTask(client, 4, { address }), { b: 4 });
           for (const flow of [tcp, udp]) assert.equal(taskOf(await flow()), "a");
 
           await host.controller.sandbox("a").delete();
@@ -110,17 +110,17 @@ test("conntrack cleanup for a removed task spares the flows of a new task with t
     const call = { address: vips.ipv4 };
     const leave = () =>
       host.controller.sandbox("b").endpoints()[0]?.setBackend({ service: network.id, weight: 1 });
-    await weigh(host, "a", 1);
-    await shares(client, 1);
+    await setWeight(host, "a", 1);
+    await flowsPerTask(client, 1);
     // Cleanup is throttled, so the second scan is still pending when the task is added again.
     for (let round = 0; round < 2; round++) {
-      await weigh(host, "b", 1);
+      await setWeight(host, "b", 1);
       await leave();
     }
-    await weigh(host, "b", 1);
-    await shares(client, 4, { ...call, protocol: "udp" });
+    await setWeight(host, "b", 1);
+    await flowsPerTask(client, 4, { ...call, protocol: "udp" });
     await host.controller.idle();
     const flows = await runProgram(client.path, "conntrack", ["-L", "-p", "udp"]);
     assert.equal(flows.trim().split("\n").length, 4);
-    assert.deepEqual(Object.keys(await shares(client, 4)).sort(), ["a", "b"]);
+    assert.deepEqual(Object.keys(await flowsPerTask(client, 4)).sort(), ["a", "b"]);
   }));

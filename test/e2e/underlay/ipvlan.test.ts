@@ -5,8 +5,8 @@ import { needsKernel } from "../../needs-kernel.ts";
 import { addressesOf } from "../sandbox-addresses.ts";
 import { lines, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
-import { type Line, surprises } from "./reached.ts";
-import { hasIpv6Alone, takesAdvertisedWayOut, takesNoHeldAddress } from "./scenes.ts";
+import { mismatches, type ReachCase } from "./reached.ts";
+import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only } from "./scenes.ts";
 import {
   hostAddresses,
   joinToSwitch,
@@ -39,7 +39,7 @@ function create(
   return controller.createNetwork("ipvlan", name, { ipv6: true, ipam: { subnets }, options, ...more });
 }
 
-async function placeIn(host: TestHost, network: Network, name: string, wanted = {}) {
+async function addSandbox(host: TestHost, network: Network, name: string, wanted = {}) {
   const sandbox = await host.controller.createSandbox(name, { endpoints: [{ network, ...wanted }] });
   return { sandbox, agent: await host.agent(sandbox), addresses: await addressesOf(sandbox) };
 }
@@ -50,11 +50,11 @@ const outsideOf = async (host: TestHost) => ({
 });
 
 type Who = "a" | "b" | "outside";
-const both = (one: Who, other: Who, reached: boolean): readonly Line<Who>[] => [
+const both = (one: Who, other: Who, reached: boolean): readonly ReachCase<Who>[] => [
   [one, other, reached],
   [other, one, reached],
 ];
-const wire = [...both("a", "outside", true), ...both("b", "outside", true)];
+const lanCases = [...both("a", "outside", true), ...both("b", "outside", true)];
 
 /** Two subnets per family that exist only on the ipvlan network, not on the LAN. */
 const routed = [
@@ -74,17 +74,17 @@ suite("ipvlan", () => {
     test(`l2 mode uses the parent's MAC address, and the ${flag} flag ${siblings ? "lets siblings talk" : "keeps siblings apart"}`, () =>
       onSwitch(async (host) => {
         const network = await create(host, "net", "l2", { flag });
-        const places = {
-          a: await placeIn(host, network, "a"),
-          b: await placeIn(host, network, "b"),
+        const parties = {
+          a: await addSandbox(host, network, "a"),
+          b: await addSandbox(host, network, "b"),
           outside: await outsideOf(host),
         };
-        assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", siblings)]), []);
+        assert.deepEqual(await mismatches(parties, [...lanCases, ...both("a", "b", siblings)]), []);
         const { address } = linkState(host.netns, uplink);
-        const inside = await host.output(places.a.sandbox, "ip", "-br", "link", "show", "dev", "eth0");
+        const inside = await host.output(parties.a.sandbox, "ip", "-br", "link", "show", "dev", "eth0");
         assert.ok(inside.includes(address), inside);
         const known = lines(host.outside.exec("ip", "neigh", "show", "dev", switchLink));
-        for (const { ipv4 } of [places.a.addresses, places.b.addresses])
+        for (const { ipv4 } of [parties.a.addresses, parties.b.addresses])
           assert.ok(
             known.some((line) => line.startsWith(`${ipv4} `) && line.includes(address)),
             known.join("\n"),
@@ -96,28 +96,28 @@ suite("ipvlan", () => {
       onSwitch(async (host) => {
         setHairpin(host, hairpin);
         const network = await create(host, "net", "l2", { flag: "vepa" });
-        const places = {
-          a: await placeIn(host, network, "a"),
-          b: await placeIn(host, network, "b"),
+        const parties = {
+          a: await addSandbox(host, network, "a"),
+          b: await addSandbox(host, network, "b"),
           outside: await outsideOf(host),
         };
-        assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", hairpin)]), []);
+        assert.deepEqual(await mismatches(parties, [...lanCases, ...both("a", "b", hairpin)]), []);
       }));
 
   for (const mode of ["l3", "l3s"])
     test(`${mode} mode routes between subnets on the same parent and to external hosts`, () =>
       onSwitch(async (host) => {
         const network = await create(host, "net", mode, { ipam: { subnets: routed } });
-        const places = {
-          a: await placeIn(host, network, "a", inFirst),
-          b: await placeIn(host, network, "b", inSecond),
+        const parties = {
+          a: await addSandbox(host, network, "a", inFirst),
+          b: await addSandbox(host, network, "b", inSecond),
           outside: await outsideOf(host),
         };
         for (const { subnet } of routed) {
           const via = subnet.includes(":") ? hostAddresses.ipv6 : hostAddresses.ipv4;
           host.outside.exec("ip", "route", "add", subnet, "via", via);
         }
-        assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", true)]), []);
+        assert.deepEqual(await mismatches(parties, [...lanCases, ...both("a", "b", true)]), []);
         assert.equal(host.netns.exec("nft", "list", "ruleset"), "");
         // The modes differ in that inbound traffic traverses the host's netfilter only in l3s.
         host.netns.exec(
@@ -126,32 +126,32 @@ suite("ipvlan", () => {
         );
         for (const address of ["ip daddr 198.51.100.7", "ip6 daddr 2001:db8:a::7"])
           host.netns.exec("nft", `add rule inet own in ${address} drop`);
-        const fromOutside: readonly Line<Who>[] = [["outside", "a", mode === "l3"]];
-        assert.deepEqual(await surprises(places, fromOutside), []);
+        const fromOutside: readonly ReachCase<Who>[] = [["outside", "a", mode === "l3"]];
+        assert.deepEqual(await mismatches(parties, fromOutside), []);
         host.netns.exec("nft", "delete table inet own");
-        assert.deepEqual(await surprises(places, [["outside", "a", true]]), []);
+        assert.deepEqual(await mismatches(parties, [["outside", "a", true]]), []);
       }));
 
   test("takes a default route but no address from router advertisements when no gateway is set", () =>
-    onSwitch((host) => takesAdvertisedWayOut(host, (more) => create(host, "net", "l2", more))));
+    onSwitch((host) => checkAdvertisedRoute(host, (more) => create(host, "net", "l2", more))));
 
   test("does not assign an address that is already in use on the LAN", () =>
-    onSwitch((host) => takesNoHeldAddress(host, (more) => create(host, "net", "l2", more)), {
+    onSwitch((host) => checkAddressConflicts(host, (more) => create(host, "net", "l2", more)), {
       tolerated: ["address-conflict"],
     }));
 
   test("supports IPv6-only networks", () =>
-    onSwitch((host) => hasIpv6Alone(host, (more) => create(host, "net", "l2", more))));
+    onSwitch((host) => checkIpv6Only(host, (more) => create(host, "net", "l2", more))));
 
   test("l2 mode does not route between subnets", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2", { ipam: { subnets: routed } });
-      const places = {
-        a: await placeIn(host, network, "a", inFirst),
-        b: await placeIn(host, network, "b", inSecond),
+      const parties = {
+        a: await addSandbox(host, network, "a", inFirst),
+        b: await addSandbox(host, network, "b", inSecond),
       };
       assert.deepEqual(
-        await surprises(places, [
+        await mismatches(parties, [
           ["a", "b", false],
           ["b", "a", false],
         ]),
@@ -162,12 +162,12 @@ suite("ipvlan", () => {
   test("l3 mode with the private flag isolates sandboxes from each other", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l3", { flag: "private", ipam: { subnets: routed } });
-      const places = {
-        a: await placeIn(host, network, "a", inFirst),
-        b: await placeIn(host, network, "b", inSecond),
+      const parties = {
+        a: await addSandbox(host, network, "a", inFirst),
+        b: await addSandbox(host, network, "b", inSecond),
       };
       assert.deepEqual(
-        await surprises(places, [
+        await mismatches(parties, [
           ["a", "b", false],
           ["b", "a", false],
         ]),
@@ -194,8 +194,8 @@ suite("ipvlan", () => {
   test("resolves names, and rejects a second network on the parent and custom MAC addresses", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "l2");
-      const { addresses } = await placeIn(host, network, "web");
-      const { agent } = await placeIn(host, network, "client");
+      const { addresses } = await addSandbox(host, network, "web");
+      const { agent } = await addSandbox(host, network, "client");
       assert.deepEqual(await agent.name("web"), { rcode: "NOERROR", data: [addresses.ipv4] });
       assert.deepEqual(await agent.name("web", "AAAA"), { rcode: "NOERROR", data: [addresses.ipv6] });
       await assert.rejects(

@@ -7,8 +7,8 @@ import { addressesOf } from "../sandbox-addresses.ts";
 import { lines, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
 import { setSysctl } from "../uplink.ts";
-import { type Line, surprises } from "./reached.ts";
-import { hasIpv6Alone, routesIn, takesAdvertisedWayOut, takesNoHeldAddress } from "./scenes.ts";
+import { mismatches, type ReachCase } from "./reached.ts";
+import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only, routesIn } from "./scenes.ts";
 import {
   hostAddresses,
   joinToSwitch,
@@ -40,7 +40,7 @@ function create({ controller }: TestHost, name: string, mode: string, more = {})
   return controller.createNetwork("macvlan", name, { ipv6: true, ipam: { subnets }, options, ...more });
 }
 
-async function placeIn(host: TestHost, network: Network, name: string, options: EndpointOptions = {}) {
+async function addSandbox(host: TestHost, network: Network, name: string, options: EndpointOptions = {}) {
   const sandbox = await host.controller.createSandbox(name, { endpoints: [{ network, ...options }] });
   return { sandbox, agent: await host.agent(sandbox), addresses: await addressesOf(sandbox) };
 }
@@ -51,15 +51,15 @@ const outsideOf = async (host: TestHost) => ({
 });
 
 /** Subnets that do not exist on the LAN. */
-const elsewhere = { subnets: [{ subnet: "198.51.100.0/24" }, { subnet: "2001:db8:9::/64" }] };
+const offLan = { subnets: [{ subnet: "198.51.100.0/24" }, { subnet: "2001:db8:9::/64" }] };
 
 /** Two sandboxes on one network, the external host, and the weft host. */
 type Who = "a" | "b" | "outside" | "host";
-const both = (one: Who, other: Who, reached: boolean): readonly Line<Who>[] => [
+const both = (one: Who, other: Who, reached: boolean): readonly ReachCase<Who>[] => [
   [one, other, reached],
   [other, one, reached],
 ];
-const wire = [...both("a", "outside", true), ...both("b", "outside", true)];
+const lanCases = [...both("a", "outside", true), ...both("b", "outside", true)];
 
 const modes: readonly (readonly [mode: string, hairpin: boolean, siblings: boolean])[] = [
   ["bridge", false, true],
@@ -75,15 +75,15 @@ suite("macvlan", () => {
       onSwitch(async (host) => {
         setHairpin(host, hairpin);
         const network = await create(host, "net", mode);
-        const places = {
-          a: await placeIn(host, network, "a"),
-          b: await placeIn(host, network, "b"),
+        const parties = {
+          a: await addSandbox(host, network, "a"),
+          b: await addSandbox(host, network, "b"),
           outside: await outsideOf(host),
           host: { agent: await host.agent(host.netns), addresses: hostAddresses },
         };
-        assert.deepEqual(await surprises(places, [...wire, ...both("a", "b", siblings)]), []);
+        assert.deepEqual(await mismatches(parties, [...lanCases, ...both("a", "b", siblings)]), []);
         // A macvlan cannot reach its own parent interface directly.
-        if (!hairpin) assert.deepEqual(await surprises(places, both("a", "host", false)), []);
+        if (!hairpin) assert.deepEqual(await mismatches(parties, both("a", "host", false)), []);
       }));
 
   test("passthru mode takes over the parent and its MAC address, and restores it afterward", () =>
@@ -93,23 +93,23 @@ suite("macvlan", () => {
       const network = await create(host, "net", "passthru");
       const before = linkState(host.netns, uplink);
       assert.equal(before.promiscuity, 0);
-      const places = { a: await placeIn(host, network, "a"), outside: await outsideOf(host) };
+      const parties = { a: await addSandbox(host, network, "a"), outside: await outsideOf(host) };
       assert.deepEqual(
-        await surprises(places, [
+        await mismatches(parties, [
           ["a", "outside", true],
           ["outside", "a", true],
         ]),
         [],
       );
-      const inside = await host.output(places.a.sandbox, "ip", "-br", "link", "show", "dev", "eth0");
+      const inside = await host.output(parties.a.sandbox, "ip", "-br", "link", "show", "dev", "eth0");
       assert.ok(inside.includes(before.address), inside);
       assert.equal(linkState(host.netns, uplink).promiscuity, 1);
       for (const mode of ["bridge", "passthru"])
         await assert.rejects(
-          () => create(host, "second", mode, { ipam: elsewhere }),
+          () => create(host, "second", mode, { ipam: offLan }),
           /network net is already using parent interface up0/,
         );
-      await places.a.sandbox.delete();
+      await parties.a.sandbox.delete();
       await host.controller.idle();
       assert.deepEqual(linkState(host.netns, uplink), before);
     }));
@@ -117,32 +117,32 @@ suite("macvlan", () => {
   test("two networks on the same parent are separated only by their subnets", () =>
     onSwitch(async (host) => {
       const one = await create(host, "one", "bridge");
-      const other = await create(host, "other", "bridge", { ipam: elsewhere });
-      const places = { a: await placeIn(host, one, "a"), b: await placeIn(host, other, "b") };
+      const other = await create(host, "other", "bridge", { ipam: offLan });
+      const parties = { a: await addSandbox(host, one, "a"), b: await addSandbox(host, other, "b") };
       assert.deepEqual(
-        await surprises(places, [
+        await mismatches(parties, [
           ["a", "b", false],
           ["b", "a", false],
         ]),
         [],
       );
-      await places.a.sandbox.connect(other);
-      const [, second] = places.a.sandbox.endpoints();
+      await parties.a.sandbox.connect(other);
+      const [, second] = parties.a.sandbox.endpoints();
       const { ipv4Address = "" } = (await second?.info()) ?? {};
-      assert.equal(await places.b.agent.reach(ipv4Address.replace(/\/.*/, "")), places.b.addresses.ipv4);
+      assert.equal(await parties.b.agent.reach(ipv4Address.replace(/\/.*/, "")), parties.b.addresses.ipv4);
     }));
 
   test("resolves names, publishes no ports, and leaves the host firewall untouched", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
-      const { agent, addresses } = await placeIn(host, network, "web");
+      const { agent, addresses } = await addSandbox(host, network, "web");
       const client = await host.controller.createSandbox("client", {
         endpoints: [{ network }],
         ports: ["8080:7777"],
       });
-      const asking = await host.agent(client);
-      assert.deepEqual(await asking.name("web"), { rcode: "NOERROR", data: [addresses.ipv4] });
-      assert.deepEqual(await asking.name("web", "AAAA"), { rcode: "NOERROR", data: [addresses.ipv6] });
+      const clientAgent = await host.agent(client);
+      assert.deepEqual(await clientAgent.name("web"), { rcode: "NOERROR", data: [addresses.ipv4] });
+      assert.deepEqual(await clientAgent.name("web", "AAAA"), { rcode: "NOERROR", data: [addresses.ipv6] });
       assert.deepEqual(client.info().bindings, []);
       assert.match(
         String(await (await outsideOf(host)).agent.unreached(hostAddresses.ipv4, "tcp", 8080)),
@@ -161,10 +161,10 @@ suite("macvlan", () => {
         ],
       };
       const network = await create(host, "net", "bridge", { internal: true, ipam });
-      const places = { a: await placeIn(host, network, "a"), outside: await outsideOf(host) };
-      assert.deepEqual(await surprises(places, [["a", "outside", true]]), []);
+      const parties = { a: await addSandbox(host, network, "a"), outside: await outsideOf(host) };
+      assert.deepEqual(await mismatches(parties, [["a", "outside", true]]), []);
       advertiseRouter(host.outside, switchLink);
-      const routes = await routesIn(host, places.a.sandbox);
+      const routes = await routesIn(host, parties.a.sandbox);
       assert.deepEqual(
         routes.filter((route) => route.startsWith("default")),
         [],
@@ -194,23 +194,23 @@ suite("macvlan", () => {
     test(`takes a default route but no address from router advertisements when no gateway is set (${mode} mode)`, () =>
       onSwitch(async (host) => {
         if (mode === "passthru") host.netns.exec("ip", "address", "flush", "dev", uplink, "scope", "global");
-        await takesAdvertisedWayOut(host, (more) => create(host, "net", mode, more));
+        await checkAdvertisedRoute(host, (more) => create(host, "net", mode, more));
       }));
 
   test("does not assign an address that is already in use on the LAN", () =>
-    onSwitch((host) => takesNoHeldAddress(host, (more) => create(host, "net", "bridge", more)), {
+    onSwitch((host) => checkAddressConflicts(host, (more) => create(host, "net", "bridge", more)), {
       tolerated: ["address-conflict"],
     }));
 
   test("supports IPv6-only networks", () =>
-    onSwitch((host) => hasIpv6Alone(host, (more) => create(host, "net", "bridge", more))));
+    onSwitch((host) => checkIpv6Only(host, (more) => create(host, "net", "bridge", more))));
 
   test("prefers an advertised default route over another network's gateway only if its endpoint has higher priority", () =>
     onSwitch(async (host) => {
       const network = await create(host, "net", "bridge");
       const ipam = { subnets: [{}, { subnet: "2001:db8:b::/64" }] };
       const gateway = await host.controller.createNetwork("bridge", "own", { ipv6: true, ipam });
-      const waysOut = async (sandbox: Sandbox) =>
+      const defaultRoutes = async (sandbox: Sandbox) =>
         (await routesIn(host, sandbox))
           .filter((route) => route.startsWith("default"))
           .map((route) => /proto (\S+)/.exec(route)?.[1]);
@@ -224,19 +224,21 @@ suite("macvlan", () => {
         await sandbox.connect(network, { priority });
         sandboxes.push(sandbox);
       }
-      const [listens, doesNot] = sandboxes;
-      assert.ok(listens && doesNot);
-      assert.deepEqual(await waysOut(listens), []);
+      const [highPriority, lowPriority] = sandboxes;
+      assert.ok(highPriority && lowPriority);
+      assert.deepEqual(await defaultRoutes(highPriority), []);
       await until("both sandboxes have the advertised route", async () => {
         advertiseRouter(host.outside, switchLink);
-        return (await waysOut(listens)).length === 1 && (await waysOut(doesNot)).length === 2;
+        return (
+          (await defaultRoutes(highPriority)).length === 1 && (await defaultRoutes(lowPriority)).length === 2
+        );
       });
-      assert.deepEqual(await waysOut(listens), ["ra"]);
-      assert.deepEqual(await waysOut(doesNot), ["119", "ra"]);
+      assert.deepEqual(await defaultRoutes(highPriority), ["ra"]);
+      assert.deepEqual(await defaultRoutes(lowPriority), ["119", "ra"]);
       assert.deepEqual(await host.controller.drift(), []);
-      const [, onWire] = listens.endpoints();
+      const [, onWire] = highPriority.endpoints();
       await onWire?.leave();
-      assert.deepEqual(await waysOut(listens), ["119"]);
+      assert.deepEqual(await defaultRoutes(highPriority), ["119"]);
     }));
 
   test("uses the configured gateway and ignores router advertisements", () =>
@@ -249,7 +251,7 @@ suite("macvlan", () => {
         ],
       };
       const network = await create(host, "net", "bridge", { ipam });
-      const { sandbox } = await placeIn(host, network, "a");
+      const { sandbox } = await addSandbox(host, network, "a");
       advertiseRouter(host.outside, switchLink);
       const routes = (await routesIn(host, sandbox)).filter((route) => route.startsWith("default"));
       assert.equal(routes.length, 1);
@@ -269,9 +271,9 @@ suite("macvlan", () => {
         ],
       };
       const network = await create(host, "net", "bridge", { ipam });
-      const router = await placeIn(host, network, "router", { ipv4Address: "192.0.2.254" });
+      const router = await addSandbox(host, network, "router", { ipv4Address: "192.0.2.254" });
       await host.output(router.sandbox, "ip", "address", "add", `${beyond.ipv4}/32`, "dev", "lo");
-      const { agent } = await placeIn(host, network, "a");
+      const { agent } = await addSandbox(host, network, "a");
       await host.agent(host.outside);
       await agent.reach(beyond.ipv4);
       await agent.reach(beyond.ipv6);
@@ -291,7 +293,7 @@ suite("macvlan", () => {
       const macAddress = "02:00:00:00:00:07";
       await controller.createSandbox("first", { endpoints: [{ network, macAddress }] });
       const before = netns.exec("ip", "-d", "link");
-      const refused = async (code: string, message: RegExp, endpoint = {}) => {
+      const assertRejected = async (code: string, message: RegExp, endpoint = {}) => {
         const joining = controller.createSandbox("second", { endpoints: [{ network, ...endpoint }] });
         await assert.rejects(joining, { code, message });
         assert.deepEqual(
@@ -300,7 +302,7 @@ suite("macvlan", () => {
         );
         assert.equal(controller.sandboxes().length, 1);
       };
-      await refused(
+      await assertRejected(
         "ADDRESS_IN_USE",
         /^MAC address 02:00:00:00:00:07 is already in use by another interface on up0$/,
         {
@@ -330,7 +332,7 @@ suite("macvlan", () => {
     onSwitch(
       async (host) => {
         const network = await create(host, "net", "bridge");
-        const { sandbox, addresses, agent } = await placeIn(host, network, "a");
+        const { sandbox, addresses, agent } = await addSandbox(host, network, "a");
         const mtu = async () =>
           /mtu (\d+)/.exec(await host.output(sandbox, "ip", "link", "show", "dev", "eth0"))?.[1];
         for (const wanted of ["9000", "1400"]) {

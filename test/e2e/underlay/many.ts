@@ -4,7 +4,7 @@ import { createInterface } from "node:readline";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { linksIn, type TestHost, withHost } from "../test-host.ts";
-import type { ManyOrder } from "./many-program.ts";
+import type { ManyOptions } from "./many-program.ts";
 import { joinToSwitch, linkState, uplink } from "./wire.ts";
 
 const count = 200;
@@ -12,8 +12,8 @@ const count = 200;
 /** Runs the child process and kills it when it prints `until`. Without `until`, lets it finish. */
 async function run({ netns, options }: TestHost, parent: string, until?: string): Promise<void> {
   const program = fileURLToPath(new URL("./many-program.js", import.meta.url));
-  const order: ManyOrder = { options, parent, count };
-  const child = netns.start(process.execPath, [program, JSON.stringify(order)], {
+  const input: ManyOptions = { options, parent, count };
+  const child = netns.start(process.execPath, [program, JSON.stringify(input)], {
     stdio: ["ignore", "pipe", "inherit"],
   });
   assert.ok(child.stdout);
@@ -41,7 +41,7 @@ export function manyEndpoints(parent: string): void {
     );
 
   /** Checks that the kernel matches the killed process's records, then deletes everything. */
-  const openAndDelete = async (host: TestHost, expected: (made: number) => boolean) => {
+  const openAndDelete = async (host: TestHost, expected: (created: number) => boolean) => {
     const controller = await host.open();
     assert.deepEqual(await controller.drift(), []);
     const sandboxes = controller.sandboxes();
@@ -58,7 +58,7 @@ export function manyEndpoints(parent: string): void {
     test("cleans up after a crash halfway through creating the endpoints", () =>
       onWire(async (host) => {
         await run(host, parent, `made ${count / 2}`);
-        await openAndDelete(host, (made) => made >= count / 2 && made < count);
+        await openAndDelete(host, (created) => created >= count / 2 && created < count);
       }));
 
     test("cleans up after a crash halfway through deleting the endpoints", () =>

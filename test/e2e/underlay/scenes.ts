@@ -5,14 +5,14 @@ import { addressesOf } from "../sandbox-addresses.ts";
 import { lines, type TestHost } from "../test-host.ts";
 import { until } from "../until.ts";
 import { setSysctl } from "../uplink.ts";
-import { surprises } from "./reached.ts";
+import { mismatches } from "./reached.ts";
 import { linkState, outsideAddresses, subnets, switchLink } from "./wire.ts";
 
 /** Creates a network with the driver under test. */
-export type Create = (options?: NetworkOptions) => Promise<Network>;
+export type CreateNetwork = (options?: NetworkOptions) => Promise<Network>;
 
 /** Checks that a sandbox never gets an address in use on the LAN, whether requested or auto-assigned. */
-export async function takesNoHeldAddress(host: TestHost, create: Create): Promise<void> {
+export async function checkAddressConflicts(host: TestHost, create: CreateNetwork): Promise<void> {
   const { controller, outside } = host;
   const network = await create();
   const mac = linkState(outside, switchLink).address;
@@ -27,9 +27,9 @@ export async function takesNoHeldAddress(host: TestHost, create: Create): Promis
       ...(address.includes(":") ? ["nodad"] : []),
     );
   const sandbox = await controller.createSandbox("a");
-  for (const asked of [{ ipv4Address: "192.0.2.200" }, { ipv6Address: "2001:db8::8200" }]) {
-    const [address] = Object.values(asked);
-    await assert.rejects(sandbox.connect(network, asked), {
+  for (const requested of [{ ipv4Address: "192.0.2.200" }, { ipv6Address: "2001:db8::8200" }]) {
+    const [address] = Object.values(requested);
+    await assert.rejects(sandbox.connect(network, requested), {
       code: "ADDRESS_CONFLICT",
       message: new RegExp(`^address ${address} is held by ${mac} on `),
     });
@@ -48,7 +48,7 @@ export async function takesNoHeldAddress(host: TestHost, create: Create): Promis
 }
 
 /** With no IPv6 gateway set, router advertisements must provide a default route but no address. */
-export async function takesAdvertisedWayOut(host: TestHost, create: Create): Promise<void> {
+export async function checkAdvertisedRoute(host: TestHost, create: CreateNetwork): Promise<void> {
   const beyond = "2001:db8:f::2";
   host.outside.exec("ip", "address", "add", `${beyond}/128`, "dev", "lo");
   // Otherwise its neighbor advertisements would clear the router flag.
@@ -69,22 +69,22 @@ export async function takesAdvertisedWayOut(host: TestHost, create: Create): Pro
 }
 
 /** Checks that IPv6-only sandboxes reach each other and the external host, and have no IPv4 address. */
-export async function hasIpv6Alone(host: TestHost, create: Create): Promise<void> {
+export async function checkIpv6Only(host: TestHost, create: CreateNetwork): Promise<void> {
   const ipam = { subnets: subnets.filter(({ subnet }) => subnet?.includes(":")) };
   const network = await create({ ipv4: false, ipam });
-  const place = async (name: string) => {
+  const addSandbox = async (name: string) => {
     const sandbox = await host.controller.createSandbox(name, { endpoints: [{ network }] });
     return { sandbox, agent: await host.agent(sandbox), addresses: await addressesOf(sandbox) };
   };
-  const places = {
-    a: await place("a"),
-    b: await place("b"),
+  const parties = {
+    a: await addSandbox("a"),
+    b: await addSandbox("b"),
     outside: { agent: await host.agent(host.outside), addresses: outsideAddresses },
   };
   const all = ["a", "b", "outside"] as const;
-  const ways = all.flatMap((from) => all.filter((to) => to !== from).map((to) => [from, to, true] as const));
-  assert.deepEqual(await surprises(places, ways, ["ipv6"]), []);
-  assert.equal(await host.output(places.a.sandbox, "ip", "-4", "address", "show", "dev", "eth0"), "");
+  const cases = all.flatMap((from) => all.filter((to) => to !== from).map((to) => [from, to, true] as const));
+  assert.deepEqual(await mismatches(parties, cases, ["ipv6"]), []);
+  assert.equal(await host.output(parties.a.sandbox, "ip", "-4", "address", "show", "dev", "eth0"), "");
 }
 
 /** All IPv6 routes of a sandbox. */

@@ -12,7 +12,7 @@ import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "../agent.ts";
 import { addressesOf } from "../sandbox-addresses.ts";
 import { linksIn } from "../test-host.ts";
-import { type Place, surprises } from "./reached.ts";
+import { mismatches, type ProbeParty } from "./reached.ts";
 import { bringUp, linkState } from "./wire.ts";
 
 needsKernel("802.1Q", "ipvlan");
@@ -31,7 +31,7 @@ interface Site {
 
 async function withSite(work: (site: Site) => Promise<void>): Promise<void> {
   await withNetns(["switch", ...hostNames, "o10", "o20"], async (all) => {
-    const folder = mkdtempSync(join(realpathSync(tmpdir()), "weft-site-"));
+    const dir = mkdtempSync(join(realpathSync(tmpdir()), "weft-site-"));
     const controllers: Controller[] = [];
     const agents: Agent[] = [];
     all.switch.exec("ip", "link", "add", "sw", "type", "bridge", "mcast_snooping", "0");
@@ -50,7 +50,7 @@ async function withSite(work: (site: Site) => Promise<void>): Promise<void> {
     try {
       for (const name of hostNames)
         controllers.push(
-          await Controller.open({ root: join(folder, name), hostNetns: all[name].path, selfRepair: false }),
+          await Controller.open({ root: join(dir, name), hostNetns: all[name].path, selfRepair: false }),
         );
       const hosts = hostNames.flatMap((name, i) => {
         const controller = controllers[i];
@@ -69,7 +69,7 @@ async function withSite(work: (site: Site) => Promise<void>): Promise<void> {
       await runAll("end of the site", [
         ...agents.map((agent) => () => agent.end()),
         ...controllers.map((controller) => () => controller.purge()),
-        () => rmSync(folder, { recursive: true, force: true }),
+        () => rmSync(dir, { recursive: true, force: true }),
       ]);
     }
     for (const name of hostNames) assert.deepEqual(linksIn(all[name]), ["eth0", "lo"]);
@@ -105,11 +105,11 @@ suite("VLANs", () => {
   for (const [driver, mode] of drivers)
     test(`${driver} sandboxes on three hosts and external machines reach each other only within a VLAN`, () =>
       withSite(async ({ hosts, others, agentIn }) => {
-        const places: Record<string, Place> = {};
+        const parties: Record<string, ProbeParty> = {};
         const vlanOf = new Map<string, number>();
         for (const vlan of vlans) {
           const addresses = { ipv4: `10.0.${vlan}.250`, ipv6: `fd00:${vlan}::250` };
-          places[`other ${vlan}`] = { agent: await agentIn(others[vlan]), addresses };
+          parties[`other ${vlan}`] = { agent: await agentIn(others[vlan]), addresses };
           vlanOf.set(`other ${vlan}`, vlan);
           for (const [i, { controller }] of hosts.entries()) {
             const options = { parent: `eth0.${vlan}`, ...mode };
@@ -117,22 +117,22 @@ suite("VLANs", () => {
             const network = await controller.createNetwork(driver, `v${vlan}`, { ipv6: true, ipam, options });
             const sandbox = await controller.createSandbox(`c${vlan}`, { endpoints: [{ network }] });
             const name = `${vlan} on host ${i}`;
-            places[name] = { agent: await agentIn(sandbox), addresses: await addressesOf(sandbox) };
+            parties[name] = { agent: await agentIn(sandbox), addresses: await addressesOf(sandbox) };
             vlanOf.set(name, vlan);
             // Add on-link routes to the other VLAN, so that only VLAN isolation blocks the traffic.
             for (const other of vlans) if (other !== vlan) await addOnLinkRoutes(sandbox, other);
           }
         }
-        const names = Object.keys(places);
-        const lines = names.flatMap((from) =>
+        const names = Object.keys(parties);
+        const cases = names.flatMap((from) =>
           names.flatMap((to) =>
             from === to || (from.startsWith("other") && vlanOf.get(from) !== vlanOf.get(to))
               ? []
               : [[from, to, vlanOf.get(from) === vlanOf.get(to)] as const],
           ),
         );
-        assert.ok(lines.some(([, , reached]) => !reached));
-        assert.deepEqual(await surprises(places, lines), []);
+        assert.ok(cases.some(([, , reached]) => !reached));
+        assert.deepEqual(await mismatches(parties, cases), []);
         for (const { netns } of hosts) assert.deepEqual(linksIn(netns), ["eth0", "eth0.10", "eth0.20", "lo"]);
       }));
 

@@ -18,7 +18,7 @@ import {
   sampleSummary,
 } from "../../api/fake-service.ts";
 import { weft } from "../../cli/cli-fixture.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 
 const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
@@ -39,7 +39,7 @@ const sandbox: Container = {
 };
 
 const none: Partial<AllOperations> = { containers: () => [], createAttachment: async () => endpoint };
-const there = (one: Container): Partial<AllOperations> => ({
+const existing = (one: Container): Partial<AllOperations> => ({
   containers: () => [sampleSummary],
   container: async () => one,
 });
@@ -162,11 +162,11 @@ test("formats the result for the configured CNI version and appends it to prevRe
     ],
     dns: resolver,
   });
-  const former = { interfaces: [{ name: "lo" }], ips: [{ address: "127.0.0.1/8", interface: 0 }] };
-  assert.deepEqual((await cni("ADD", { config: { cniVersion: "1.1.0", prevResult: former } })).answer, {
+  const previous = { interfaces: [{ name: "lo" }], ips: [{ address: "127.0.0.1/8", interface: 0 }] };
+  assert.deepEqual((await cni("ADD", { config: { cniVersion: "1.1.0", prevResult: previous } })).answer, {
     cniVersion: "1.1.0",
     interfaces: [{ name: "lo" }, own],
-    ips: [...former.ips, { ...four, interface: 1 }, { ...six, interface: 1 }],
+    ips: [...previous.ips, { ...four, interface: 1 }, { ...six, interface: 1 }],
     dns: resolver,
   });
 });
@@ -185,7 +185,7 @@ test("GC detaches only unlisted containers whose namespace is gone", async () =>
   const alive = { ...sandbox, Config: { ...sandbox.Config, Netns: "/proc/self/ns/net" } };
   const listed = { "cni.dev/valid-attachments": [{ containerID: container, ifname: "eth0" }] };
   const changesOf = async (one: Container, config: object) =>
-    (await cni("GC", { service: there(one), config: { cniVersion: "1.1.0", ...config } })).changes;
+    (await cni("GC", { service: existing(one), config: { cniVersion: "1.1.0", ...config } })).changes;
   assert.deepEqual(await changesOf(sandbox, listed), []);
   assert.deepEqual(await changesOf(alive, {}), []);
   assert.deepEqual(await changesOf(sandbox, {}), [detached]);
@@ -197,9 +197,9 @@ test("CHECK compares the container's addresses with the ADD result", async () =>
   const { answer: prevResult } = await cni("ADD");
   const checked = (service: Partial<AllOperations>, ips = prevResult.ips) =>
     cni("CHECK", { service, config: { prevResult: { ...prevResult, ips } } });
-  assert.equal((await checked(there(sandbox))).status, 0);
+  assert.equal((await checked(existing(sandbox))).status, 0);
   assert.equal((await checked(none)).answer.code, 3);
-  assert.match((await checked(there(sandbox), [])).answer.msg, /eth0 has the address 10\.55\.0\.50\/24/);
+  assert.match((await checked(existing(sandbox), [])).answer.msg, /eth0 has the address 10\.55\.0\.50\/24/);
 });
 
 test("returns the error codes defined by the CNI spec", async () => {
@@ -237,7 +237,7 @@ test("returns error code 6 for a config that is not valid JSON", async () => {
 });
 
 test("weft-cni VERSION lists the supported spec versions", async () => {
-  const program = path.join(repositoryFolder(), "scripts/package/weft-cni");
+  const program = path.join(repositoryDir(), "scripts/package/weft-cni");
   const { supportedVersions } = JSON.parse(
     execFileSync(program, { env: { CNI_COMMAND: "VERSION" }, encoding: "utf8" }),
   );
@@ -250,7 +250,10 @@ test("CHECK fails only for drift of its own endpoint", async () => {
   const { answer: prevResult } = await cni("ADD");
   for (const id of [endpoint.EndpointID, "other"]) {
     const drift = async () => [{ Drift: "missing" as const, Object: "link", UsedBy: [], EndpointIDs: [id] }];
-    const { status } = await cni("CHECK", { service: { ...there(sandbox), drift }, config: { prevResult } });
+    const { status } = await cni("CHECK", {
+      service: { ...existing(sandbox), drift },
+      config: { prevResult },
+    });
     assert.equal(status === 0, id === "other");
   }
 });

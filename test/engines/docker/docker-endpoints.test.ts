@@ -3,7 +3,7 @@ import { containerLabel, type NetworkCreateInput } from "../../../src/api/index.
 import { parseAddress, parseMac } from "../../../src/core/index.ts";
 import { request } from "../../containers/container-fixture.ts";
 import type { EngineFixture } from "../engine-fixture.ts";
-import { dockerTest, type Start, sandboxKey } from "./docker-fixture.ts";
+import { type ConnectOptions, dockerTest, sandboxKey } from "./docker-fixture.ts";
 
 const published = [{ Proto: 6, Port: 80, HostPort: 8080 }];
 const gateways = {
@@ -20,7 +20,7 @@ const hasResolver = ({ containers }: EngineFixture) =>
 dockerTest(
   "returns an interface, gateways and a MAC address without calling the Docker API",
   async (docker, host) => {
-    const asked = host.engine.requests.length;
+    const requestCount = host.engine.requests.length;
     const { ids, created, joined, addresses } = await docker.connect();
     assert.deepEqual(joined, {
       InterfaceName: { SrcName: "weft1eeeeeeeeee", DstPrefix: "eth" },
@@ -34,7 +34,7 @@ dockerTest(
     );
     for (const method of ["EndpointOperInfo", "Leave", "DeleteEndpoint", "Leave", "DeleteEndpoint"])
       await host.engine.plugin(`NetworkDriver.${method}`, ids);
-    assert.deepEqual([host.controller.sandboxes(), host.engine.requests.length], [[], asked]);
+    assert.deepEqual([host.controller.sandboxes(), host.engine.requests.length], [[], requestCount]);
   },
 );
 
@@ -70,7 +70,7 @@ const exposed = [{ Proto: 6, Port: 80 }];
  * Who publishes the ports for each network and container configuration. Docker does when Join returns no
  * gateway and leaves its gateway service enabled.
  */
-const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, Start, string])[] = [
+const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, ConnectOptions, string])[] = [
   ["no ports", {}, {}, "nobody"],
   ["a published port", {}, { published }, "docker"],
   ["an exposed port", {}, { exposed }, "nobody"],
@@ -203,9 +203,9 @@ dockerTest(
       addresses: [parseAddress("169.254.64.2")],
     };
     host.facts.gatewayPorts.set(sandboxKey("a1"), [port]);
-    const told = inspected("web");
+    const details = inspected("web");
     const Ports = { "80/tcp": [{ HostIp: "::", HostPort: "8080" }], "81/tcp": null };
-    host.engine.containers.set("c1", { ...told, NetworkSettings: { ...told.NetworkSettings, Ports } });
+    host.engine.containers.set("c1", { ...details, NetworkSettings: { ...details.NetworkSettings, Ports } });
     host.engine.emit("container", "start", "c1");
     await host.until(() => sandbox.info().labels?.given.tier === "front");
     const { gatewayPort, engineBindings } = sandbox.info();
@@ -221,7 +221,7 @@ dockerTest("adds a suffix to a name that collides with a weft container", async 
   await docker.connect();
   host.engine.containers.set("c1", inspected("web"));
   host.engine.emit("container", "start", "c1");
-  await host.until(() => host.containers.modelled().some((name) => /^web-[0-9a-f]{12}$/.test(name)));
+  await host.until(() => host.containers.sandboxNames().some((name) => /^web-[0-9a-f]{12}$/.test(name)));
 });
 
 dockerTest(
@@ -237,7 +237,7 @@ dockerTest(
       () => host.containers.registry.size === 1 && [...host.containers.registry.all()][0]?.name === "web",
     );
     await host.crash();
-    assert.deepEqual(host.containers.modelled(), ["web"]);
+    assert.deepEqual(host.containers.sandboxNames(), ["web"]);
   },
 );
 
@@ -255,7 +255,7 @@ dockerTest(
     );
     await host.networks.disconnect("app", { Container: "docker-a1", Force: true });
     await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
-    assert.deepEqual(host.containers.modelled(), []);
+    assert.deepEqual(host.containers.sandboxNames(), []);
   },
 );
 

@@ -3,7 +3,7 @@ import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts"
 import { type EngineFixture, engineTest } from "../engine-fixture.ts";
 
 /** The parameters that Docker sends when it connects a container to a network. */
-export interface Start {
+export interface ConnectOptions {
   /** The base name of the namespace path. Default: `a1`. */
   readonly key?: string;
   readonly network?: string;
@@ -48,7 +48,7 @@ export class DockerFixture {
     published,
     exposed,
     families,
-  }: Start = {}) {
+  }: ConnectOptions = {}) {
     const { engine, controller } = this.host;
     const addresses: Record<number, string> = { 4: "", 6: "" };
     for (const family of families ??
@@ -90,7 +90,7 @@ export class DockerFixture {
     const sandbox = this.host.controller.sandboxes().find((one) => one.info().externalNetns === path);
     const netns = sandbox?.info().externalIdentity === undefined ? path : sandbox.key;
     const link = { kind: "link", netns, name: "eth0", spec: { type: "adopted" } } as const;
-    containers.world.twin.addForeign([
+    containers.world.fakeKernel.addForeign([
       { kind: "netns", netns: path },
       ...(addresses.length === 0 ? [] : [link, { kind: "up", netns, link: "eth0" } as const]),
       ...addresses.map(

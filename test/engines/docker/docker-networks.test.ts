@@ -15,11 +15,11 @@ async function createByDocker(
   options: object = {},
 ): Promise<unknown> {
   const { PoolID } = await engine.plugin("IpamDriver.RequestPool", { Pool: "10.77.0.0/16" });
-  const ask = async (request: object) =>
+  const allocate = async (request: object) =>
     (await engine.plugin("IpamDriver.RequestAddress", { PoolID, ...request })).Address;
-  const Gateway = await ask({ Options: { RequestAddressType: "com.docker.network.gateway" } });
+  const Gateway = await allocate({ Options: { RequestAddressType: "com.docker.network.gateway" } });
   const IPv4Data = [
-    { Pool: "10.77.0.0/16", Gateway, AuxAddresses: { router: await ask({ Address: "10.77.5.0" }) } },
+    { Pool: "10.77.0.0/16", Gateway, AuxAddresses: { router: await allocate({ Address: "10.77.5.0" }) } },
   ];
   await engine.plugin("NetworkDriver.CreateNetwork", {
     NetworkID,
@@ -130,11 +130,11 @@ dockerTest(
 dockerTest(
   "allocates distinct subnets for Docker networks, away from the ones Docker picks first",
   async (_docker, { engine }) => {
-    const ask = () => engine.plugin("IpamDriver.RequestPool", { Pool: "" });
-    const [first, second] = await Promise.all([ask(), ask()]);
+    const allocate = () => engine.plugin("IpamDriver.RequestPool", { Pool: "" });
+    const [first, second] = await Promise.all([allocate(), allocate()]);
     assert.deepEqual([first.Pool, second.Pool].sort(), ["192.168.224.0/20", "192.168.240.0/20"]);
     await engine.plugin("IpamDriver.ReleasePool", first);
-    assert.equal((await ask()).Pool, first.Pool);
+    assert.equal((await allocate()).Pool, first.Pool);
     const withoutIpv4 = engine.plugin("IpamDriver.RequestPool", {
       Pool: "",
       Options: { "weft.network": NetworkID },
@@ -145,18 +145,18 @@ dockerTest(
 
 dockerTest("reserves an address until Docker releases it or a minute passes", async (docker, host) => {
   const PoolID = await docker.poolId("app", 4);
-  const ask = async (Address = "") =>
+  const allocate = async (Address = "") =>
     (await host.engine.plugin("IpamDriver.RequestAddress", { PoolID, Address })).Address;
   const inUse = () => Number(host.controller.network("app").status().pools[0]?.inUse);
   const before = inUse();
   // Docker requests a static address again if a crash interrupted its first attempt.
   assert.deepEqual(
-    [await ask(), await ask(), await ask("10.66.0.3")],
+    [await allocate(), await allocate(), await allocate("10.66.0.3")],
     ["10.66.0.2/24", "10.66.0.3/24", "10.66.0.3/24"],
   );
   await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
   await docker.connect();
-  await assert.rejects(ask("10.66.0.2"), /belongs to sandbox docker-a1/);
+  await assert.rejects(allocate("10.66.0.2"), /belongs to sandbox docker-a1/);
   await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
   assert.equal(inUse(), before + 2);
   await host.until(() => inUse() === before + 1, { wake: true });

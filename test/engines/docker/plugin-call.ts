@@ -5,7 +5,7 @@ import { text } from "node:stream/consumers";
 export function call(socketPath: string, name: string, body: string): Promise<unknown> {
   return new Promise((resolve, reject) => {
     const sent = request({ socketPath, method: "POST", path: `/${name}` }, (response) =>
-      text(response).then((answer) => resolve(JSON.parse(answer)), reject),
+      text(response).then((json) => resolve(JSON.parse(json)), reject),
     );
     sent.once("error", reject).end(body);
   });

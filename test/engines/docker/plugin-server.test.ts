@@ -6,14 +6,14 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
-import { JoinRequest, portText } from "../../../src/engines/docker/messages.ts";
+import { formatPort, JoinRequest } from "../../../src/engines/docker/messages.ts";
 import { method, servePlugin } from "../../../src/engines/docker/plugin-server.ts";
 import { call } from "./plugin-call.ts";
 
 test("serves known methods and survives unknown, malformed and truncated requests", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
-  const socketPath = join(folder, "plugins/weft.sock");
-  const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.published.map(portText) }));
+  const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));
+  const socketPath = join(dir, "plugins/weft.sock");
+  const ports = method(JoinRequest, ({ Options }) => ({ ports: Options.published.map(formatPort) }));
   const close = await servePlugin(socketPath, { "NetworkDriver.Join": ports });
   try {
     const mapping = { Proto: 6, Port: 80, HostPort: 0 };
@@ -52,15 +52,15 @@ test("serves known methods and survives unknown, malformed and truncated request
     await close();
   }
   assert.ok(!existsSync(socketPath));
-  rmSync(folder, { recursive: true });
+  rmSync(dir, { recursive: true });
 });
 
 test("close finishes in-flight requests without waiting for stalled clients", {
   timeout: 60_000,
 }, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
-  t.after(() => rmSync(folder, { recursive: true }));
-  const socketPath = join(folder, "weft.sock");
+  const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));
+  t.after(() => rmSync(dir, { recursive: true }));
+  const socketPath = join(dir, "weft.sock");
   const work = new EventEmitter();
   const Slow = method(z.unknown(), async () => {
     work.emit("began");
@@ -74,10 +74,10 @@ test("close finishes in-flight requests without waiting for stalled clients", {
     t.after(() => client.destroy());
     await new Promise((resolve) => client.write(part, resolve));
   }
-  const answer = call(socketPath, "Slow", "{}");
+  const response = call(socketPath, "Slow", "{}");
   await once(work, "began");
   const closed = close();
   work.emit("ends");
-  assert.deepEqual(await answer, { done: true });
+  assert.deepEqual(await response, { done: true });
   await closed;
 });

@@ -12,8 +12,8 @@ import { call } from "./plugin-call.ts";
 const program = fileURLToPath(new URL("./plugin-program.js", import.meta.url));
 
 test("systemd socket activation lets Docker connect before the plugin has started", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "weft-plugin-"));
-  const socketPath = join(folder, "weft.sock");
+  const dir = mkdtempSync(join(tmpdir(), "weft-plugin-"));
+  const socketPath = join(dir, "weft.sock");
   const args = ["--listen", socketPath, "--fdname", "docker", process.execPath, program];
   const child = spawnIn(ownNetns, findProgram("systemd-socket-activate"), args, { stdio: "ignore" });
   const ended = once(child, "exit");
@@ -25,6 +25,6 @@ test("systemd socket activation lets Docker connect before the plugin has starte
   } finally {
     child.kill();
     await ended;
-    rmSync(folder, { recursive: true });
+    rmSync(dir, { recursive: true });
   }
 });

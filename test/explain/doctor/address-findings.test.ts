@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parseMac } from "../../../src/core/index.ts";
 import { addressFindings } from "../../../src/explain/doctor/address-findings.ts";
-import { TwinFacts } from "../../cnm/twin/twin-host.ts";
-import { type World, withTwin } from "../../cnm/world.ts";
+import { FakeHostFacts } from "../../cnm/twin/twin-host.ts";
+import { type World, withFakeHost } from "../../cnm/world.ts";
 
 /** Returns the findings as `CHECK LEVEL: FOUND`. */
 async function found({ bare, controller }: World): Promise<readonly string[]> {
@@ -13,12 +13,12 @@ async function found({ bare, controller }: World): Promise<readonly string[]> {
 }
 
 const factsOf = ({ bare: { facts } }: World) => {
-  assert.ok(facts instanceof TwinFacts);
+  assert.ok(facts instanceof FakeHostFacts);
   return facts;
 };
 
 test("reports a network only when its address pool is exhausted", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller } = world;
     const subnets = [{ subnet: "10.7.0.0/30" }];
     const network = await controller.createNetwork("bridge", "tiny", { ipam: { subnets } });
@@ -30,7 +30,7 @@ test("reports a network only when its address pool is exhausted", () =>
   }));
 
 test("reports exhausted default address pools before a network creation fails", () =>
-  withTwin(
+  withFakeHost(
     async (world) => {
       assert.deepEqual(await found(world), []);
       await world.controller.createNetwork("bridge", "n1");
@@ -43,7 +43,7 @@ test("reports exhausted default address pools before a network creation fails", 
   ));
 
 test("reports an address conflict with another machine unless conflict probes are disabled", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const { controller, hand } = world;
     hand.addUplink("eth0");
     const ipam = { subnets: [{ subnet: "10.7.0.0/24" }] };

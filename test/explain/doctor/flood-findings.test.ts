@@ -2,18 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { droppedFloods, hostLinkName, tunnelName } from "../../../src/drivers/index.ts";
 import { floodFindings } from "../../../src/explain/doctor/flood-findings.ts";
-import { ServiceScene } from "../../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../../cluster/node/service-scene.ts";
 
 test("reports each container, and the host, whose flooded frames were rate-limited", async () => {
-  const scene = await ServiceScene.create(1);
-  for (const name of ["calm", "loud"]) await scene.run(1, name);
-  const { controller } = scene.host(1);
+  const fixture = await ServiceFixture.create(1);
+  for (const name of ["calm", "loud"]) await fixture.run(1, name);
+  const { controller } = fixture.host(1);
   const network = controller.network("front");
   const loud = network.endpoints().find(({ name }) => name === "loud") ?? assert.fail();
   const found = (counts: Readonly<Record<string, number>>) => {
     const elements = Object.entries(counts).map(([port, packets]) => ({ key: [port], packets }));
     return floodFindings(
-      { elementsBeside: (member) => (member === droppedFloods ? elements : []) },
+      { elementsInSet: (member) => (member === droppedFloods ? elements : []) },
       controller,
     ).map(({ Level, Check, Found, Advice }) => `${Level}: ${Check}: ${Found}: ${Advice}`);
   };

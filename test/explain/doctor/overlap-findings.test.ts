@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parsePrefix } from "../../../src/core/index.ts";
 import {
-  hiddenServerFindings,
   overlapFindings,
   overlapWarnings,
   routedSubnets,
+  shadowedDnsFindings,
 } from "../../../src/explain/doctor/overlap-findings.ts";
-import { type World, withTwin } from "../../cnm/world.ts";
+import { type World, withFakeHost } from "../../cnm/world.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
 
 async function subnetsOf({ controller }: World) {
@@ -27,7 +27,7 @@ const routes: readonly (readonly [destination: string, table: number, expected: 
 ];
 
 test("reports a network that overlaps a route in any routing table", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const subnets = await subnetsOf(world);
     const facts = new FixedFacts();
     for (const [destination, table, expected] of routes) {
@@ -41,9 +41,9 @@ test("reports a network that overlaps a route in any routing table", () =>
   }));
 
 test("reports a network whose subnet shadows, or will shadow, a DNS server", () =>
-  withTwin(async (world) => {
+  withFakeHost(async (world) => {
     const subnets = await subnetsOf(world);
-    const hidden = hiddenServerFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);
+    const hidden = shadowedDnsFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);
     assert.deepEqual(
       hidden.map(({ Check, Level }) => `${Check} ${Level}`),
       ["addresses of n1 problem", "addresses of n1 problem"],
@@ -51,7 +51,7 @@ test("reports a network whose subnet shadows, or will shadow, a DNS server", () 
     const facts = new FixedFacts();
     facts.resolvConfText = "nameserver 10.7.0.2";
     assert.equal(overlapFindings(facts, subnets, ["fd07::2"], []).length, 2);
-    facts.ownAddresses = [{ address: parseAddress("10.7.0.1") }];
+    facts.localAddresses = [{ address: parseAddress("10.7.0.1") }];
     assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the DNS server may be a container");
     assert.match(
       overlapWarnings(facts, world.controller.network("n1"), [], []).join(),

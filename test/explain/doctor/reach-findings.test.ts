@@ -4,12 +4,12 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
 import {
+  egressFindings,
   linkForwardingFindings,
   nameserverFindings,
   tableFindings,
-  wayOutFindings,
 } from "../../../src/explain/doctor/reach-findings.ts";
-import type { HostLink, WayOut } from "../../../src/facts/index.ts";
+import type { EgressRoute, HostLink } from "../../../src/facts/index.ts";
 import { FixedFacts } from "../../facts/fixed-facts.ts";
 
 const eth0: HostLink = {
@@ -25,11 +25,14 @@ const gateway = parseAddress("192.0.2.1");
 const router6 = parseAddress("fe80::1");
 
 /** Returns the default route findings for a host, as `CHECK LEVEL: FOUND`. */
-function found(ways: { readonly 4?: WayOut; readonly 6?: WayOut }, more: Partial<FixedFacts> = {}) {
+function found(
+  routes: { readonly 4?: EgressRoute; readonly 6?: EgressRoute },
+  more: Partial<FixedFacts> = {},
+) {
   const facts = Object.assign(new FixedFacts(), more);
-  if (ways[4] !== undefined) facts.waysOut.set(4, ways[4]);
-  if (ways[6] !== undefined) facts.waysOut.set(6, ways[6]);
-  return wayOutFindings(facts).map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
+  if (routes[4] !== undefined) facts.defaultRoutes.set(4, routes[4]);
+  if (routes[6] !== undefined) facts.defaultRoutes.set(6, routes[6]);
+  return egressFindings(facts).map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
 }
 
 const table: readonly (readonly [
@@ -68,9 +71,9 @@ const table: readonly (readonly [
   ["no default route", {}, [/^default route warning: no route leads to the Internet/]],
 ];
 
-for (const [what, ways, expected] of table)
+for (const [what, routes, expected] of table)
   test(`default route check: ${what}`, () => {
-    const lines = found(ways);
+    const lines = found(routes);
     assert.equal(lines.length, expected.length, lines.join("\n"));
     for (const [index, pattern] of expected.entries()) assert.match(lines[index] ?? "", pattern);
   });

@@ -2,11 +2,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type IpAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
 import { routedSubnets } from "../../../src/explain/doctor/overlap-findings.ts";
-import { arpFindings, wayInFindings } from "../../../src/explain/doctor/way-in-findings.ts";
-import { withTwin } from "../../cnm/world.ts";
+import { arpFindings, bridgeRouteFindings } from "../../../src/explain/doctor/way-in-findings.ts";
+import { withFakeHost } from "../../cnm/world.ts";
 
 test("reports a network whose containers the host does not route to via its bridge", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const subnets = [{ subnet: "10.7.0.0/16" }, { subnet: "fd07::/64" }];
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true, ipam: { subnets } });
     const bridge = network.status().interfaceName;
@@ -19,7 +19,7 @@ test("reports a network whose containers the host does not route to via its brid
         addressesOn: () => own.map(parseInterfaceAddress),
         linkTo: (address: IpAddress) => (address.includes(":") ? six : four),
       };
-      return wayInFindings(facts, routedSubnets([network])).map(({ Found }) => Found.split(",")[0]);
+      return bridgeRouteFindings(facts, routedSubnets([network])).map(({ Found }) => Found.split(",")[0]);
     };
     assert.deepEqual(found("tun0", "tun0"), [], "the network has no containers");
     await controller.createSandbox("box", { endpoints: [{ network }] });
@@ -30,7 +30,7 @@ test("reports a network whose containers the host does not route to via its brid
   }));
 
 test("reports a network whose bridge ignores all ARP requests", () =>
-  withTwin(async ({ controller }) => {
+  withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "n1", { ipv6: true });
     const bridge = network.status().interfaceName;
     const advice = (all: number, own: number, docker?: number) => {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type PeerStatus, wayText } from "../../../src/cluster/index.ts";
+import { formatPeerPath, type PeerStatus } from "../../../src/cluster/index.ts";
 import { newId, parseAddress, systemRandom } from "../../../src/core/index.ts";
 import { wireguardFindings } from "../../../src/explain/index.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
@@ -9,12 +9,12 @@ const named = (hostname: string) => nodeRecord(newId(systemRandom), { hostname }
 const endpoint = { address: parseAddress("2001:db8::1"), port: 51820 };
 const peer = (hostname: string, fields: Partial<PeerStatus>): PeerStatus => ({
   node: named(hostname),
-  ...{ relay: undefined, isUp: true, heardFrom: undefined, endpoints: [endpoint], ...fields },
+  ...{ relay: undefined, isUp: true, activeEndpoint: undefined, endpoints: [endpoint], ...fields },
 });
 const peers = [
   peer("a", {}),
   peer("b", { relay: named("a") }),
-  peer("c", { isUp: false, heardFrom: endpoint }),
+  peer("c", { isUp: false, activeEndpoint: endpoint }),
   peer("d", { isUp: false }),
 ];
 
@@ -31,8 +31,8 @@ test("lists relays, and distinguishes an unresponsive daemon from an unreachable
 });
 
 test("marks a path as silent only if neither probes nor the kernel show that it works", () => {
-  const byRelay = peer("e", { relay: named("a"), isUp: false, heardFrom: endpoint });
-  assert.deepEqual([...peers, byRelay].map(wayText), [
+  const byRelay = peer("e", { relay: named("a"), isUp: false, activeEndpoint: endpoint });
+  assert.deepEqual([...peers, byRelay].map(formatPeerPath), [
     "direct",
     "relay a",
     "direct",
@@ -52,10 +52,10 @@ test("warns about quorum when one manager reaches another only through a third",
 });
 
 test("warns a worker with no reachable peers that it may have been removed", () => {
-  const doubts = (some: readonly PeerStatus[], isManager = false) =>
+  const warnsOfRemoval = (some: readonly PeerStatus[], isManager = false) =>
     wireguardFindings(some, isManager).some(({ Found }) => Found.includes("removed"));
   assert.deepEqual(
-    [doubts(peers.slice(3)), doubts(peers.slice(3), true), doubts(peers.slice(2))],
+    [warnsOfRemoval(peers.slice(3)), warnsOfRemoval(peers.slice(3), true), warnsOfRemoval(peers.slice(2))],
     [true, false, false],
   );
 });

@@ -1,19 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Event, type EventQuery, ServiceSpec } from "../../../src/api/index.ts";
-import { answerEvents, clusterEvents } from "../../../src/explain/events/cluster-events.ts";
+import { clusterEvents, serveEvents } from "../../../src/explain/events/cluster-events.ts";
 import { clusterHistory, EventLog, probeFeature } from "../../../src/explain/index.ts";
-import { reportTroubles, troubleTable } from "../../../src/explain/probes/records.ts";
+import { probeReportTable, reportProbeFailures } from "../../../src/explain/probes/records.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { everythingOf } from "../../api/fake-service.ts";
+import { collectAll } from "../../api/fake-service.ts";
 import { MemoryCluster } from "../../cluster/node/memory-cluster.ts";
 
 /** Creates a manager and a worker. `historyOf` runs some work and returns the events that follow. */
 async function twoHosts() {
-  const told: string[] = [];
+  const emitted: string[] = [];
   const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
-    void told.push(`${Type} ${Action} ${Actor.Name.replace(/\.\w{12}$/, "")}`);
+    void emitted.push(`${Type} ${Action} ${Actor.Name.replace(/\.\w{12}$/, "")}`);
   const cluster = new MemoryCluster("events", [
     serviceFeature,
     probeFeature,
@@ -23,7 +23,7 @@ async function twoHosts() {
   const historyOf = async (work: Promise<unknown>, seconds = 10) => {
     await cluster.during(work);
     await cluster.time.run(seconds * 1000);
-    return told.splice(0);
+    return emitted.splice(0);
   };
   return { cluster, one, two, historyOf };
 }
@@ -45,7 +45,7 @@ test("a manager emits leader, node, key, service and task events", async () => {
   assert.deepEqual(await historyOf(services.remove("web")), ["service remove web", "task shutdown web.1"]);
   assert.deepEqual(
     await historyOf(
-      manager.rotation.turnKeys(() => true, true),
+      manager.rotation.advanceKeys(() => true, true),
       60,
     ),
     ["cluster keys-rotating keys", "cluster keys-rotated keys"],
@@ -65,17 +65,17 @@ test("a probe loss emits one event, is shared with the peer, and clears when its
   const report = (...directions: readonly ("out" | "unknown")[]) =>
     historyOf(
       two.node.managers.call(
-        reportTroubles,
+        reportProbeFailures,
         directions.map((direction) => ({ peer, channel: "tunnel" as const, direction })),
       ),
     );
   assert.deepEqual(await report("out"), ["node probes-lost host1"]);
-  assert.equal(one.node.records.all(troubleTable).size, 1);
+  assert.equal(one.node.records.all(probeReportTable).size, 1);
   assert.deepEqual(await report("unknown"), []);
   assert.match((await report()).join(), /^node probes-recovered/);
   await report("out");
   await historyOf(one.node.manager.removeNode(two.node.records.joined.node), 70);
-  assert.deepEqual(troubleTable.list(one.node.manager.store), []);
+  assert.deepEqual(probeReportTable.list(one.node.manager.store), []);
 });
 
 /** Creates event logs on a manager and a worker, with helpers to add and read events. */
@@ -87,7 +87,7 @@ async function twoLogs() {
     events: new EventLog(clock, name),
   }));
   assert.ok(own && other);
-  answerEvents(other);
+  serveEvents(other);
   const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "container") => {
     for (const Name of names.split(","))
       events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
@@ -95,7 +95,7 @@ async function twoLogs() {
   };
   const stop = new AbortController();
   const read = (query: Partial<EventQuery>) =>
-    everythingOf(clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal, ...query }));
+    collectAll(clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal, ...query }));
   return { cluster, one, two, own, other, happen, read, stop };
 }
 

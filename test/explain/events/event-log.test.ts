@@ -26,10 +26,10 @@ async function allOf(events: AsyncIterable<Event>): Promise<readonly Event[]> {
 
 const now = (clock: TestClock) => new Date(clock.now()).toISOString();
 const forever = () => new AbortController().signal;
-const query = (facts: { since?: string; until?: string; filters?: Filters; signal?: AbortSignal } = {}) => ({
+const query = (fields: { since?: string; until?: string; filters?: Filters; signal?: AbortSignal } = {}) => ({
   filters: {},
   signal: forever(),
-  ...facts,
+  ...fields,
 });
 
 suite("event log", () => {
@@ -134,7 +134,7 @@ suite("event log", () => {
 function reported(event: ControllerEvent) {
   const logged: unknown[] = [];
   const events: NewEvent[] = [];
-  const note = (level: string) => (facts: unknown, words: string) => logged.push([level, words, facts]);
+  const note = (level: string) => (fields: unknown, message: string) => logged.push([level, message, fields]);
   // Stub only the log levels that are used.
   const log = { warn: note("warn"), error: note("error") } as unknown as DaemonLog;
   reportControllerEvent(event, log, (one) => events.push(one));
@@ -150,15 +150,15 @@ test("logs a warning and emits an event for an address conflict, with the confli
     held: ["192.168.57.2", "192.168.57.3"].map((address) => ({ address: parseAddress(address), mac })),
     taken: [parseInterfaceAddress("192.168.57.4/24")],
   });
-  const facts = {
+  const fields = {
     held: "192.168.57.2 by 52:54:00:12:34:56, 192.168.57.3 by 52:54:00:12:34:56",
     taken: "192.168.57.4/24",
   };
   assert.deepEqual(logged, [
-    ["warn", "address-conflict", { component: "model", what, ...facts, err: undefined }],
+    ["warn", "address-conflict", { component: "model", what, ...fields, err: undefined }],
   ]);
   assert.deepEqual(events, [
-    { Type: "host", Action: "address-conflict", Actor: { Id: "", Name: what, Attributes: facts } },
+    { Type: "host", Action: "address-conflict", Actor: { Id: "", Name: what, Attributes: fields } },
   ]);
 });
 

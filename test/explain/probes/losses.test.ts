@@ -3,14 +3,14 @@ import { test } from "node:test";
 import type { Id } from "../../../src/core/index.ts";
 import { lossesOf } from "../../../src/explain/probes/losses.ts";
 import { isDaemonUp, lostChannels, type ProbeResults } from "../../../src/explain/probes/probe-results.ts";
-import type { Trouble } from "../../../src/explain/probes/records.ts";
+import type { ProbeFailure } from "../../../src/explain/probes/records.ts";
 
 const [a, b] = ["a", "b"] as [Id, Id]; // IDs are not validated here
 
 test("merges two nodes' reports into one loss per known direction", () => {
   const table: readonly (readonly [
-    Trouble["direction"] | undefined,
-    Trouble["direction"] | undefined,
+    ProbeFailure["direction"] | undefined,
+    ProbeFailure["direction"] | undefined,
     string,
   ])[] = [
     [undefined, undefined, ""],
@@ -23,9 +23,9 @@ test("merges two nodes' reports into one loss per known direction", () => {
     [undefined, "unknown", "a-b"],
   ];
   for (const [ofA, ofB, expected] of table) {
-    const report = (reporter: Id, peer: Id, direction: Trouble["direction"] | undefined) => ({
+    const report = (reporter: Id, peer: Id, direction: ProbeFailure["direction"] | undefined) => ({
       reporter,
-      troubles: direction === undefined ? [] : [{ peer, channel: "tunnel" as const, direction }],
+      failures: direction === undefined ? [] : [{ peer, channel: "tunnel" as const, direction }],
     });
     const losses = lossesOf([report(a, b, ofA), report(b, a, ofB)]);
     assert.equal(
@@ -36,19 +36,19 @@ test("merges two nodes' reports into one loss per known direction", () => {
 });
 
 test("a directional loss on one channel does not mask a loss on another", () => {
-  const troubles = [
+  const failures = [
     { peer: b, channel: "tunnel", direction: "out" },
     { peer: b, channel: "gossip UDP", direction: "unknown" },
   ] as const;
-  assert.equal(lossesOf([{ reporter: a, troubles }]).length, 2);
+  assert.equal(lossesOf([{ reporter: a, failures }]).length, 2);
 });
 
-const well: ProbeResults = {
+const healthy: ProbeResults = {
   ...{ echo: 1, encryptedEcho: undefined, gossipPing: "answered", tunnelTcp: "accepted" },
   ...{ gossipTcp: "accepted", manager: undefined, isAlive: true },
 };
-const mute = { echo: "silent", gossipPing: "silent" } as const;
-const cut = { ...mute, tunnelTcp: "silent", gossipTcp: "silent" } as const;
+const noReplies = { echo: "silent", gossipPing: "silent" } as const;
+const unreachable = { ...noReplies, tunnelTcp: "silent", gossipTcp: "silent" } as const;
 
 for (const [name, changes, isUp, lost] of [
   ["a healthy peer", {}, true, []],
@@ -62,18 +62,18 @@ for (const [name, changes, isUp, lost] of [
   ["a manager without a quorum", { manager: "refused" }, true, []],
   [
     "only the manager's port is open",
-    { ...cut, manager: "accepted", isAlive: false },
+    { ...unreachable, manager: "accepted", isAlive: false },
     true,
     ["tunnel", "gossip UDP", "gossip TCP"],
   ],
-  ["reachable only from other nodes", cut, true, ["tunnel", "gossip UDP", "gossip TCP"]],
+  ["reachable only from other nodes", unreachable, true, ["tunnel", "gossip UDP", "gossip TCP"]],
   ["declared dead by gossip", { gossipPing: "silent", isAlive: false }, true, ["gossip UDP"]],
-  ["a host that is off", { ...cut, isAlive: false }, false, []],
-  ["a daemon that was just killed", { ...cut, gossipTcp: "refused" }, false, []],
-  ["a daemon that has just stalled", mute, true, []],
-  ["a manager that hangs", { ...mute, manager: "accepted", isAlive: false }, false, []],
+  ["a host that is off", { ...unreachable, isAlive: false }, false, []],
+  ["a daemon that was just killed", { ...unreachable, gossipTcp: "refused" }, false, []],
+  ["a daemon that has just stalled", noReplies, true, []],
+  ["a manager that hangs", { ...noReplies, manager: "accepted", isAlive: false }, false, []],
 ] as const)
   test(`classifies probe results: ${name}`, () => {
-    const results = { ...well, ...changes };
+    const results = { ...healthy, ...changes };
     assert.deepEqual([isDaemonUp(results), lostChannels(results)], [isUp, lost]);
   });

@@ -12,14 +12,14 @@ async function probingCluster(size: number) {
   for (let count = 0; count < size; count++) await cluster.add();
   const { clock } = cluster.hosts[0]?.node.manager ?? assert.fail();
   const closed = new Set<string>();
-  const heard = new Map<string, number>();
+  const receivedAt = new Map<string, number>();
   const sent: string[] = [];
   const probesOf = (own: string) => ({
     probe: async ({ hostname }: { readonly hostname: string }): Promise<ProbeResults> => {
-      const [there, back] = [`${own}>${hostname}`, `${hostname}>${own}`];
-      sent.push(there);
-      if (!closed.has(there)) heard.set(there, clock.monotonic());
-      const isLost = closed.has(there) || closed.has(back);
+      const [forward, reverse] = [`${own}>${hostname}`, `${hostname}>${own}`];
+      sent.push(forward);
+      if (!closed.has(forward)) receivedAt.set(forward, clock.monotonic());
+      const isLost = closed.has(forward) || closed.has(reverse);
       await clock.sleep(isLost ? 1000 : 1);
       const tunnel = isLost
         ? ({ echo: "silent", tunnelTcp: "silent" } as const)
@@ -33,7 +33,7 @@ async function probingCluster(size: number) {
         isAlive: true,
       };
     },
-    lastHeard: ({ hostname }: { readonly hostname: string }) => heard.get(`${hostname}>${own}`),
+    lastSeen: ({ hostname }: { readonly hostname: string }) => receivedAt.get(`${hostname}>${own}`),
     close: () => {},
   });
   const probers = cluster.hosts.map(

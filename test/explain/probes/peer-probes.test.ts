@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeRecord } from "../../../src/cluster/index.ts";
 import { parseAddress, systemClock } from "../../../src/core/index.ts";
-import { PeerProbes, type ProbeParts } from "../../../src/explain/probes/peer-probes.ts";
+import { PeerProbes, type ProbeDeps } from "../../../src/explain/probes/peer-probes.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
 import { idOf } from "../../dns/samples.ts";
 import { needsKernel } from "../../needs-kernel.ts";
@@ -46,15 +46,15 @@ function hostIn(netns: TestNetns, own: NodeRecord, peer: NodeRecord) {
     records: { nodes: [one, two], fabric: { gossipPort: 7946 }, encrypted: new Set([idOf(9)]), joined },
     gossip: { ping: async () => true },
     isAlive: () => true,
-    isOneOfManagers: true,
+    isQuorumMember: true,
     hasQuorum: true,
   };
   const controller = { remotes: () => [{ node: peer.id }] };
-  const parts: unknown = { node, controller, hostNetns: netns.path, clock: systemClock };
+  const deps: unknown = { node, controller, hostNetns: netns.path, clock: systemClock };
   const heard = new Set<string>();
-  const onHeard = (id: string, { lacksManager }: { readonly lacksManager: boolean }) =>
-    void heard.add(`${id} ${lacksManager}`);
-  const probes = netns.run(() => new PeerProbes(parts as ProbeParts, own, 4789, onHeard)); // partial stub
+  const onProbe = (id: string, { noManager }: { readonly noManager: boolean }) =>
+    void heard.add(`${id} ${noManager}`);
+  const probes = netns.run(() => new PeerProbes(deps as ProbeDeps, own, 4789, onProbe)); // partial stub
   const drop = (match: string) =>
     netns.exec(
       "nft",
@@ -85,7 +85,7 @@ test("a blocked port fails only its own probe, and etcd is probed only without a
       ["encryptedEcho", "etcd"],
     );
     assert.deepEqual(
-      (["tunnel", "ESP"] as const).map((channel) => typeof second.probes.lastHeard(one, channel)),
+      (["tunnel", "ESP"] as const).map((channel) => typeof second.probes.lastSeen(one, channel)),
       ["number", "undefined"],
     );
   }));

@@ -38,12 +38,12 @@ test("sums traffic over all interfaces but lo, and reports CPU usage only if the
       sandbox("gone", "/not/there"),
       sandbox("host", sender.path, true),
     ];
-    const parts: unknown = {
+    const deps: unknown = {
       controller: { sandboxes: () => sandboxes },
       registry: new Map([["host", { process: { identity: { pid: process.pid } } }]]),
       clock: { now: () => 0 },
     };
-    const stats = await containerStats(parts as Parameters<typeof containerStats>[0]); // partial stub
+    const stats = await containerStats(deps as Parameters<typeof containerStats>[0]); // partial stub
     assert.deepEqual(
       stats.slice(0, 3).map(({ Read: _, ...counters }) => counters),
       [

@@ -4,33 +4,33 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import type { Trace } from "../../../src/api/index.ts";
 import { clusterTests } from "../../cluster/test-cluster.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { needsKernel } from "../../needs-kernel.ts";
-import { catalogue, neighbours, workingWays } from "./breakages.ts";
-import { TraceLab, wordsOf } from "./trace-lab.ts";
+import { catalogue, variants, workingPaths } from "./breakages.ts";
+import { summaryOf, TraceLab } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
 const labTest = clusterTests();
 
-labTest("diagnoses each injected fault correctly", async (scene) => {
-  const lab = await TraceLab.create(scene);
+labTest("diagnoses each injected fault correctly", async (fixture) => {
+  const lab = await TraceLab.create(fixture);
   const isWanted = (name: string) => new RegExp(process.env.WEFT_CAUSES ?? "").test(name);
   const traces = new Map<string, Trace>();
   const wrong: string[] = [];
-  for (const { trace: words, steps } of workingWays.filter(({ trace }) => isWanted(trace))) {
-    const trace = await lab.trace(words);
-    traces.set(words, trace);
+  for (const { trace: args, steps } of workingPaths.filter(({ trace }) => isWanted(trace))) {
+    const trace = await lab.trace(args);
+    traces.set(args, trace);
     const found = trace.Hops.map(({ Namespace, Step }) => `${Namespace.replace(/\..*/, "")} ${Step}`).join(
       ", ",
     );
-    if (!trace.Reachable || !steps.test(found)) wrong.push(`${words}: ${found}: ${wordsOf(trace)}`);
+    if (!trace.Reachable || !steps.test(found)) wrong.push(`${args}: ${found}: ${summaryOf(trace)}`);
   }
-  for (const breakage of [...catalogue, ...neighbours].filter(({ name }) => isWanted(name))) {
+  for (const breakage of [...catalogue, ...variants].filter(({ name }) => isWanted(name))) {
     const trace = await lab.whileBroken([breakage], () => lab.trace(breakage.trace));
     traces.set(breakage.name, trace);
-    if (trace.Cause !== breakage.cause || !breakage.says.test(wordsOf(trace)))
-      wrong.push(`${breakage.name}: ${trace.Cause}: ${wordsOf(trace)}`);
+    if (trace.Cause !== breakage.cause || !breakage.expected.test(summaryOf(trace)))
+      wrong.push(`${breakage.name}: ${trace.Cause}: ${summaryOf(trace)}`);
   }
   if (process.env.WEFT_RECORD_TRACES !== undefined) record(traces);
   assert.deepEqual(wrong, []);
@@ -48,7 +48,7 @@ function record(traces: ReadonlyMap<string, Trace>): void {
       ),
     );
   writeFileSync(
-    join(repositoryFolder(), "test/fixtures/traces.jsonl.gz"),
+    join(repositoryDir(), "test/fixtures/traces.jsonl.gz"),
     gzipSync(`${lines.join("\n")}\n`, { level: 9 }),
   );
 }

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { clusterTests, type TestNode } from "../../cluster/test-cluster.ts";
 import { until } from "../../e2e/until.ts";
 import { needsKernel } from "../../needs-kernel.ts";
-import { stopSelfRepair, wordsOf } from "./trace-lab.ts";
+import { stopSelfRepair, summaryOf } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge", "ESP");
 
@@ -10,10 +10,10 @@ const labTest = clusterTests();
 const dropping = (node: TestNode, match: string) =>
   node.exec("nft", `table inet broken { chain in { type filter hook input priority 0; ${match} drop; }; }`);
 
-labTest("traces and node probes diagnose ESP failures", async (scene) => {
-  const [one, two, three] = scene.nodes;
+labTest("traces and node probes diagnose ESP failures", async (fixture) => {
+  const [one, two, three] = fixture.nodes;
   await three.ok("cluster", "leave", "--force"); // each emulated node adds minutes
-  for (const node of [one, two]) await stopSelfRepair(scene, node);
+  for (const node of [one, two]) await stopSelfRepair(fixture, node);
   await one.ok("network", "create", "-d", "overlay", "--ipv6", "-o", "encrypted", "app");
   await until("node2 has the network", async () =>
     (await two.client.networks()).some(({ Name }) => Name === "app"),
@@ -33,8 +33,8 @@ labTest("traces and node probes diagnose ESP failures", async (scene) => {
   const wrong: string[] = [];
   const expect = async (pattern: RegExp, more = {}) => {
     const found = await trace(more);
-    const words = `${wordsOf(found)} ${found.Hops.map(({ Namespace, Step }) => `${Namespace} ${Step}`).join(", ")}`;
-    if (!pattern.test(words)) wrong.push(words);
+    const summary = `${summaryOf(found)} ${found.Hops.map(({ Namespace, Step }) => `${Namespace} ${Step}`).join(", ")}`;
+    if (!pattern.test(summary)) wrong.push(summary);
   };
   const lostPorts = async () =>
     (await one.client.pingNodes())

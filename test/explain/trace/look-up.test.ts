@@ -9,7 +9,7 @@ import type { Sandbox } from "../../../src/cnm/index.ts";
 import { systemRandom } from "../../../src/core/index.ts";
 import { flag, rcode } from "../../../src/dns/protocol.ts";
 import { lookUp } from "../../../src/explain/trace/node/look-up.ts";
-import type { TraceParts } from "../../../src/explain/trace/node/trace-parts.ts";
+import type { TraceDeps } from "../../../src/explain/trace/node/trace-parts.ts";
 import { RealServer } from "../../dns/forward/real-server.ts";
 import { aRecords, type ResponseParts, responseTo } from "../../dns/forward/upstream-samples.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
@@ -39,7 +39,7 @@ function answer(query: Buffer): readonly Buffer[] {
 }
 
 /** Runs a lookup and summarizes the result. The fake clock advances only while a query is waiting. */
-async function lookUpIn(netns: TestNetns, folder: string, words: string): Promise<string> {
+async function lookUpIn(netns: TestNetns, dir: string, args: string): Promise<string> {
   let now = 0;
   const sleep = async (ms: number) => {
     await turn();
@@ -47,15 +47,15 @@ async function lookUpIn(netns: TestNetns, folder: string, words: string): Promis
   };
   const clock = { monotonic: () => now, sleep };
   const node = { records: { nodes: [{ hostname: "node1", address: "192.0.2.1" }] } };
-  const parts: unknown = { node, clock, random: systemRandom };
+  const deps: unknown = { node, clock, random: systemRandom };
   const sandbox: unknown = {
     key: netns.path,
     containerId: "web",
     info: () => ({ hostNetns: false, dns: [], hostResolvConf: "nameserver 192.0.2.53" }),
-    files: ["hosts", "resolv.conf"].map((name) => ({ target: `/etc/${name}`, source: join(folder, name) })),
+    files: ["hosts", "resolv.conf"].map((name) => ({ target: `/etc/${name}`, source: join(dir, name) })),
   };
-  const [name = "", option] = words.split(" ");
-  const found = await lookUp(parts as TraceParts, sandbox as Sandbox, name, option === "-6"); // partial stubs
+  const [name = "", option] = args.split(" ");
+  const found = await lookUp(deps as TraceDeps, sandbox as Sandbox, name, option === "-6"); // partial stubs
   return [
     found.result,
     ...found.addresses,
@@ -77,10 +77,10 @@ test("resolves names the same way as a process in the container", () =>
       RealServer.open(netns, "127.0.0.11", answer),
       RealServer.open(netns, "127.0.0.54", (query) => responseTo(query, { rcode: rcode.REFUSED })),
     ]);
-    const folder = mkdtempSync(join(tmpdir(), "weft-look-up-"));
-    writeFileSync(join(folder, "hosts"), hosts);
+    const dir = mkdtempSync(join(tmpdir(), "weft-look-up-"));
+    writeFileSync(join(dir, "hosts"), hosts);
     try {
-      for (const [words, expected, conf = plain] of [
+      for (const [args, expected, conf = plain] of [
         ["fd00::9", "address fd00::9"],
         ["LISTED", "found 10.1.0.1 and IPv6"],
         ["listed -6", "found fd01::1"],
@@ -109,11 +109,11 @@ test("resolves names the same way as a process in the container", () =>
         ["alias", "silent", ""],
         ["mute", "silent via 192.0.2.53", "nameserver 127.0.0.11"],
       ] as const) {
-        writeFileSync(join(folder, "resolv.conf"), conf);
-        assert.equal(await lookUpIn(netns, folder, words), expected, `${words} with ${conf}`);
+        writeFileSync(join(dir, "resolv.conf"), conf);
+        assert.equal(await lookUpIn(netns, dir, args), expected, `${args} with ${conf}`);
       }
     } finally {
-      rmSync(folder, { recursive: true });
+      rmSync(dir, { recursive: true });
       await Promise.all(servers.map((server) => server.close()));
     }
   }));

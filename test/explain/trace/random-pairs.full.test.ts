@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { clusterTests, TestContainer } from "../../cluster/test-cluster.ts";
 import { needsKernel } from "../../needs-kernel.ts";
 import { seededBelow } from "../../seeded-random.ts";
-import { catalogue, neighbours, type PlaceName } from "./breakages.ts";
-import { TraceLab, wordsOf } from "./trace-lab.ts";
+import { catalogue, type PlaceName, variants } from "./breakages.ts";
+import { summaryOf, TraceLab } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge");
 
@@ -15,11 +15,11 @@ const places: readonly PlaceName[] = ["a", "b", "c", "d", "e", "f", "g"];
 
 labTest(
   "the trace verdict matches a real connection for 500 random pairs with random faults",
-  async (scene) => {
-    const lab = await TraceLab.create(scene);
+  async (fixture) => {
+    const lab = await TraceLab.create(fixture);
     const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
     const pick = <T>(items: readonly T[]) => items[below(items.length)] ?? assert.fail();
-    const breakages = [...catalogue, ...neighbours].filter(
+    const breakages = [...catalogue, ...variants].filter(
       (one) =>
         one.break !== undefined &&
         one.run === undefined &&
@@ -43,14 +43,14 @@ labTest(
       causes.set(trace.Cause ?? "reachable", (causes.get(trace.Cause ?? "reachable") ?? 0) + 1);
       if (trace.Reachable !== (failure === undefined))
         wrong.push(
-          `${From} to ${to} at ${To}/${Protocol}, with ${broken}: ${failure ?? "works"}, but ${wordsOf(trace)}`,
+          `${From} to ${to} at ${To}/${Protocol}, with ${broken}: ${failure ?? "works"}, but ${summaryOf(trace)}`,
         );
     };
     for (let round = 0; round < rounds; round++) {
       // Two faults in the same namespace may conflict.
       const [first, second] = [pick(breakages), pick(breakages)];
-      const isApart = Object.keys(first.break ?? {}).every((place) => !(place in (second.break ?? {})));
-      const chosen = isApart ? [first, second] : [first];
+      const isDisjoint = Object.keys(first.break ?? {}).every((place) => !(place in (second.break ?? {})));
+      const chosen = isDisjoint ? [first, second] : [first];
       const names = chosen.map(({ name }) => name).join(" and ");
       await lab.whileBroken(chosen, () =>
         Promise.all(Array.from({ length: pairsPerRound }, () => compare(names))),

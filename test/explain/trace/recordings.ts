@@ -3,11 +3,11 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync } from "node:zlib";
 import type { Evidence } from "../../../src/explain/trace/verdict/scene.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 
 /** Traces from real kernels. Regenerate with `WEFT_RECORD_TRACES=1 npm run test:full -- trace/causes`. */
 export const recorded: readonly { readonly name: string; readonly evidence: Evidence }[] = gunzipSync(
-  readFileSync(join(repositoryFolder(), "test/fixtures/traces.jsonl.gz")),
+  readFileSync(join(repositoryDir(), "test/fixtures/traces.jsonl.gz")),
 )
   .toString()
   .trimEnd()

@@ -1,22 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Sighting } from "../../../src/explain/trace/evidence.ts";
-import { nameDenial, rulingsOf } from "../../../src/explain/trace/node/rulings.ts";
-import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
-import { dbPolicy, policyScene } from "../../networks/policies/policy-scene.ts";
+import type { TraceEvent } from "../../../src/explain/trace/evidence.ts";
+import { decisionsOf, nameDenial } from "../../../src/explain/trace/node/rulings.ts";
+import { evaluateTrace } from "../../../src/explain/trace/verdict/verdict.ts";
+import { dbPolicy, policyFixture } from "../../networks/policies/policy-scene.ts";
 import { recordingOf } from "./recordings.ts";
 
 test("each host reports the policy rule for its container and suggests one to allow a denied probe", async () => {
-  const { scene, apply, address, sandboxes } = await policyScene();
+  const { scene: fixture, apply, address, sandboxes } = await policyFixture();
   await apply([
     dbPolicy,
     { name: "out", network: "front", select: { container: "web" }, egress: [] },
     { name: "trial", network: "front", select: { container: "api" }, egress: [], mode: "audit" },
   ]);
-  const rulings = (host: number, from: string, to: string) => {
-    const seen: Sighting = {
+  const decisions = (host: number, from: string, to: string) => {
+    const seen: TraceEvent = {
       probe: 0,
-      way: "there",
+      direction: "there",
       layer: "inner",
       level: "ip",
       hook: "forward",
@@ -27,16 +27,16 @@ test("each host reports the policy rule for its container and suggests one to al
       length: 60,
       rules: [],
     };
-    return rulingsOf(scene.host(host), { protocol: "tcp", probes: [{ address: address(to), tag: 1 }] }, [
+    return decisionsOf(fixture.host(host), { protocol: "tcp", probes: [{ address: address(to), tag: 1 }] }, [
       seen,
     ]);
   };
   assert.deepEqual(
-    [rulings(1, "api", "db")[0]?.passed, rulings(2, "api", "db")[0]?.passed],
+    [decisions(1, "api", "db")[0]?.passed, decisions(2, "api", "db")[0]?.passed],
     [["egress denied by trial, but only in the mode audit"], ["ingress allowed by db, rule 1"]],
   );
-  assert.deepEqual(rulings(2, "db", "api"), []);
-  assert.deepEqual(rulings(1, "web", "db")[0]?.denial, {
+  assert.deepEqual(decisions(2, "db", "api"), []);
+  assert.deepEqual(decisions(1, "web", "db")[0]?.denial, {
     ...{ client: "web", server: "db", reason: "egress denied by out, and ingress denied by db" },
     advice: [
       "To allow it, add this to the egress of policy out: - { to: [{ container: db }], ports: [5432] }",
@@ -44,19 +44,19 @@ test("each host reports the policy rule for its container and suggests one to al
     ],
   });
   assert.match(
-    String(rulings(2, "203.0.113.1", "db")[0]?.denial?.advice),
+    String(decisions(2, "203.0.113.1", "db")[0]?.denial?.advice),
     /from: \[\{ cidr: 203.0.113.1 \}\]/,
   );
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
   assert.deepEqual(
-    [rulings(2, "203.0.113.1", "db"), rulings(2, "db", "web")].flatMap(([one]) => one?.denial?.advice),
+    [decisions(2, "203.0.113.1", "db"), decisions(2, "db", "web")].flatMap(([one]) => one?.denial?.advice),
     [
       "To allow it, add this to the ingress of policy db: - { from: [{ cidr: 203.0.113.1 }], ports: [5432] }",
       "To allow it, apply this policy: { name: web-ingress, network: front, select: { container: web }, ingress: [{ from: [{ container: db }], ports: [5432] }] }",
     ],
   );
   const lookUp = (name: "web" | "api") =>
-    nameDenial(scene.host(1), sandboxes[name], "a.org", { protocol: "udp", port: 443 })?.advice;
+    nameDenial(fixture.host(1), sandboxes[name], "a.org", { protocol: "udp", port: 443 })?.advice;
   assert.deepEqual(
     [lookUp("api"), lookUp("web")],
     [
@@ -73,7 +73,7 @@ test("a trace shows a policy decision as a hop, or as the verdict if the kernel 
       key === "rules" ? value.map((rule: object) => ({ ...rule, table: "inet weft-policy", chain })) : value,
     );
     evidence.nodes[0].report.rulings = [{ probe: 0, passed: ["ingress allowed by db, rule 1"], denial }];
-    return judge(evidence, false);
+    return evaluateTrace(evidence, false);
   };
   const { Cause, Verdict, Advice } = traceWith("the policy of another firewall", "refuse4");
   assert.deepEqual(

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { Trace } from "../../../src/api/index.ts";
-import type { ClusterScene, TestContainer, TestNode, TestPlace } from "../../cluster/test-cluster.ts";
+import type { ClusterFixture, LabNetns, TestContainer, TestNode } from "../../cluster/test-cluster.ts";
 import { until } from "../../e2e/until.ts";
 import type { Breakage, Commands, PlaceName } from "./breakages.ts";
 
 /** Removes the firewall rules, qdiscs and neighbor entries that most injected faults add. */
-const removeAdditions = `
+const cleanupScript = `
   for family in inet bridge netdev; do nft delete table $family broken; done
   for program in iptables ip6tables; do $program -F; $program -P INPUT ACCEPT; $program -P FORWARD ACCEPT; done
   for link in $(tc qdisc | grep -v ' 0: ' | cut -d' ' -f5); do tc qdisc del dev $link root; done
@@ -15,23 +15,23 @@ const removeAdditions = `
 
 /** A lab with the containers and networks listed in {@link PlaceName}. Self-repair is disabled. */
 export class TraceLab {
-  readonly nodes: ClusterScene["nodes"];
-  readonly places: Readonly<Record<PlaceName, TestPlace>>;
+  readonly nodes: ClusterFixture["nodes"];
+  readonly places: Readonly<Record<PlaceName, LabNetns>>;
   readonly #variables: Readonly<Record<string, string>>;
 
   private constructor(
-    scene: ClusterScene,
+    fixture: ClusterFixture,
     places: TraceLab["places"],
     variables: Readonly<Record<string, string>>,
   ) {
-    this.nodes = scene.nodes;
+    this.nodes = fixture.nodes;
     this.places = places;
     this.#variables = variables;
   }
 
-  static async create(scene: ClusterScene): Promise<TraceLab> {
-    const [node1, node2, node3] = scene.nodes;
-    await Promise.all(scene.nodes.map((node) => stopSelfRepair(scene, node)));
+  static async create(fixture: ClusterFixture): Promise<TraceLab> {
+    const [node1, node2, node3] = fixture.nodes;
+    await Promise.all(fixture.nodes.map((node) => stopSelfRepair(fixture, node)));
     await until("all nodes are ready", async () =>
       (await node1.client.nodes()).every(({ Status }) => Status === "ready"),
     );
@@ -98,9 +98,9 @@ export class TraceLab {
     const f = await run(node1, "f", "apart");
     const g = await run(node1, "g", "apart");
     await run(node1, "h", "lan");
-    const places = { a, b, c, d, e, f, g, node1, node2, node3, switch: scene.outside };
-    for (const place of [a, b, c, d, e, f, g, scene.outside]) await place.agent;
-    const lab = new TraceLab(scene, places, await variablesOf(node1, node2, { a, b, d, e, g }));
+    const places = { a, b, c, d, e, f, g, node1, node2, node3, switch: fixture.outside };
+    for (const place of [a, b, c, d, e, f, g, fixture.outside]) await place.agent;
+    const lab = new TraceLab(fixture, places, await variablesOf(node1, node2, { a, b, d, e, g }));
     await lab.untilConnected();
     return lab;
   }
@@ -114,8 +114,8 @@ export class TraceLab {
   }
 
   /** Runs `weft trace` on the manager. */
-  async trace(words: string): Promise<Trace> {
-    const args = words
+  async trace(command: string): Promise<Trace> {
+    const args = command
       .replace(/\$(\w+)/g, (_, name: string) => this.#variables[name] ?? assert.fail(name))
       .split(" ");
     const { status, stdout, stderr } = await this.nodes[0].weft("trace", "-v", "--format", "json", ...args);
@@ -127,7 +127,7 @@ export class TraceLab {
 
   /** Injects the given faults, runs `work`, then reverts them. */
   async whileBroken<T>(breakages: readonly Breakage[], work: () => Promise<T>): Promise<T> {
-    const programs = [];
+    const children = [];
     try {
       for (const breakage of breakages) {
         await this.#run(breakage.break, "-ec");
@@ -137,25 +137,25 @@ export class TraceLab {
             env,
             stdio: ["ignore", "pipe", "inherit"],
           });
-          programs.push(child);
+          children.push(child);
           await once(child.stdout ?? assert.fail(), "data");
         }
       }
       return await work();
     } finally {
-      await Promise.all(programs.map((child) => child.kill("SIGKILL") && once(child, "exit")));
-      await this.#mend(breakages);
+      await Promise.all(children.map((child) => child.kill("SIGKILL") && once(child, "exit")));
+      await this.#revert(breakages);
     }
   }
 
-  async #mend(breakages: readonly Breakage[]): Promise<void> {
+  async #revert(breakages: readonly Breakage[]): Promise<void> {
     const touched = new Set(
       breakages.flatMap((breakage) => entriesOf(breakage.break).map(([place]) => place)),
     );
     if (touched.size === 0) return;
-    for (const { mend } of breakages) await this.#run(mend, "-c");
+    for (const { undo } of breakages) await this.#run(undo, "-c");
     await this.#run(
-      Object.fromEntries([...new Set([...touched, "a", "c"])].map((place) => [place, removeAdditions])),
+      Object.fromEntries([...new Set([...touched, "a", "c"])].map((place) => [place, cleanupScript])),
       "-c",
     );
     await Promise.all(this.nodes.map(({ client }) => client.repair()));
@@ -172,7 +172,7 @@ export class TraceLab {
 }
 
 /** Formats a trace as the string that {@link Breakage.says} is matched against. */
-export function wordsOf({ Hops, Verdict, Advice, OtherFindings }: Trace): string {
+export function summaryOf({ Hops, Verdict, Advice, OtherFindings }: Trace): string {
   return `${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`;
 }
 
@@ -181,7 +181,7 @@ function entriesOf(commands: Commands = {}): readonly (readonly [PlaceName, stri
 }
 
 /** Restarts a node's daemon with self-repair disabled. */
-export async function stopSelfRepair({ lab }: ClusterScene, node: TestNode): Promise<void> {
+export async function stopSelfRepair({ lab }: ClusterFixture, node: TestNode): Promise<void> {
   writeFileSync(`/proc/${node.pid}/root/run/no-repair.json`, JSON.stringify({ "weft-self-repair": false }));
   await lab.ok("exec", node.name, "sh", "-c", "weft down && weft up --config /run/no-repair.json");
 }

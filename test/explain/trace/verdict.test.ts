@@ -3,11 +3,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { judge, proxyReached } from "../../../src/explain/trace/verdict/verdict.ts";
+import { evaluateTrace, proxyReached } from "../../../src/explain/trace/verdict/verdict.ts";
 import { idOf } from "../../dns/samples.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { seededBelow } from "../../seeded-random.ts";
-import { catalogue, neighbours, workingWays } from "./breakages.ts";
+import { catalogue, variants, workingPaths } from "./breakages.ts";
 import { recorded, recordingOf } from "./recordings.ts";
 
 test("most failure causes have a recorded probe; the rest never send one", () => {
@@ -16,14 +16,14 @@ test("most failure causes have a recorded probe; the rest never send one", () =>
 
 for (const { name, evidence } of recorded)
   test(`verdict for a recorded probe: ${name}`, () => {
-    const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = judge(evidence, false);
-    const breakage = [...catalogue, ...neighbours].find((one) => one.name === name);
+    const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = evaluateTrace(evidence, false);
+    const breakage = [...catalogue, ...variants].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
-    // `judge` does not add the probe count or the name lookup and proxy hops, so ignore those.
-    const says = new RegExp(breakage?.says.source.replace(/\.\*6 probes.*/, "") ?? "");
+    // `evaluateTrace` does not add the probe count or the name lookup and proxy hops, so ignore those.
+    const says = new RegExp(breakage?.expected.source.replace(/\.\*6 probes.*/, "") ?? "");
     assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, says);
-    const steps = workingWays
+    const steps = workingPaths
       .find(({ trace }) => trace === name)
       ?.steps.source.replace(/^\^(\w+ name|.* proxy), /, "^");
     assert.match(
@@ -35,13 +35,13 @@ for (const { name, evidence } of recorded)
 // Regenerate the golden file with `npm test -- --update trace/verdict` and review the diff.
 test("the output for each recorded probe matches the golden file", () => {
   const texts = recorded.map(({ name, evidence }) => {
-    const { Reachable, Hops, Verdict, Advice, OtherFindings } = judge(evidence, false);
+    const { Reachable, Hops, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
     const hops = Hops.slice(Reachable ? 0 : -2).map(
       ({ Namespace, Step, Text }) => `  ${Namespace} ${Step}: ${Text}`,
     );
     return [`# ${name}`, ...hops, Verdict, Advice, ...OtherFindings].filter(Boolean).join("\n");
   });
-  const [file, text] = [join(repositoryFolder(), "test/fixtures/verdicts.txt"), `${texts.join("\n\n")}\n`];
+  const [file, text] = [join(repositoryDir(), "test/fixtures/verdicts.txt"), `${texts.join("\n\n")}\n`];
   if (process.env.WEFT_UPDATE_SCENARIOS !== undefined) writeFileSync(file, text);
   assert.equal(text, readFileSync(file, "utf8"));
 });
@@ -53,21 +53,21 @@ test("without the other nodes' reports, the cause is either unchanged or not-see
       own ?? assert.fail(),
       ...others.map((node) => ({ id: node.id, name: node.name, failure: "it is down" })),
     ];
-    const [whole, partial] = [judge(evidence, false), judge({ ...evidence, nodes }, false)];
-    assert.ok([whole.Cause, "not-seen"].includes(partial.Cause), `${name}: ${partial.Verdict}`);
+    const [full, partial] = [evaluateTrace(evidence, false), evaluateTrace({ ...evidence, nodes }, false)];
+    assert.ok([full.Cause, "not-seen"].includes(partial.Cause), `${name}: ${partial.Verdict}`);
   }
 });
 
 test("an unfinished drift check is never treated as having found no drift", () => {
   for (const { name } of recorded) {
     const evidence = recordingOf(name);
-    const whole = judge(evidence, false);
+    const full = evaluateTrace(evidence, false);
     for (const { report } of evidence.nodes) delete report?.drift;
-    const { Reachable, Cause, Verdict, Advice, OtherFindings } = judge(evidence, false);
-    const words = [Verdict, Advice, ...OtherFindings].join(" ");
-    assert.ok([whole.Cause, "not-seen"].includes(Cause), `${name}: ${words}`);
-    if (!Reachable) assert.match(words, /may differ from weft's plan|--repair` on node/, name);
-    assert.doesNotMatch(words, /does not masquerade|it has the option enable_icc/, name);
+    const { Reachable, Cause, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
+    const output = [Verdict, Advice, ...OtherFindings].join(" ");
+    assert.ok([full.Cause, "not-seen"].includes(Cause), `${name}: ${output}`);
+    if (!Reachable) assert.match(output, /may differ from weft's plan|--repair` on node/, name);
+    assert.doesNotMatch(output, /does not masquerade|it has the option enable_icc/, name);
   }
 });
 
@@ -78,9 +78,9 @@ test("lost trace events never turn a failure into a success or blame a firewall 
       const thinned = JSON.parse(JSON.stringify(evidence), (key, value) =>
         key === "sightings" ? value.filter(() => below(8) > 0) : value,
       );
-      const [whole, partial] = [judge(evidence, false), judge(thinned, false)];
-      assert.equal(partial.Reachable, whole.Reachable, name);
-      if (partial.Cause === "firewall") assert.equal(whole.Cause, "firewall", name);
+      const [full, partial] = [evaluateTrace(evidence, false), evaluateTrace(thinned, false)];
+      assert.equal(partial.Reachable, full.Reachable, name);
+      if (partial.Cause === "firewall") assert.equal(full.Cause, "firewall", name);
     }
 });
 
@@ -89,12 +89,18 @@ test("traces a proxy's backend from the node that reported it, even if it uses a
   const [source, target] = evidence.nodes;
   assert.ok(source && target?.report);
   // The target node claims that the probe terminated at a proxy on its host.
-  const [host, container] = target.report.places;
+  const [host, container] = target.report.namespaces;
   assert.ok(host && container);
-  const places = [{ ...container, container: "", sightings: [...host.sightings, ...container.sightings] }];
-  const report = { ...target.report, places, proxyTarget: { address: parseAddress("127.0.0.1"), port: 22 } };
-  const liar = { id: idOf(2), name: source.name, report };
-  assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, liar] })?.node.id, idOf(2));
+  const namespaces = [
+    { ...container, container: "", traceEvents: [...host.traceEvents, ...container.traceEvents] },
+  ];
+  const report = {
+    ...target.report,
+    namespaces,
+    proxyTarget: { address: parseAddress("127.0.0.1"), port: 22 },
+  };
+  const spoofer = { id: idOf(2), name: source.name, report };
+  assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, spoofer] })?.node.id, idOf(2));
 });
 
 test("lists drift on node3 when the advice is to repair node30", () => {
@@ -106,7 +112,7 @@ test("lists drift on node3 when the advice is to repair node30", () => {
     { ...blamed, name: "node30" },
     { ...other, name: "node3" },
   ];
-  const { Advice, OtherFindings } = judge({ ...evidence, nodes }, false);
+  const { Advice, OtherFindings } = evaluateTrace({ ...evidence, nodes }, false);
   assert.match(Advice, /node30/);
   assert.equal(OtherFindings.length, 1);
   assert.match(OtherFindings.join(), /node3\b.*link host weft7/);

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import type { Place, Sighting } from "../../../src/explain/trace/evidence.ts";
-import { judge } from "../../../src/explain/trace/verdict/verdict.ts";
+import type { NetnsReport, TraceEvent } from "../../../src/explain/trace/evidence.ts";
+import { evaluateTrace } from "../../../src/explain/trace/verdict/verdict.ts";
 import { recordingOf } from "./recordings.ts";
 
 const [one, two, three] = [
@@ -14,44 +14,45 @@ const [one, two, three] = [
   parseAddress("198.18.0.3"),
 ];
 const drop = { table: "inet own", chain: "c", handle: 1, verdict: "drop", text: "esp drop" } as const;
-const esp = (fields: Partial<Sighting>): Sighting => ({
-  ...{ way: "there", layer: "esp", level: "ip", hook: "input", edge: "start" },
+const esp = (fields: Partial<TraceEvent>): TraceEvent => ({
+  ...{ direction: "there", layer: "esp", level: "ip", hook: "input", edge: "start" },
   ...{ source: one, destination: two, length: 100, rules: [], ...fields },
 });
 
-const changes: readonly (readonly [sender: Partial<Place>, receiver: Partial<Place>, RegExp])[] = [
-  [{}, {}, /^underlay: ESP from node1 does not reach node2/],
+const changes: readonly (readonly [sender: Partial<NetnsReport>, receiver: Partial<NetnsReport>, RegExp])[] =
   [
-    { sightings: [esp({ hook: "output", rules: [drop] })] },
-    {},
-    /^firewall: node1 does not let ESP out to node2/,
-  ],
-  [{}, { sightings: [esp({ rules: [drop] })] }, /^firewall: node2 does not accept ESP from node1/],
-  [{}, { sightings: [esp({ source: three, rules: [drop] })] }, /^underlay: /],
-  [{ sightings: [esp({ destination: three, rules: [drop] })] }, {}, /^underlay: /],
-  [{}, { sightings: [esp({})] }, /^not-seen: ESP from node1 arrives at node2, but/],
-  [
-    { counters: ["no IPsec state"] },
-    {},
-    /^missing-ipsec: .* node1 lacks the IPsec state or policy for node2/,
-  ],
-  [
-    {},
-    { counters: ["no IPsec state"] },
-    /^missing-ipsec: .* node2 lacks the IPsec state or policy for node1/,
-  ],
-];
+    [{}, {}, /^underlay: ESP from node1 does not reach node2/],
+    [
+      { traceEvents: [esp({ hook: "output", rules: [drop] })] },
+      {},
+      /^firewall: node1 does not let ESP out to node2/,
+    ],
+    [{}, { traceEvents: [esp({ rules: [drop] })] }, /^firewall: node2 does not accept ESP from node1/],
+    [{}, { traceEvents: [esp({ source: three, rules: [drop] })] }, /^underlay: /],
+    [{ traceEvents: [esp({ destination: three, rules: [drop] })] }, {}, /^underlay: /],
+    [{}, { traceEvents: [esp({})] }, /^not-seen: ESP from node1 arrives at node2, but/],
+    [
+      { counters: ["no IPsec state"] },
+      {},
+      /^missing-ipsec: .* node1 lacks the IPsec state or policy for node2/,
+    ],
+    [
+      {},
+      { counters: ["no IPsec state"] },
+      /^missing-ipsec: .* node2 lacks the IPsec state or policy for node1/,
+    ],
+  ];
 
 for (const [at, [sender, receiver, expected]] of changes.entries())
   test(`diagnoses packet loss on an encrypted network, case ${at + 1}: ${expected.source}`, () => {
     const evidence = recordingOf("the underlay drops the tunnel");
-    for (const [node, { sightings = [], counters = [] }] of [sender, receiver].entries()) {
-      const host = evidence.nodes[node]?.report?.places[0] ?? assert.fail();
+    for (const [node, { traceEvents = [], counters = [] }] of [sender, receiver].entries()) {
+      const host = evidence.nodes[node]?.report?.namespaces[0] ?? assert.fail();
       for (const link of host.links) link.isEncrypted = link.vni !== undefined;
-      host.sightings.push(...sightings);
+      host.traceEvents.push(...traceEvents);
       host.counters.push(...counters);
     }
-    const { Cause, Verdict } = judge(evidence, false);
+    const { Cause, Verdict } = evaluateTrace(evidence, false);
     assert.match(`${Cause}: ${Verdict}`, expected);
   });
 
@@ -64,7 +65,7 @@ test("the verdict explains why the remote node's report is missing", () => {
     const nodes = evidence.nodes.map((node, at) =>
       at === 0 ? node : { ...node, report: undefined, failure, needsManager },
     );
-    const { Verdict, Advice, OtherFindings } = judge({ ...evidence, nodes }, false);
+    const { Verdict, Advice, OtherFindings } = evaluateTrace({ ...evidence, nodes }, false);
     assert.ok(Verdict.endsWith(`to node2, and what became of it there was not seen: ${failure}.`), Verdict);
     assert.match(Advice, advice);
     assert.deepEqual(OtherFindings, []);
@@ -79,7 +80,10 @@ test("hints that the server may be silent only for an unanswered UDP probe", () 
     ["tcp", undefined, false],
   ] as const) {
     const outcome = { result: errno === undefined ? "silent" : "error", errno } as const;
-    assert.equal(judge({ ...evidence, protocol, outcome }, false).Advice.includes("UDP servers"), isHinted);
+    assert.equal(
+      evaluateTrace({ ...evidence, protocol, outcome }, false).Advice.includes("UDP servers"),
+      isHinted,
+    );
   }
 });
 
@@ -102,7 +106,7 @@ test("a trace reports the WireGuard path and whether the nodes' path probes get 
     const evidence = recordingOf("the underlay drops the tunnel");
     for (const owner of evidence.nodes[0]?.report?.owners ?? [])
       if (owner.address === two) owner.wireguard = wireguard;
-    const { Hops, Verdict, Advice } = judge(evidence, false);
+    const { Hops, Verdict, Advice } = evaluateTrace(evidence, false);
     assert.match(Hops.map(({ Text }) => Text).join("\n"), hop);
     assert.match(Verdict, verdict);
     assert.match(Advice, advice);

@@ -26,12 +26,12 @@ import {
   stranger,
   versions,
   view,
-  withScene,
+  withFixture,
 } from "./hostile-scene.ts";
 
 test("floods of invented nodes, ping requests and false reports are limited and counted", () =>
-  withScene(4, (scene) => {
-    const { cluster, target, packet } = scene;
+  withFixture(4, (fixture) => {
+    const { cluster, target, packet } = fixture;
     const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     for (let i = 0; i < 5000; i++) {
       packet(seal(alive(`flood-${i}`, 1, i & 0xff)));
@@ -57,11 +57,11 @@ test("floods of invented nodes, ping requests and false reports are limited and 
     assert.equal(refused.outOfRange, 10_000);
     assert.equal(target.stateOf("n2"), "alive");
     assert.equal(target.membership.incarnation, 1); // forged reports cannot use up the incarnations
-    assertWell(scene);
+    assertWell(fixture);
   }));
 
 test("a node can refute again after forged reports have used up its incarnations", () =>
-  withScene(10, ({ cluster, target, packet }) => {
+  withFixture(10, ({ cluster, target, packet }) => {
     const suspect = (incarnation: number) => {
       const report = encodeFailureReport("suspect", { incarnation, node: "n1", from: "n3" });
       packet(wrapPacket(clusterKeyring, bodyOf(report), false));
@@ -76,7 +76,7 @@ test("a node can refute again after forged reports have used up its incarnations
   }));
 
 test("an invented node with strange versions does not stop the exchanges of the others", () =>
-  withScene(9, async ({ cluster, target, packet }) => {
+  withFixture(9, async ({ cluster, target, packet }) => {
     const phantom = {
       node: "phantom",
       incarnation: 1,
@@ -94,7 +94,7 @@ test("an invented node with strange versions does not stop the exchanges of the 
   }));
 
 test("a member cannot have an address that stands for several hosts or for none", () =>
-  withScene(10, ({ cluster, target, packet }) => {
+  withFixture(10, ({ cluster, target, packet }) => {
     const rest = { incarnation: 1, port: 7946, meta: Buffer.alloc(0), versions };
     const addresses = [
       "00000000",
@@ -114,8 +114,8 @@ test("a member cannot have an address that stands for several hosts or for none"
   }));
 
 test("replayed packets change nothing", () =>
-  withScene(5, (scene) => {
-    const { cluster, target, packet } = scene;
+  withFixture(5, (fixture) => {
+    const { cluster, target, packet } = fixture;
     const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     const old = [
       alive("n2", 1, 2),
@@ -131,7 +131,7 @@ test("replayed packets change nothing", () =>
   }));
 
 test("nested packets and those with many malformed messages are refused", () =>
-  withScene(6, ({ cluster, target, packet }) => {
+  withFixture(6, ({ cluster, target, packet }) => {
     const seal = (message: Buffer) => wrapPacket(clusterKeyring, bodyOf(message), false);
     packet(seal(encodeCompound(new Array<Buffer>(200).fill(Buffer.of(0, 0xc1)))));
     packet(seal(encodeCompound([encodeCompound([Buffer.from("\x08nested")])])));

@@ -98,7 +98,7 @@ export function one(list: readonly Buffer[], below: RandomBelow): Buffer {
   return list[below(list.length)] ?? Buffer.alloc(0);
 }
 
-interface Scene {
+interface Fixture {
   readonly cluster: TestCluster;
   readonly target: TestNode;
   readonly below: RandomBelow;
@@ -108,7 +108,10 @@ interface Scene {
   readonly stream: (bytes: Buffer) => void;
 }
 
-export async function withScene(seed: number, work: (scene: Scene) => Promise<void> | void): Promise<void> {
+export async function withFixture(
+  seed: number,
+  work: (fixture: Fixture) => Promise<void> | void,
+): Promise<void> {
   const cluster = new TestCluster(seed, { delay: [1, 1] });
   const below = seededBelow(seed);
   const keyring = new Keyring([key]);
@@ -144,7 +147,7 @@ export const view = ({ membership }: TestNode) =>
     .map(({ name, state, incarnation, address }) => `${name} ${state} ${incarnation} ${address}`);
 
 /** Checks that the target keeps its limits and still probes. */
-export function assertWell({ target, cluster }: Scene): void {
+export function assertWell({ target, cluster }: Fixture): void {
   const { membership } = target;
   assert.ok(membership.allNodes().length <= maxMembers);
   assert.ok(membership.queueLength <= maxMembers);

@@ -23,7 +23,7 @@ function garbage(declared: number, sent: number): Buffer {
   return bytes;
 }
 
-interface Scene {
+interface Fixture {
   readonly cluster: TestCluster;
   readonly target: TestNode;
   /** The streams that the target has not closed. */
@@ -32,7 +32,7 @@ interface Scene {
   readonly connect: (address: string, bytes?: Buffer) => void;
 }
 
-async function withScene(work: (scene: Scene) => Promise<void> | void): Promise<void> {
+async function withFixture(work: (fixture: Fixture) => Promise<void> | void): Promise<void> {
   const cluster = new TestCluster(1, { delay: [1, 1] });
   const [target = assert.fail()] = await cluster.startMany(3, { keyring });
   const open = new Set<Stream>();
@@ -56,7 +56,7 @@ for (const [who, addresses, kept] of [
   ["a user of a member's host", manyAddresses.map(() => memberAddress), 128],
 ] as const)
   test(`idle connections of ${who} keep out neither a member nor a new node, and are not logged`, () =>
-    withScene(async ({ cluster, target, open, connect }) => {
+    withFixture(async ({ cluster, target, open, connect }) => {
       for (const address of addresses) connect(address);
       cluster.timers.advance(10);
       assert.equal(open.size, kept);
@@ -72,7 +72,7 @@ for (const [who, addresses, kept] of [
     }));
 
 test("a connection that ends without a byte is neither logged nor counted as refused", () =>
-  withScene(({ cluster, target, open, connect }) => {
+  withFixture(({ cluster, target, open, connect }) => {
     for (const address of [memberAddress, "10.9.9.9"]) connect(address);
     cluster.timers.advance(10);
     for (const stream of open) stream.destroy();
@@ -86,7 +86,7 @@ test("a connection that ends without a byte is neither logged nor counted as ref
   }));
 
 test("strangers get little memory, and few of their large messages are decrypted", () =>
-  withScene(({ cluster, target, open, connect }) => {
+  withFixture(({ cluster, target, open, connect }) => {
     for (const address of manyAddresses.slice(0, 20)) connect(address, garbage(20 << 20, 900_000));
     cluster.timers.advance(1000);
     assert.equal(open.size, 2);
@@ -103,7 +103,7 @@ test("strangers get little memory, and few of their large messages are decrypted
   }));
 
 test("incomplete messages from a member's address hold limited memory, and do not keep out a smaller message", () =>
-  withScene(({ cluster, target, open, connect }) => {
+  withFixture(({ cluster, target, open, connect }) => {
     for (let i = 0; i < 20; i++) connect(memberAddress, garbage(20 << 20, (2 << 20) - 5));
     cluster.timers.advance(10);
     assert.equal(open.size, 16);
@@ -133,7 +133,7 @@ test("a message on a stream counts as sent when the peer closes, and a peer that
 });
 
 test("the event loop turns between costly requests that arrive together, and none is lost", () =>
-  withScene(({ cluster: { timers }, target, open, connect }) => {
+  withFixture(({ cluster: { timers }, target, open, connect }) => {
     const monotonic = timers.monotonic.bind(timers);
     timers.monotonic = () => monotonic() + 60 * target.received.length; // each request takes 60 ms
     for (let i = 0; i < 5; i++) connect(memberAddress, honest(10));

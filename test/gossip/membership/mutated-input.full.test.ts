@@ -11,12 +11,12 @@ import {
   mutated,
   one,
   view,
-  withScene,
+  withFixture,
 } from "./hostile-scene.ts";
 
 test("100,000 mutated packets without the key change nothing and are counted", () =>
-  withScene(1, (scene) => {
-    const { cluster, target, below, packet } = scene;
+  withFixture(1, (fixture) => {
+    const { cluster, target, below, packet } = fixture;
     const before = view(target);
     const count = 100_000;
     for (let i = 0; i < count; i++) {
@@ -37,12 +37,12 @@ test("100,000 mutated packets without the key change nothing and are counted", (
     assert.deepEqual(view(target), before);
     assert.deepEqual(target.received, []);
     assert.equal(target.membership.counters.refused.undecryptable, count);
-    assertWell(scene);
+    assertWell(fixture);
   }));
 
 test("100,000 mutated messages that are encrypted correctly do not crash a node or fill its memory", () =>
-  withScene(2, (scene) => {
-    const { cluster, target, below, packet } = scene;
+  withFixture(2, (fixture) => {
+    const { cluster, target, below, packet } = fixture;
     for (let i = 0; i < 100_000; i++) {
       packet(wrapPacket(clusterKeyring, bodyOf(mutated(one(honest, below), below)), below(2) === 0));
       if (i % 500 === 0) cluster.timers.advance(20);
@@ -51,12 +51,12 @@ test("100,000 mutated messages that are encrypted correctly do not crash a node 
     const { refused } = target.membership.counters;
     for (const why of ["malformed", "unknownType", "wrongNode", "conflict", "outOfRange"] as const)
       assert.ok(refused[why] > 0, why);
-    assertWell(scene);
+    assertWell(fixture);
   }));
 
 test("20,000 mutated streams do not crash a node or fill its memory", () =>
-  withScene(3, (scene) => {
-    const { cluster, target, below, stream } = scene;
+  withFixture(3, (fixture) => {
+    const { cluster, target, below, stream } = fixture;
     for (let i = 0; i < 20_000; i++) {
       const message = mutated(one(honestStreams, below), below);
       const isSealed = i % 2 === 0;
@@ -69,5 +69,5 @@ test("20,000 mutated streams do not crash a node or fill its memory", () =>
     const { refused, streamsAccepted } = target.membership.counters;
     assert.equal(streamsAccepted >= 20_000, true);
     for (const why of ["undecryptable", "malformed"] as const) assert.ok(refused[why] > 0, why);
-    assertWell(scene);
+    assertWell(fixture);
   }));

@@ -2,17 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { absences, clusterSize, passAbsence } from "../absence.ts";
+import { clusterSize, outages, runOutage } from "../absence.ts";
 import { TestCluster } from "../cluster-fixture.ts";
 
 test("whoever returns under whatever name finds the cluster, as long as one node stayed", async () => {
-  const runs = fc.asyncProperty(fc.integer(), absences, async (seed, schedule) => {
+  const runs = fc.asyncProperty(fc.integer(), outages, async (seed, schedule) => {
     const cluster = new TestCluster(seed);
     try {
       const nodes = [...(await cluster.startMany(clusterSize))];
       cluster.timers.advance(2000);
       const start = (name: string, address: string) => cluster.start(name, {}, address);
-      for (const absence of schedule) await passAbsence(cluster, nodes, absence, start);
+      for (const absence of schedule) await runOutage(cluster, nodes, absence, start);
       cluster.network.heal();
       cluster.timers.advance(60_000);
       const names = nodes.map(({ membership }) => membership.self);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { NetworkDb } from "../../../src/gossip/index.ts";
-import { absences, clusterSize, passAbsence } from "../absence.ts";
+import { clusterSize, outages, runOutage } from "../absence.ts";
 import { TestCluster, type TestNode } from "../cluster-fixture.ts";
 import { bytes, seen } from "./cluster-fixture.ts";
 
@@ -46,7 +46,7 @@ class DatabaseCluster {
 }
 
 test("each node has the entries of all nodes that are there, and no others", async () => {
-  const runs = fc.asyncProperty(fc.integer(), absences, async (seed, schedule) => {
+  const runs = fc.asyncProperty(fc.integer(), outages, async (seed, schedule) => {
     const databases = new DatabaseCluster(seed);
     const { cluster } = databases;
     try {
@@ -58,7 +58,7 @@ test("each node has the entries of all nodes that are there, and no others", asy
       }
       await cluster.run(5000);
       for (const absence of schedule)
-        await passAbsence(
+        await runOutage(
           cluster,
           nodes,
           absence,

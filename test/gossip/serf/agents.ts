@@ -45,7 +45,7 @@ const names = ["hub", ...sides.left, ...sides.right] as const;
 
 /** Prepares six network namespaces on two connected bridges, with agents that encrypt with `key`. */
 export async function withPeers(key: string, work: (cluster: PeerCluster) => Promise<void>): Promise<void> {
-  const folder = mkdtempSync(path.join(tmpdir(), "weft-peers-"));
+  const dir = mkdtempSync(path.join(tmpdir(), "weft-peers-"));
   try {
     await withNetns(names, async (spaces) => {
       wire(spaces.hub, spaces);
@@ -53,7 +53,7 @@ export async function withPeers(key: string, work: (cluster: PeerCluster) => Pro
         name,
         space: spaces[name],
         address: addressOf(index),
-        folder,
+        dir,
         key,
       });
       const serf = [
@@ -81,21 +81,20 @@ export async function withPeers(key: string, work: (cluster: PeerCluster) => Pro
       }
     });
   } finally {
-    rmSync(folder, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true });
   }
 }
 
-/** Waits until `isDone` resolves with true. After `patience` ms throws an error with the result of `found`. */
+/** Waits until `isDone` resolves with true. After `timeout` ms throws an error with the result of `found`. */
 export async function within(
-  patience: number,
+  timeout: number,
   what: string,
   isDone: () => Promise<boolean>,
   found: () => Promise<string>,
 ) {
-  const deadline = Date.now() + patience;
+  const deadline = Date.now() + timeout;
   while (!(await isDone())) {
-    if (Date.now() > deadline)
-      throw new Error(`not reached within ${patience} ms: ${what}: ${await found()}`);
+    if (Date.now() > deadline) throw new Error(`not reached within ${timeout} ms: ${what}: ${await found()}`);
     await delay(100);
   }
 }
@@ -129,7 +128,7 @@ interface PeerInit {
   readonly name: string;
   readonly space: TestNetns;
   readonly address: string;
-  readonly folder: string;
+  readonly dir: string;
   readonly key: string;
 }
 
@@ -215,9 +214,9 @@ function weftPeer(init: PeerInit): Peer {
 }
 
 function serfPeer(init: PeerInit): Peer {
-  const { name, address, folder, key, space } = init;
+  const { name, address, dir, key, space } = init;
   const agent = new Agent(init);
-  const config = path.join(folder, `${name}.json`);
+  const config = path.join(dir, `${name}.json`);
   const command = (...args: readonly string[]) => space.exec("serf", ...args);
   const view = async () => {
     const { members } = JSON.parse(command("members", "-format=json")) as {

@@ -11,7 +11,7 @@ const suspicionTime = 6_000 + 24_000 + 5_000;
 const shortly = 45_000;
 
 /** Waits until each of `viewers` sees each of `subjects` with this status. */
-async function seen(viewers: readonly Peer[], subjects: readonly Peer[], status: string, patience = shortly) {
+async function seen(viewers: readonly Peer[], subjects: readonly Peer[], status: string, timeout = shortly) {
   const views = () => Promise.all(viewers.map(async (one) => ({ viewer: one.name, ...(await one.view()) })));
   const isDone = async () =>
     (await views()).every((view) => {
@@ -19,7 +19,7 @@ async function seen(viewers: readonly Peer[], subjects: readonly Peer[], status:
       return subjects.every(({ name }) => status.split(" or ").includes(states[name] ?? ""));
     });
   const what = `${subjects.map(({ name }) => name).join(", ")} ${status}`;
-  await within(patience, what, isDone, async () => JSON.stringify(await views(), undefined, 1));
+  await within(timeout, what, isDone, async () => JSON.stringify(await views(), undefined, 1));
 }
 
 const without = (all: readonly Peer[], ...some: readonly Peer[]) => all.filter((one) => !some.includes(one));

@@ -1,5 +1,5 @@
-import { curveStep, type Figures } from "./figures.ts";
-import { publishedShare } from "./published-model.ts";
+import { curveStep, type SimulationResult } from "./figures.ts";
+import { modelFraction } from "./published-model.ts";
 
 const width = 720;
 const height = 360;
@@ -7,7 +7,7 @@ const margin = { left: 56, right: 16, top: 40, bottom: 44 };
 const inner = { width: width - margin.left - margin.right, height: height - margin.top - margin.bottom };
 
 /** Renders an SVG chart comparing simulated update propagation with Serf's model. */
-export function chart({ init, curve }: Figures): string {
+export function chart({ init, curve }: SimulationResult): string {
   const last = (curve.length - 1) * curveStep;
   const x = (ms: number) => (margin.left + (ms / last) * inner.width).toFixed(1);
   const y = (share: number) => (margin.top + (1 - share) * inner.height).toFixed(1);
@@ -15,7 +15,7 @@ export function chart({ init, curve }: Figures): string {
     points.map(([ms, share], i) => `${i === 0 ? "M" : "L"}${x(ms)} ${y(share)}`).join("");
   const measured = curve.map((share, i) => [i * curveStep, share] as const);
   const model = curve.map(
-    (_, i) => [i * curveStep, publishedShare(init.nodes, init.loss, i * curveStep)] as const,
+    (_, i) => [i * curveStep, modelFraction(init.nodes, init.loss, i * curveStep)] as const,
   );
   const seconds = Array.from({ length: Math.floor(last / 1000) + 1 }, (_, i) => i);
   const percents = [0, 25, 50, 75, 100];

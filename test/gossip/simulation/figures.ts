@@ -14,18 +14,18 @@ export interface SimulationInit {
   readonly encrypt: boolean;
 }
 
-/** Fractions of the cluster for which {@link Figures} reports convergence times. */
-export const shares = [0.5, 0.9, 0.99, 1] as const;
+/** Fractions of the cluster for which {@link SimulationResult} reports convergence times. */
+export const fractions = [0.5, 0.9, 0.99, 1] as const;
 
 /** Results of a simulation. Times are in virtual ms. */
-export interface Figures {
+export interface SimulationResult {
   readonly init: SimulationInit;
   /** Number of updates made, and how many reached every node before the next one. */
   readonly updates: number;
   readonly complete: number;
   /**
-   * Median time for an update to reach each of the {@link shares} of the cluster. Undefined if most updates
-   * never got that far.
+   * Median time for an update to reach each of the {@link fractions} of the cluster. Undefined if most
+   * updates never got that far.
    */
   readonly convergence: readonly (number | undefined)[];
   /** Mean fraction of nodes that have received an update, sampled every {@link curveStep} ms. */
@@ -47,7 +47,7 @@ export interface Figures {
   readonly realSeconds: number;
 }
 
-/** Sampling interval of {@link Figures.curve}, in ms. */
+/** Sampling interval of {@link SimulationResult.curve}, in ms. */
 export const curveStep = 50;
 
 /** Returns the median (the lower middle value for an even count), or undefined if empty. */

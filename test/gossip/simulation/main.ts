@@ -5,8 +5,8 @@
 import { writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
 import { chart } from "./chart.ts";
-import { type Figures, type SimulationInit, shares } from "./figures.ts";
-import { publishedTime } from "./published-model.ts";
+import { fractions, type SimulationInit, type SimulationResult } from "./figures.ts";
+import { modelTime } from "./published-model.ts";
 import { simulate } from "./simulation.ts";
 
 const { values } = parseArgs({
@@ -24,14 +24,10 @@ const { values } = parseArgs({
   },
 });
 
-function number(
-  name: "nodes" | "loss" | "seed" | "seconds" | "duplicate",
-  least: number,
-  most: number,
-): number {
+function number(name: "nodes" | "loss" | "seed" | "seconds" | "duplicate", min: number, max: number): number {
   const value = Number(values[name]);
-  if (values[name].trim() !== "" && value >= least && value <= most) return value;
-  throw new RangeError(`--${name} ${values[name]}: expected a number from ${least} to ${most}`);
+  if (values[name].trim() !== "" && value >= min && value <= max) return value;
+  throw new RangeError(`--${name} ${values[name]}: expected a number from ${min} to ${max}`);
 }
 
 function profile(): SimulationInit["profile"] {
@@ -41,39 +37,39 @@ function profile(): SimulationInit["profile"] {
 }
 
 function delay(): SimulationInit["delay"] {
-  const [least = Number.NaN, most = least] = values.delay.split("-").map(Number);
-  if (least >= 0 && most >= least) return [least, most];
+  const [min = Number.NaN, max = min] = values.delay.split("-").map(Number);
+  if (min >= 0 && max >= min) return [min, max];
   throw new RangeError(`--delay ${values.delay}: expected MIN-MAX in ms`);
 }
 
 const ms = (time: number | undefined) =>
   time === undefined ? "not in time" : `${(time / 1000).toFixed(2)} s`;
 
-function print(figures: Figures): void {
-  const { init, convergence, detection } = figures;
+function print(result: SimulationResult): void {
+  const { init, convergence, detection } = result;
   console.log(
     `${init.nodes} nodes, ${init.loss * 100} % loss, ${init.seconds} s of virtual time, seed ${init.seed}\n`,
   );
   console.log("an update is known to        weft   Serf's model");
-  for (const [i, share] of shares.entries()) {
-    const published = init.profile === "lan" ? ms(publishedTime(init.nodes, init.loss, share)) : "-";
+  for (const [i, share] of fractions.entries()) {
+    const published = init.profile === "lan" ? ms(modelTime(init.nodes, init.loss, share)) : "-";
     console.log(
       `${`${share * 100} %`.padStart(18)}${ms(convergence[i]).padStart(15)}${published.padStart(15)}`,
     );
   }
-  console.log(`\nreached all nodes          ${figures.complete} of ${figures.updates} updates`);
+  console.log(`\nreached all nodes          ${result.complete} of ${result.updates} updates`);
   console.log(
-    `sent                       ${(figures.bytesPerNodeSecond / 1000).toFixed(1)} kB and ${figures.packetsPerNodeSecond.toFixed(1)} packets per node per second`,
+    `sent                       ${(result.bytesPerNodeSecond / 1000).toFixed(1)} kB and ${result.packetsPerNodeSecond.toFixed(1)} packets per node per second`,
   );
-  console.log(`false suspicions           ${figures.falseSuspicions}`);
-  console.log(`false deaths               ${figures.falseDeaths}`);
+  console.log(`false suspicions           ${result.falseSuspicions}`);
+  console.log(`false deaths               ${result.falseDeaths}`);
   console.log(
     `a dead node was noticed    first after ${ms(detection.first)}, by half after ${ms(detection.half)}, by all after ${ms(detection.all)}`,
   );
-  console.log(`took                       ${figures.realSeconds.toFixed(1)} s`);
+  console.log(`took                       ${result.realSeconds.toFixed(1)} s`);
 }
 
-const figures = simulate({
+const result = simulate({
   nodes: number("nodes", 2, 20_000),
   loss: number("loss", 0, 0.95),
   seed: number("seed", 0, 2 ** 32),
@@ -83,6 +79,6 @@ const figures = simulate({
   profile: profile(),
   encrypt: values.encrypt,
 });
-if (values.svg !== undefined) writeFileSync(values.svg, chart(figures));
-if (values.json) console.log(JSON.stringify(figures, undefined, 2));
-else print(figures);
+if (values.svg !== undefined) writeFileSync(values.svg, chart(result));
+if (values.json) console.log(JSON.stringify(result, undefined, 2));
+else print(result);

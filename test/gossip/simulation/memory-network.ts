@@ -2,7 +2,7 @@ import type { IpAddress, Random } from "../../../src/core/index.ts";
 import type { Timers } from "../../../src/gossip/environment.ts";
 import { randomFraction } from "../../../src/gossip/random.ts";
 import type {
-  DialOutcome,
+  DialCallbacks,
   SocketAddress,
   Stream,
   StreamEvents,
@@ -27,7 +27,7 @@ export interface TrafficCounters {
   streamBytesSent: number;
 }
 
-const faultless: NetworkConditions = { loss: 0, duplication: 0, delay: [1, 1] };
+const defaults: NetworkConditions = { loss: 0, duplication: 0, delay: [1, 1] };
 
 /**
  * Initial TCP retransmission timeouts in ms, for a SYN (RFC 6298 §2) and for a data segment (Linux's
@@ -48,7 +48,7 @@ export class MemoryNetwork {
   constructor(timers: Timers, random: Random, conditions: Partial<NetworkConditions> = {}) {
     this.timers = timers;
     this.#random = random;
-    this.conditions = { ...faultless, ...conditions };
+    this.conditions = { ...defaults, ...conditions };
   }
 
   /** Creates a transport at `socketAddress`, replacing any existing one. */
@@ -76,15 +76,15 @@ export class MemoryNetwork {
 
   /** Sends a packet, subject to simulated loss and duplication. */
   sendPacket(from: SocketAddress, to: SocketAddress, packet: Buffer): void {
-    if (this.#happens(this.conditions.loss) || this.#isBlocked(from, to)) return;
+    if (this.#chance(this.conditions.loss) || this.#isBlocked(from, to)) return;
     this.#deliver(from, to, packet);
-    if (this.#happens(this.conditions.duplication)) this.#deliver(from, to, packet);
+    if (this.#chance(this.conditions.duplication)) this.#deliver(from, to, packet);
   }
 
   /** Returns the delivery time of a stream segment in ms, including retransmissions. */
   segmentDelay(timeout = segmentTimeout): number {
     let delay = this.#delay();
-    for (let wait = timeout; this.#happens(this.conditions.loss) && wait < 60_000; wait *= 2) delay += wait;
+    for (let wait = timeout; this.#chance(this.conditions.loss) && wait < 60_000; wait *= 2) delay += wait;
     return delay;
   }
 
@@ -92,7 +92,7 @@ export class MemoryNetwork {
    * Opens a stream to `to`. Across a partition, `outcome` is never called, as if a firewall dropped the
    * packets.
    */
-  connect(from: MemoryTransport, to: SocketAddress, outcome: DialOutcome): () => void {
+  connect(from: MemoryTransport, to: SocketAddress, outcome: DialCallbacks): () => void {
     let isAbandoned = false;
     let opened: MemoryStream | undefined;
     const roundTrip = this.segmentDelay(synTimeout) + this.segmentDelay(synTimeout);
@@ -124,13 +124,13 @@ export class MemoryNetwork {
     return this.#nodes.get(address)?.get(port);
   }
 
-  #happens(probability: number): boolean {
+  #chance(probability: number): boolean {
     return probability > 0 && randomFraction(this.#random) < probability;
   }
 
   #delay(): number {
-    const [least, most] = this.conditions.delay;
-    return least === most ? least : least + randomFraction(this.#random) * (most - least);
+    const [min, max] = this.conditions.delay;
+    return min === max ? min : min + randomFraction(this.#random) * (max - min);
   }
 
   #deliver(from: SocketAddress, to: SocketAddress, packet: Buffer): void {
@@ -168,7 +168,7 @@ class MemoryTransport implements Transport {
     this.#network.sendPacket(this.socketAddress, to, packet);
   }
 
-  dial(to: SocketAddress, outcome: DialOutcome): () => void {
+  dial(to: SocketAddress, outcome: DialCallbacks): () => void {
     return this.#network.connect(this, to, outcome);
   }
 

@@ -2,7 +2,7 @@
  * Returns the fraction of nodes that an update reaches within `ms`, using the formula from Serf's simulator
  * (www.serf.io/docs/internals/simulator.html) with a fanout of 3 and a 200 ms interval.
  */
-export function publishedShare(nodes: number, loss: number, ms: number): number {
+export function modelFraction(nodes: number, loss: number, ms: number): number {
   const rounds = Math.floor(ms / 200);
   const contact = (3 / nodes) * (1 - loss) * 0.5;
   return 1 / (1 + (nodes + 1) * Math.exp(-contact * nodes * rounds));
@@ -12,9 +12,9 @@ export function publishedShare(nodes: number, loss: number, ms: number): number 
  * Returns the time in ms for an update to reach a fraction of the nodes. The model is asymptotic, so 1 is
  * treated as 0.9999.
  */
-export function publishedTime(nodes: number, loss: number, share: number): number {
-  const wanted = Math.min(share, 0.9999);
+export function modelTime(nodes: number, loss: number, fraction: number): number {
+  const wanted = Math.min(fraction, 0.9999);
   let ms = 0;
-  while (publishedShare(nodes, loss, ms) < wanted) ms += 200;
+  while (modelFraction(nodes, loss, ms) < wanted) ms += 200;
   return ms;
 }

@@ -1,7 +1,7 @@
 import { addressToBytes, type IpAddress, parseAddress, type Random } from "../../../src/core/index.ts";
 import {
   type ClusterDelegate,
-  type Environment,
+  type GossipEnv,
   Keyring,
   type Member,
   type MemberRecord,
@@ -11,7 +11,7 @@ import {
 } from "../../../src/gossip/index.ts";
 import { versionBytes } from "../../../src/gossip/membership/versions.ts";
 import { randomBelow } from "../../../src/gossip/random.ts";
-import { curveStep, type Figures, median, type SimulationInit, shares } from "./figures.ts";
+import { curveStep, fractions, median, type SimulationInit, type SimulationResult } from "./figures.ts";
 import { MemoryNetwork, type TrafficCounters } from "./memory-network.ts";
 import { gossipProfiles } from "./profiles.ts";
 import { seededRandom } from "./seeded-random.ts";
@@ -32,18 +32,18 @@ interface Node {
 }
 
 /** Propagation of one event: when each other node received it, in ms after `startedAt`. */
-interface Spread {
+interface Propagation {
   readonly subject: string;
   readonly startedAt: number;
   readonly times: number[];
 }
 
 /** Simulates a whole gossip cluster in one process, using virtual time. */
-export function simulate(init: SimulationInit): Figures {
+export function simulate(init: SimulationInit): SimulationResult {
   const started = performance.now();
   const simulation = new Simulation(init);
-  const figures = simulation.run();
-  return { ...figures, realSeconds: (performance.now() - started) / 1000 };
+  const result = simulation.run();
+  return { ...result, realSeconds: (performance.now() - started) / 1000 };
 }
 
 class Simulation {
@@ -52,8 +52,8 @@ class Simulation {
   readonly #random: Random;
   readonly #network: MemoryNetwork;
   readonly #nodes: Node[] = [];
-  #update: Spread | undefined;
-  #death: Spread | undefined;
+  #update: Propagation | undefined;
+  #death: Propagation | undefined;
   #falseDeaths = 0;
 
   constructor(init: SimulationInit) {
@@ -63,12 +63,12 @@ class Simulation {
     this.#network = new MemoryNetwork(this.#timers, this.#random, { loss, duplication, delay });
   }
 
-  run(): Omit<Figures, "realSeconds"> {
+  run(): Omit<SimulationResult, "realSeconds"> {
     const { nodes, seconds } = this.#init;
     this.#start();
     const end = seconds * 1000;
     const deathAt = end - deathBefore;
-    const updates: Spread[] = [];
+    const updates: Propagation[] = [];
     for (let at = firstUpdate; at + updateGap <= deathAt && updates.length < maxUpdates; at += updateGap) {
       this.#timers.advance(at - this.#timers.monotonic());
       updates.push(this.#makeUpdate(updates.length));
@@ -82,7 +82,7 @@ class Simulation {
       init: this.#init,
       updates: updates.length,
       complete: updates.filter(({ times }) => times.length === others).length,
-      convergence: shares.map((share) => timeOfShare(updates, share, others)),
+      convergence: fractions.map((fraction) => timeToReach(updates, fraction, others)),
       curve: curveOf(updates, others),
       bytesPerNodeSecond: (1000 * traffic.bytes) / nodes / deathAt,
       packetsPerNodeSecond: (1000 * traffic.packets) / nodes / deathAt,
@@ -121,7 +121,7 @@ class Simulation {
     }
   }
 
-  #environment(): Environment {
+  #environment(): GossipEnv {
     return { timers: this.#timers, random: this.#random, log: { warn: () => {}, info: () => {} } };
   }
 
@@ -144,15 +144,15 @@ class Simulation {
   }
 
   /** Changes a random node's metadata and starts tracking its propagation. */
-  #makeUpdate(turn: number): Spread {
+  #makeUpdate(index: number): Propagation {
     const node = this.#randomNode();
     this.#update = { subject: node.name, startedAt: this.#timers.monotonic(), times: [] };
-    node.meta = Buffer.from(`update ${turn}`);
+    node.meta = Buffer.from(`update ${index}`);
     node.membership.updateMeta();
     return this.#update;
   }
 
-  #kill(): Spread {
+  #kill(): Propagation {
     const node = this.#randomNode();
     this.#death = { subject: node.name, startedAt: this.#timers.monotonic(), times: [] };
     void node.membership.close(); // resolves immediately in memory
@@ -177,7 +177,7 @@ class Simulation {
   }
 }
 
-function record(spread: Spread | undefined, { name }: Member, now: number): void {
+function record(spread: Propagation | undefined, { name }: Member, now: number): void {
   if (spread?.subject === name) spread.times.push(now - spread.startedAt);
 }
 
@@ -185,14 +185,14 @@ function record(spread: Spread | undefined, { name }: Member, now: number): void
  * Returns the median time for an update to reach the given fraction of the other nodes, or undefined if most
  * updates never got that far.
  */
-function timeOfShare(updates: readonly Spread[], share: number, others: number): number | undefined {
-  const wanted = Math.ceil(share * others) - 1;
+function timeToReach(updates: readonly Propagation[], fraction: number, others: number): number | undefined {
+  const wanted = Math.ceil(fraction * others) - 1;
   const times = updates.map(({ times }) => times[wanted] ?? Number.POSITIVE_INFINITY);
   const middle = median(times);
   return middle === Number.POSITIVE_INFINITY ? undefined : middle;
 }
 
-function curveOf(updates: readonly Spread[], others: number): readonly number[] {
+function curveOf(updates: readonly Propagation[], others: number): readonly number[] {
   const points: number[] = [];
   for (let at = 0; at <= updateGap; at += curveStep) {
     let known = 0;

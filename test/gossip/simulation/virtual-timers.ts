@@ -18,7 +18,7 @@ export class VirtualTimers implements Timers {
   /** Binary min-heap ordered by deadline. */
   #heap: Timer[] = [];
   /** Number of canceled timers still in the heap. */
-  #cancelled = 0;
+  #canceled = 0;
 
   monotonic(): number {
     return this.#now;
@@ -30,8 +30,8 @@ export class VirtualTimers implements Timers {
     return () => {
       if (timer.task === undefined) return;
       timer.task = undefined;
-      this.#cancelled++;
-      if (this.#cancelled > maxCancelled && 2 * this.#cancelled > this.#heap.length) this.#removeCancelled();
+      this.#canceled++;
+      if (this.#canceled > maxCanceled && 2 * this.#canceled > this.#heap.length) this.#removeCanceled();
     };
   }
 
@@ -67,15 +67,15 @@ export class VirtualTimers implements Timers {
     this.#now = Math.max(this.#now, timer.dueAt);
     const { task } = timer;
     timer.task = undefined;
-    if (task === undefined) this.#cancelled--;
+    if (task === undefined) this.#canceled--;
     else task();
   }
 
   /** Compacts the heap. Most timers are canceled long before they are due and would pile up. */
-  #removeCancelled(): void {
+  #removeCanceled(): void {
     const kept = this.#heap.filter(({ task }) => task !== undefined);
     this.#heap = kept.sort((a, b) => (before(a, b) ? -1 : 1)); // a sorted array is a valid heap
-    this.#cancelled = 0;
+    this.#canceled = 0;
   }
 
   #add(timer: Timer): void {
@@ -112,7 +112,7 @@ export class VirtualTimers implements Timers {
 }
 
 /** The heap is only compacted once it holds more canceled timers than this. */
-const maxCancelled = 1024;
+const maxCanceled = 1024;
 
 function before(a: Timer, b: Timer): boolean {
   return a.dueAt < b.dueAt || (a.dueAt === b.dueAt && a.sequence < b.sequence);

@@ -65,8 +65,8 @@ const transports = [
   ["in another namespace", inNamespace],
 ] as const;
 
-async function until(pass: () => Promise<void>, what: string, isSo: () => boolean): Promise<void> {
-  for (let i = 0; !isSo(); i++) {
+async function until(pass: () => Promise<void>, what: string, isDone: () => boolean): Promise<void> {
+  for (let i = 0; !isDone(); i++) {
     if (i > 2000) throw new Error(`timed out: ${what}`);
     await pass();
   }
@@ -94,19 +94,19 @@ for (const [name, withPair] of transports) {
 
   test(`${name}: a stream carries data in both directions and reports when it closes`, () =>
     withPair(async ({ a, b, pass }) => {
-      const heard = { near: "", far: "", nearClosed: false, farClosed: false };
+      const received = { near: "", far: "", nearClosed: false, farClosed: false };
       b.start({
         packet: () => {},
         stream: (stream) =>
           stream.listen({
             data: (chunk) => {
-              heard.far += Buffer.from(chunk).toString();
-              if (heard.far.length < 200_000) return;
+              received.far += Buffer.from(chunk).toString();
+              if (received.far.length < 200_000) return;
               stream.write(Buffer.from("answer"));
               stream.end();
             },
             closed: () => {
-              heard.farClosed = true;
+              received.farClosed = true;
             },
           }),
       });
@@ -116,19 +116,19 @@ for (const [name, withPair] of transports) {
         opened: (stream) => {
           stream.listen({
             data: (chunk) => {
-              heard.near += Buffer.from(chunk).toString();
+              received.near += Buffer.from(chunk).toString();
             },
             closed: () => {
-              heard.nearClosed = true;
+              received.nearClosed = true;
             },
           });
           stream.write(Buffer.alloc(100_000, "x"));
           stream.write(Buffer.alloc(100_000, "y"));
         },
       });
-      await until(pass, "the reply arrives and the stream closes", () => heard.nearClosed);
-      assert.equal(heard.far, "x".repeat(100_000) + "y".repeat(100_000));
-      assert.equal(heard.near, "answer");
+      await until(pass, "the reply arrives and the stream closes", () => received.nearClosed);
+      assert.equal(received.far, "x".repeat(100_000) + "y".repeat(100_000));
+      assert.equal(received.near, "answer");
       await Promise.all([a.close(), b.close()]);
     }));
 
@@ -194,14 +194,14 @@ test("close aborts pending connections", async () => {
 });
 
 test("rejects a non-local address or a port in use without leaking a socket", async () => {
-  const refused = (error: unknown) => isWeftError(error, "GOSSIP_UNREACHABLE");
+  const isUnreachable = (error: unknown) => isWeftError(error, "GOSSIP_UNREACHABLE");
   const first = await openSocketTransport({ bind: { address: loopback, port: 0 } });
-  await assert.rejects(openSocketTransport({ bind: first.socketAddress }), refused);
+  await assert.rejects(openSocketTransport({ bind: first.socketAddress }), isUnreachable);
   await first.close();
   const again = await openSocketTransport({ bind: first.socketAddress });
   await again.close();
   const foreign = { address: parseAddress("192.0.2.1"), port: 0 };
-  await assert.rejects(openSocketTransport({ bind: foreign }), refused);
+  await assert.rejects(openSocketTransport({ bind: foreign }), isUnreachable);
 });
 
 test("the in-memory network drops, duplicates and delays packets as configured, reproducibly per seed", () => {
@@ -239,11 +239,11 @@ test("aborting a connection resets it, so the kernel discards unsent data", asyn
   const { port } = server.address() as AddressInfo; // a TCP listener
   const transport = await openSocketTransport({ bind: { address: loopback, port: 0 } });
   const accepted = once(server, "connection");
-  const giveUp = await new Promise<() => void>((resolve, failed) => {
-    const giveUp = transport.dial({ address: loopback, port }, { opened: () => resolve(giveUp), failed });
+  const abort = await new Promise<() => void>((resolve, failed) => {
+    const abort = transport.dial({ address: loopback, port }, { opened: () => resolve(abort), failed });
   });
   const [socket] = await accepted;
-  giveUp();
+  abort();
   try {
     await assert.rejects(once(socket.resume(), "end"), { code: "ECONNRESET" });
   } finally {

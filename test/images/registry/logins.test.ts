@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { findLogin, forgetLogin, saveLogin } from "../../../src/images/index.ts";
+import { findLogin, removeLogin, saveLogin } from "../../../src/images/index.ts";
 
 test("prefers weft's credentials, then Docker's, then Podman's", (t) => {
   const HOME = mkdtempSync(join(tmpdir(), "weft-home-"));
@@ -32,7 +32,7 @@ test("prefers weft's credentials, then Docker's, then Podman's", (t) => {
   assert.equal(statSync(saveLogin(login, variables)).mode & 0o777, 0o600);
   assert.deepEqual(findLogin({ registry: "docker.io", repository: "a" }, variables), login);
   assert.deepEqual(
-    [forgetLogin("docker.io", variables), forgetLogin("docker.io", variables), user()],
+    [removeLogin("docker.io", variables), removeLogin("docker.io", variables), user()],
     [true, false, "docker"],
   );
 

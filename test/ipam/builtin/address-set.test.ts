@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import fc from "fast-check";
 import { contains, type Family, firstAddress, lastAddress } from "../../../src/core/index.ts";
-import { layoutOf, type Position } from "../../../src/ipam/builtin/address-set.ts";
+import { layoutOf, type PoolPosition } from "../../../src/ipam/builtin/address-set.ts";
 import { addressIn, anyAddress, anyPrefix } from "../arbitraries.ts";
 
-function compare(a: Position, b: Position): number {
+function compare(a: PoolPosition, b: PoolPosition): number {
   if (a.region !== b.region) return a.region < b.region ? -1 : 1;
   return a.low - b.low;
 }

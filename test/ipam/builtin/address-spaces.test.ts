@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { describe, it } from "node:test";
 import { parseAddressPools, uniqueLocalPool } from "../../../src/ipam/index.ts";
-import { refusal } from "../refusal.ts";
+import { errorWith } from "../refusal.ts";
 
 describe("parseAddressPools", () => {
   it("sorts pools, groups them by address family and drops nested ones", () => {
@@ -37,7 +37,7 @@ describe("parseAddressPools", () => {
     });
   });
 
-  const refused = [
+  const invalid = [
     [
       { base: "10.0.0.0/24", size: 16 },
       "network at index 1 (10.0.0.0/24) has a smaller prefix (/24) than the target size of that pool (/16)",
@@ -55,10 +55,10 @@ describe("parseAddressPools", () => {
       "network at index 1 (fd00::/48) has the size 0: it should be a prefix length of 1 to 128",
     ],
   ] as const;
-  for (const [entry, message] of refused) {
+  for (const [entry, message] of invalid) {
     it(`rejects ${entry.base} with size ${entry.size}`, () => {
       const entries = [{ base: "192.168.0.0/16", size: 24 }, entry];
-      assert.throws(() => parseAddressPools(entries), refusal("INVALID_POOL", message));
+      assert.throws(() => parseAddressPools(entries), errorWith("INVALID_POOL", message));
     });
   }
 });

@@ -3,7 +3,7 @@ import { describe, it } from "node:test";
 import { addressPart, parseAddress } from "../../../src/core/index.ts";
 import { asIpamDriver, serialOption } from "../../../src/ipam/index.ts";
 import { testIpamDriver } from "../ipam-compliance.ts";
-import { refusal } from "../refusal.ts";
+import { errorWith } from "../refusal.ts";
 import { builtin, request, take, takeAll } from "./builtin-fixture.ts";
 
 testIpamDriver("BuiltinAllocator", async () => asIpamDriver(builtin()));
@@ -48,7 +48,7 @@ describe("built-in allocator: addresses", () => {
       ["10.0.0.3/29", "10.0.0.4/29", "10.0.0.5/29", "10.0.0.6/29"],
     );
     assert.equal(next(), "10.0.0.1/29");
-    assert.throws(next, refusal("NO_AVAILABLE_ADDRESSES", "no available addresses on this pool"));
+    assert.throws(next, errorWith("NO_AVAILABLE_ADDRESSES", "no available addresses on this pool"));
   });
 
   it("allocates every address in a sub-pool, using the parent pool's prefix length", () => {
@@ -73,18 +73,18 @@ describe("built-in allocator: addresses", () => {
     assert.equal(take(allocator, second), "10.0.1.1/16");
   });
 
-  const refused = [
+  const invalid = [
     ["10.0.1.0", "ADDRESS_OUT_OF_RANGE", "requested address is out of range"],
     ["fd00::1", "ADDRESS_OUT_OF_RANGE", "requested address is out of range"],
     ["10.0.0.0", "ADDRESS_IN_USE", "Address already in use"],
     ["10.0.0.255", "ADDRESS_IN_USE", "Address already in use"],
   ] as const;
-  for (const [text, code, message] of refused) {
+  for (const [text, code, message] of invalid) {
     it(`rejects ${text} in 10.0.0.0/24: ${message}`, () => {
       const allocator = builtin();
       const { poolId } = allocator.requestPool(request({ pool: "10.0.0.0/24" }));
       const wanted = { address: parseAddress(text), options: {} };
-      assert.throws(() => allocator.requestAddress(poolId, wanted), refusal(code, message));
+      assert.throws(() => allocator.requestAddress(poolId, wanted), errorWith(code, message));
     });
   }
 
@@ -96,7 +96,7 @@ describe("built-in allocator: addresses", () => {
     assert.deepEqual(takeAll(allocator, poolId), ["10.0.0.1/30", "10.0.0.2/30"]);
     assert.throws(
       () => allocator.releaseAddress(poolId, parseAddress("10.0.1.0")),
-      refusal("ADDRESS_OUT_OF_RANGE", "requested address is out of range"),
+      errorWith("ADDRESS_OUT_OF_RANGE", "requested address is out of range"),
     );
   });
 

@@ -5,7 +5,7 @@ import {
   type PoolId,
   type PoolRequest,
 } from "../../../src/ipam/index.ts";
-import { refusal } from "../refusal.ts";
+import { errorWith } from "../refusal.ts";
 
 /** Returns an allocator with no pools allocated. */
 export function builtin(): BuiltinAllocator {
@@ -29,7 +29,7 @@ export function takeAll(allocator: BuiltinAllocator, poolId: PoolId): readonly s
   const addresses = Array.from({ length: Number(available) }, () => take(allocator, poolId));
   assert.throws(
     () => take(allocator, poolId),
-    refusal("NO_AVAILABLE_ADDRESSES", "no available addresses on this pool"),
+    errorWith("NO_AVAILABLE_ADDRESSES", "no available addresses on this pool"),
   );
   return addresses;
 }

@@ -3,7 +3,7 @@ import { describe, it } from "node:test";
 import { overlaps, parsePrefix } from "../../../src/core/index.ts";
 import { formatPoolId, parsePoolId } from "../../../src/ipam/builtin/builtin-allocator.ts";
 import { BuiltinAllocator, type PoolRequest, uniqueLocalPool } from "../../../src/ipam/index.ts";
-import { refusal } from "../refusal.ts";
+import { errorWith } from "../refusal.ts";
 import { builtin, request, take } from "./builtin-fixture.ts";
 
 describe("built-in allocator: automatic pool selection", () => {
@@ -17,7 +17,7 @@ describe("built-in allocator: automatic pool selection", () => {
     assert.deepEqual(pools, expected);
     assert.throws(
       () => allocator.requestPool(request()),
-      refusal(
+      errorWith(
         "POOLS_EXHAUSTED",
         "all predefined address pools have been fully subnetted: choose a subnet, or add others to default-address-pools",
       ),
@@ -50,7 +50,7 @@ describe("built-in allocator: automatic pool selection", () => {
     const exclude = ["10.0.0.0/8", "192.168.0.0/16", "172.16.0.0/12", "fd00::/8"].map(parsePrefix);
     assert.throws(
       () => builtin().requestPool(request({ exclude })),
-      refusal(
+      errorWith(
         "POOLS_EXHAUSTED",
         "all predefined address pools have been fully subnetted, because the host uses 172.16.0.0/12, 192.168.0.0/16 already: choose a subnet, or add others to default-address-pools",
       ),
@@ -128,7 +128,7 @@ describe("invalid pool requests", () => {
   ];
   for (const [init, message] of cases) {
     it(message, () => {
-      assert.throws(() => builtin().requestPool(request(init)), refusal("INVALID_POOL", message));
+      assert.throws(() => builtin().requestPool(request(init)), errorWith("INVALID_POOL", message));
     });
   }
 
@@ -137,25 +137,25 @@ describe("invalid pool requests", () => {
     const poolId = "LocalDefault/10.0.0.0/8";
     assert.throws(
       () => allocator.releasePool(poolId),
-      refusal("INVALID_POOL", "address space does not contain specified address pool"),
+      errorWith("INVALID_POOL", "address space does not contain specified address pool"),
     );
     assert.throws(
       () => take(allocator, poolId),
-      refusal("INVALID_POOL", `cannot find address pool for poolID:${poolId}`),
+      errorWith("INVALID_POOL", `cannot find address pool for poolID:${poolId}`),
     );
     assert.throws(
       () => take(allocator, "Nowhere/10.0.0.0/8"),
-      refusal("INVALID_POOL", "cannot find address space Nowhere"),
+      errorWith("INVALID_POOL", "cannot find address space Nowhere"),
     );
     assert.throws(
       () => take(allocator, "10.0.0.0/8"),
-      refusal("INVALID_POOL", "invalid string form for subnetkey: 10.0.0.0/8"),
+      errorWith("INVALID_POOL", "invalid string form for subnetkey: 10.0.0.0/8"),
     );
   });
 });
 
 describe("overlapping static pools", () => {
-  const overlap = refusal(
+  const overlap = errorWith(
     "POOL_OVERLAP",
     "invalid pool request: Pool overlaps with other one on this address space",
   );
@@ -250,7 +250,7 @@ describe("pool IDs", () => {
     it(`rejects ${JSON.stringify(text)}`, () => {
       assert.throws(
         () => parsePoolId(text),
-        refusal("INVALID_POOL", `invalid string form for subnetkey: ${text}`),
+        errorWith("INVALID_POOL", `invalid string form for subnetkey: ${text}`),
       );
     });
   }

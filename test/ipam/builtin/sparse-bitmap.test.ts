@@ -62,9 +62,9 @@ function run(operation: Operation, target: Model | SparseBitmap, size: number): 
   }
   const end = Math.min(at + operation.length, size);
   if (kind === "count") return [target.count(at, end - 1)];
-  const answers: boolean[] = [];
-  for (let i = at; i < end; i++) answers.push(kind === "fill" ? target.add(i) : target.delete(i));
-  return answers;
+  const results: boolean[] = [];
+  for (let i = at; i < end; i++) results.push(kind === "fill" ? target.add(i) : target.delete(i));
+  return results;
 }
 
 describe("SparseBitmap", () => {

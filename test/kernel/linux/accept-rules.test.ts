@@ -95,7 +95,7 @@ test("recognizes the accept rule in any syntax or position, and ignores similar 
       ["0x1000000", "ACCEPT"],
     ] as const)
       host.exec("iptables", "-A", "FORWARD", "-m", "mark", "--mark", mark, "-j", target);
-    const like = rules(host);
+    const similar = rules(host);
     assert.deepEqual(await found(), []);
     host.exec(
       "iptables",
@@ -112,9 +112,9 @@ test("recognizes the accept rule in any syntax or position, and ignores similar 
     assert.deepEqual(await found(), [{ ...four, misplaced: true }]);
     host.exec("nft", "add rule ip filter FORWARD meta mark and 0x1000000 == 0x1000000 accept");
     assert.equal(await run("create", four), "done");
-    assert.deepEqual(rules(host), [...like, printed]);
+    assert.deepEqual(rules(host), [...similar, printed]);
     assert.equal(await run("delete", four), "done");
-    assert.deepEqual(rules(host), like);
+    assert.deepEqual(rules(host), similar);
   }));
 
 test("recognizes the accept rule as encoded by iptables before 1.8.9", () =>
@@ -167,9 +167,9 @@ test("adds the accept rule to native inet and ip6 chains, and handles a ruleset 
     host.exec("nft", "flush", "ruleset");
     assert.deepEqual(await found(), []);
     for (const object of objects) assert.equal(await run("delete", object), "done");
-    const [refusal] = await kernel.apply(objects.map((object) => ({ op: "create", object })));
-    assert.ok(isKernelError(refusal, "ENOENT"));
-    assert.match(refusal.message, /rule in chain inet filter forward: ENOENT/);
+    const [error] = await kernel.apply(objects.map((object) => ({ op: "create", object })));
+    assert.ok(isKernelError(error, "ENOENT"));
+    assert.match(error.message, /rule in chain inet filter forward: ENOENT/);
   }));
 
 test("a flushed accept rule is reported as missing and can be added again", () =>
@@ -196,7 +196,7 @@ test("flags the accept rule as misplaced when a rule is appended after it, and m
       host.exec("iptables", ...appended.split(" "));
       assert.deepEqual(await found(), [misplaced]);
       assert.equal(compare(four, misplaced), "in-place");
-      await kernel.apply([{ op: "change", object: four, former: misplaced }]);
+      await kernel.apply([{ op: "change", object: four, previous: misplaced }]);
       assert.deepEqual(rules(host), after);
       assert.deepEqual(await found(), [four]);
     }

@@ -98,7 +98,7 @@ const rows: readonly (readonly [string, string, string | undefined])[] = [
 ];
 
 /** Finds weft's rules in iptables or nft output and returns each one's chain and next rule. */
-function placesIn(listing: string): readonly string[] {
+function positionsIn(listing: string): readonly string[] {
   let current = "";
   const rules = listing.split("\n").flatMap((line) => {
     const [, chain, rule] = /^-A (\S+) (.*)|^\t\t/.exec(line) ?? [];
@@ -128,9 +128,9 @@ test("inserts weft's accept rule just before another firewall's catch-all", (t) 
           chain === undefined ? [] : [{ kind: "accept-rule", netns: hostNetns, family, table, chain }],
         );
       await kernel.apply(wanted.map((object) => ({ op: "create", object })));
-      const places = placesIn(isNft ? host.exec("nft", "list ruleset") : host.exec("iptables-save"));
+      const positions = positionsIn(isNft ? host.exec("nft", "list ruleset") : host.exec("iptables-save"));
       assert.deepEqual(
-        places.map((place) => place.slice(0, expected?.length)),
+        positions.map((position) => position.slice(0, expected?.length)),
         expected === undefined ? [] : [expected],
       );
       const found = (await kernel.read({ namespaces: [hostNetns], lookUp: [], only: "rules" })).map(

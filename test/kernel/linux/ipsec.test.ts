@@ -17,9 +17,9 @@ test("ignores third-party IPsec states and reports an SPI conflict with one", ()
     host.exec("ip", "xfrm", "state", "add", ...theirs.split(" "), ...algorithm);
     const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
     assert.ok(!found.some(({ object }) => object.kind === "ipsec-state"));
-    const [refusal] = await kernel.apply([{ op: "create", object: ipsecState(0x1000) }]);
+    const [error] = await kernel.apply([{ op: "create", object: ipsecState(0x1000) }]);
     assert.match(
-      String(refusal),
+      String(error),
       /state to 192\.0\.2\.2 spi 0x1000: EEXIST \(this host already has a state with this SPI/,
     );
   }));

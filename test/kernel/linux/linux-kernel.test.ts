@@ -10,7 +10,7 @@ import {
   type LinkObject,
   LinuxKernel,
   netnsIdentity,
-  type Outcome,
+  type OpResult,
 } from "../../../src/kernel/index.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { kernelCompliance } from "../kernel-compliance.ts";
@@ -20,7 +20,7 @@ kernelCompliance("Linux", onLinuxHost);
 
 const create = (kernel: LinuxKernel, ...objects: readonly KernelObject[]) =>
   kernel.apply(objects.map((object) => ({ op: "create", object })));
-const done = (outcomes: readonly Outcome[]) =>
+const done = (outcomes: readonly OpResult[]) =>
   assert.deepEqual(
     outcomes,
     outcomes.map(() => undefined),
@@ -36,36 +36,36 @@ const veth = (netns: string, mtu?: number): LinkObject =>
   bridge("veth0", { spec: { type: "veth", peer: { netns, name: "eth0" } }, mtu });
 
 test("updates a file in place and removes its directory along with the last file", async () => {
-  await onLinux(async ({ kernel, fileFolder }) => {
+  await onLinux(async ({ kernel, fileDir }) => {
     const file = (name: string, content: string): KernelObject => ({
       kind: "file",
-      path: path.join(fileFolder, "box", name),
+      path: path.join(fileDir, "box", name),
       content,
     });
     done(await create(kernel, file("hosts", "one"), file("hostname", "box")));
-    const inode = statSync(path.join(fileFolder, "box", "hosts")).ino;
+    const inode = statSync(path.join(fileDir, "box", "hosts")).ino;
     done(
       await kernel.apply([
-        { op: "change", object: file("hosts", "a longer one"), former: file("hosts", "one") },
+        { op: "change", object: file("hosts", "a longer one"), previous: file("hosts", "one") },
       ]),
     );
-    assert.equal(statSync(path.join(fileFolder, "box", "hosts")).ino, inode);
+    assert.equal(statSync(path.join(fileDir, "box", "hosts")).ino, inode);
     done(await kernel.apply([{ op: "delete", object: file("hosts", "") }]));
-    assert.ok(statSync(path.join(fileFolder, "box")).isDirectory());
+    assert.ok(statSync(path.join(fileDir, "box")).isDirectory());
     done(await kernel.apply([{ op: "delete", object: file("hostname", "") }]));
-    assert.throws(() => statSync(path.join(fileFolder, "box")));
-    writeFileSync(path.join(fileFolder, "stray"), "somebody's");
-    assert.deepEqual(await kernel.read({ namespaces: [], fileFolder, lookUp: [] }), []);
+    assert.throws(() => statSync(path.join(fileDir, "box")));
+    writeFileSync(path.join(fileDir, "stray"), "somebody's");
+    assert.deepEqual(await kernel.read({ namespaces: [], fileDir, lookUp: [] }), []);
   });
 });
 
 test("adopts a runtime's network namespace by path and rejects paths that are not namespaces", async () => {
-  await onLinux(async ({ kernel, host, netnsFolder }) => {
+  await onLinux(async ({ kernel, host, netnsDir }) => {
     const child = host.start("unshare", ["--net", "sleep", "60"]);
     const theirs = `/proc/${child.pid}/ns/net`;
     while (netnsIdentity(theirs) === netnsIdentity(host.path))
       await new Promise((resolve) => setImmediate(resolve));
-    const box = path.join(netnsFolder, "box");
+    const box = path.join(netnsDir, "box");
     writeFileSync(box, ""); // simulates a crash between creating the file and mounting
     done(await create(kernel, { kind: "netns", netns: box, from: theirs }));
     assert.equal(netnsIdentity(box), netnsIdentity(theirs));
@@ -73,12 +73,12 @@ test("adopts a runtime's network namespace by path and rejects paths that are no
       ["nothing", "ENOENT"],
       ["file", "EINVAL"],
     ] as const;
-    writeFileSync(path.join(netnsFolder, "file"), "");
+    writeFileSync(path.join(netnsDir, "file"), "");
     for (const [name, errno] of bad) {
       const [outcome] = await create(kernel, {
         kind: "netns",
         netns: `${box}2`,
-        from: path.join(netnsFolder, name),
+        from: path.join(netnsDir, name),
       });
       assert.ok(isKernelError(outcome, errno), name);
     }
@@ -113,10 +113,10 @@ test("reads and deletes a veth whose peer is in an unknown namespace", async () 
 });
 
 test("applies an MTU change to both ends of a veth pair", async () => {
-  await onLinux(async ({ kernel, host, netnsFolder }) => {
-    const box = path.join(netnsFolder, "box");
+  await onLinux(async ({ kernel, host, netnsDir }) => {
+    const box = path.join(netnsDir, "box");
     done(await create(kernel, { kind: "netns", netns: box }, veth(box, 1500)));
-    done(await kernel.apply([{ op: "change", object: veth(box, 1400), former: veth(box, 1500) }]));
+    done(await kernel.apply([{ op: "change", object: veth(box, 1400), previous: veth(box, 1500) }]));
     assert.match(host.exec("nsenter", `--net=${box}`, "ip", "link", "show", "eth0"), /mtu 1400/);
     assert.match(host.exec("ip", "link", "show", "veth0"), /mtu 1400/);
   });
@@ -136,24 +136,24 @@ test("the error for an invalid sysctl value names the sysctl", async () => {
 });
 
 test("does not mistake an unmounted namespace file for a namespace", async () => {
-  await onLinux(async ({ kernel, netnsFolder }) => {
-    const netns = path.join(netnsFolder, "box");
+  await onLinux(async ({ kernel, netnsDir }) => {
+    const netns = path.join(netnsDir, "box");
     writeFileSync(netns, "");
     const lookUp: readonly KernelObject[] = [
       { kind: "sysctl", netns, key: "net/ipv4/ip_forward", value: "1" },
     ];
-    assert.deepEqual(await kernel.read({ namespaces: [netns], netnsFolder, lookUp }), []);
+    assert.deepEqual(await kernel.read({ namespaces: [netns], netnsDir, lookUp }), []);
   });
 });
 
 test("reports the leftover file of an abandoned namespace so that it gets removed", async () => {
-  await onLinux(async ({ kernel, netnsFolder }) => {
-    const netns = path.join(netnsFolder, "box");
+  await onLinux(async ({ kernel, netnsDir }) => {
+    const netns = path.join(netnsDir, "box");
     writeFileSync(netns, "");
     const found = await kernel.read({
       namespaces: [netns],
-      givenUp: new Set([netns]),
-      netnsFolder,
+      abandoned: new Set([netns]),
+      netnsDir,
       lookUp: [],
     });
     assert.deepEqual(found, [{ object: { kind: "netns", netns }, marked: true }]);
@@ -176,8 +176,8 @@ test("links can be created and read while other links are being deleted", async 
 });
 
 test("an address announcement updates the MAC in a peer's neighbor cache", async () => {
-  await onLinux(async ({ kernel, host, netnsFolder }) => {
-    const box = path.join(netnsFolder, "box");
+  await onLinux(async ({ kernel, host, netnsDir }) => {
+    const box = path.join(netnsDir, "box");
     const mac = parseMac("02:00:00:00:00:02");
     const spec = { type: "veth", peer: { netns: box, name: "eth0", mac } } as const;
     const up = (netns: string, link: string): KernelObject => ({ kind: "up", netns, link });
@@ -205,8 +205,8 @@ test("an address announcement updates the MAC in a peer's neighbor cache", async
     while (cached.some((one) => !new RegExp(`^${one} lladdr ${mac}`, "m").test(neighbours())))
       assert.deepEqual(await kernel.run([effect]), [undefined]);
     const none = { ...effect, link: "none0" };
-    const [refused, announced, nothing] = await kernel.run([none, effect, { ...effect, addresses: [] }]);
-    assert.ok(isKernelError(refused, "ENODEV"));
+    const [failed, announced, nothing] = await kernel.run([none, effect, { ...effect, addresses: [] }]);
+    assert.ok(isKernelError(failed, "ENODEV"));
     assert.deepEqual([announced, nothing], [undefined, undefined]);
   });
 });

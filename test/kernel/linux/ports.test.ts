@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { routeRequests } from "../../../src/kernel/linux/route-requests.ts";
-import { Session } from "../../../src/kernel/linux/session.ts";
+import { NetlinkSession } from "../../../src/kernel/linux/session.ts";
 import { withNetns } from "../../netns-fixture.ts";
 import { port } from "../../reconciler/objects.ts";
 
@@ -9,11 +9,11 @@ test("omits bridge port settings when reattaching a link to a non-bridge master"
   await withNetns(["host"], async ({ host }) => {
     host.exec("ip", "link", "add", "w0", "type", "veth", "peer", "name", "other");
     host.exec("ip", "link", "add", "br0", "type", "bridge");
-    const session = new Session({ fd: host.fd });
+    const session = new NetlinkSession({ fd: host.fd });
     try {
       const requestsFor = (op: "create" | "change", master: string) => {
         const object = port("w0", master);
-        return routeRequests(session, op === "create" ? { op, object } : { op, object, former: object });
+        return routeRequests(session, op === "create" ? { op, object } : { op, object, previous: object });
       };
       assert.equal(requestsFor("create", "br0").length, 2);
       assert.equal(requestsFor("change", "br0").length, 2);

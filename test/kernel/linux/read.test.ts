@@ -4,8 +4,8 @@ import { turnsDuring } from "../../event-loop-turns.ts";
 import { onLinux } from "./on-linux.ts";
 
 test("read() yields to the event loop between namespaces", () =>
-  onLinux(async ({ kernel, netnsFolder }) => {
-    const namespaces = ["one", "two", "three"].map((name) => `${netnsFolder}/${name}`);
+  onLinux(async ({ kernel, netnsDir }) => {
+    const namespaces = ["one", "two", "three"].map((name) => `${netnsDir}/${name}`);
     await kernel.apply(namespaces.map((netns) => ({ op: "create", object: { kind: "netns", netns } })));
     assert.equal(await turnsDuring(() => kernel.read({ namespaces, lookUp: [] })), 2);
   }));

@@ -4,7 +4,7 @@ import { compare, hostNetns, LinuxKernel, type NftTableObject } from "../../../s
 import { nftables } from "../../../src/kernel/netlink/index.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 
-const { accept, drop, goBack, jump, match, meta, rule, set, verdictMap } = nftables;
+const { accept, drop, ret, jump, match, meta, rule, set, verdictMap } = nftables;
 
 type Definition = NftTableObject["definition"];
 
@@ -28,7 +28,7 @@ const first: Definition = {
         rule("inet", [verdictMap(meta("nfproto"), "verdicts")]),
       ],
     },
-    inner: { rules: [rule("inet", [goBack])] },
+    inner: { rules: [rule("inet", [ret])] },
     user: { rules: [], kept: true },
   },
 };
@@ -72,25 +72,25 @@ const user = `
 `;
 
 /** Returns nft's listing of the user's chains and set. */
-const usersPart = (host: TestNetns) =>
+const userObjects = (host: TestNetns) =>
   ["chain inet weft user", "chain inet weft deeper", "set inet weft mine"].map((what) =>
     host.exec("nft", `list ${what}`),
   );
 
 const state = async (kernel: LinuxKernel, definition: Definition) => {
   const found = await kernel.read({ namespaces: [hostNetns], lookUp: [] });
-  const there = found.flatMap(({ object }) => (object.kind === "nft-table" ? [object] : []))[0];
-  return there === undefined ? "absent" : compare(table(definition), there);
+  const existing = found.flatMap(({ object }) => (object.kind === "nft-table" ? [object] : []))[0];
+  return existing === undefined ? "absent" : compare(table(definition), existing);
 };
 
 test("a table rebuild preserves the user chain and everything its rules reference", () =>
   withNetns(["host"], async ({ host }) => {
     const kernel = new LinuxKernel(host.path);
     try {
-      const made = await kernel.apply([{ op: "create", object: table(first) }]);
-      assert.deepEqual(made, [undefined]);
+      const created = await kernel.apply([{ op: "create", object: table(first) }]);
+      assert.deepEqual(created, [undefined]);
       for (const line of user.trim().split("\n")) host.exec("nft", line.trim());
-      const before = usersPart(host);
+      const before = userObjects(host);
       assert.equal(await state(kernel, first), "none");
       host.exec("nft", "add element inet weft verdicts { ipv4 : jump inner }");
       host.exec("nft", "add chain inet weft theirs { type filter hook input priority 0; }");
@@ -100,17 +100,17 @@ test("a table rebuild preserves the user chain and everything its rules referenc
         [first, second],
         [first, first],
       ] as const) {
-        const [outcome] = await kernel.apply([{ op: "change", object: table(to), former: table(from) }]);
+        const [outcome] = await kernel.apply([{ op: "change", object: table(to), previous: table(from) }]);
         assert.equal(outcome, undefined);
         assert.equal(await state(kernel, to), "none");
-        assert.deepEqual(usersPart(host), before);
+        assert.deepEqual(userObjects(host), before);
         assert.doesNotMatch(host.exec("nft", "list ruleset"), /chain theirs|elements = \{ ipv4/);
       }
       host.exec("nft", "add table inet weft { flags dormant; }");
       assert.equal(await state(kernel, first), "rebuild", "a dormant table counts as drift");
-      await kernel.apply([{ op: "change", object: table(first), former: table(first) }]);
+      await kernel.apply([{ op: "change", object: table(first), previous: table(first) }]);
       assert.equal(await state(kernel, first), "none");
-      assert.deepEqual(usersPart(host), before);
+      assert.deepEqual(userObjects(host), before);
       await kernel.apply([{ op: "delete", object: table(first) }]);
       assert.equal(host.exec("nft", "list ruleset"), "");
     } finally {
@@ -123,10 +123,10 @@ test("a table rebuild restores a missing user chain", () =>
     const kernel = new LinuxKernel(host.path);
     try {
       const { user: _user, ...others } = first.chains;
-      const withoutIt = { ...first, chains: { ...others, forward: { hook: forward, rules: [] } } };
-      await kernel.apply([{ op: "create", object: table(withoutIt) }]);
+      const withoutUser = { ...first, chains: { ...others, forward: { hook: forward, rules: [] } } };
+      await kernel.apply([{ op: "create", object: table(withoutUser) }]);
       assert.equal(await state(kernel, first), "rebuild");
-      const change = { op: "change", object: table(first), former: table(withoutIt) } as const;
+      const change = { op: "change", object: table(first), previous: table(withoutUser) } as const;
       assert.deepEqual(await kernel.apply([change]), [undefined]);
       assert.equal(await state(kernel, first), "none");
       host.exec("nft", "flush chain inet weft forward");

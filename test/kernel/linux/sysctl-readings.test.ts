@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hostNetns, type SysctlObject } from "../../../src/kernel/index.ts";
 import { readSysctls } from "../../../src/kernel/linux/read.ts";
-import type { Session } from "../../../src/kernel/linux/session.ts";
+import type { NetlinkSession } from "../../../src/kernel/linux/session.ts";
 import type { Link } from "../../../src/kernel/netlink/rtnetlink/index.ts";
 import { type LinuxHost, onLinux } from "./on-linux.ts";
 
@@ -22,8 +22,8 @@ async function values(
 
 test("IPv6 sysctls read from netlink link messages match /proc/sys", async () => {
   await onLinux(async (linux) => {
-    const { host, kernel, netnsFolder } = linux;
-    const box = `${netnsFolder}/box`;
+    const { host, kernel, netnsDir } = linux;
+    const box = `${netnsDir}/box`;
     await kernel.apply([{ op: "create", object: { kind: "netns", netns: box } }]);
     host.exec("ip", "link", "add", "d.0", "type", "veth", "peer", "name", "small", "mtu", "1000");
     const rows: readonly (readonly [netns: string, link: string, name: string, value: string])[] = [
@@ -58,14 +58,14 @@ test("IPv6 sysctls read from netlink link messages match /proc/sys", async () =>
       sysctl(hostNetns, "net/ipv6/conf/small/disable_ipv6"),
       sysctl(hostNetns, "net/ipv6/conf/none0/disable_ipv6"),
       sysctl(box, "net/ipv6/conf/d.0/disable_ipv6"),
-      sysctl(`${netnsFolder}/gone`, "net/ipv6/conf/lo/disable_ipv6"),
+      sysctl(`${netnsDir}/gone`, "net/ipv6/conf/lo/disable_ipv6"),
     ];
     const lookUp = [...objects, ...others];
-    const told = await values(linux, [hostNetns, box], lookUp);
-    assert.deepEqual(told, await values(linux, [], lookUp));
-    for (const { netns, key, value } of objects) assert.equal(told[`${netns} ${key}`], value, key);
-    assert.equal(told[`${box} net/ipv4/ip_unprivileged_port_start`], "1024");
-    assert.equal(told[`${hostNetns} net/ipv6/conf/small/disable_ipv6`], undefined);
+    const viaNetlink = await values(linux, [hostNetns, box], lookUp);
+    assert.deepEqual(viaNetlink, await values(linux, [], lookUp));
+    for (const { netns, key, value } of objects) assert.equal(viaNetlink[`${netns} ${key}`], value, key);
+    assert.equal(viaNetlink[`${box} net/ipv4/ip_unprivileged_port_start`], "1024");
+    assert.equal(viaNetlink[`${hostNetns} net/ipv6/conf/small/disable_ipv6`], undefined);
     await kernel.apply([{ op: "delete", object: { kind: "netns", netns: box } }]);
   });
 });
@@ -86,13 +86,13 @@ test("reads per-link IPv6 sysctls without entering the namespace", () => {
     key: `net/ipv6/conf/eth0/${name}`,
     value: "",
   });
-  const told = sysctl("/run/box", "disable_ipv6");
-  const asked = [
+  const viaNetlink = sysctl("/run/box", "disable_ipv6");
+  const viaProc = [
     sysctl("/run/box", "accept_ra"),
     sysctl("/run/other", "disable_ipv6"),
     sysctl("/run/box", "mtu"),
   ];
-  const found = readSysctls(session as unknown as Session, [told, ...asked], [reading]); // readSysctls() uses only these methods
-  assert.deepEqual(found, [{ object: { ...told, value: "1" }, marked: false }]);
+  const found = readSysctls(session as unknown as NetlinkSession, [viaNetlink, ...viaProc], [reading]); // readSysctls() uses only these methods
+  assert.deepEqual(found, [{ object: { ...viaNetlink, value: "1" }, marked: false }]);
   assert.deepEqual(visits, ["/run/box", "/run/other"], "enters each namespace once");
 });

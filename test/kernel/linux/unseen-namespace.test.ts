@@ -5,10 +5,10 @@ import { hostNetns, isKernelError } from "../../../src/kernel/index.ts";
 import { onLinux } from "./on-linux.ts";
 
 test("fails on a namespace that cannot be opened instead of treating it as missing", async () => {
-  await onLinux(async ({ kernel, netnsFolder }) => {
-    const box = `${netnsFolder}/box`;
+  await onLinux(async ({ kernel, netnsDir }) => {
+    const box = `${netnsDir}/box`;
     const isMarked = async () => {
-      const found = await kernel.read({ namespaces: [hostNetns, box], netnsFolder, lookUp: [] });
+      const found = await kernel.read({ namespaces: [hostNetns, box], netnsDir, lookUp: [] });
       return found.some(({ object }) => object.kind === "netns" && object.netns === box);
     };
     assert.equal(await isMarked(), false, "the path does not exist yet");

@@ -71,18 +71,18 @@ test("configures WireGuard as shown by wg, and reads it back without the private
 
 test("moves or removes a single allowed IP, and tolerates removal after the link is deleted", () =>
   onLinux(async ({ kernel, host }) => {
-    const [moving, going] = [route("10.0.0.1/32", 1), route("10.0.0.2/32", 1)];
+    const [moved, removed] = [route("10.0.0.1/32", 1), route("10.0.0.2/32", 1)];
     const objects = [
       link,
       device,
       peer(1, "192.0.2.1"),
       peer(2, "192.0.2.2"),
-      moving,
-      going,
+      moved,
+      removed,
       route("10.0.0.3/32", 1),
     ];
     await kernel.apply(objects.map(create));
-    await kernel.apply([{ op: "change", object: route("10.0.0.1/32", 2), former: moving }, remove(going)]);
+    await kernel.apply([{ op: "change", object: route("10.0.0.1/32", 2), previous: moved }, remove(removed)]);
     await kernel.apply([create(route("10.0.0.4/32", 3))]); // must not recreate a removed peer
     assert.equal(
       host.exec("wg", "show", "wg9", "allowed-ips").trim(),
@@ -94,7 +94,7 @@ test("moves or removes a single allowed IP, and tolerates removal after the link
       "a device with the wrong fwmark must be reconfigured",
     );
     await kernel.apply([remove(peer(1, "192.0.2.1")), remove(link)]);
-    assert.deepEqual(await kernel.apply([going, device].map(remove)), [undefined, undefined]);
+    assert.deepEqual(await kernel.apply([removed, device].map(remove)), [undefined, undefined]);
   }));
 
 test("ignores third-party WireGuard links", () =>

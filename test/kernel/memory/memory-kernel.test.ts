@@ -3,12 +3,12 @@ import { test } from "node:test";
 import { hostNetns, KernelError, type KernelObject, MemoryKernel } from "../../../src/kernel/index.ts";
 import { ipsecStateCompliance, kernelCompliance } from "../kernel-compliance.ts";
 import { linkKindsCompliance, macvlanCompliance } from "../link-kinds-compliance.ts";
-import { onTwin } from "./on-twin.ts";
+import { onMemoryHost } from "./on-twin.ts";
 
-kernelCompliance("MemoryKernel", onTwin);
-ipsecStateCompliance("MemoryKernel", onTwin);
-linkKindsCompliance("MemoryKernel", onTwin);
-macvlanCompliance("MemoryKernel", onTwin);
+kernelCompliance("MemoryKernel", onMemoryHost);
+ipsecStateCompliance("MemoryKernel", onMemoryHost);
+linkKindsCompliance("MemoryKernel", onMemoryHost);
+macvlanCompliance("MemoryKernel", onMemoryHost);
 
 const bridge = (name: string): KernelObject => ({
   kind: "link",
@@ -19,10 +19,10 @@ const bridge = (name: string): KernelObject => ({
 
 test("onOperation can inject a failure into any operation", async () => {
   const kernel = new MemoryKernel();
-  const refusal = new KernelError({ errno: 16, call: "test", object: "b" });
-  kernel.onOperation = ({ object }) => (object.kind === "link" && object.name === "b" ? refusal : undefined);
+  const error = new KernelError({ errno: 16, call: "test", object: "b" });
+  kernel.onOperation = ({ object }) => (object.kind === "link" && object.name === "b" ? error : undefined);
   const operations = ["a", "b", "c"].map((name) => ({ op: "create", object: bridge(name) }) as const);
-  assert.deepEqual(await kernel.apply(operations), [undefined, refusal, "skipped"]);
+  assert.deepEqual(await kernel.apply(operations), [undefined, error, "skipped"]);
   assert.deepEqual(kernel.operations, operations.slice(0, 1));
 });
 

@@ -10,29 +10,29 @@ function tableOf(kernel: MemoryKernel): NftTableObject | undefined {
 }
 
 /** Runs `work` against a fresh in-memory kernel. */
-export const onTwin: OnHost = async (work) => {
+export const onMemoryHost: OnHost = async (work) => {
   const kernel = new MemoryKernel();
   await work({
     kernel,
-    netnsFolder: "/test/netns",
-    fileFolder: "/test/files",
-    addStrangersLink: (name) =>
+    netnsDir: "/test/netns",
+    fileDir: "/test/files",
+    addForeignLink: (name) =>
       kernel.addForeign([{ kind: "link", netns: hostNetns, name, spec: { type: "adopted" } }]),
-    addStrangersAddress: (link, address) =>
+    addForeignAddress: (link, address) =>
       kernel.addForeign([
         { kind: "address", netns: hostNetns, link, address: parseInterfaceAddress(address) },
       ]),
-    addStrangersChain: (family, table, chain) =>
+    addForeignChain: (family, table, chain) =>
       kernel.addForeignChains([{ netns: hostNetns, family, table, chain }]),
-    removeStrangersChain: (family, table, chain) =>
+    removeForeignChain: (family, table, chain) =>
       kernel.removeForeignChains([{ netns: hostNetns, family, table, chain }]),
-    addUsersRule: () => {
+    addUserRule: () => {
       const found = tableOf(kernel);
       assert.ok(found !== undefined);
       const rules = [nftables.rule("inet", [nftables.drop])];
       const chains = { ...found.definition.chains, user: { rules }, more: { rules: [] } };
       kernel.addForeign([{ ...found, definition: { ...found.definition, chains } }]);
     },
-    usersRules: () => tableOf(kernel)?.definition.chains.user?.rules.length ?? 0,
+    userRuleCount: () => tableOf(kernel)?.definition.chains.user?.rules.length ?? 0,
   });
 };

@@ -37,7 +37,7 @@ test("an address in use on one VLAN is free on the parent link and on other VLAN
     machine.exec("ip", "address", "add", "192.0.2.5/24", "dev", "w0.10");
     machine.exec("ip", "address", "add", "2001:db8::5/64", "dev", "w0.10", "nodad");
     // Generate background ARP requests, which must count as claims only on their own VLAN.
-    const talk = machine.start("busybox", ["sh", "-c", "while :; do ping -c 1 -W 1 192.0.2.77; done"], {
+    const pinger = machine.start("busybox", ["sh", "-c", "while :; do ping -c 1 -W 1 192.0.2.77; done"], {
       stdio: "ignore",
     });
     const prober = new AddressProber(host.fd, systemClock);
@@ -50,6 +50,6 @@ test("an address in use on one VLAN is free on the parent link and on other VLAN
     for (let i = 0; i < 30 && found.length < 2; i++) found = await held("w0.10"); // new links can take a moment
     assert.deepEqual(found, expected);
     for (const link of ["w0", "w0.20"]) assert.deepEqual(await held(link), [], link);
-    talk.kill("SIGKILL");
+    pinger.kill("SIGKILL");
   });
 });

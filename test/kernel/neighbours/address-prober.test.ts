@@ -16,21 +16,21 @@ const hostMac = parseMac("02:00:00:00:00:50");
 const lowerMac = parseMac("02:00:00:00:00:01");
 const machineMac = parseMac("02:00:00:00:00:90");
 
-/** A fake clock whose `sleep` calls `meanwhile` and then skips ahead instead of waiting. */
-function passingClock(meanwhile: () => void = () => {}): Pick<Clock, "monotonic" | "sleep"> {
+/** A fake clock whose `sleep` calls `onSleep` and then skips ahead instead of waiting. */
+function instantClock(onSleep: () => void = () => {}): Pick<Clock, "monotonic" | "sleep"> {
   let now = 0;
   return {
     monotonic: () => now,
     sleep: async (ms, signal) => {
       await new Promise<void>((resolve) => setImmediate(resolve));
-      meanwhile();
+      onSleep();
       signal?.throwIfAborted();
       now += ms;
     },
   };
 }
 
-interface Scene {
+interface Fixture {
   readonly host: TestNetns;
   readonly machine: TestNetns;
   probe(
@@ -40,7 +40,7 @@ interface Scene {
 }
 
 /** Connects a host that has no addresses to a machine that owns {@link v4} and {@link v6}. */
-async function onWire(work: (scene: Scene) => Promise<void>): Promise<void> {
+async function onWire(work: (fixture: Fixture) => Promise<void>): Promise<void> {
   await withNetns(["host", "machine"], async ({ host, machine }) => {
     const end = ["peer", "name", "w0", "address", machineMac, "netns", machine.path];
     host.exec("ip", "link", "add", "w0", "address", hostMac, "type", "veth", ...end);
@@ -48,7 +48,7 @@ async function onWire(work: (scene: Scene) => Promise<void>): Promise<void> {
     machine.exec("ip", "address", "add", `${v6}/64`, "dev", "w0", "nodad");
     // A link doesn't respond until the kernel has processed its state change.
     for (const one of [host, machine]) one.exec("ip", "link", "set", "w0", "up");
-    const probe: Scene["probe"] = (request, clock = systemClock) =>
+    const probe: Fixture["probe"] = (request, clock = systemClock) =>
       new AddressProber(host.fd, clock).probe(linkOf(host.path, "w0"), {
         ours: [],
         windowMs: 200,
@@ -65,19 +65,19 @@ const packetSockets = (host: TestNetns) =>
     .split("\n").length - 1;
 
 /** Retries until all addresses are detected, because replies can be late under load. */
-async function untilHeld(scene: Scene, addresses: AddressProbe["addresses"]) {
+async function untilHeld(fixture: Fixture, addresses: AddressProbe["addresses"]) {
   for (;;) {
-    const held = await scene.probe({
+    const held = await fixture.probe({
       addresses,
-      isEnough: (some) => some.length === addresses.length,
+      shouldStop: (some) => some.length === addresses.length,
     });
     if (held.length === addresses.length) return held;
   }
 }
 
 test("finds the owners of IPv4 and IPv6 addresses from a link that has no address", async () => {
-  await onWire(async (scene) => {
-    const held = await untilHeld(scene, [v4, v6]);
+  await onWire(async (fixture) => {
+    const held = await untilHeld(fixture, [v4, v6]);
     assert.deepEqual(
       [...held].sort((a, b) => (a.address < b.address ? -1 : 1)),
       [
@@ -85,14 +85,14 @@ test("finds the owners of IPv4 and IPv6 addresses from a link that has no addres
         { address: v6, mac: machineMac },
       ],
     );
-    assert.deepEqual(await scene.probe({ addresses: [free4, free6] }), []);
+    assert.deepEqual(await fixture.probe({ addresses: [free4, free6] }), []);
   });
 });
 
 test("ignores address claims from the MACs listed in `ours`", async () => {
-  await onWire(async (scene) => {
-    await untilHeld(scene, [v4, v6]);
-    assert.deepEqual(await scene.probe({ addresses: [v4, v6], ours: [machineMac] }), []);
+  await onWire(async (fixture) => {
+    await untilHeld(fixture, [v4, v6]);
+    assert.deepEqual(await fixture.probe({ addresses: [v4, v6], ours: [machineMac] }), []);
   });
 });
 
@@ -100,9 +100,9 @@ test("sends three evenly spaced probes per address", async () => {
   await onWire(async ({ machine, probe }) => {
     const raw = RawLink.open(machine.path, "w0");
     try {
-      raw.heard();
+      raw.drain();
       const sleeps: number[] = [];
-      const clock = passingClock();
+      const clock = instantClock();
       const sleep = (ms: number, signal?: AbortSignal) => {
         sleeps.push(ms);
         return clock.sleep(ms, signal);
@@ -111,9 +111,9 @@ test("sends three evenly spaced probes per address", async () => {
       const expected = [probeFrame(hostMac, free4), probeFrame(hostMac, free6)].map((one) =>
         one.toString("hex"),
       );
-      const heard = raw.heard().map((one) => one.toString("hex"));
+      const received = raw.drain().map((one) => one.toString("hex"));
       assert.deepEqual(
-        heard.filter((one) => expected.includes(one)),
+        received.filter((one) => expected.includes(one)),
         [...expected, ...expected, ...expected],
       );
       assert.deepEqual(sleeps, [10, 10, 10, 10, 10, 10]);
@@ -124,46 +124,46 @@ test("sends three evenly spaced probes per address", async () => {
 });
 
 /** Probes two free addresses while the other machine sends `frames`, and returns the conflicts. */
-async function whileSaying(
-  scene: Scene,
+async function whileSending(
+  fixture: Fixture,
   frames: (raw: RawLink) => readonly Buffer[],
   ours: MacAddress[] = [],
 ) {
-  const raw = RawLink.open(scene.machine.path, "w0");
+  const raw = RawLink.open(fixture.machine.path, "w0");
   try {
-    const said = () => {
+    const inject = () => {
       for (const frame of frames(raw)) raw.send(frame);
     };
-    return await scene.probe({ addresses: [free4, free6], ours, windowMs: 30 }, passingClock(said));
+    return await fixture.probe({ addresses: [free4, free6], ours, windowMs: 30 }, instantClock(inject));
   } finally {
     await raw.close();
   }
 }
 
 test("if two hosts probe at the same time, the one with the lower MAC address wins", async () => {
-  await onWire(async (scene) => {
+  await onWire(async (fixture) => {
     const probes = (mac: MacAddress) => () => [probeFrame(mac, free4), probeFrame(mac, free6)];
-    assert.deepEqual(await whileSaying(scene, probes(machineMac)), []);
+    assert.deepEqual(await whileSending(fixture, probes(machineMac)), []);
     assert.deepEqual(
-      await whileSaying(scene, probes(hostMac)),
+      await whileSending(fixture, probes(hostMac)),
       [],
       "ignores our own probes reflected by a switch",
     );
-    assert.deepEqual(await whileSaying(scene, probes(lowerMac)), [
+    assert.deepEqual(await whileSending(fixture, probes(lowerMac)), [
       { address: free4, mac: lowerMac },
       { address: free6, mac: lowerMac },
     ]);
-    assert.deepEqual(await whileSaying(scene, probes(lowerMac), [lowerMac]), []);
+    assert.deepEqual(await whileSending(fixture, probes(lowerMac), [lowerMac]), []);
   });
 });
 
 test("treats any untagged ARP packet from the probed address as a conflict", async () => {
-  await onWire(async (scene) => {
+  await onWire(async (fixture) => {
     const hop = { from: machineMac, to: broadcastMac };
     const request = { operation: "request", sender: free4, target: "192.0.2.200" } as const;
-    assert.deepEqual(await whileSaying(scene, () => [arp({ ...hop, vlan: 10 }, request)]), []);
-    assert.deepEqual(await whileSaying(scene, () => [arp(hop, { ...request, sender: v4 })]), []);
-    assert.deepEqual(await whileSaying(scene, () => [arp(hop, request)]), [
+    assert.deepEqual(await whileSending(fixture, () => [arp({ ...hop, vlan: 10 }, request)]), []);
+    assert.deepEqual(await whileSending(fixture, () => [arp(hop, { ...request, sender: v4 })]), []);
+    assert.deepEqual(await whileSending(fixture, () => [arp(hop, request)]), [
       { address: free4, mac: machineMac },
     ]);
   });
@@ -183,14 +183,14 @@ test("fifty concurrent probes share two sockets and get separate results", async
       },
     });
     const link = linkOf(host.path, "w0");
-    const answers = () =>
+    const results = () =>
       Promise.all(
         addresses.map((one) => prober.probe(link, { addresses: [one, free6], ours: [], windowMs: 200 })),
       );
     const expected = addresses.map((address, i) => (i % 2 === 0 ? [{ address, mac: machineMac }] : []));
     // Retry in case replies were late under load.
-    let found = await answers();
-    for (let i = 0; i < 20 && found.flat().length < 25; i++) found = await answers();
+    let found = await results();
+    for (let i = 0; i < 20 && found.flat().length < 25; i++) found = await results();
     assert.deepEqual(found, expected);
     assert.deepEqual([...sockets], [2]);
   });
@@ -198,8 +198,8 @@ test("fifty concurrent probes share two sockets and get separate results", async
 
 for (const count of [61, 200, 2000]) {
   test(`probes ${count} addresses concurrently with a small optmem_max and keeps the results separate`, async () => {
-    await onWire(async (scene) => {
-      const { host, machine } = scene;
+    await onWire(async (fixture) => {
+      const { host, machine } = fixture;
       const limit = "/proc/sys/net/core/optmem_max"; // per namespace since Linux 6.8
       host.run(() => {
         if (existsSync(limit)) writeFileSync(limit, "20480");
@@ -207,22 +207,22 @@ for (const count of [61, 200, 2000]) {
       const raw = RawLink.open(machine.path, "w0");
       try {
         const hop = { from: machineMac, to: broadcastMac };
-        const said = () => {
+        const inject = () => {
           raw.send(arp(hop, { operation: "reply", sender: four(count - 1), target: "192.0.2.200" }));
           // When two hosts probe for the same address, the lower MAC wins.
           raw.send(probeFrame(lowerMac, six(count - 1)));
         };
         const four = (i: number) => parseAddress(`10.1.${i >> 8}.${i & 255}`);
         const six = (i: number) => parseAddress(`2001:db8:1::${(i + 1).toString(16)}`);
-        const prober = new AddressProber(host.fd, passingClock(said));
+        const prober = new AddressProber(host.fd, instantClock(inject));
         const link = linkOf(host.path, "w0");
-        const answers = await Promise.all(
+        const results = await Promise.all(
           Array.from({ length: count }, (_, i) =>
             prober.probe(link, { addresses: [four(i), six(i)], ours: [], windowMs: 30 }),
           ),
         );
-        assert.deepEqual(answers.slice(0, -1).flat(), []);
-        assert.deepEqual(answers.at(-1), [
+        assert.deepEqual(results.slice(0, -1).flat(), []);
+        assert.deepEqual(results.at(-1), [
           { address: four(count - 1), mac: machineMac },
           { address: six(count - 1), mac: lowerMac },
         ]);
@@ -255,9 +255,13 @@ test("a guard defends its addresses and detects hosts that claim them", async ()
   await onWire(async ({ host, machine }) => {
     const lower = new AddressProber(host.fd, systemClock); // hostMac is lower than machineMac
     const link = linkOf(host.path, "w0");
-    const asked = { addresses: [free4, free6], ours: [] };
-    const guard = lower.guard(link, asked);
-    const other = { ...asked, windowMs: 2000, isEnough: (held: readonly HeldAddress[]) => held.length === 2 };
+    const targets = { addresses: [free4, free6], ours: [] };
+    const guard = lower.guard(link, targets);
+    const other = {
+      ...targets,
+      windowMs: 2000,
+      shouldStop: (held: readonly HeldAddress[]) => held.length === 2,
+    };
     const higher = new AddressProber(machine.fd, systemClock);
     const held = await higher.probe(linkOf(machine.path, "w0"), other);
     assert.deepEqual(
@@ -290,12 +294,12 @@ test("a guard defends its addresses and detects hosts that claim them", async ()
 test("a guard on a deleted link reports no conflicts", async () => {
   await onWire(async ({ host }) => {
     const prober = new AddressProber(host.fd, systemClock);
-    const asked = { addresses: [free4], ours: [] };
-    const guard = prober.guard(linkOf(host.path, "w0"), asked);
+    const targets = { addresses: [free4], ours: [] };
+    const guard = prober.guard(linkOf(host.path, "w0"), targets);
     host.exec("ip", "link", "del", "w0");
     assert.deepEqual(guard.held(), []);
     guard.end();
-    assert.deepEqual(prober.guard({ index: 4711, mac: hostMac }, asked).held(), []);
+    assert.deepEqual(prober.guard({ index: 4711, mac: hostMac }, targets).held(), []);
   });
 });
 
@@ -305,7 +309,7 @@ test("aborting a probe stops it immediately and leaks no socket, multicast group
     const groups = () => host.run(() => readFileSync("/proc/thread-self/net/dev_mcast", "utf8"));
     const controller = new AbortController();
     const during: string[] = [];
-    const clock = passingClock(() => {
+    const clock = instantClock(() => {
       during.push(groups());
       assert.match(host.exec("ip", "-d", "-o", "link", "show", "w0"), /promiscuity 0 .*allmulti 0/);
       if (during.length === 3) controller.abort(new Error("enough"));
@@ -321,15 +325,15 @@ test("aborting a probe stops it immediately and leaks no socket, multicast group
 
 test("a probe completes without error if its link goes down or is deleted", async () => {
   await onWire(async ({ host, probe }) => {
-    const down = passingClock(() => host.exec("ip", "link", "set", "w0", "down"));
+    const down = instantClock(() => host.exec("ip", "link", "set", "w0", "down"));
     assert.deepEqual(await probe({ addresses: [free4, free6] }, down), []);
     host.exec("ip", "link", "set", "w0", "up");
     let gone = false;
-    const away = passingClock(() => {
+    const deleting = instantClock(() => {
       if (!gone) host.exec("ip", "link", "del", "w0");
       gone = true;
     });
-    assert.deepEqual(await probe({ addresses: [free4, free6] }, away), []);
+    assert.deepEqual(await probe({ addresses: [free4, free6] }, deleting), []);
     const prober = new AddressProber(host.fd, systemClock);
     const nowhere = { index: 4711, mac: hostMac };
     assert.deepEqual(await prober.probe(nowhere, { addresses: [free4], ours: [], windowMs: 200 }), []);
@@ -337,19 +341,19 @@ test("a probe completes without error if its link goes down or is deleted", asyn
 });
 
 test("detects a reply during a flood of unrelated frames", async () => {
-  await onWire(async (scene) => {
+  await onWire(async (fixture) => {
     const hop = { from: machineMac, to: broadcastMac };
     const other = arp(hop, { operation: "request", sender: "198.51.100.1", target: "198.51.100.2" });
     const own = arp(hop, { operation: "reply", sender: free4, target: "192.0.2.200" });
     // Enough frames to overflow the socket buffer if they weren't filtered out.
     const flood = () => [...Array.from({ length: 3000 }, () => other), own];
-    assert.deepEqual(await whileSaying(scene, flood), [{ address: free4, mac: machineMac }]);
+    assert.deepEqual(await whileSending(fixture, flood), [{ address: free4, mac: machineMac }]);
   });
 });
 
 test("probing works on a macvlan parent link", async () => {
-  await onWire(async (scene) => {
-    const { host } = scene;
+  await onWire(async (fixture) => {
+    const { host } = fixture;
     for (const [name, mode] of [
       ["mv0", "bridge"],
       ["mv1", "private"],
@@ -357,7 +361,7 @@ test("probing works on a macvlan parent link", async () => {
       host.exec("ip", "link", "add", "link", "w0", "name", name, "type", "macvlan", "mode", mode);
       host.exec("ip", "link", "set", name, "up");
     }
-    assert.equal((await untilHeld(scene, [v4, v6])).length, 2);
-    assert.deepEqual(await scene.probe({ addresses: [free4, free6] }), []);
+    assert.equal((await untilHeld(fixture, [v4, v6])).length, 2);
+    assert.deepEqual(await fixture.probe({ addresses: [free4, free6] }), []);
   });
 });

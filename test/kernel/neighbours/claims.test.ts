@@ -26,15 +26,15 @@ const sentByLinux = {
 const frame = (what: keyof typeof sentByLinux) => Buffer.from(sentByLinux[what], "hex");
 
 test("readClaim() parses ARP and NDP frames sent by Linux", () => {
-  const says = (what: keyof typeof sentByLinux) => readClaim(frame(what));
+  const claimIn = (what: keyof typeof sentByLinux) => readClaim(frame(what));
   const holds4 = { address: "192.0.2.5", claim: "holds", mac: machine };
   const holds6 = { address: "2001:db8::5", claim: "holds", mac: machine };
-  assert.deepEqual(says("announces 192.0.2.5 by arp_notify"), holds4);
-  assert.deepEqual(says("answers an ARP probe"), holds4);
-  assert.deepEqual(says("detects duplicates of 2001:db8::5"), { ...holds6, claim: "probes" });
-  assert.deepEqual(says("answers a DAD solicitation"), holds6);
-  assert.equal(says("reports multicast groups"), undefined);
-  assert.equal(says("solicits routers"), undefined);
+  assert.deepEqual(claimIn("announces 192.0.2.5 by arp_notify"), holds4);
+  assert.deepEqual(claimIn("answers an ARP probe"), holds4);
+  assert.deepEqual(claimIn("detects duplicates of 2001:db8::5"), { ...holds6, claim: "probes" });
+  assert.deepEqual(claimIn("answers a DAD solicitation"), holds6);
+  assert.equal(claimIn("reports multicast groups"), undefined);
+  assert.equal(claimIn("solicits routers"), undefined);
 });
 
 test("readClaim() parses weft's own announcements and probes for any address", () => {
@@ -53,7 +53,7 @@ test("readClaim() parses weft's own announcements and probes for any address", (
 });
 
 /** Returns the frame with the bytes at offset `at` overwritten. */
-function changed(what: keyof typeof sentByLinux, at: number, hex: string): Buffer {
+function patched(what: keyof typeof sentByLinux, at: number, hex: string): Buffer {
   const bytes = frame(what);
   bytes.set(Buffer.from(hex, "hex"), at);
   return bytes;
@@ -63,24 +63,24 @@ test("ignores malformed ARP and NDP frames", () => {
   const arp = "announces 192.0.2.5 by arp_notify";
   const answer = "answers a DAD solicitation";
   const broken: Readonly<Record<string, Buffer>> = {
-    "another EtherType": changed(arp, 12, "0800"),
-    "ARP for another kind of link": changed(arp, 14, "0006"),
-    "ARP for another protocol": changed(arp, 16, "86dd"),
-    "ARP with other sizes": changed(arp, 18, "0804"),
-    RARP: changed(arp, 20, "0003"),
-    "ARP from a multicast address": changed(arp, 22, "01005e000001"),
-    "ARP from an all-zero MAC": changed(arp, 22, "000000000000"),
-    "an ARP reply from 0.0.0.0": changed("answers an ARP probe", 28, "00000000"),
+    "another EtherType": patched(arp, 12, "0800"),
+    "ARP for another kind of link": patched(arp, 14, "0006"),
+    "ARP for another protocol": patched(arp, 16, "86dd"),
+    "ARP with other sizes": patched(arp, 18, "0804"),
+    RARP: patched(arp, 20, "0003"),
+    "ARP from a multicast address": patched(arp, 22, "01005e000001"),
+    "ARP from an all-zero MAC": patched(arp, 22, "000000000000"),
+    "an ARP reply from 0.0.0.0": patched("answers an ARP probe", 28, "00000000"),
     "truncated ARP": frame(arp).subarray(0, 41),
-    "another IP version": changed(answer, 14, "40"),
-    "a hop limit that routers have lowered": changed(answer, 21, "fe"),
-    "another next header": changed(answer, 20, "11"),
-    "a nonzero ICMP code": changed(answer, 55, "01"),
-    "a wrong checksum": changed(answer, 56, "f919"),
-    "a length beyond the frame": changed(answer, 18, "0028"),
-    "a length below the message's": changed(answer, 18, "0010"),
-    "an option without a length": changed(answer, 79, "00"),
-    "an option beyond the message": changed(answer, 79, "02"),
+    "another IP version": patched(answer, 14, "40"),
+    "a hop limit that routers have lowered": patched(answer, 21, "fe"),
+    "another next header": patched(answer, 20, "11"),
+    "a nonzero ICMP code": patched(answer, 55, "01"),
+    "a wrong checksum": patched(answer, 56, "f919"),
+    "a length beyond the frame": patched(answer, 18, "0028"),
+    "a length below the message's": patched(answer, 18, "0010"),
+    "an option without a length": patched(answer, 79, "00"),
+    "an option beyond the message": patched(answer, 79, "02"),
     "truncated NDP": frame(answer).subarray(0, 77),
     "no frame at all": Buffer.alloc(0),
     "half an Ethernet header": frame(arp).subarray(0, 13),
@@ -116,7 +116,7 @@ test("readClaim() never throws and always returns canonical addresses", () => {
 
 test("claims with a multicast or all-zero MAC address are ignored", () => {
   // If the advertisement's link-layer address option is multicast, the Ethernet source is used instead.
-  const bytes = changed("answers a DAD solicitation", 80, "01005e000001");
+  const bytes = patched("answers a DAD solicitation", 80, "01005e000001");
   bytes.writeUInt16BE(0, 56);
   bytes.writeUInt16BE(checksum(bytes), 56);
   assert.equal(readClaim(bytes)?.mac, machine);

@@ -14,7 +14,7 @@ import { NETLINK_ROUTE } from "../../../src/kernel/netlink/socket.ts";
 import { type TestNetns, withNetns } from "../../netns-fixture.ts";
 
 const threads = () => readdirSync("/proc/self/task").length;
-const pipes = () => readdirSync("/proc/self/fd").length;
+const fdCount = () => readdirSync("/proc/self/fd").length;
 
 function listen({ fd }: TestNetns, receiveBufferBytes?: number) {
   const monitor = NetlinkMonitor.open({
@@ -55,9 +55,9 @@ test("a monitor reports changes in its own namespace, in order", async () => {
 test("events arrive without a flush", async () => {
   await withNetns(1, async ([ns]) => {
     const { monitor } = listen(ns);
-    const told = new Promise<readonly MonitorEvent[]>((resolve) => monitor.subscribe(resolve));
+    const received = new Promise<readonly MonitorEvent[]>((resolve) => monitor.subscribe(resolve));
     ns.exec("ip", "link", "add", "br0", "type", "bridge");
-    assert.equal((await told)[0]?.kind, "message");
+    assert.equal((await received)[0]?.kind, "message");
     await monitor.close();
   });
 });
@@ -69,10 +69,10 @@ test("reports an overrun after delivering the messages that fit in the buffer", 
     ns.netlink().request(bridges(50));
     monitor.resume();
     await monitor.flush();
-    const told = names();
-    assert.equal(told.at(-1), "overrun");
-    assert.ok(told.length < 51);
-    assert.equal(told[0], "b0");
+    const received = names();
+    assert.equal(received.at(-1), "overrun");
+    assert.ok(received.length < 51);
+    assert.equal(received[0], "b0");
     ns.netlink().request([deleteLinkGroup(7)]);
     await monitor.close();
   });
@@ -82,7 +82,7 @@ test("close() stops the thread and closes every descriptor, even during a burst 
   await withNetns(1, async ([ns]) => {
     const first = listen(ns);
     await first.monitor.close();
-    const before = { threads: threads(), fds: pipes() };
+    const before = { threads: threads(), fds: fdCount() };
     for (let round = 0; round < 5; round++) {
       const open = Array.from({ length: 3 }, () => listen(ns));
       assert.ok(threads() > before.threads);
@@ -91,7 +91,7 @@ test("close() stops the thread and closes every descriptor, even during a burst 
       assert.equal(threads(), before.threads);
     }
     // The five ns.netlink() sockets stay open until the namespace is removed.
-    assert.equal(pipes() - 5, before.fds);
+    assert.equal(fdCount() - 5, before.fds);
   });
 });
 
@@ -111,7 +111,7 @@ test("after close(), no events are delivered and further calls resolve", async (
 
 test("rejects an invalid multicast group or namespace without leaking a descriptor", async () => {
   await withNetns(1, async ([ns]) => {
-    const before = pipes();
+    const before = fdCount();
     const open = (options: { groups: number[]; netnsFd: number }) =>
       NetlinkMonitor.open({ family: NETLINK_ROUTE, ...options });
     assert.throws(
@@ -122,7 +122,7 @@ test("rejects an invalid multicast group or namespace without leaking a descript
       () => open({ groups: [RTNLGRP_LINK], netnsFd: 9999 }),
       (error) => isKernelError(error, "EBADF"),
     );
-    assert.equal(pipes(), before);
+    assert.equal(fdCount(), before);
   });
 });
 

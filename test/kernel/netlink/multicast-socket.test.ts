@@ -18,9 +18,9 @@ test("drain() returns the messages since the last call", async () => {
       assert.deepEqual(names(), []);
       ns.netlink().request([bridge("a"), bridge("b")]);
       // A message is only valid until the next one is read, so decode while iterating.
-      const told: (string | undefined)[] = [];
-      for (const message of socket.drain()) told.push(decodeLink(message)?.name);
-      assert.deepEqual(told, ["a", "b"]);
+      const received: (string | undefined)[] = [];
+      for (const message of socket.drain()) received.push(decodeLink(message)?.name);
+      assert.deepEqual(received, ["a", "b"]);
       assert.deepEqual(names(), []);
     } finally {
       socket.close();

@@ -18,17 +18,17 @@ export interface ScriptedKernel {
   answer(messages: readonly ScriptedMessage[]): void;
 }
 
-const answerTimeoutMs = 50;
-let used = 0;
+const replyTimeoutMs = 50;
+let nextId = 0;
 
 /** Runs `work` with a fake netlink socket backed by a pair of Unix sockets. */
 export async function withScriptedKernel(work: (kernel: ScriptedKernel) => void): Promise<void> {
-  const name = `weft-test-${process.pid}-${used++}`;
+  const name = `weft-test-${process.pid}-${nextId++}`;
   const near = boundDatagramSocket(`${name}-near`);
   const far = boundDatagramSocket(`${name}-far`);
   sys.connect(near, abstractAddress(`${name}-far`), name);
   sys.connect(far, abstractAddress(`${name}-near`), name);
-  const socket = NetlinkSocket.adopt(near, answerTimeoutMs);
+  const socket = NetlinkSocket.adopt(near, replyTimeoutMs);
   try {
     work({ socket, answer: (messages) => void sys.send(far, datagram(messages), "answer", name) });
   } finally {

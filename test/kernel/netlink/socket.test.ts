@@ -61,7 +61,7 @@ test("other processes cannot send messages to weft's netlink sockets", () =>
   withNetns(1, ([ns]) => {
     ns.netlink();
     const listener = inNetnsAt(ns.path, () => openListener(NETLINK_ROUTE, [], 4096));
-    const stranger = inNetnsAt(ns.path, () => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
+    const attacker = inNetnsAt(ns.path, () => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_ROUTE));
     try {
       // Columns of /proc/net/netlink: address, protocol, port. The kernel's own sockets have port 0.
       const rows = ns.exec("cat", "/proc/net/netlink").split("\n").slice(1);
@@ -71,15 +71,15 @@ test("other processes cannot send messages to weft's netlink sockets", () =>
         const address = Buffer.alloc(12); // struct sockaddr_nl
         address.writeUInt16LE(sys.AF_NETLINK, 0);
         address.writeUInt32LE(port, 4);
-        sys.connect(stranger, address, "weft's socket");
+        sys.connect(attacker, address, "weft's socket");
         assert.throws(
-          () => sys.send(stranger, Buffer.alloc(16), "send", "weft's socket"),
+          () => sys.send(attacker, Buffer.alloc(16), "send", "weft's socket"),
           (error) => isKernelError(error, "ECONNREFUSED"),
         );
       }
     } finally {
       sys.close(listener);
-      sys.close(stranger);
+      sys.close(attacker);
     }
   }));
 
@@ -117,12 +117,12 @@ test("throws ENOBUFS when errors overflow the receive buffer, then recovers", as
   });
 });
 
-test("requestSlow() calls run in order, and synchronous calls throw while one is pending", async () => {
+test("requestAsync() calls run in order, and synchronous calls throw while one is pending", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
     const order: string[] = [];
     const slow = ["a", "b", "c"].map(async (name) => {
-      const outcomes = await socket.requestSlow([bridge(name), bridge(name)]);
+      const outcomes = await socket.requestAsync([bridge(name), bridge(name)]);
       order.push(name);
       return outcomes.map((one) => one?.errnoName);
     });
@@ -143,23 +143,23 @@ test("requestSlow() calls run in order, and synchronous calls throw while one is
   });
 });
 
-test("requestSlow() calls on different sockets run concurrently", async () => {
+test("requestAsync() calls on different sockets run concurrently", async () => {
   await withNetns(1, async ([ns]) => {
     const sockets = Array.from({ length: 8 }, () => ns.netlink());
     const results = await Promise.all(
-      sockets.map((socket, i) => socket.requestSlow([bridge(`b${i}`), changeLink(`b${i}`, { up: true })])),
+      sockets.map((socket, i) => socket.requestAsync([bridge(`b${i}`), changeLink(`b${i}`, { up: true })])),
     );
     assert.deepEqual(results.flat().filter(Boolean), []);
     assert.equal(listLinks(ns.netlink()).length, 9);
   });
 });
 
-test("a requestSlow() call that fails to encode does not block the next one", async () => {
+test("a requestAsync() call that fails to encode does not block the next one", async () => {
   await withNetns(1, async ([ns]) => {
     const socket = ns.netlink();
     const torn: NetlinkRequest = { ...bridge("x"), body: () => assert.fail("torn") };
-    const first = socket.requestSlow([torn]);
-    const second = socket.requestSlow([bridge("a")]);
+    const first = socket.requestAsync([torn]);
+    const second = socket.requestAsync([bridge("a")]);
     await assert.rejects(first, /torn/);
     assert.deepEqual(await second, [undefined]);
   });

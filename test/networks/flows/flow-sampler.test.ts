@@ -1,37 +1,37 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { listConnections, listRefusals } from "../../../src/cnm/policies/connections.ts";
-import { hearLookup } from "../../../src/cnm/policies/lookups.ts";
+import { listConnections, listDenials } from "../../../src/cnm/policies/connections.ts";
+import { recordLookup } from "../../../src/cnm/policies/lookups.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import { FlowSampler, type SamplerParts } from "../../../src/networks/flows/flow-sampler.ts";
-import { RecordScene } from "../../cnm/policies/record-scene.ts";
+import { FlowSampler, type SamplerDeps } from "../../../src/networks/flows/flow-sampler.ts";
+import { RecordFixture } from "../../cnm/policies/record-scene.ts";
 
-/** Sets up a sampler where `web` is isolated and `db` is open. `look` returns new reports as text. */
-function sampled(max?: number) {
-  const scene = new RecordScene();
-  const { context } = scene;
-  scene.network("app");
-  const web = scene.container("web", { app: "10.1.0.2" });
-  scene.container("db", { app: "10.1.0.3" });
-  scene.close("app", { select: { container: "web" } });
+/** Sets up a sampler where `web` is isolated and `db` is open. `sample` returns new reports as text. */
+function setUp(max?: number) {
+  const fixture = new RecordFixture();
+  const { context } = fixture;
+  fixture.network("app");
+  const web = fixture.container("web", { app: "10.1.0.2" });
+  fixture.container("db", { app: "10.1.0.3" });
+  fixture.setPolicy("app", { select: { container: "web" } });
   const policies = {
     connections: () => listConnections(context, max),
-    refusals: () => listRefusals(context),
-    judge: () => scene.judge(),
+    denials: () => listDenials(context),
+    evaluator: () => fixture.judge(),
   };
-  const parts = { controller: { policies }, clock: context.clock, hostnameOf: () => "east" };
-  const sampler = new FlowSampler(parts as unknown as SamplerParts, { isAlone: true }); // uses no other deps
-  const look = async () =>
-    (await sampler.look()).map((one) =>
+  const deps = { controller: { policies }, clock: context.clock, hostnameOf: () => "east" };
+  const sampler = new FlowSampler(deps as unknown as SamplerDeps, { isAlone: true }); // uses no other deps
+  const sample = async () =>
+    (await sampler.sample()).map((one) =>
       one.Type === "flow"
         ? `${Date.parse(one.Time)} ${one.From.Name} ${one.To.Name} ${one.Port ?? "-"}/${one.Protocol} ${one.Count} ${one.Reason}`.trim()
         : Object.values(one).join(" "),
     );
-  return { scene, web, look };
+  return { scene: fixture, web, sample };
 }
 
 test("omits connections blocked by policy and IGMP or MLD traffic", async () => {
-  const { scene, look } = sampled();
+  const { scene: fixture, sample } = setUp();
   const flows = (
     [
       ["10.1.0.3", "10.1.0.1", 1],
@@ -49,41 +49,41 @@ test("omits connections blocked by policy and IGMP or MLD traffic", async () => 
       reply: { protocol, source: destination, destination: source },
     };
   });
-  scene.facts.flows.set("host", flows);
-  assert.deepEqual(await look(), ["0 db east -/icmp 1", "0 db 203.0.113.1 -/47 1"]);
+  fixture.facts.flows.set("host", flows);
+  assert.deepEqual(await sample(), ["0 db east -/icmp 1", "0 db 203.0.113.1 -/47 1"]);
 });
 
 test("reports new denials since the last sample, and notes if the traffic is now allowed", async () => {
-  const { scene, web, look } = sampled();
+  const { scene: fixture, web, sample } = setUp();
   const count = (packets: number) => {
-    scene.facts.elements.set("refused4", [
+    fixture.facts.elements.set("refused4", [
       { key: ["10.1.0.2", "10.1.0.3", "tcp", 80], packets, expiresInMs: 599_000 },
     ]);
-    scene.facts.elements.set("lost4", [{ key: ["10.1.0.99"], packets }]);
+    fixture.facts.elements.set("lost4", [{ key: ["10.1.0.99"], packets }]);
   };
-  await hearLookup(scene.context, { sandbox: web.id, name: "a.org", addresses: undefined, lost: 2 });
-  scene.now = 5000;
-  assert.deepEqual(await look(), ["0 web a.org -/dns 1 egress denied by app", "lost east web 2"]);
+  await recordLookup(fixture.context, { sandbox: web.id, name: "a.org", addresses: undefined, lost: 2 });
+  fixture.now = 5000;
+  assert.deepEqual(await sample(), ["0 web a.org -/dns 1 egress denied by app", "lost east web 2"]);
   count(3);
   assert.deepEqual(
-    [await look(), await look()],
+    [await sample(), await sample()],
     [["4000 web db 80/tcp 3 egress denied by app", "lost east 10.1.0.99 3"], []],
   );
   count(1);
-  scene.close("app", { select: { container: "nobody" } });
-  assert.deepEqual(await look(), [
+  fixture.setPolicy("app", { select: { container: "nobody" } });
+  assert.deepEqual(await sample(), [
     "5000 web db 80/tcp 1 it was denied then, and is allowed now",
     "lost east 10.1.0.99 1",
   ]);
 });
 
 test("warns once when the host has more connections than the sampling limit", async () => {
-  const { scene, look } = sampled(2);
+  const { scene: fixture, sample } = setUp(2);
   const tuple = { protocol: 1, source: parseAddress("203.0.113.1"), destination: parseAddress("192.0.2.1") };
   const flows = [1, 2, 3].map((id) => ({ id, status: 0, original: tuple, reply: tuple }));
-  scene.facts.flows.set("host", flows.slice(1));
-  assert.deepEqual(await look(), []);
-  scene.facts.flows.set("host", flows);
-  assert.deepEqual(await look(), ["missing east it has too many connections, so only 2 were read"]);
-  assert.deepEqual(await look(), []);
+  fixture.facts.flows.set("host", flows.slice(1));
+  assert.deepEqual(await sample(), []);
+  fixture.facts.flows.set("host", flows);
+  assert.deepEqual(await sample(), ["missing east it has too many connections, so only 2 were read"]);
+  assert.deepEqual(await sample(), []);
 });

@@ -3,52 +3,52 @@ import { test } from "node:test";
 import type { FlowQuery, FlowReport } from "../../../src/api/index.ts";
 import { flowFilter } from "../../../src/networks/flows/flow-filter.ts";
 import { sampleFlow } from "../../api/fake-service.ts";
-import { dbPolicy, policyScene } from "../policies/policy-scene.ts";
+import { dbPolicy, policyFixture } from "../policies/policy-scene.ts";
 
-type Scene = Awaited<ReturnType<typeof policyScene>>;
+type Fixture = Awaited<ReturnType<typeof policyFixture>>;
 
-function wordsOf(report: FlowReport): string {
+function format(report: FlowReport): string {
   if (report.Type !== "flow") return Object.values(report).join(" ");
   const { Node, From, To, Port, Verdict, Count, Bytes = "-", Reason } = report;
   return `${Node}: ${From.Name} ${To.Name}:${Port} ${Verdict} ${Count} ${Bytes} ${Reason}`.trim();
 }
 
 /** Starts reading flows on a host. `taken` returns the reports received since its last call. */
-function reader({ scene }: Scene, query: Partial<FlowQuery> = {}, on = 1) {
+function reader({ scene: fixture }: Fixture, query: Partial<FlowQuery> = {}, on = 1) {
   const end = new AbortController();
   const lines: string[] = [];
   const read = async () => {
-    for await (const report of scene
+    for await (const report of fixture
       .host(on)
       .policies.flows({ follow: false, denied: false, signal: end.signal, ...query }))
-      if (report.Type !== "complete") lines.push(wordsOf(report));
+      if (report.Type !== "complete") lines.push(format(report));
   };
   void read();
-  return { end: () => end.abort(), taken: () => scene.pass(3).then(() => lines.splice(0).sort()) };
+  return { end: () => end.abort(), taken: () => fixture.pass(3).then(() => lines.splice(0).sort()) };
 }
 
 test("a manager reports each flow once with names and policy, and a worker reports only local flows", async () => {
-  const world = await policyScene();
-  const { scene, apply, flow, address } = world;
+  const world = await policyFixture();
+  const { scene: fixture, apply, flow, address } = world;
   await apply([
     dbPolicy,
     { name: "trial", network: "front", select: { container: "web" }, mode: "audit", egress: [] },
   ]);
   const shared = [flow(1, "api", "db", 5432), flow(2, "api", "db", 5432)];
-  scene
+  fixture
     .host(1)
     .facts.flows.set("host", [
       ...shared,
       flow(3, "web", "203.0.113.1", 443),
       flow(4, "192.0.2.1", "203.0.113.1", 22),
     ]);
-  scene.host(2).facts.flows.set("host", [...shared, flow(5, "db", "api", 80)]);
-  scene
+  fixture.host(2).facts.flows.set("host", [...shared, flow(5, "db", "api", 80)]);
+  fixture
     .host(1)
     .facts.elements.set("refused4", [
       { key: [address("web"), address("db"), "tcp", 5432], packets: 3, expiresInMs: 600_000 },
     ]);
-  scene.host(1).facts.elements.set("lost4", [{ key: [address("web")], packets: 9 }]);
+  fixture.host(1).facts.elements.set("lost4", [{ key: [address("web")], packets: 9 }]);
   const [denied, audited, allowed] = [
     "host1: web db:5432 denied 3 - ingress denied by db",
     "host1: web 203.0.113.1:443 audited 1 - egress denied by trial",
@@ -60,9 +60,9 @@ test("a manager reports each flow once with names and policy, and a worker repor
 });
 
 test("follow mode streams new flows and enables bridge conntrack only while active", async () => {
-  const world = await policyScene();
-  const { scene, flow, sandboxes, during } = world;
-  const { facts, kernel } = scene.host(1);
+  const world = await policyFixture();
+  const { scene: fixture, flow, sandboxes, during } = world;
+  const { facts, kernel } = fixture.host(1);
   const isTracked = () => kernel.all().some(({ object }) => object.kind === "bridge-netfilter");
   assert.equal(isTracked(), false);
   const { taken, end } = reader(world, { follow: true });
@@ -82,17 +82,17 @@ test("follow mode streams new flows and enables bridge conntrack only while acti
     ["host1: api 203.0.113.1:80 allowed 1 -", "lost host1 outside 10"],
   );
   end();
-  await scene.pass(3);
+  await fixture.pass(3);
   assert.equal(isTracked(), false);
 });
 
 test("attributes a denial to the address's owner at the time, and reports unreachable nodes", async () => {
-  const world = await policyScene();
-  const { scene, apply, address, sandboxes, during } = world;
+  const world = await policyFixture();
+  const { scene: fixture, apply, address, sandboxes, during } = world;
   await apply([dbPolicy]);
   await during(sandboxes.web.delete());
-  const { controller, facts } = scene.host(1);
-  await scene.pass(2);
+  const { controller, facts } = fixture.host(1);
+  await fixture.pass(2);
   await during(
     controller.createSandbox("heir", {
       endpoints: [{ network: controller.network("front"), ipv4Address: address("web") }],
@@ -121,8 +121,8 @@ test("attributes a denial to the address's owner at the time, and reports unreac
   );
   const following = reader(world, { follow: true, port: "9" });
   await following.taken();
-  await scene.host(2).kill();
-  await scene.pass(20);
+  await fixture.host(2).kill();
+  await fixture.pass(20);
   assert.match((await following.taken()).join(), /^missing host2 it is \w+$/);
   for (const follow of [false, true])
     assert.match((await reader(world, { follow }).taken()).join(), /missing host2 it is /);

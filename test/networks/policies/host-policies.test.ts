@@ -6,13 +6,13 @@ import { policyTable } from "../../../src/networks/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
 import { HostServices } from "../../../src/services/index.ts";
 import { front } from "../../cluster/node/service-scene.ts";
-import { dbPolicy, policyScene } from "./policy-scene.ts";
+import { dbPolicy, policyFixture } from "./policy-scene.ts";
 
 const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
 
 test("apply waits for all reachable nodes to enforce the policy and lists the unreachable ones", async () => {
-  const { scene, apply, closedOn, address, during } = await policyScene();
-  const [manager, worker] = [scene.host(1), scene.host(2)];
+  const { scene: fixture, apply, closedOn, address, during } = await policyFixture();
+  const [manager, worker] = [fixture.host(1), fixture.host(2)];
   assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
   assert.deepEqual([closedOn(1), closedOn(2), manager.policies.policies({})], [[], [], []]);
   assert.deepEqual(await apply([dbPolicy]), {
@@ -47,11 +47,11 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
   assert.equal((await apply([dbPolicy])).Changes[0]?.Action, "unchanged");
 
   await worker.kill();
-  await scene.pass(20);
+  await fixture.pass(20);
   const { UnreachableNodes } = await during(manager.policies.removePolicies(["db"]));
   assert.deepEqual([UnreachableNodes.map(({ Node }) => Node), closedOn(2)], [["host2"], [address("db")]]);
   await during(worker.start());
-  await scene.pass(5);
+  await fixture.pass(5);
   assert.deepEqual(
     [closedOn(2), worker.failingJobs(), await during(worker.controller.drift())],
     [[], [], []],
@@ -59,8 +59,8 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
 });
 
 test("rejects a change that breaks a policy test, lists every failure and applies nothing", async () => {
-  const { scene, apply, during } = await policyScene();
-  const { policies } = scene.host(1);
+  const { scene: fixture, apply, during } = await policyFixture();
+  const { policies } = fixture.host(1);
   const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
   const guard: Policy = {
     ...closed,
@@ -90,8 +90,8 @@ test("rejects a change that breaks a policy test, lists every failure and applie
 });
 
 test("rejects an unenforceable policy and warns about networks that remain open", async () => {
-  const { scene, apply, during, sandboxes } = await policyScene();
-  const worker = scene.host(2);
+  const { scene: fixture, apply, during, sandboxes } = await policyFixture();
+  const worker = fixture.host(2);
   await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
   assert.deepEqual(
     (await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], { DryRun: true })).Warnings,
@@ -123,8 +123,8 @@ test("rejects an unenforceable policy and warns about networks that remain open"
 });
 
 test("local policies survive deleting their network and leaving the cluster", async () => {
-  const { scene, apply, during, run, closedOn, address } = await policyScene();
-  const worker = scene.host(2);
+  const { scene: fixture, apply, during, run, closedOn, address } = await policyFixture();
+  const worker = fixture.host(2);
   const side = await during(worker.controller.createNetwork("bridge", "side"));
   await apply([dbPolicy]);
   await assert.rejects(
@@ -148,8 +148,8 @@ test("local policies survive deleting their network and leaving the cluster", as
 });
 
 test("policy names are unique across scopes, and a policy can move to the cluster with its network", async () => {
-  const { scene, apply, during } = await policyScene();
-  const { controller, node, policies } = scene.host(1);
+  const { scene: fixture, apply, during } = await policyFixture();
+  const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
   const own = { ...dbPolicy, network: "side" };
   await assert.rejects(apply([own, dbPolicy]), /two policies have this name/);
@@ -171,10 +171,10 @@ test("policy names are unique across scopes, and a policy can move to the cluste
 });
 
 test("lets other nodes reach a task only on its routing mesh target port", async () => {
-  const { scene, apply } = await policyScene();
-  await scene.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
+  const { scene: fixture, apply } = await policyFixture();
+  await fixture.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
   await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
-  const { kernel, controller } = scene.host(2);
+  const { kernel, controller } = fixture.host(2);
   const keysOf = (set: string) =>
     kernel
       .all()
@@ -186,13 +186,13 @@ test("lets other nodes reach a task only on its routing mesh target port", async
   const [[[node = ""] = []], [[task = "", ...port] = []]] = [keysOf("nodes4"), keysOf("meshed4")];
   const verdict = (port: number) =>
     controller.policies
-      .judge()
-      .judge({ client: parseAddress(node), server: parseAddress(task), protocol: 17, port }).verdict;
+      .evaluator()
+      .evaluate({ client: parseAddress(node), server: parseAddress(task), protocol: 17, port }).verdict;
   assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
 });
 
 test("a dry run lists the open connections that the change would block, without duplicates", async () => {
-  const { scene, apply, flow } = await policyScene();
+  const { scene: fixture, apply, flow } = await policyFixture();
   await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
   const flows = [
     flow(1, "web", "db", 5432),
@@ -201,7 +201,7 @@ test("a dry run lists the open connections that the change would block, without 
     flow(4, "web", "db", 80, { tcpState: 7 }),
     flow(5, "web", "db", 81),
   ];
-  for (const number of [1, 2]) scene.host(number).facts.flows.set("host", flows);
+  for (const number of [1, 2]) fixture.host(number).facts.flows.set("host", flows);
   const { DroppedFlows } = await apply([dbPolicy], { DryRun: true });
   assert.deepEqual(
     DroppedFlows.map(({ From, To, Port, Count, Node, Reason }) => [
@@ -217,9 +217,9 @@ test("a dry run lists the open connections that the change would block, without 
 });
 
 test("enforces a stack's policies before its first task starts and removes them with the stack", async () => {
-  const { scene, during, closedOn } = await policyScene();
-  const { node, policies } = scene.host(1);
-  const services = new HostServices(node, scene.manager.clock, async () => "", policies);
+  const { scene: fixture, during, closedOn } = await policyFixture();
+  const { node, policies } = fixture.host(1);
+  const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
   const service = (Name: string, role: string) => ({
     Name,
     Container: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },
@@ -248,7 +248,7 @@ test("enforces a stack's policies before its first task starts and removes them 
   );
   assert.deepEqual(await services.services({}), []);
   assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db created"]);
-  await scene.pass(3);
+  await fixture.pass(3);
   assert.equal(new Set([...closedOn(1), ...closedOn(2)]).size, 1);
   await assert.rejects(
     deploy({ Services: [service("shop_db", "db"), service("shop_api", "web")], Policies: [own] }),
@@ -274,7 +274,7 @@ test("enforces a stack's policies before its first task starts and removes them 
   assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
   const tasksAtRemoval: number[] = [];
   const unwatch = policyTable.watch(node.manager.store, () =>
-    tasksAtRemoval.push(scene.tasks().flat().length),
+    tasksAtRemoval.push(fixture.tasks().flat().length),
   );
   assert.deepEqual(await deploy({ Prune: true, Services: [service("shop_api", "api")] }), [
     "shop_db removed",

@@ -1,7 +1,7 @@
 import { type IpAddress, parseAddress } from "../../../src/core/index.ts";
 import type { conntrack } from "../../../src/kernel/netlink/index.ts";
 import type { Policy } from "../../../src/policy/index.ts";
-import { ServiceScene } from "../../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../../cluster/node/service-scene.ts";
 
 /** Allows ingress to role=db containers only from role=api, on port 5432. */
 export const dbPolicy: Policy = {
@@ -15,12 +15,12 @@ export const dbPolicy: Policy = {
  * An in-memory cluster with the containers `web` and `api` on the manager and `db` on the worker. Each
  * container's `role` label is its name.
  */
-export async function policyScene() {
-  const scene = await ServiceScene.create(2);
-  const during = <T>(work: Promise<T>) => scene.cluster.during(work);
+export async function policyFixture() {
+  const fixture = await ServiceFixture.create(2);
+  const during = <T>(work: Promise<T>) => fixture.cluster.during(work);
   const addresses = new Map<string, IpAddress>();
   const run = async (number: number, name: string, networkName = "front") => {
-    const { controller } = scene.host(number);
+    const { controller } = fixture.host(number);
     const network = controller.network(networkName);
     const sandbox = await during(
       controller.createSandbox(name, {
@@ -30,18 +30,18 @@ export async function policyScene() {
     );
     for (const member of controller.policies.members(network.id))
       addresses.set(member.name, member.addresses[0] ?? parseAddress("::"));
-    await scene.pass(1);
+    await fixture.pass(1);
     return sandbox;
   };
   const sandboxes = { web: await run(1, "web"), api: await run(1, "api"), db: await run(2, "db") };
   const address = (name: string) => addresses.get(name) ?? parseAddress(name);
   return {
-    ...{ scene, during, run, address, sandboxes },
+    ...{ scene: fixture, during, run, address, sandboxes },
     apply: (Policies: Policy[], { DryRun = false, on = 1 } = {}) =>
-      during(scene.host(on).policies.applyPolicies({ Policies, DryRun })),
+      during(fixture.host(on).policies.applyPolicies({ Policies, DryRun })),
     /** Returns the addresses for which a host's kernel restricts ingress. */
     closedOn: (number: number) =>
-      scene
+      fixture
         .host(number)
         .kernel.all()
         .flatMap(({ object }) =>

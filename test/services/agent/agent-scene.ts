@@ -8,9 +8,9 @@ import { Questions } from "../../../src/cluster/questions/questions.ts";
 import type { Endpoint } from "../../../src/cnm/index.ts";
 import { newId, systemRandom } from "../../../src/core/index.ts";
 import type { UnusedImage } from "../../../src/images/index.ts";
-import type { Listener } from "../../../src/kernel/index.ts";
+import type { ListeningSocket } from "../../../src/kernel/index.ts";
 import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
-import { ownTask } from "../../../src/services/agent/own-tasks.ts";
+import { localTask } from "../../../src/services/agent/own-tasks.ts";
 import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
 import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
 import { taskSettings } from "../../../src/services/manager/task-template.ts";
@@ -95,20 +95,20 @@ class ScriptedContainer {
   hasEndpoints = true;
   backend: Backend | undefined;
   lines: readonly string[] = [];
-  #ended = new AbortController();
+  #exited = new AbortController();
 
   /** Fails the agent's pending `wait` calls, simulating an engine restart. */
   interrupt(): void {
-    this.#ended.abort();
-    this.#ended = new AbortController();
+    this.#exited.abort();
+    this.#exited = new AbortController();
   }
 
   exit(status: number | null): void {
     this.status = status;
-    this.#ended.abort();
+    this.#exited.abort();
   }
 
-  handle(note: (what: string) => void, remove: () => void): TaskContainer {
+  handle(log: (what: string) => void, remove: () => void): TaskContainer {
     const endpoint = {
       networkId,
       record: () => ({
@@ -119,7 +119,7 @@ class ScriptedContainer {
       setBackend: async (backend: Backend) => {
         assert.equal(backend.service, ids.virtual);
         this.backend = backend;
-        note(backend.isStarting ? "peer" : `weight ${backend.weight}`);
+        log(backend.isStarting ? "peer" : `weight ${backend.weight}`);
       },
     };
     const { lines } = this;
@@ -127,7 +127,7 @@ class ScriptedContainer {
       pid: this.status === undefined ? 4_194_304 : undefined, // an unused PID
       endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses only these members
       wait: async (signal) => {
-        if (this.status === undefined) await once(this.#ended.signal, "abort", { signal });
+        if (this.status === undefined) await once(this.#exited.signal, "abort", { signal });
         return this.status === undefined ? assert.fail("the engine exited") : this.status;
       },
       wasOomKilled: async () => this.isOomKilled,
@@ -137,7 +137,7 @@ class ScriptedContainer {
         for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
       },
       stop: async () => {
-        note("stop");
+        log("stop");
         this.exit(143);
       },
       remove: async () => remove(),
@@ -146,7 +146,7 @@ class ScriptedContainer {
 }
 
 /** Runs a real agent and node records in virtual time, against a fake manager and executor. */
-export class AgentScene {
+export class AgentFixture {
   readonly time = new VirtualTime();
   readonly clock = new DaemonLife(this.time).clock;
   readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
@@ -158,7 +158,7 @@ export class AgentScene {
   });
   readonly containers = new Map<string, ScriptedContainer>();
   /** The agent's actions, each prefixed with the time in ms. */
-  readonly #story: string[] = [];
+  readonly #events: string[] = [];
   /** Errors to inject into subsequent calls. */
   readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
   /** Secret contents by task ID. */
@@ -173,12 +173,12 @@ export class AgentScene {
   /** Called for each new container, so that a test can configure it. */
   onStart = async (_container: ScriptedContainer) => {};
   /** The listening sockets reported for every container. */
-  listeners: readonly Listener[] = [];
+  listeners: readonly ListeningSocket[] = [];
   readonly agent: TaskAgent;
 
   constructor() {
     const executor = this.#executor();
-    const manager = { call: (route: unknown, body: unknown) => this.#answer(route, body) };
+    const manager = { call: (route: unknown, body: unknown) => this.#handleRpc(route, body) };
     const node = {
       records: this.records,
       questions: this.questions,
@@ -204,10 +204,10 @@ export class AgentScene {
   }
 
   /** Creates a fixture with cluster membership and a service record. Does not start the agent. */
-  static async create({ vips = ["10.0.0.2"], ports = [] as MeshPort[] } = {}): Promise<AgentScene> {
-    const scene = new AgentScene();
+  static async create({ vips = ["10.0.0.2"], ports = [] as MeshPort[] } = {}): Promise<AgentFixture> {
+    const fixture = new AgentFixture();
     const credentials = { certificate: "", key: "", ca: "" };
-    await scene.records.putMember({
+    await fixture.records.putMember({
       cluster: nodeId,
       node: nodeId,
       credentials,
@@ -222,13 +222,13 @@ export class AgentScene {
       balance: "client",
       ports,
     };
-    await scene.put(virtualTable, `${serviceId}/${networkId}`, virtual);
-    return scene;
+    await fixture.put(virtualTable, `${serviceId}/${networkId}`, virtual);
+    return fixture;
   }
 
   /** Delivers a record to the node. A null value deletes it. */
-  async put({ folder }: { readonly folder: string }, key: string, value: unknown): Promise<void> {
-    await this.records.take({ Complete: false, Records: { [folder + key]: value } });
+  async put({ keyPrefix }: { readonly keyPrefix: string }, key: string, value: unknown): Promise<void> {
+    await this.records.apply({ Complete: false, Records: { [keyPrefix + key]: value } });
   }
 
   /** Delivers a task and its template to the node. Pass null as `fields` to delete both. */
@@ -246,10 +246,10 @@ export class AgentScene {
       constraints: [],
     };
     const Records = {
-      [taskTable.folder + taskKey(task)]: fields && record,
-      [templateTable.folder + task.spec.template]: fields && template,
+      [taskTable.keyPrefix + taskKey(task)]: fields && record,
+      [templateTable.keyPrefix + task.spec.template]: fields && template,
     };
-    await this.records.take({ Complete: false, Records });
+    await this.records.apply({ Complete: false, Records });
   }
 
   /** Adds a container for a task, as if a previous daemon had started it. */
@@ -262,11 +262,11 @@ export class AgentScene {
   /** Advances virtual time and returns the agent's actions since the last call. */
   async after(ms: number): Promise<readonly string[]> {
     await this.time.run(ms);
-    return this.#story.splice(0);
+    return this.#events.splice(0);
   }
 
-  #note(what: string): void {
-    this.#story.push(`${this.time.monotonic()} ${what}`);
+  #log(what: string): void {
+    this.#events.push(`${this.time.monotonic()} ${what}`);
   }
 
   #throw(error: unknown): void {
@@ -289,7 +289,7 @@ export class AgentScene {
 
   #executor(): Executor {
     const remove = (id: string) => {
-      this.#note("remove");
+      this.#log("remove");
       this.containers.delete(id);
     };
     return {
@@ -297,7 +297,7 @@ export class AgentScene {
       find: async (id) => {
         this.#throw(this.faults.find);
         return this.containers.get(id)?.handle(
-          (what) => this.#note(what),
+          (what) => this.#log(what),
           () => remove(id),
         );
       },
@@ -310,14 +310,14 @@ export class AgentScene {
         const { id } = task;
         this.#throw(this.faults.start);
         this.started.push(task);
-        this.#note("start");
+        this.#log("start");
         await this.onStart(this.addContainer(id));
       },
     };
   }
 
   /** Handles the agent's RPCs and applies its task reports as a manager would. */
-  async #answer(route: unknown, body: unknown): Promise<unknown> {
+  async #handleRpc(route: unknown, body: unknown): Promise<unknown> {
     this.#throw(this.faults.manager);
     if (route === isImageRetained) return { Retained: this.retainsImages };
     if (route === fetchSecret) return { Data: btoa("password") };
@@ -332,8 +332,8 @@ export class AgentScene {
       Listeners,
       Storage,
     } of TaskReports.parse(body).Tasks) {
-      this.#note(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
-      const task = ownTask(this.records, Task);
+      this.#log(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
+      const task = localTask(this.records, Task);
       if (task !== undefined)
         await this.putTask(task, {
           status: mayReturn(task)

@@ -16,28 +16,29 @@ const vtep = parseAddress("192.0.2.1");
 const node = { id: nodeId, labels: { "weft.weight": "3" } } as unknown as NodeRecord; // only these fields are read
 
 function endpoint(number: number, weight?: number, service = web): RemoteRecord {
-  const way = { addresses: [], macAddress: parseMac("06:00:00:00:00:01"), vtep };
+  const location = { addresses: [], macAddress: parseMac("06:00:00:00:00:01"), vtep };
   return {
     id: id(number),
     network,
     node: nodeId,
     names: [],
-    ...way,
+    ...location,
     ...(weight !== undefined && { backend: { service, weight } }),
   };
 }
 
 /** Validates a node's endpoints. By default it has two serving `web` tasks and one stopping. */
-async function judge(
+async function validate(
   endpoints: readonly RemoteRecord[],
-  { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], goodbye = "" } = {},
+  { counts = { serving: 2, stopping: 1 }, previous = [] as RemoteRecord[], shutdownNotice = "" } = {},
 ) {
   const records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
   const Records = {
-    [backendTable.folder + backendKey(network, webId, nodeId)]: counts,
-    [`goodbyes/${nodeId}`]: goodbye === "" ? null : { Run: nodeId, Reason: goodbye, Endpoints: [] },
+    [backendTable.keyPrefix + backendKey(network, webId, nodeId)]: counts,
+    [`goodbyes/${nodeId}`]:
+      shutdownNotice === "" ? null : { Run: nodeId, Reason: shutdownNotice, Endpoints: [] },
   };
-  await records.take({ Complete: true, Records });
+  await records.apply({ Complete: true, Records });
   const reasons: string[] = [];
   const kept = checkBackends({
     records,
@@ -45,7 +46,7 @@ async function judge(
     network,
     endpoints,
     previous,
-    refuse: (_, why) => reasons.push(why),
+    reject: (_, why) => reasons.push(why),
   });
   return { kept, reasons, weights: kept.map(({ backend }) => backend?.weight) };
 }
@@ -53,11 +54,11 @@ async function judge(
 test("limits a node's backends to its task count and applies the recorded weight", async () => {
   const claimed = (weights: readonly number[], service = web) =>
     weights.map((weight, i) => endpoint(i + 10, weight, service));
-  assert.deepEqual((await judge(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
-  assert.deepEqual((await judge(claimed([1]), { goodbye: "shutdown" })).weights, [0]);
-  assert.deepEqual((await judge(claimed([1]), { goodbye: "restart" })).weights, [3]);
+  assert.deepEqual((await validate(claimed([100, 0, 1, 1]))).weights, [3, 0, 3, 0]);
+  assert.deepEqual((await validate(claimed([1]), { shutdownNotice: "shutdown" })).weights, [0]);
+  assert.deepEqual((await validate(claimed([1]), { shutdownNotice: "restart" })).weights, [3]);
   for (const other of [virtualIdOf(id(4), network), virtualIdOf(webId, id(4))])
-    assert.deepEqual((await judge(claimed([1, 0], other))).weights, [undefined, undefined]);
+    assert.deepEqual((await validate(claimed([1, 0], other))).weights, [undefined, undefined]);
 });
 
 test("accepts at most one serving and one non-serving backend per task", async () => {
@@ -66,7 +67,7 @@ test("accepts at most one serving and one non-serving backend per task", async (
     ["00000000", "000-----"],
     ["00001011", "00--1-10"],
   ] as const) {
-    const { weights, reasons } = await judge(
+    const { weights, reasons } = await validate(
       [...announced].map((weight, i) => endpoint(17 + i, Number(weight))),
     );
     assert.equal(
@@ -88,7 +89,7 @@ test("keeps the most recently serving backend when a node announces too many", a
   for (const [rank, late] of latestFirst.entries())
     for (const early of latestFirst.slice(rank + 1)) {
       const previous = [endpoint(10, early[1]), endpoint(11, late[1])];
-      const { kept } = await judge([endpoint(10, early[0]), endpoint(11, late[0])], {
+      const { kept } = await validate([endpoint(10, early[0]), endpoint(11, late[0])], {
         previous,
         counts: { serving: 0, stopping: 1 },
       });

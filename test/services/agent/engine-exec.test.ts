@@ -8,12 +8,12 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { ExecCreate } from "../../../src/api/index.ts";
 import { EngineApi } from "../../../src/engines/index.ts";
-import { execByEngine } from "../../../src/services/agent/engine-exec.ts";
-import { everythingOf } from "../../api/fake-service.ts";
+import { engineExec } from "../../../src/services/agent/engine-exec.ts";
+import { collectAll } from "../../api/fake-service.ts";
 import { until } from "../../e2e/until.ts";
-import { temporaryFolder } from "../../store/temporary-folder.ts";
+import { temporaryDir } from "../../store/temporary-folder.ts";
 
-const program = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
+const execConfig = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
 const frame = (stream: number, text: string) =>
   Buffer.from([stream, 0, 0, 0, 0, 0, 0, text.length, ...Buffer.from(text)]);
 
@@ -28,7 +28,7 @@ async function engineWith(t: TestContext, state: object, serve: (connection: Dup
     t.after(() => connection.destroy());
     serve(connection);
   });
-  const socket = join(temporaryFolder(t), "docker.sock");
+  const socket = join(temporaryDir(t), "docker.sock");
   await once(server.listen(socket), "listening");
   t.after(() => server.close().closeAllConnections());
   return { api: new EngineApi(socket), posts };
@@ -41,11 +41,11 @@ test("sends the exec config and stdin EOF to the engine, and demultiplexes stdou
       connection.write(frames.subarray(0, 13), () => connection.end(frames.subarray(13)));
     }),
   );
-  const process = await execByEngine(api, "c1", program, undefined);
+  const process = await engineExec(api, "c1", execConfig, undefined);
   process.input.end();
-  const pieces = await everythingOf(process.output());
+  const chunks = await collectAll(process.output());
   assert.deepEqual(
-    pieces.map(({ stream, text }) => `${stream} ${text}`),
+    chunks.map(({ stream, text }) => `${stream} ${text}`),
     ["stdout out", "stderr err"],
   );
   assert.equal(await process.exitStatus(), 3);
@@ -59,11 +59,11 @@ test("loses no output when the process exits before reading all of stdin", async
   const { api } = await engineWith(t, { Running: false, Pid: 0, ExitCode: 0 }, (connection) =>
     connection.once("readable", () => connection.write(frame(1, "last"), () => connection.destroy())),
   );
-  const process = await execByEngine(api, "c1", program, undefined);
+  const process = await engineExec(api, "c1", execConfig, undefined);
   process.input.write(Buffer.alloc(2_000_000));
   await once(process.input, "error");
   assert.deepEqual(
-    (await everythingOf(process.output())).map(({ text }) => String(text)),
+    (await collectAll(process.output())).map(({ text }) => String(text)),
     ["last"],
   );
 });
@@ -78,12 +78,12 @@ test("forwards resizes and signals to a TTY process, and sends SIGHUP on client 
     { Running: true, Pid: child.pid, ExitCode: null },
     (connection) => child.stdout.pipe(connection),
   );
-  const process = await execByEngine(api, "c1", program, { columns: 90, rows: 30 });
+  const process = await engineExec(api, "c1", execConfig, { columns: 90, rows: 30 });
   await until("the initial terminal size is set", () => posts.has("/exec/e1/resize?h=30&w=90"));
   await process.resize({ columns: 100, rows: 50 });
   assert.ok(posts.has("/exec/e1/resize?h=50&w=100"));
   await process.kill("SIGUSR1");
   for await (const { text } of process.output()) if (String(text) === "usr1\n") break;
-  await process.leave();
+  await process.detach();
   assert.equal(child.signalCode, "SIGHUP");
 });

@@ -10,7 +10,7 @@ import { shortId, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/index.ts";
 import { MemoryStore } from "../../../src/store/index.ts";
-import { temporaryFolder } from "../../store/temporary-folder.ts";
+import { temporaryDir } from "../../store/temporary-folder.ts";
 import { taskRecord } from "./agent-scene.ts";
 
 const { signal } = new AbortController();
@@ -30,20 +30,20 @@ const inspected = (State: object) => ({
  * Returns an executor backed by a fake Podman. Responses are keyed by method and path, and a number is an
  * HTTP error status. All other requests get `{}`.
  */
-async function podmanWith(t: TestContext, answers: Readonly<Record<string, unknown>>) {
+async function podmanWith(t: TestContext, replies: Readonly<Record<string, unknown>>) {
   const requests: string[] = [];
   const server = createServer(({ method, url = "" }, response) => {
     requests.push(`${method} ${decodeURIComponent(url)}`);
-    const answer = answers[`${method} ${url.split("?")[0]}`] ?? {};
-    if (typeof answer === "number") response.writeHead(answer).end('{"message":"no"}');
-    else response.end(typeof answer === "string" ? answer : JSON.stringify(answer));
+    const reply = replies[`${method} ${url.split("?")[0]}`] ?? {};
+    if (typeof reply === "number") response.writeHead(reply).end('{"message":"no"}');
+    else response.end(typeof reply === "string" ? reply : JSON.stringify(reply));
   });
   server.on("upgrade", ({ method, url }, connection) => {
     requests.push(`${method} ${url}`);
     connection.write("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n");
-    connection.resume().end(answers[`${method} ${url}`]);
+    connection.resume().end(replies[`${method} ${url}`]);
   });
-  const podmanSocket = join(temporaryFolder(t), "podman.sock");
+  const podmanSocket = join(temporaryDir(t), "podman.sock");
   await once(server.listen(podmanSocket), "listening");
   t.after(() => server.close().closeAllConnections());
   return { requests, executor: executorAt(podmanSocket) };
@@ -86,11 +86,11 @@ for (const [Name, pulled] of [
   });
 
 test("reports why a pull failed, even if it fails mid-stream", async (t) => {
-  for (const answer of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
+  for (const reply of [500, '{"status":"pulling"}\n{"error":"no"}\n']) {
     const { executor } = await podmanWith(t, {
       "GET /images/box/json": 404,
       "GET /images/json": [],
-      "POST /images/create": answer,
+      "POST /images/create": reply,
     });
     await assert.rejects(executor.pull("box", undefined, signal), {
       code: "ENGINE",

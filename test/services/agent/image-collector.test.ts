@@ -4,81 +4,84 @@ import { ServiceSpec } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { Services } from "../../../src/services/index.ts";
 import { isImageRetained } from "../../../src/services/routes.ts";
-import { ServiceScene } from "../../cluster/node/service-scene.ts";
-import { AgentScene, taskRecord } from "./agent-scene.ts";
+import { ServiceFixture } from "../../cluster/node/service-scene.ts";
+import { AgentFixture, taskRecord } from "./agent-scene.ts";
 
 const minute = 60_000;
 const names = ["docker.io/library/app:1"];
 const task = taskRecord({}, { Container: { Command: { Image: "app:1" } } });
 
 /** Starts an agent whose executor has one unused image. Removing it takes a minute. */
-async function withUnusedImage(): Promise<AgentScene> {
-  const scene = await AgentScene.create();
+async function withUnusedImage(): Promise<AgentFixture> {
+  const fixture = await AgentFixture.create();
   const remove = async () => {
-    await scene.clock.sleep(minute);
-    scene.unusedImages = [];
+    await fixture.clock.sleep(minute);
+    fixture.unusedImages = [];
   };
-  scene.unusedImages = [{ id: "app", names, remove }];
-  scene.agent.start();
-  return scene;
+  fixture.unusedImages = [{ id: "app", names, remove }];
+  fixture.agent.start();
+  return fixture;
 }
 
 test("removes an image an hour after a service last needed it", async () => {
-  const scene = await withUnusedImage();
+  const fixture = await withUnusedImage();
   for (const [isRetained, minutes, remaining] of [
     [false, 50, 1],
     [true, 120, 1],
     [false, 55, 1],
     [false, 15, 0],
   ] as const) {
-    scene.retainsImages = isRetained;
-    await scene.after(minutes * minute);
-    assert.equal(scene.unusedImages.length, remaining);
+    fixture.retainsImages = isRetained;
+    await fixture.after(minutes * minute);
+    assert.equal(fixture.unusedImages.length, remaining);
   }
 });
 
 test("keeps images while no manager is reachable", async () => {
-  const scene = await withUnusedImage();
-  scene.faults.manager = new WeftError("MANAGER_UNREACHABLE", "timeout");
-  await scene.after(120 * minute);
-  assert.deepEqual([scene.unusedImages.length, scene.jobs.failing()], [1, []]);
+  const fixture = await withUnusedImage();
+  fixture.faults.manager = new WeftError("MANAGER_UNREACHABLE", "timeout");
+  await fixture.after(120 * minute);
+  assert.deepEqual([fixture.unusedImages.length, fixture.jobs.failing()], [1, []]);
 });
 
 test("keeps the image of a task that has not started yet", async () => {
-  const scene = await withUnusedImage();
-  scene.onStart = () => new Promise(() => {});
-  await scene.putTask(task);
-  await scene.after(120 * minute);
-  assert.equal(scene.unusedImages.length, 1);
+  const fixture = await withUnusedImage();
+  fixture.onStart = () => new Promise(() => {});
+  await fixture.putTask(task);
+  await fixture.after(120 * minute);
+  assert.equal(fixture.unusedImages.length, 1);
 });
 
 test("delays a new task's pull until an in-progress image removal finishes", async () => {
-  const scene = await withUnusedImage();
+  const fixture = await withUnusedImage();
   const imagesAtPull: number[] = [];
-  scene.onPull = async () => void imagesAtPull.push(scene.unusedImages.length);
-  await scene.after(60.5 * minute);
-  await scene.putTask(task);
-  await scene.after(minute);
+  fixture.onPull = async () => void imagesAtPull.push(fixture.unusedImages.length);
+  await fixture.after(60.5 * minute);
+  await fixture.putTask(task);
+  await fixture.after(minute);
   assert.deepEqual(imagesAtPull, [0]);
 });
 
 test("keeps removing images after one removal fails", async () => {
-  const scene = await withUnusedImage();
-  scene.unusedImages = [{ id: "stuck", names: [], remove: () => assert.fail("busy") }, ...scene.unusedImages];
-  await scene.after(70 * minute);
-  assert.deepEqual(scene.unusedImages, []);
+  const fixture = await withUnusedImage();
+  fixture.unusedImages = [
+    { id: "stuck", names: [], remove: () => assert.fail("busy") },
+    ...fixture.unusedImages,
+  ];
+  await fixture.after(70 * minute);
+  assert.deepEqual(fixture.unusedImages, []);
 });
 
 test("managers retain the current and previous image of a service without tasks", async () => {
-  const scene = await ServiceScene.create(2);
-  const { cluster } = scene;
-  const services = Services.of(scene.manager);
+  const fixture = await ServiceFixture.create(2);
+  const { cluster } = fixture;
+  const services = Services.of(fixture.manager);
   const specOf = (tag: number) =>
     ServiceSpec.parse({ Name: "web", Replicas: 0, Container: { Command: { Image: `app:${tag}` } } });
   const retainedTags = async () => {
     const tags: number[] = [];
     for (const tag of [1, 2, 3]) {
-      const response = scene
+      const response = fixture
         .host(2)
         .node.managers.call(isImageRetained, { Name: `docker.io/library/app:${tag}` });
       if ((await cluster.during(response)).Retained) tags.push(tag);
@@ -88,7 +91,7 @@ test("managers retain the current and previous image of a service without tasks"
   await cluster.during(services.create(specOf(1)));
   for (const tag of [2, 3]) {
     await cluster.during(services.update("web", specOf(tag), services.find("web").version));
-    await scene.pass(2);
+    await fixture.pass(2);
   }
   assert.deepEqual(await retainedTags(), [2, 3]);
   await cluster.during(services.remove("web"));

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { AgentScene, type TaskFields, taskRecord } from "./agent-scene.ts";
+import { AgentFixture, type TaskFields, taskRecord } from "./agent-scene.ts";
 
 const listening = (address: string) => [
   { address: parseAddress(address), port: 80, isIpv6Only: false, isFull: false },
@@ -9,59 +9,59 @@ const listening = (address: string) => [
 const onLoopback = "it listens on 127.0.0.1:80 only";
 
 /** Returns a fixture with a just-started task that publishes port 80. */
-async function starting(fields: TaskFields = {}): Promise<AgentScene> {
-  const scene = await AgentScene.create({ ports: [{ protocol: "tcp", hostPort: 8080, port: 80 }] });
-  await scene.putTask(taskRecord(fields));
-  scene.agent.start();
-  await scene.after(0);
-  return scene;
+async function starting(fields: TaskFields = {}): Promise<AgentFixture> {
+  const fixture = await AgentFixture.create({ ports: [{ protocol: "tcp", hostPort: 8080, port: 80 }] });
+  await fixture.putTask(taskRecord(fields));
+  fixture.agent.start();
+  await fixture.after(0);
+  return fixture;
 }
 
 test("routes traffic to a task as soon as it listens on its published port", async () => {
-  const scene = await starting();
-  assert.deepEqual(await scene.after(5000), []);
-  scene.listeners = listening("0.0.0.0");
-  assert.deepEqual(await scene.after(100_000), ["5100 weight 1", "5100 running"]);
+  const fixture = await starting();
+  assert.deepEqual(await fixture.after(5000), []);
+  fixture.listeners = listening("0.0.0.0");
+  assert.deepEqual(await fixture.after(100_000), ["5100 weight 1", "5100 running"]);
 });
 
 test("warns about a loopback-only listener, runs the task after 30 s and keeps the warning current", async () => {
-  const scene = await starting();
-  scene.listeners = listening("127.0.0.1");
-  assert.deepEqual(await scene.after(40_000), [
+  const fixture = await starting();
+  fixture.listeners = listening("127.0.0.1");
+  assert.deepEqual(await fixture.after(40_000), [
     `2000 starting: ${onLoopback}`,
     "30000 weight 1",
     `30000 running: ${onLoopback}`,
   ]);
-  scene.listeners = listening("::");
-  assert.deepEqual(await scene.after(10_000), ["42000 running"]);
-  scene.listeners = [];
-  assert.deepEqual(await scene.after(60_000), ["102000 running: it listens on no port, so not on 80"]);
+  fixture.listeners = listening("::");
+  assert.deepEqual(await fixture.after(10_000), ["42000 running"]);
+  fixture.listeners = [];
+  assert.deepEqual(await fixture.after(60_000), ["102000 running: it listens on no port, so not on 80"]);
 });
 
 test("routes no traffic to a mustListen task until its port is open", async () => {
-  const scene = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
-  scene.listeners = listening("127.0.0.1");
-  assert.deepEqual(await scene.after(100_000), [
+  const fixture = await starting({ spec: { mustListen: { except: ["80/udp"] } } });
+  fixture.listeners = listening("127.0.0.1");
+  assert.deepEqual(await fixture.after(100_000), [
     `2000 starting: ${onLoopback}`,
     `30000 starting, unreachable: ${onLoopback}`,
   ]);
-  scene.listeners = listening("0.0.0.0");
-  assert.deepEqual(await scene.after(10_000), ["102000 weight 1", "102000 running"]);
+  fixture.listeners = listening("0.0.0.0");
+  assert.deepEqual(await fixture.after(10_000), ["102000 weight 1", "102000 running"]);
 });
 
 test("waits only the default 30 s for a port that was already closed before the update", async () => {
-  const scene = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
-  assert.deepEqual(await scene.after(40_000), [
+  const fixture = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
+  assert.deepEqual(await fixture.after(40_000), [
     "30000 weight 1",
     "30000 running: it listens on no port, so not on 80",
   ]);
 });
 
 test("never reports a task as running if it exits before listening", async () => {
-  const scene = await starting();
-  const [container = assert.fail()] = scene.containers.values();
+  const fixture = await starting();
+  const [container = assert.fail()] = fixture.containers.values();
   container.hasEndpoints = false;
-  assert.deepEqual(await scene.after(1000), []);
+  assert.deepEqual(await fixture.after(1000), []);
   container.exit(3);
-  assert.deepEqual(await scene.after(1000), ["1000 failed: exited with code 3"]);
+  assert.deepEqual(await fixture.after(1000), ["1000 failed: exited with code 3"]);
 });

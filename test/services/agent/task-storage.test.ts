@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { Executor, StoredVolume } from "../../../src/services/agent/executor.ts";
 import { nodeVolumes, prepareMounts, unmountedVolumes } from "../../../src/services/agent/task-storage.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
-import { AgentScene, taskRecord } from "./agent-scene.ts";
+import { AgentFixture, taskRecord } from "./agent-scene.ts";
 
 const taskWith = (...mounts: object[]) => taskRecord({}, specWith("web", mounts));
 const bind = (Source: string, more = {}) => ({ Type: "bind", Source, Target: "/data", ...more });
@@ -84,11 +84,11 @@ test("reports which volume copies are empty and which engine would use them", as
 });
 
 test("prepares a held task but does not start it until the hold is lifted", async () => {
-  const scene = await AgentScene.create();
+  const fixture = await AgentFixture.create();
   const task = taskRecord({ spec: { isHeld: true } });
-  await scene.putTask(task);
-  scene.agent.start();
-  assert.match((await scene.after(60_000)).join(), /^(0 preparing,)?0 ready$/);
-  await scene.putTask(task, { spec: { isHeld: undefined }, status: { state: "ready" } });
-  assert.match((await scene.after(0)).join(), /^60000 start,.*running$/);
+  await fixture.putTask(task);
+  fixture.agent.start();
+  assert.match((await fixture.after(60_000)).join(), /^(0 preparing,)?0 ready$/);
+  await fixture.putTask(task, { spec: { isHeld: undefined }, status: { state: "ready" } });
+  assert.match((await fixture.after(0)).join(), /^60000 start,.*running$/);
 });

@@ -7,7 +7,7 @@ import fc from "fast-check";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { type Id, isWeftError } from "../../../src/core/index.ts";
-import { Agenda, type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
+import { type BatchLimits, defaultBatchLimits, WorkQueue } from "../../../src/services/manager/agenda.ts";
 import { orchestrate } from "../../../src/services/manager/orchestrate.ts";
 import { TaskBoard } from "../../../src/services/manager/task-board.ts";
 import { TaskIndex } from "../../../src/services/manager/task-index.ts";
@@ -23,12 +23,12 @@ import {
   taskTable,
   templateTable,
 } from "../../../src/services/records.ts";
-import { MemoryStore, writeInPieces } from "../../../src/store/index.ts";
+import { MemoryStore, writeBatched } from "../../../src/store/index.ts";
 import { ServiceWorld, worldOf } from "./service-world.ts";
 
-const everything: Slice = {
+const unlimited: BatchLimits = {
   slots: Number.POSITIVE_INFINITY,
-  looksAtNodes: Number.POSITIVE_INFINITY,
+  nodeVisits: Number.POSITIVE_INFINITY,
   retries: 1,
 };
 const machine = { architecture: "amd64", memory: 3000, cpus: 4 };
@@ -80,25 +80,27 @@ const event = fc.oneof(
 );
 type Event = typeof event extends fc.Arbitrary<infer T> ? T : never;
 
-async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
+async function applyEvent(world: ServiceWorld, event: Event): Promise<unknown> {
   const { services } = world;
   if (event.is === "time") {
     world.now += event.ms;
     return;
   }
   if ("name" in event) {
-    const former = services.all().find(({ spec }) => spec.Name === event.name);
+    const previous = services.all().find(({ spec }) => spec.Name === event.name);
     if (event.is !== "put")
       return event.is === "remove" ? services.remove(event.name) : services.rollBack(event.name);
     const mode = event.name === "agent" ? { Mode: "global", Replicas: 1, MaxReplicasPerNode: 0 } : {};
     const spec = ServiceSpec.parse({
       Name: event.name,
       Container: { Command: { Args: ["serve"] } },
-      ...former?.spec,
+      ...previous?.spec,
       ...event.settings,
       ...mode,
     });
-    return former === undefined ? services.create(spec) : services.update(event.name, spec, former.version);
+    return previous === undefined
+      ? services.create(spec)
+      : services.update(event.name, spec, previous.version);
   }
   const node = world.nodes[event.at % world.nodes.length] ?? assert.fail();
   const task = world.running[event.at];
@@ -128,18 +130,18 @@ async function happen(world: ServiceWorld, event: Event): Promise<unknown> {
 }
 
 /** Returns the writes a fresh manager would make by reconciling all slots on a copy of the store. */
-async function writesOfFreshLook(world: ServiceWorld, leadsSince: number) {
+async function fullPassWrites(world: ServiceWorld, leadsSince: number) {
   const copy = new MemoryStore();
-  await writeInPieces(copy, [...world.store.range("")]);
+  await writeBatched(copy, [...world.store.range("")]);
   const index = new TaskIndex(copy);
-  const due = new Agenda(copy, index, everything).take(world.now);
+  const due = new WorkQueue(copy, index, unlimited).take(world.now);
   const writes: unknown[] = [];
   copy.watch("", (change) => writes.push(...change.writes));
   const facts = {
     now: world.now,
     newId: () => "f".repeat(64) as Id,
     leadsSince,
-    mostSlots: everything.slots,
+    maxSlots: unlimited.slots,
   };
   await copy.transact((transaction) => {
     const board = new TaskBoard(transaction, index, due, facts);
@@ -175,28 +177,28 @@ function checkDerivedRecords({ store }: ServiceWorld): void {
 }
 
 for (const [title, slice] of [
-  ["default batches", usualSlice],
-  ["tiny batches", { slots: 2, looksAtNodes: 1, retries: 1 }],
+  ["default batches", defaultBatchLimits],
+  ["tiny batches", { slots: 2, nodeVisits: 1, retries: 1 }],
 ] as const)
   test(`a full reconciliation changes nothing after incremental reconciliation in ${title}`, async () => {
-    const story = fc.array(fc.tuple(event, fc.constantFrom(0, 500, 500, 1500)), {
+    const scenario = fc.array(fc.tuple(event, fc.constantFrom(0, 500, 500, 1500)), {
       minLength: 10,
       maxLength: 40,
       size: "max",
     });
-    const property = fc.asyncProperty(story, async (events) => {
+    const property = fc.asyncProperty(scenario, async (events) => {
       const world = new ServiceWorld("agenda", slice);
       const leadsSince = world.now;
       for (let i = 0; i < 3; i++) await world.addNode({ machine });
       world.fault = ({ container }) => (container.Command.Args[0] === "fail" ? "it has failed" : undefined);
       world.faultState = events.length % 2 === 0 ? "failed" : "rejected";
       for (const [one, pauseMs] of events) {
-        await happen(world, one).catch((error: unknown) =>
+        await applyEvent(world, one).catch((error: unknown) =>
           assert.ok(isWeftError(error) && error.kind !== "Internal", String(error)),
         );
         await world.run(pauseMs);
         await world.decide();
-        assert.deepEqual(await writesOfFreshLook(world, leadsSince), []);
+        assert.deepEqual(await fullPassWrites(world, leadsSince), []);
         checkDerivedRecords(world);
       }
     });
@@ -207,7 +209,7 @@ for (const [title, slice] of [
   });
 
 test("batched scheduling places tasks on the same nodes as a single full pass", async () => {
-  const placesWith = async (slice: Slice) => {
+  const placementWith = async (slice: BatchLimits) => {
     const world = new ServiceWorld("slices", slice);
     for (let i = 0; i < 7; i++) await world.addNode({ machine });
     await world.put({ Replicas: 30, Reservations: { Memory: 1000 } });
@@ -220,21 +222,21 @@ test("batched scheduling places tasks on the same nodes as a single full pass", 
       .sort();
   };
   assert.deepEqual(
-    await placesWith({ slots: 4, looksAtNodes: 1, retries: 2 }),
-    await placesWith({ ...everything, retries: 100 }),
+    await placementWith({ slots: 4, nodeVisits: 1, retries: 2 }),
+    await placementWith({ ...unlimited, retries: 100 }),
   );
 });
 
 /** Returns a four-node cluster with two services of 20 tasks each and an empty work queue. */
-async function atRest() {
+async function idleWorld() {
   const world = await worldOf(4);
   await world.put({ Replicas: 20 });
   await world.services.create(ServiceSpec.parse({ ...world.services.find("web").spec, Name: "db" }));
   await world.run(1000);
-  const agenda = new Agenda(world.store, world.services.index, usualSlice);
-  agenda.take(world.now);
+  const workQueue = new WorkQueue(world.store, world.services.index, defaultBatchLimits);
+  workQueue.take(world.now);
   const due = () =>
-    agenda
+    workQueue
       .take(world.now)
       .map(({ service, keys }) => [serviceTable.get(world.store, service)?.spec.Name, keys.length])
       .sort();
@@ -242,7 +244,7 @@ async function atRest() {
 }
 
 test("queues only the slots affected by a task report, node change or service change", async () => {
-  const { world, due } = await atRest();
+  const { world, due } = await idleWorld();
   await world.fail(world.running.find(({ name }) => name.startsWith("db.")) ?? assert.fail());
   assert.deepEqual(due(), [["db", 1]]);
   await world.changeNode(world.nodes[1] ?? assert.fail(), {});
@@ -264,15 +266,16 @@ test("schedules a large service in batches without starving a small one", async 
     ServiceSpec.parse({ ...world.services.find("web").spec, Name: "db", Replicas: 1 }),
   );
   const commits: number[] = [];
-  let smallIn = 0;
+  let smallBatch = 0;
   taskTable.watch(world.store, (keys) => {
     commits.push(keys.length);
-    if (keys.some((key) => taskTable.get(world.store, key)?.name.startsWith("db."))) smallIn = commits.length;
+    if (keys.some((key) => taskTable.get(world.store, key)?.name.startsWith("db.")))
+      smallBatch = commits.length;
   });
   await world.decide();
   assert.deepEqual(
-    [Math.max(...commits), smallIn, world.services.tasks().length],
-    [usualSlice.slots, 2, 1001],
+    [Math.max(...commits), smallBatch, world.services.tasks().length],
+    [defaultBatchLimits.slots, 2, 1001],
   );
 });
 
@@ -280,19 +283,19 @@ test("keeps slots queued when the transaction fails", async (t) => {
   const world = await worldOf(1);
   await world.put({ Replicas: 2 });
   const transact = world.store.transact.bind(world.store);
-  const refuse: typeof transact = (work) =>
+  const failCommit: typeof transact = (work) =>
     transact((transaction) => {
       work(transaction);
       return assert.fail("the disk is full");
     });
-  t.mock.method(world.store, "transact", refuse, { times: 1 });
+  t.mock.method(world.store, "transact", failCommit, { times: 1 });
   await assert.rejects(world.decide(), /the disk is full/);
   await world.run(1000);
   assert.equal(world.running.length, 2);
 });
 
 test("unschedulable tasks do not block retries of tasks with a different spec", async () => {
-  const world = new ServiceWorld("two kinds", { ...usualSlice, retries: 1 });
+  const world = new ServiceWorld("two kinds", { ...defaultBatchLimits, retries: 1 });
   const node = await world.addNode({ machine: { ...machine, memory: 1000 } });
   await world.put({ Replicas: 3, Reservations: { Memory: 9000 } });
   await world.run(1000);
@@ -330,7 +333,7 @@ test("reconciles the same slots when a transaction is retried after a conflict",
 });
 
 test("a new leader removes a deleted service's leftover task template", async () => {
-  const { world } = await atRest();
+  const { world } = await idleWorld();
   const [template = assert.fail()] = templateTable.list(world.store);
   const id = "f".repeat(64) as Id; // 64 hexadecimal digits
   await world.store.transact((transaction) =>
@@ -342,16 +345,16 @@ test("a new leader removes a deleted service's leftover task template", async ()
 });
 
 test("reconciliation and service changes wait for the task index to catch up", async (t) => {
-  const { world } = await atRest();
+  const { world } = await idleWorld();
   const { mock } = t.mock.method(world.store, "transact");
   await world.services.remove("db");
   await world.decide();
-  const asked = mock.calls.map(({ arguments: [, options] }) => options?.afterWatchers);
-  assert.ok(asked.length > 1 && asked.every((one) => one), String(asked));
+  const flags = mock.calls.map(({ arguments: [, options] }) => options?.afterWatchers);
+  assert.ok(flags.length > 1 && flags.every((one) => one), String(flags));
 });
 
 test("keeps retrying pending tasks after a commit is applied but reported as failed", async (t) => {
-  const world = new ServiceWorld("lost answer", { slots: 1, looksAtNodes: 1, retries: 1 });
+  const world = new ServiceWorld("lost answer", { slots: 1, nodeVisits: 1, retries: 1 });
   const node = await world.addNode({ machine });
   await world.put({ Replicas: 3, Constraints: ["node.labels.zone==a"] });
   world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
@@ -369,7 +372,7 @@ test("keeps retrying pending tasks after a commit is applied but reported as fai
 });
 
 test("a rolling update waits for the service's last batch so that it counts newly added replicas", async () => {
-  const world = new ServiceWorld("late update", { slots: 1, looksAtNodes: 1, retries: 1 });
+  const world = new ServiceWorld("late update", { slots: 1, nodeVisits: 1, retries: 1 });
   await world.addNode();
   await world.put({ Replicas: 2 });
   await world.run(1000);

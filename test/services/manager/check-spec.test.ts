@@ -46,9 +46,9 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
 ];
 
 test("accepts valid service specs and rejects invalid ones", () => {
-  for (const [fields, refusal] of cases)
-    if (refusal === undefined) checkSpec(spec(fields));
-    else assert.throws(() => checkSpec(spec(fields)), refusal, JSON.stringify(fields));
+  for (const [fields, error] of cases)
+    if (error === undefined) checkSpec(spec(fields));
+    else assert.throws(() => checkSpec(spec(fields)), error, JSON.stringify(fields));
 });
 
 test("rejects a change to a service's name or mode", () => {
@@ -57,7 +57,7 @@ test("rejects a change to a service's name or mode", () => {
 });
 
 test("rejects a change to volume options unless the volume name also changes", () => {
-  const having = (Source: string, Options?: Record<string, string>) =>
+  const withVolume = (Source: string, Options?: Record<string, string>) =>
     spec({
       Container: {
         Command: {
@@ -66,8 +66,9 @@ test("rejects a change to volume options unless the volume name also changes", (
         },
       },
     });
-  const before = having("data", { device: "/a" });
-  for (const after of [before, having("data"), having("other", { device: "/b" })]) checkSpec(after, before);
-  for (const after of [having("data", { device: "/b" }), having("data", {})])
+  const before = withVolume("data", { device: "/a" });
+  for (const after of [before, withVolume("data"), withVolume("other", { device: "/b" })])
+    checkSpec(after, before);
+  for (const after of [withVolume("data", { device: "/b" }), withVolume("data", {})])
     assert.throws(() => checkSpec(after, before), /options of volume data cannot change/);
 });

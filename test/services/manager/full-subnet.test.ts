@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { front, ServiceScene } from "../../cluster/node/service-scene.ts";
+import { front, ServiceFixture } from "../../cluster/node/service-scene.ts";
 
 function specOf(Name: string, Network: string): ServiceSpec {
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network }] };
@@ -22,39 +22,39 @@ const commands: Readonly<Record<string, (services: Services) => Promise<unknown>
 for (const subnet of ["10.50.0.0/28", "fd50::/124"])
   test(`allocates a VIP in ${subnet} even when nodes hold all free addresses as spares`, async () => {
     for (const [name, command] of Object.entries(commands)) {
-      const scene = await ServiceScene.create();
-      const { cluster } = scene;
-      const services = Services.of(scene.manager);
+      const fixture = await ServiceFixture.create();
+      const { cluster } = fixture;
+      const services = Services.of(fixture.manager);
       const tiny = { ...front, name: "tiny", ipv6: subnet.includes(":"), subnets: [{ subnet }] };
-      await cluster.during(scene.host(1).node.networks.create(tiny));
+      await cluster.during(fixture.host(1).node.networks.create(tiny));
       await cluster.during(services.create(specOf("web", "tiny")));
       await cluster.during(services.update("web", specOf("web", "front"), services.find("web").version));
-      await scene.pass(5);
+      await fixture.pass(5);
       for (const { controller } of cluster.hosts)
         await cluster.during(
           controller.createSandbox("box", { endpoints: [{ network: controller.network("tiny") }] }),
         );
-      await scene.pass(1);
+      await fixture.pass(1);
       await assert.doesNotReject(cluster.during(command(services)), name);
     }
   });
 
 test("the subnet-full error names the unreachable node that still holds spare addresses", async () => {
-  const scene = await ServiceScene.create();
-  const { cluster } = scene;
+  const fixture = await ServiceFixture.create();
+  const { cluster } = fixture;
   const tiny = { ...front, name: "tiny", subnets: [{ subnet: "10.50.0.0/30" }] };
-  await cluster.during(scene.host(1).node.networks.create(tiny));
-  await scene.pass(1);
-  const { controller } = scene.host(3);
+  await cluster.during(fixture.host(1).node.networks.create(tiny));
+  await fixture.pass(1);
+  const { controller } = fixture.host(3);
   await cluster.during(
     controller.createSandbox("box", { endpoints: [{ network: controller.network("tiny") }] }),
   );
-  await scene.host(3).powerOff();
-  await scene.pass(20);
+  await fixture.host(3).powerOff();
+  await fixture.pass(20);
   const message =
     /has the most, 2; node host3 is not ready and keeps its spare addresses: start it, or remove it$/;
-  await assert.rejects(cluster.during(Services.of(scene.manager).create(specOf("new", "tiny"))), message);
-  const other = scene.host(2).controller;
+  await assert.rejects(cluster.during(Services.of(fixture.manager).create(specOf("new", "tiny"))), message);
+  const other = fixture.host(2).controller;
   await assert.rejects(
     cluster.during(other.createSandbox("late", { endpoints: [{ network: other.network("tiny") }] })),
     message,

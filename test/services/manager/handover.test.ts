@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeStatus, nodeTable } from "../../../src/cluster/index.ts";
-import { refuseRemovalWithWriters } from "../../../src/services/manager/handover.ts";
+import { assertNoWriters } from "../../../src/services/manager/handover.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
-import { directory, nfs, nodeAt, placesOf, problemsOf, specWith, volume } from "./stateful-world.ts";
+import { directory, nfs, nodeAt, placementOf, problemsOf, specWith, volume } from "./stateful-world.ts";
 
 async function runningOnFirstNode(mounts: readonly object[], fields = {}): Promise<ServiceWorld> {
   const world = await worldOf(2);
@@ -11,7 +11,7 @@ async function runningOnFirstNode(mounts: readonly object[], fields = {}): Promi
     specWith("web", mounts, { Constraints: ["node.labels.retired!=true"], ...fields }),
   );
   await world.run(2000);
-  assert.match(placesOf(world), /^web.1@1/);
+  assert.match(placementOf(world), /^web.1@1/);
   return world;
 }
 
@@ -47,11 +47,11 @@ for (const [move, act] of Object.entries(moves))
         await world.run(2000);
         world.now += 3_600_000; // past every timeout
         await world.run(2000);
-        assert.doesNotMatch(placesOf(world), /@2/);
+        assert.doesNotMatch(placementOf(world), /@2/);
         assert.match(problemsOf(world), /may still be running on node host1/);
         world.statuses.clear();
         await world.run(5000);
-        assert.equal(placesOf(world), "web.1@2");
+        assert.equal(placementOf(world), "web.1@2");
       }
     });
 
@@ -66,7 +66,7 @@ for (const [what, mounts, fields] of [
     world.onStep = () => assert.ok(world.running.some(({ spec }) => spec.desiredState === "running"));
     await world.changeNode(nodeAt(world, 1), { availability: "drain" });
     await world.run(5000);
-    assert.equal(placesOf(world), "web.1@2");
+    assert.equal(placementOf(world), "web.1@2");
   });
 
 for (const [what, mounts, fields, failsOver] of [
@@ -85,7 +85,7 @@ for (const [what, mounts, fields, failsOver] of [
     const { id } = world.running.find(({ slot }) => slot === 1) ?? assert.fail();
     world.silent.add(nodeAt(world, 1).id);
     await world.run(5000);
-    assert.equal(placesOf(world).includes("web.1@2"), failsOver);
+    assert.equal(placementOf(world).includes("web.1@2"), failsOver);
     world.silent.clear();
     await world.run(5000);
     assert.equal(
@@ -100,12 +100,12 @@ test("enabling failover or force-removing the node unblocks a task waiting for a
     const node = nodeAt(world, 1);
     world.silent.add(node.id);
     await world.run(5000);
-    assert.throws(() => refuseRemovalWithWriters(world.store, node), { code: "NODE_IN_USE" });
-    refuseRemovalWithWriters(world.store, nodeAt(world, 2));
+    assert.throws(() => assertNoWriters(world.store, node), { code: "NODE_IN_USE" });
+    assertNoWriters(world.store, nodeAt(world, 2));
     if (removes) await world.store.transact((transaction) => nodeTable.delete(transaction, node.id));
     else await world.put({ Failover: "auto" });
     await world.run(2000);
-    assert.equal(placesOf(world), "web.1@2");
+    assert.equal(placementOf(world), "web.1@2");
     await world.put({ Failover: "manual", ForceUpdate: 1 });
     await world.run(10_000);
     assert.equal(world.services.find("web").update?.state, "completed");

@@ -56,15 +56,15 @@ test("starts replacements before stopping a drained node's tasks", async () => {
   const world = await worldOf(2);
   await world.put({ Replicas: 4 });
   await world.run(2000);
-  let fewest = 4;
+  let min = 4;
   world.onStep = () => {
-    fewest = Math.min(fewest, world.running.length);
+    min = Math.min(min, world.running.length);
   };
   const [first] = world.nodes;
   assert.ok(first !== undefined);
   await world.changeNode(first, { availability: "drain" });
   await world.run(4000);
-  assert.deepEqual([counts(world), fewest], [[0, 4], 4]);
+  assert.deepEqual([counts(world), min], [[0, 4], 4]);
 });
 
 test("reschedules tasks from a down node", async () => {
@@ -80,7 +80,7 @@ test("reschedules tasks from a down node", async () => {
   assert.deepEqual([lost?.status.state, lost?.spec.desiredState], ["orphaned", "shutdown"]);
 });
 
-for (const [order, fewest, most] of [
+for (const [order, min, max] of [
   ["stop-first", 3, 4],
   ["start-first", 4, 5],
 ] as const)
@@ -92,7 +92,7 @@ for (const [order, fewest, most] of [
     world.onStep = () => void seen.add(world.running.length);
     await world.put({ Container: { Command: { Args: ["nginx"] } } });
     await world.run(40_000);
-    assert.deepEqual([Math.min(...seen), Math.max(...seen)], [fewest, most]);
+    assert.deepEqual([Math.min(...seen), Math.max(...seen)], [min, max]);
     assert.equal(world.services.all()[0]?.update?.state, "completed");
     for (const { container } of world.running) assert.deepEqual(container.Command.Args, ["nginx"]);
   });
@@ -127,8 +127,8 @@ test("restarts a failing task with exponential backoff until MaxAttempts is reac
   };
   await world.put({ Restart: { Delay: 1, MaxAttempts: 4 } });
   await world.run(60_000);
-  const pauses = starts.slice(1).map((time, i) => Math.round((time - (starts[i] ?? 0)) / 1000));
-  assert.deepEqual(pauses, [1, 2, 4, 8]);
+  const delays = starts.slice(1).map((time, i) => Math.round((time - (starts[i] ?? 0)) / 1000));
+  assert.deepEqual(delays, [1, 2, 4, 8]);
   const [task] = world.services.tasks().filter(({ spec }) => spec.desiredState === "running");
   assert.deepEqual([task?.status.state, task?.status.message], ["failed", "exit status 1"]);
 });

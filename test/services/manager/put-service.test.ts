@@ -165,7 +165,7 @@ function networksIn({ store }: ServiceWorld): string {
   return names.sort().join(" ");
 }
 
-for (const [before, after, meanwhile, atLast] of [
+for (const [before, after, during, final] of [
   [["app"], ["app", "dual"], "app* dual*", "app dual*"],
   [["app", "dual"], ["app"], "app* dual*", "app*"],
   [["dual"], ["app", "dual"], "app dual*", "app dual*"],
@@ -182,18 +182,18 @@ for (const [before, after, meanwhile, atLast] of [
       Update: { Order: "start-first" },
     });
     await world.run(2000);
-    const atFirst = virtualTable.list(world.store);
+    const initial = virtualTable.list(world.store);
     world.fault = () => "broken";
     await world.put({ Container: on(...after) });
     await world.run(4000);
-    assert.equal(networksIn(world), meanwhile);
+    assert.equal(networksIn(world), during);
     await world.services.rollBack("web");
     await world.run(4000);
-    assert.deepEqual(virtualTable.list(world.store), atFirst);
+    assert.deepEqual(virtualTable.list(world.store), initial);
     world.fault = () => undefined;
     await world.put({ Container: on(...after) });
     await world.run(15_000);
-    assert.equal(networksIn(world), atLast);
+    assert.equal(networksIn(world), final);
   });
 
 test("detaches a service from an old network even if its last task there is on a down node", async () => {

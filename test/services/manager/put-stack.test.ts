@@ -62,7 +62,7 @@ for (const [name, change, done, left] of changes)
     assert.equal(names.sort().join(" "), left);
   });
 
-const refusals: readonly (readonly [Partial<StackRequest>, RegExp])[] = [
+const rejections: readonly (readonly [Partial<StackRequest>, RegExp])[] = [
   [
     { networks: [{ ...net, name: "new" }], services: [service("d"), service("e", 0, "far")] },
     /service e: network far not found/,
@@ -75,7 +75,7 @@ const refusals: readonly (readonly [Partial<StackRequest>, RegExp])[] = [
   [{ networks: [{ ...net, subnets: [{ subnet: "10.9.0.0/24" }] }] }, /exists with other settings/],
   [{ name: "a b" }, /invalid stack name/],
 ];
-for (const [change, message] of refusals)
+for (const [change, message] of rejections)
   test(`a rejected stack changes nothing: ${message.source}`, async () => {
     const { services, records } = await deployed();
     const before = records();

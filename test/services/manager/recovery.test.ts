@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recoveryMs } from "../../../src/services/manager/recovery.ts";
 import { worldOf } from "./service-world.ts";
-import { nodeAt, placesOf } from "./stateful-world.ts";
+import { nodeAt, placementOf } from "./stateful-world.ts";
 
 /** Runs three replicas on three nodes, then elects a new leader with only the first node up. */
 async function afterOutage({ isClusterWide }: { isClusterWide: boolean }) {
@@ -23,7 +23,7 @@ async function afterOutage({ isClusterWide }: { isClusterWide: boolean }) {
     world,
     boot,
     nodes: () =>
-      placesOf(world)
+      placementOf(world)
         .match(/(?<=@)\d/g)
         ?.sort()
         .join(""),

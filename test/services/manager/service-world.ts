@@ -3,13 +3,13 @@
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
-import { type NodeStatus, silenceTable } from "../../../src/cluster/manager/node-status.ts";
+import { livenessTable, type NodeStatus } from "../../../src/cluster/manager/node-status.ts";
 import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
 import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
 import { deepEqual, type Id, KeyedLock, newId, parseAddress } from "../../../src/core/index.ts";
-import { type Slice, usualSlice } from "../../../src/services/manager/agenda.ts";
+import { type BatchLimits, defaultBatchLimits } from "../../../src/services/manager/agenda.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
-import type { ServiceParts } from "../../../src/services/manager/put-service.ts";
+import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import type { FilledTask } from "../../../src/services/placeholders.ts";
 import { digestOf, hasEnded, mayReturn } from "../../../src/services/records.ts";
@@ -31,23 +31,23 @@ export class ServiceWorld {
   /** Returns an error message to fail a task on startup, or undefined to let it run. */
   fault: (task: FilledTask) => string | undefined = () => undefined;
   /** Returns why a task is not listening on its published ports, or "" if it is. */
-  deafness: (task: FilledTask) => string = () => "";
+  listenFault: (task: FilledTask) => string = () => "";
   faultState: "failed" | "rejected" = "failed";
   /** Called after every step. */
   onStep = () => {};
   now = 1_800_000_000_000;
   readonly #random;
-  readonly parts: ServiceParts;
+  readonly parts: ServiceDeps;
   readonly services: Services;
   #orchestrator: Orchestrator;
-  readonly #slice: Slice;
-  #known: { readonly revision: number; readonly tasks: readonly FilledTask[] } = { revision: -1, tasks: [] };
+  readonly #slice: BatchLimits;
+  #cache: { readonly revision: number; readonly tasks: readonly FilledTask[] } = { revision: -1, tasks: [] };
 
-  constructor(seed = "services", slice = usualSlice) {
+  constructor(seed = "services", slice = defaultBatchLimits) {
     this.#random = seededRandom(seed);
     const clock = { now: () => this.now, monotonic: () => this.now, sleep: async () => {} };
     const source = { cluster: newId(this.#random), pools: [] };
-    const parts: Omit<ServiceParts, "index"> = {
+    const parts: Omit<ServiceDeps, "index"> = {
       clock,
       newId: () => newId(this.#random),
       createNetwork: (transaction, request) =>
@@ -58,7 +58,7 @@ export class ServiceWorld {
         store: this.store,
         clock,
         random: this.#random,
-        pluginOrders: new KeyedLock(),
+        pluginLocks: new KeyedLock(),
         addressReports: new AddressReports(this.store, clock),
       },
       parts,
@@ -76,7 +76,7 @@ export class ServiceWorld {
 
   /** Runs all pending reconciliation work and returns the time at which more is due. */
   decide(): Promise<number> {
-    return this.#orchestrator.decideAll();
+    return this.#orchestrator.reconcile();
   }
 
   async addNode(fields: Partial<NodeRecord> = {}): Promise<NodeRecord> {
@@ -111,10 +111,10 @@ export class ServiceWorld {
   /** Creates or updates service `web`. */
   async put(fields: Partial<ServiceSpecInput>): Promise<void> {
     const command = { Command: { Args: ["httpd"] } };
-    const [former] = this.services.all();
-    const spec = ServiceSpec.parse({ Name: "web", Container: command, ...former?.spec, ...fields });
-    if (former === undefined) await this.services.create(spec);
-    else await this.services.update("web", spec, former.version);
+    const [previous] = this.services.all();
+    const spec = ServiceSpec.parse({ Name: "web", Container: command, ...previous?.spec, ...fields });
+    if (previous === undefined) await this.services.create(spec);
+    else await this.services.update("web", spec, previous.version);
   }
 
   /** Runs the manager and the nodes for `ms` of virtual time. */
@@ -122,17 +122,17 @@ export class ServiceWorld {
     for (const end = this.now + ms; this.now < end; this.now += stepMs) {
       await this.store.transact((transaction) => {
         for (const { id } of this.nodes) {
-          const silence: NodeStatus | undefined = this.silent.has(id)
+          const status: NodeStatus | undefined = this.silent.has(id)
             ? { state: "down", code: "host-unreachable", reason: "its host does not answer" }
             : this.statuses.get(id);
-          if (silence === undefined) silenceTable.delete(transaction, id);
-          else if (!deepEqual(silence, silenceTable.get(transaction, id)))
-            silenceTable.put(transaction, id, silence);
+          if (status === undefined) livenessTable.delete(transaction, id);
+          else if (!deepEqual(status, livenessTable.get(transaction, id)))
+            livenessTable.put(transaction, id, status);
         }
       });
       await this.decide();
       this.onStep();
-      for (const task of this.#tasks) await this.#work(task);
+      for (const task of this.#tasks) await this.#stepTask(task);
     }
   }
 
@@ -143,9 +143,9 @@ export class ServiceWorld {
   /** Cached by revision, because reading all tasks is slow and most steps change nothing. */
   get #tasks(): readonly FilledTask[] {
     const { revision } = this.store;
-    if (revision !== this.#known.revision)
-      this.#known = { revision, tasks: this.services.tasks().map((task) => this.services.filled(task)) };
-    return this.#known.tasks;
+    if (revision !== this.#cache.revision)
+      this.#cache = { revision, tasks: this.services.tasks().map((task) => this.services.filled(task)) };
+    return this.#cache.tasks;
   }
 
   /** Simulates a task crash. */
@@ -154,7 +154,7 @@ export class ServiceWorld {
   }
 
   /** Simulates one step of the node agent for a task. */
-  async #work(task: FilledTask): Promise<void> {
+  async #stepTask(task: FilledTask): Promise<void> {
     const { node, id } = task;
     const { desiredState } = task.spec;
     const { state } = task.status;
@@ -165,7 +165,7 @@ export class ServiceWorld {
     if (task.spec.isHeld) return state === "assigned" ? this.#prepare(node, task) : undefined;
     if (state !== "assigned" && state !== "ready") return;
     const fault = this.fault(task);
-    const Message = this.deafness(task);
+    const Message = this.listenFault(task);
     if (Message !== "" && task.spec.mustListen?.except.includes("80/tcp") === false)
       return this.services.report(node, {
         Tasks: [{ Task: id, State: "starting", Message, IsUnreachable: true }],

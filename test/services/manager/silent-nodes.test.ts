@@ -6,11 +6,11 @@ import type { TaskRecord } from "../../../src/services/records.ts";
 import { backendTable } from "../../../src/services/records.ts";
 import { ServiceWorld } from "./service-world.ts";
 
-/** Returns a two-node cluster with one `web` task on the second node, pinned there if `isBound`. */
-async function oneTask(isBound: boolean) {
+/** Returns a two-node cluster with one `web` task on the second node, pinned there if `isPinned`. */
+async function oneTask(isPinned: boolean) {
   const world = new ServiceWorld();
   const [first, node] = [await world.addNode({ availability: "pause" }), await world.addNode()];
-  await world.put({ Constraints: isBound ? ["node.hostname==host2"] : [] });
+  await world.put({ Constraints: isPinned ? ["node.hostname==host2"] : [] });
   await world.run(1000);
   await world.changeNode(first, { availability: "active" });
   const [{ id } = assert.fail()] = world.running;
@@ -19,23 +19,24 @@ async function oneTask(isBound: boolean) {
 }
 
 test("an orphaned task can be revived unless it is replaced, updated, scaled down or drained", async () => {
-  const reasons: Readonly<Record<string, (scene: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>> =
-    {
-      nothing: async () => {},
-      "a successor": ({ world, first }) => world.changeNode(first, { hostname: "host2" }),
-      "an update": ({ world }) => world.put({ ForceUpdate: 1 }),
-      "fewer replicas": ({ world }) => world.put({ Replicas: 0 }),
-      "a drain": ({ world, node }) => world.changeNode(node, { availability: "drain" }),
-    };
+  const reasons: Readonly<
+    Record<string, (fixture: Awaited<ReturnType<typeof oneTask>>) => Promise<unknown>>
+  > = {
+    nothing: async () => {},
+    "a successor": ({ world, first }) => world.changeNode(first, { hostname: "host2" }),
+    "an update": ({ world }) => world.put({ ForceUpdate: 1 }),
+    "fewer replicas": ({ world }) => world.put({ Replicas: 0 }),
+    "a drain": ({ world, node }) => world.changeNode(node, { availability: "drain" }),
+  };
   for (const [reason, act] of Object.entries(reasons)) {
-    const scene = await oneTask(true);
-    const { world, node, id } = scene;
+    const fixture = await oneTask(true);
+    const { world, node, id } = fixture;
     const isBackend = () =>
-      [...world.store.range(backendTable.folder)].some(({ key }) => key.endsWith(node.id));
+      [...world.store.range(backendTable.keyPrefix)].some(({ key }) => key.endsWith(node.id));
     world.silent.add(node.id);
     await world.run(1000);
-    assert.deepEqual([scene.task()?.status.state, world.running, isBackend()], ["orphaned", [], true]);
-    await act(scene);
+    assert.deepEqual([fixture.task()?.status.state, world.running, isBackend()], ["orphaned", [], true]);
+    await act(fixture);
     await world.run(2000);
     assert.equal(isBackend(), reason === "nothing" || reason === "an update", reason);
     world.silent.clear();
@@ -114,7 +115,7 @@ test("gives a node three heartbeat timeouts to accept a task if that exceeds 30 
 test("a task that its node fails to stop loses traffic immediately and delays the update by 40 s", async () => {
   const { world, node, task } = await oneTask(false);
   const counts = () =>
-    [...world.store.range(backendTable.folder)].find(({ key }) => key.endsWith(node.id))?.value;
+    [...world.store.range(backendTable.keyPrefix)].find(({ key }) => key.endsWith(node.id))?.value;
   world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" }); // stalled agent
   await world.put({ Constraints: ["node.hostname!=host2"] });
   await world.run(39_000);
@@ -151,7 +152,7 @@ for (const State of ["preparing", "starting"] as const)
 
 test("the start timeout runs only while the node is ready, and is extended for image health checks", async () => {
   const hour = 3_600_000;
-  for (const [fields, away, waitMs, expected] of [
+  for (const [fields, isOffline, waitMs, expected] of [
     [{}, false, hour, "rejected"],
     [{}, true, hour, "starting"],
     [{ Container: { Command: { Image: "box" } } }, false, 24 * hour, "starting"],
@@ -164,7 +165,8 @@ test("the start timeout runs only while the node is ready, and is extended for i
     await world.run(1000);
     const [{ id: Task } = assert.fail()] = world.services.tasks();
     await world.services.report(node.id, { Tasks: [{ Task, State: "starting", Message: "" }] });
-    if (away) world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
+    if (isOffline)
+      world.statuses.set(node.id, { state: "disconnected", code: "no-heartbeat", reason: "cut" });
     await world.run(1000);
     world.now += waitMs;
     world.statuses.set(node.id, { state: "ready", code: "ready", reason: "" });

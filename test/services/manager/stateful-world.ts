@@ -19,7 +19,7 @@ export function specWith(Name: string, Mounts: readonly object[], fields = {}): 
 export const nodeAt = ({ nodes }: ServiceWorld, number: number) => nodes[number - 1] ?? assert.fail();
 
 /** Formats the running tasks as `service.slot@nodeNumber`, such as `web.1@2`. */
-export function placesOf({ running, nodes }: ServiceWorld): string {
+export function placementOf({ running, nodes }: ServiceWorld): string {
   return running
     .map(({ name, node }) => `${name.replace(/\.\w+$/, "")}@${nodes.findIndex(({ id }) => id === node) + 1}`)
     .sort()

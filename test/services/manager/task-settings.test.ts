@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
-import { fulfils } from "../../../src/services/manager/constraints.ts";
+import { isEligible } from "../../../src/services/manager/constraints.ts";
 import { serviceWarnings } from "../../../src/services/manager/service-warnings.ts";
 import { ServiceWorld } from "./service-world.ts";
 
@@ -70,7 +70,7 @@ test("constraints match platforms, roles and labels using Docker's spellings", a
   ] as const)
     assert.equal(
       nodes
-        .filter((node) => fulfils(node, [constraint]))
+        .filter((node) => isEligible(node, [constraint]))
         .map(({ hostname }) => hostname)
         .join(),
       hosts,

@@ -7,19 +7,19 @@ import { type ServiceWorld, worldOf } from "./service-world.ts";
 const why = "it listens on 3000, not on 80";
 const version = (name: string) => ({ Container: { Command: { Args: [name] } } });
 const statusOf = ({ services }: ServiceWorld) => services.status(services.all())[0] ?? assert.fail();
-const programsOf = ({ running }: ServiceWorld) =>
+const commandsOf = ({ running }: ServiceWorld) =>
   running.map(({ container }) => container.Command.Args[0]).sort();
 
 /** Returns a cluster running two tasks. A command that starts with "deaf" never opens its port. */
 async function serving(first: string, Update: ServiceSpecInput["Update"] = {}): Promise<ServiceWorld> {
   const world = await worldOf(1);
-  world.deafness = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? why : "");
+  world.listenFault = ({ container }) => (container.Command.Args[0]?.startsWith("deaf") ? why : "");
   await world.put({ ...version(first), Replicas: 2, Ports: [{ Published: 8080, Target: 80 }], Update });
   await world.run(2000);
   return world;
 }
 
-for (const [Update, state, programs] of [
+for (const [Update, state, commands] of [
   [{ Order: "start-first" }, "paused", ["good", "good"]],
   [{ Order: "stop-first" }, "paused", ["good"]],
   [{ FailureAction: "rollback" }, "rolled-back", ["good", "good"]],
@@ -29,12 +29,12 @@ for (const [Update, state, programs] of [
     await world.put(version("deaf"));
     await world.run(60_000);
     const { update } = statusOf(world);
-    assert.deepEqual([update?.state, programsOf(world)], [state, programs]);
+    assert.deepEqual([update?.state, commandsOf(world)], [state, commands]);
     assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${why}$`));
     if (state === "paused") assert.match(statusOf(world).problems.join(), /does not run: it listens on 3000/);
     await world.put(version("mended"));
     await world.run(60_000);
-    assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["mended", "mended"]]);
+    assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["mended", "mended"]]);
   });
 
 test("a service that has never listened on its port runs with a warning and can be updated", async () => {
@@ -47,14 +47,14 @@ test("a service that has never listened on its port runs with a warning and can 
   );
   await world.put(version("deaf2"));
   await world.run(60_000);
-  assert.deepEqual([statusOf(world).update?.state, programsOf(world)], ["completed", ["deaf2", "deaf2"]]);
+  assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["deaf2", "deaf2"]]);
 });
 
 test("once an update has completed, a restarted task runs even if it does not open its port", async () => {
   const world = await serving("good");
   await world.put(version("better"));
   await world.run(60_000);
-  world.deafness = () => why;
+  world.listenFault = () => why;
   await world.fail(world.running[0] ?? assert.fail());
   await world.run(20_000);
   assert.equal(world.running.length, 2);
@@ -67,18 +67,18 @@ test("status message changes are capped, can always be cleared and do not reset 
     node = assert.fail(),
     status: { changed },
   } = world.running[0] ?? assert.fail();
-  const say = async (Message: string) => {
+  const report = async (Message: string) => {
     await world.services.report(node, { Tasks: [{ Task: id, State: "running", Message }] });
     return world.running.find((task) => task.id === id) ?? assert.fail();
   };
-  for (let count = 1; count < 30; count++) await say(`remark ${count}`);
-  const last = await say("one more");
+  for (let count = 1; count < 30; count++) await report(`remark ${count}`);
+  const last = await report("one more");
   assert.deepEqual([last.status.message, last.status.changed], ["remark 20", changed]);
-  assert.equal((await say("")).status.message, "");
+  assert.equal((await report("")).status.message, "");
 });
 
 /** Reports a listener check of TCP `port` for every running task. */
-async function checked(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
+async function reportPorts(world: ServiceWorld, port: number, closed: string[] = []): Promise<void> {
   const Listeners = { checked: digestOf([{ protocol: "tcp", port }]), closed };
   for (const { id, node = assert.fail() } of world.running)
     await world.services.report(node, {
@@ -88,7 +88,7 @@ async function checked(world: ServiceWorld, port: number, closed: string[] = [])
 
 test("a newly closed port pauses an update even if another port was already closed", async () => {
   const world = await serving("good");
-  await checked(world, 80, ["443/udp"]);
+  await reportPorts(world, 80, ["443/udp"]);
   await world.put(version("deaf"));
   await world.run(60_000);
   assert.equal(statusOf(world).update?.state, "paused");
@@ -96,10 +96,10 @@ test("a newly closed port pauses an update even if another port was already clos
 
 test("a port change converges only after the nodes have checked the new ports", async () => {
   const world = await serving("good");
-  await checked(world, 80);
+  await reportPorts(world, 80);
   assert.equal(statusOf(world).isSettled, true);
   await world.put({ Ports: [{ Published: 8080, Target: 3000 }] });
   assert.equal(statusOf(world).isSettled, false);
-  await checked(world, 3000);
+  await reportPorts(world, 3000);
   assert.equal(statusOf(world).isSettled, true);
 });

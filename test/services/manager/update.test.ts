@@ -80,9 +80,9 @@ test("changing the update options resumes a paused update, but scaling does not"
 });
 
 /** States a task can end in just before an update, so the manager sees both events in one pass. */
-const lastEnds = { failed: "killed", rejected: "no such program", shutdown: "" } as const;
+const endStates = { failed: "killed", rejected: "no such program", shutdown: "" } as const;
 
-for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnds, string][]) {
+for (const [State, Message] of Object.entries(endStates) as [keyof typeof endStates, string][]) {
   const endAndUpdate = async (fault: string | undefined) => {
     const world = await worldOf(1);
     await world.put({ Restart: { Delay: 60 } });
@@ -113,7 +113,7 @@ for (const [State, Message] of Object.entries(lastEnds) as [keyof typeof lastEnd
 const updateOf = ({ services }: ServiceWorld) => services.all()[0]?.update ?? assert.fail();
 
 /** Reports every running task of the new version as exited. */
-async function endNew(world: ServiceWorld, State: "failed" | "complete"): Promise<void> {
+async function exitNewTasks(world: ServiceWorld, State: "failed" | "complete"): Promise<void> {
   for (const { node = assert.fail(), id, container } of world.running)
     if (container.Command.Args[0] === "nginx")
       await world.services.report(node, { Tasks: [{ Task: id, State, Message: "it has exited" }] });
@@ -133,7 +133,7 @@ for (const [what, [Restart, ms]] of Object.entries(failedSlots))
     await world.run(2000);
     await world.put(changed);
     await world.run(2000);
-    await endNew(world, "failed");
+    await exitNewTasks(world, "failed");
     await world.run(ms);
     assert.equal(updateOf(world).state, "paused");
 
@@ -141,7 +141,7 @@ for (const [what, [Restart, ms]] of Object.entries(failedSlots))
     await world.run(2000);
     assert.deepEqual([updateOf(world).state, updated(world), world.running.length], ["updating", 1, 2]);
     for (let crashes = 0; crashes < 2; crashes++) {
-      await endNew(world, "failed");
+      await exitNewTasks(world, "failed");
       await world.run(3000);
     }
     assert.deepEqual([updateOf(world).state, world.running.length - updated(world)], ["paused", 1]);
@@ -160,7 +160,7 @@ for (const [Condition, FailureAction, state] of [
     await world.run(2000);
     await world.put(changed);
     await world.run(2000);
-    await endNew(world, "complete");
+    await exitNewTasks(world, "complete");
     await world.run(state === "rolled-back" ? 10_000 : 1000);
     assert.equal(updateOf(world).state, state);
   });
@@ -304,7 +304,7 @@ test("a task that fails after its monitor period does not pause the update", asy
   await world.run(2000);
   await world.put(changed);
   await world.run(10_000);
-  await endNew(world, "failed");
+  await exitNewTasks(world, "failed");
   await world.run(60_000);
   assert.deepEqual(
     [updateOf(world).state, updateOf(world).failure, updated(world)],

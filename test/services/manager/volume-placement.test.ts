@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bindingTable, type Claim } from "../../../src/services/storage.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
-import { nfs, nodeAt, placesOf, problemsOf, specWith, volume } from "./stateful-world.ts";
+import { nfs, nodeAt, placementOf, problemsOf, specWith, volume } from "./stateful-world.ts";
 
 const disruptions: Readonly<Record<string, (world: ServiceWorld) => Promise<unknown>>> = {
   "an update": (world) => world.put({ ForceUpdate: 1 }),
@@ -22,7 +22,7 @@ const disruptions: Readonly<Record<string, (world: ServiceWorld) => Promise<unkn
   "a drain": async (world) => {
     await world.changeNode(nodeAt(world, 2), { availability: "drain" });
     await world.run(5000);
-    assert.equal(placesOf(world), "");
+    assert.equal(placementOf(world), "");
     assert.match(problemsOf(world), /is on node host2, which is set to drain.*--availability active host2/);
     await world.changeNode(nodeAt(world, 2), { availability: "active" });
   },
@@ -49,7 +49,7 @@ for (const [what, disrupt] of Object.entries(disruptions))
       await world.changeNode(nodeAt(world, 1), { availability: "active" }); // now the scheduler's first choice
       await disrupt(world);
       await world.run(20_000);
-      assert.equal(placesOf(world), Replicas === 1 ? "web.1@2" : "web.1@2 web.2@2", name);
+      assert.equal(placementOf(world), Replicas === 1 ? "web.1@2" : "web.1@2 web.2@2", name);
     }
   });
 
@@ -165,7 +165,7 @@ for (const [what, [services, copies, expected]] of Object.entries(deployments))
       );
       await (typeof expected === "string" ? deploy : assert.rejects(deploy, expected));
       await world.run(2000);
-      assert.equal(placesOf(world), typeof expected === "string" ? expected : "");
+      assert.equal(placementOf(world), typeof expected === "string" ? expected : "");
     }
   });
 
@@ -182,7 +182,7 @@ test("neither a copy on another node nor a constraint overrides a volume binding
     new Map([["a", [{ node: nodeAt(world, 2).id, content: "data" }]]]),
   );
   await world.run(3000);
-  assert.equal(placesOf(world), "renamed.1@1");
+  assert.equal(placementOf(world), "renamed.1@1");
 });
 
 test("renaming a stack service that writes to a volume requires --prune", async () => {

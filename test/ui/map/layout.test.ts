@@ -103,16 +103,16 @@ test("routes each edge from client to server within the window without crossing 
       assert.ok(touches(line.from, points[0]) && touches(line.to, points.at(-1)));
       for (const [at, [x, y]] of points.entries()) {
         const [nextX, nextY] = points[at + 1] ?? [x, y];
-        const stretch = {
+        const segment = {
           left: Math.min(x, nextX),
           top: Math.min(y, nextY),
           width: Math.abs(x - nextX),
           height: Math.abs(y - nextY),
         };
         assert.ok(
-          stretch.width * stretch.height === 0 && x > 0 && x < width && y > 0 && y < grid.height(layout),
+          segment.width * segment.height === 0 && x > 0 && x < width && y > 0 && y < grid.height(layout),
         );
-        assert.ok(![...boxes.values()].some((box) => overlap(box, stretch)));
+        assert.ok(![...boxes.values()].some((box) => overlap(box, segment)));
       }
     }
   }));

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TraceHop } from "../../../src/api/index.ts";
 import { likelyPort, targetOf, traceRequestOf } from "../../../src/ui/map/trace-form.ts";
-import { wayOf } from "../../../src/ui/map/trace-way.ts";
+import { tracePathOf } from "../../../src/ui/map/trace-way.ts";
 import { sampleNetwork, sampleSummary } from "../../api/fake-service.ts";
 import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
 
@@ -52,7 +52,7 @@ test("maps each trace hop to its card or its node's card, and draws no edges for
     const [Namespace = "", Node = ""] = text.split("@");
     return { Namespace, Node, Direction: "forward", Step: "sent", Text: "", Rules: [] };
   });
-  const { cards, lines, last } = wayOf(hops, { cardOf });
+  const { cards, lines, last } = tracePathOf(hops, { cardOf });
   assert.deepEqual(
     [cards, lines.map(({ from, to }) => `${from}>${to}`), last],
     [["web", "a", "b"], ["web>a", "a>b"], "a"],
@@ -64,7 +64,7 @@ test("resolves the selected card to a probe target or explains why there is none
   const networks = {
     local: ["loc"],
     client: ["loc"],
-    twin: ["shop_back"],
+    dryRun: ["shop_back"],
     both: ["loc", "shop_back"],
     agent: ["host"],
   };

@@ -6,7 +6,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { addressOf } from "../../../src/cli/foreground/local-server.ts";
 import { prepareShop, withExample } from "../../cluster/example-stacks.ts";
-import { type ClusterScene, clusterTests } from "../../cluster/test-cluster.ts";
+import { type ClusterFixture, clusterTests } from "../../cluster/test-cluster.ts";
 import { startLoad } from "../../cluster/test-services.ts";
 import { until } from "../../e2e/until.ts";
 import { startUi } from "../running-ui.ts";
@@ -22,26 +22,26 @@ const steps = [
   showsDenial,
   tracesToTheRule,
   showsFailingTask,
-  takesScriptAsText,
-  refusesOthers,
+  escapesHtml,
+  rejectsOtherSites,
   drawsGraph,
-  showsCut,
-  outlivesDaemon,
+  showsPartition,
+  survivesRestart,
 ];
 
-clusterTests()("the map shows live changes in a lab running the example stack", (scene) =>
-  withExample("shop", scene, async (user) => {
+clusterTests()("the map shows live changes in a lab running the example stack", (fixture) =>
+  withExample("shop", fixture, async (user) => {
     const deploy = await prepareShop(user);
     await user.weft(["node", "update", "--label-add", "database=true", "node2"]);
     await deploy("password");
-    const load = startLoad(scene.outside, [`http://${scene.nodes[0].ipv4}:8080/`], {
+    const load = startLoad(fixture.outside, [`http://${fixture.nodes[0].ipv4}:8080/`], {
       perSecond: 2,
       count: 1000,
     });
-    const ui = await startUi(["lab", "ui", "--no-open"], { WEFT_LAB: scene.lab.folder });
+    const ui = await startUi(["lab", "ui", "--no-open"], { WEFT_LAB: fixture.lab.dir });
     try {
       await withMap(ui.url, async (map) => {
-        for (const step of steps) await step(map, scene);
+        for (const step of steps) await step(map, fixture);
       });
     } finally {
       await Promise.all([ui.stop(), load.stop()]);
@@ -51,9 +51,9 @@ clusterTests()("the map shows live changes in a lab running the example stack", 
 );
 
 async function timed(what: string, waiting: Promise<unknown>): Promise<void> {
-  const began = performance.now();
+  const start = performance.now();
   await waiting;
-  console.log(`${what} after ${Math.round(performance.now() - began)} ms`);
+  console.log(`${what} after ${Math.round(performance.now() - start)} ms`);
 }
 
 async function showsTheShop(map: MapPage): Promise<void> {
@@ -69,11 +69,11 @@ async function showsTheShop(map: MapPage): Promise<void> {
     .nth(5)
     .waitFor();
   await (await map.rowsOf("Events")).filter({ hasText: "shop_db" }).first().waitFor();
-  assert.deepEqual(await map.flaws(), []);
+  assert.deepEqual(await map.layoutErrors(), []);
 }
 
-async function followsScaling(map: MapPage, { nodes: [one] }: ClusterScene): Promise<void> {
-  const places = await map.places();
+async function followsScaling(map: MapPage, { nodes: [one] }: ClusterFixture): Promise<void> {
+  const positions = await map.positions();
   const hasFourTasks = map
     .card("shop_proxy")
     .filter({ hasText: "/4 tasks" })
@@ -85,10 +85,10 @@ async function followsScaling(map: MapPage, { nodes: [one] }: ClusterScene): Pro
     one.ok("service", "scale", "shop_proxy=4"),
   ]);
   await timed("running tasks shown", map.card("shop_proxy").getByText("4/4 tasks").waitFor());
-  assert.deepEqual(await map.places(), places);
+  assert.deepEqual(await map.positions(), positions);
 }
 
-async function showsDenial(map: MapPage, { lab, nodes: [one, , three] }: ClusterScene): Promise<void> {
+async function showsDenial(map: MapPage, { lab, nodes: [one, , three] }: ClusterFixture): Promise<void> {
   const ingress = [{ from: [{ service: "shop_app" }], ports: [5432] }];
   await one.client.applyPolicies({
     Policies: [{ name: "db", network: "shop_back", select: { service: "shop_db" }, ingress }],
@@ -114,7 +114,7 @@ async function showsDenial(map: MapPage, { lab, nodes: [one, , three] }: Cluster
   await map.line("denied", "thief", "shop_db").waitFor(detached);
 }
 
-async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterScene): Promise<void> {
+async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterFixture): Promise<void> {
   const marks = () =>
     Promise.all(
       ["thief", "node3", "node2", "shop_db"].map(async (name) =>
@@ -137,7 +137,7 @@ async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterScene): 
   await map.button("Close").click();
 }
 
-async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterScene): Promise<void> {
+async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterFixture): Promise<void> {
   await one.ok(..."service create -d --name broken --rootfs /var/lib/rootfs sh -c".split(" "), "exit 3");
   await map.card("broken", ".problem").waitFor();
   await map.panel
@@ -152,16 +152,16 @@ async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterScene): P
  * Puts the XSS payload in a label because weft rejects it as a name. looks.full.test.ts covers names using a
  * fake daemon.
  */
-async function takesScriptAsText(map: MapPage, { nodes: [, two] }: ClusterScene): Promise<void> {
+async function escapesHtml(map: MapPage, { nodes: [, two] }: ClusterFixture): Promise<void> {
   const script = "<img src=x onerror=alert(1)>";
-  assert.match(await two.refusal("run", "--name", script, "--rootfs", "/var/lib/rootfs", "true"), /invalid/i);
+  assert.match(await two.fails("run", "--name", script, "--rootfs", "/var/lib/rootfs", "true"), /invalid/i);
   await two.run("constructor", "--label", `note=${script}`);
   await map.card("constructor").click();
   await map.panel.getByText(`note=${script}`).waitFor();
   await map.button("Close").click();
 }
 
-async function refusesOthers({ page }: MapPage): Promise<void> {
+async function rejectsOtherSites({ page }: MapPage): Promise<void> {
   const [url, other] = [page.url(), await page.context().newPage()];
   for (const address of [
     new URL("/", url).href,
@@ -170,8 +170,8 @@ async function refusesOthers({ page }: MapPage): Promise<void> {
   ])
     assert.equal((await other.goto(address))?.status(), 403, address);
   // Simulate another site that has obtained the token.
-  const site = createServer((_, answer) =>
-    answer.setHeader("Content-Type", "text/html").end(`<form method="post" action="${url}trace"><button>`),
+  const site = createServer((_, response) =>
+    response.setHeader("Content-Type", "text/html").end(`<form method="post" action="${url}trace"><button>`),
   );
   try {
     await once(site.listen(0, "127.0.0.1"), "listening");
@@ -185,13 +185,13 @@ async function refusesOthers({ page }: MapPage): Promise<void> {
   }
 }
 
-async function drawsGraph(_: MapPage, { nodes: [one] }: ClusterScene): Promise<void> {
+async function drawsGraph(_: MapPage, { nodes: [one] }: ClusterFixture): Promise<void> {
   const picture = execFileSync("dot", ["-Tsvg"], { input: await one.ok("graph"), encoding: "utf8" });
   for (const text of ["shop_back + shop_front", "shop_db", "5432/tcp", "node3"])
     assert.ok(picture.includes(`>${text}</text>`), text);
 }
 
-async function showsCut(map: MapPage, { lab }: ClusterScene): Promise<void> {
+async function showsPartition(map: MapPage, { lab }: ClusterFixture): Promise<void> {
   const loss = map.line("lost", "node2", "node3");
   await loss.waitFor(detached);
   await lab.ok("cut", "node2", "node3");
@@ -204,8 +204,8 @@ async function showsCut(map: MapPage, { lab }: ClusterScene): Promise<void> {
   await loss.waitFor(detached);
 }
 
-async function outlivesDaemon(map: MapPage, { lab, nodes: [, two] }: ClusterScene): Promise<void> {
-  const places = await map.places();
+async function survivesRestart(map: MapPage, { lab, nodes: [, two] }: ClusterFixture): Promise<void> {
+  const positions = await map.positions();
   await lab.ok("kill", "node1");
   await map.page.getByRole("alert").getByText("weft lab start node1").waitFor();
   await lab.ok("start", "node1");
@@ -216,6 +216,6 @@ async function outlivesDaemon(map: MapPage, { lab, nodes: [, two] }: ClusterScen
     await lab.run(..."exec node2 weft exec newcomer wget -qO- http://proxy/".split(" "));
     return (await map.line("allowed", "newcomer", "shop_proxy").count()) > 0;
   });
-  const { newcomer: _, ...others } = await map.places();
-  assert.deepEqual(others, places);
+  const { newcomer: _, ...others } = await map.positions();
+  assert.deepEqual(others, positions);
 }

@@ -14,7 +14,7 @@ import {
 } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
 import { until } from "../../e2e/until.ts";
-import { repositoryFolder } from "../../fixture-file.ts";
+import { repositoryDir } from "../../fixture-file.ts";
 import { startUi } from "../running-ui.ts";
 import { daemonOf, openStream, sampleCluster, withFaults } from "../sample-cluster.ts";
 import { type MapPage, withMap } from "./map-page.ts";
@@ -29,19 +29,19 @@ function withMapOf(daemon: Partial<AllOperations>, work: (map: MapPage) => Promi
   });
 }
 
-const windows = { narrow: { width: 390, height: 844 }, wide: { width: 1440, height: 900 } };
+const viewports = { narrow: { width: 390, height: 844 }, wide: { width: 1440, height: 900 } };
 
 /** Checks the layout at both viewport sizes, and takes light and dark screenshots of each. */
 async function assertReadable(map: MapPage, name: string): Promise<void> {
-  for (const [size, viewport] of Object.entries(windows)) {
+  for (const [size, viewport] of Object.entries(viewports)) {
     await map.page.setViewportSize(viewport);
     for (const colorScheme of ["light", "dark"] as const) {
       await map.page.emulateMedia({ colorScheme });
       await map.page.screenshot({
-        path: join(repositoryFolder(), `dist/screenshots/${name}-${size}-${colorScheme}.png`),
+        path: join(repositoryDir(), `dist/screenshots/${name}-${size}-${colorScheme}.png`),
       });
     }
-    assert.deepEqual(await map.flaws(), [], `${name}, ${size}`);
+    assert.deepEqual(await map.layoutErrors(), [], `${name}, ${size}`);
   }
 }
 
@@ -88,14 +88,14 @@ test("shows getting-started instructions on an empty host", () =>
 test("collapses 1000 standalone containers but still finds them by search", () => {
   const containers = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
   return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
-    const places = await map.places();
-    assert.equal(places["job-777"], undefined);
+    const positions = await map.positions();
+    assert.equal(positions["job-777"], undefined);
     await map.page.getByLabel("Search").fill("JOB-777");
-    assert.deepEqual(Object.keys(await map.places()), ["job-777"]);
+    assert.deepEqual(Object.keys(await map.positions()), ["job-777"]);
     await map.page.getByLabel("Search").fill("nobody");
     await map.page.getByText("Nothing matches").waitFor();
     await map.page.getByLabel("Search").fill("");
-    assert.deepEqual(await map.places(), places);
+    assert.deepEqual(await map.positions(), positions);
     await map.card("881 more").click();
     await map.card("job-777").waitFor();
   });
@@ -111,7 +111,7 @@ test("supports search, selection, tracing and tables with only the keyboard", ()
     await map.button("Tidy up").press("Enter");
     await press("/");
     await keyboard.type("report");
-    assert.deepEqual(Object.keys(await map.places()), ["shop_report", "shop_db"]);
+    assert.deepEqual(Object.keys(await map.positions()), ["shop_report", "shop_db"]);
     assert.match((await press("Escape Tab Tab Tab Tab Tab Tab")) ?? "", /^node1/);
     assert.equal(await press("ArrowDown"), "shop_front");
     await press("ArrowDown Enter");
@@ -192,14 +192,14 @@ test("keeps long names distinct and readable, and lets the user hide the tables"
 
 test("expands a service's tasks without moving other cards, and filters them from the menu", () =>
   withMapOf(daemonOf(sampleCluster), async (map) => {
-    const places = await map.places();
+    const positions = await map.positions();
     await map.card("shop_db").click();
     await map.button("Unfold the tasks").click();
-    const { "shop_db.1": task, ...others } = await map.places();
-    assert.deepEqual([typeof task, others], ["string", places]);
+    const { "shop_db.1": task, ...others } = await map.positions();
+    assert.deepEqual([typeof task, others], ["string", positions]);
     await map.button("Close").click();
     await map.page.getByLabel("Filter").selectOption("engine podman");
-    assert.deepEqual(Object.keys(await map.places()), ["shop_db.1"]);
+    assert.deepEqual(Object.keys(await map.positions()), ["shop_db.1"]);
   }));
 
 test("disconnects from the daemon after the tab is hidden for five minutes, and reconnects when shown", () => {

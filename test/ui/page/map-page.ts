@@ -17,9 +17,9 @@ export class MapPage {
     return this.page.getByRole("button", { name, exact: true });
   }
 
-  /** `look` is an additional CSS selector, such as `.problem`. */
-  card(name: string, look = ""): Locator {
-    return this.page.locator(`.card${look}`, { has: this.page.getByText(name, { exact: true }) });
+  /** `selector` is an additional CSS selector, such as `.problem`. */
+  card(name: string, selector = ""): Locator {
+    return this.page.locator(`.card${selector}`, { has: this.page.getByText(name, { exact: true }) });
   }
 
   line(kind: string, from: string, to: string): Locator {
@@ -33,13 +33,13 @@ export class MapPage {
   }
 
   /** Returns each card's position, keyed by title. */
-  places(): Promise<Readonly<Record<string, string>>> {
+  positions(): Promise<Readonly<Record<string, string>>> {
     return this.page.evaluate(`Object.fromEntries([...document.querySelectorAll(".card")].map((card) =>
       [card.querySelector("strong").textContent, card.offsetLeft + " " + card.offsetTop]))`);
   }
 
   /** Returns up to five layout problems: labels that overlap, are clipped or overflow horizontally. */
-  flaws(): Promise<readonly string[]> {
+  layoutErrors(): Promise<readonly string[]> {
     return this.page.evaluate(`(() => {
       const all = (selector) => [...document.querySelectorAll(selector)].map((element) => [element, element.getBoundingClientRect()]);
       const overlaps = (labels) => labels.flatMap(([one, a], at) => labels.slice(0, at)
@@ -75,30 +75,30 @@ export async function withMap(
     const page = await (
       await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options })
     ).newPage();
-    const faults: string[] = [];
+    const errors: string[] = [];
     page.setDefaultTimeout(90_000); // only reached on a real failure
-    page.on("pageerror", (error) => faults.push(String(error.stack)));
+    page.on("pageerror", (error) => errors.push(String(error.stack)));
     page.on(
       "dialog",
-      (dialog) => void dialog.dismiss().then(() => faults.push(`dialog: ${dialog.message()}`)),
+      (dialog) => void dialog.dismiss().then(() => errors.push(`dialog: ${dialog.message()}`)),
     );
     page.on(
       "console",
-      (message) => /Security Policy|Trusted/.test(message.text()) && faults.push(message.text()),
+      (message) => /Security Policy|Trusted/.test(message.text()) && errors.push(message.text()),
     );
     page.on(
       "request",
-      (request) => request.url().startsWith(url) || faults.push(`request: ${request.url()}`),
+      (request) => request.url().startsWith(url) || errors.push(`request: ${request.url()}`),
     );
     try {
       await page.goto(url);
       await page.locator(".card").first().waitFor();
       await work(new MapPage(page));
     } catch (error) {
-      console.error(faults, (await page.locator("body").ariaSnapshot()).slice(0, 4000));
+      console.error(errors, (await page.locator("body").ariaSnapshot()).slice(0, 4000));
       throw error;
     }
-    assert.deepEqual(faults, []);
+    assert.deepEqual(errors, []);
   } finally {
     await browser.close();
   }

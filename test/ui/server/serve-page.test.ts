@@ -6,16 +6,16 @@ import { connect, Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { listenOn, placeOf } from "../../../src/cli/foreground/local-server.ts";
+import { hostPortOf, listenOn } from "../../../src/cli/foreground/local-server.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { type PageServer, servePage } from "../../../src/ui/server/serve-page.ts";
-import { isFromOwnUser } from "../../../src/ui/server/socket-owner.ts";
+import { isFromSameUser } from "../../../src/ui/server/socket-owner.ts";
 import type { AllOperations } from "../../api/fake-service.ts";
 import { until } from "../../e2e/until.ts";
 import { daemonOf, openStream, sampleCluster } from "../sample-cluster.ts";
-import { type TestParts, withParts } from "../test-parts.ts";
+import { type TestDeps, withDeps } from "../test-parts.ts";
 
-interface Scene extends TestParts, PageServer {
+interface Fixture extends TestDeps, PageServer {
   readonly origin: string;
   /** `line` is the method and path, such as "GET /". */
   readonly send: (
@@ -25,18 +25,21 @@ interface Scene extends TestParts, PageServer {
   ) => Promise<http.IncomingMessage>;
 }
 
-function withPage(operations: Partial<AllOperations>, work: (scene: Scene) => Promise<void>): Promise<void> {
-  return withParts({ ...daemonOf(sampleCluster), ...operations }, async (parts) => {
+function withPage(
+  operations: Partial<AllOperations>,
+  work: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
+  return withDeps({ ...daemonOf(sampleCluster), ...operations }, async (parts) => {
     const page = servePage(parts);
     const server = http.createServer(page.listener);
-    const origin = `http://${placeOf(await listenOn(server, "127.0.0.1", 0))}`;
-    const send: Scene["send"] = async (line, headers = {}, body = "") => {
+    const origin = `http://${hostPortOf(await listenOn(server, "127.0.0.1", 0))}`;
+    const send: Fixture["send"] = async (line, headers = {}, body = "") => {
       const [method, path] = line.split(" ");
-      const [answer] = await once(
+      const [response] = await once(
         http.request(origin, { method, path, headers, agent: false }).end(body),
         "response",
       );
-      return answer.on("error", () => {}); // reset during teardown
+      return response.on("error", () => {}); // reset during teardown
     };
     await work({ ...parts, ...page, origin, send }).finally(() => server.close().closeAllConnections());
   });
@@ -78,12 +81,12 @@ test("allows only same-origin requests and top-level navigation, even with the t
         (host) => [{ host, origin: `http://${host}` }, 403, 403] as const,
       ),
     ] as const) {
-      const answers = [
+      const responses = [
         await send(`GET ${path}matrix?network=app`, headers),
         await send(`POST ${path}trace`, headers, JSON.stringify(form)),
       ];
       assert.deepEqual(
-        answers.map(({ statusCode }) => statusCode),
+        responses.map(({ statusCode }) => statusCode),
         [get, post],
         JSON.stringify(headers),
       );
@@ -134,8 +137,8 @@ test("forwards daemon errors with bidi control characters replaced", () =>
   withPage(
     { trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", "no \u202ebew")) },
     async ({ send, path, origin }) => {
-      const answer = await send(`POST ${path}trace`, { origin }, JSON.stringify(form));
-      assert.deepEqual([answer.statusCode, await text(answer)], [502, "no \ufffdbew"]);
+      const response = await send(`POST ${path}trace`, { origin }, JSON.stringify(form));
+      assert.deepEqual([response.statusCode, await text(response)], [502, "no \ufffdbew"]);
     },
   ));
 
@@ -161,7 +164,7 @@ test("streams a full snapshot followed by changes, and stops watching when the p
   };
   return withPage({ ...daemonOf(() => cluster), events }, async ({ send, path, clock }) => {
     let received = "";
-    const answer = (await send(`GET ${path}fabric`)).setEncoding("utf8").on("data", (chunk) => {
+    const response = (await send(`GET ${path}fabric`)).setEncoding("utf8").on("data", (chunk) => {
       received += chunk;
     });
     for (const Name of ["node1", "turned\u202e", "node1"]) {
@@ -174,7 +177,7 @@ test("streams a full snapshot followed by changes, and stops watching when the p
       );
     }
     assert.equal(received.match(/"policies":/g)?.length, 1);
-    answer.destroy();
+    response.destroy();
     await clock.until("the streams have ended", () => streams.every(({ aborted }) => aborted));
   });
 });
@@ -211,5 +214,5 @@ test("forwards daemon responses with bidi control characters replaced", () =>
   ));
 
 test("does not trust a connection that is missing from the kernel's socket table", () => {
-  assert.equal(isFromOwnUser(new Socket()), false);
+  assert.equal(isFromSameUser(new Socket()), false);
 });

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { askDaemon } from "../../../src/ui/watch/ask-daemon.ts";
-import { type AllOperations, everythingOf } from "../../api/fake-service.ts";
+import { callDaemon } from "../../../src/ui/watch/ask-daemon.ts";
+import { type AllOperations, collectAll } from "../../api/fake-service.ts";
 import { openStream } from "../sample-cluster.ts";
-import { withParts } from "../test-parts.ts";
+import { withDeps } from "../test-parts.ts";
 
 for (const cause of ["signal", "timeout"])
   test(`cancels the daemon request when its ${cause} fires`, () => {
@@ -12,14 +12,14 @@ for (const cause of ["signal", "timeout"])
       request = signal;
       return openStream([], signal);
     };
-    return withParts({ flows }, async (parts) => {
+    return withDeps({ flows }, async (deps) => {
       const done = new AbortController();
       const failed = assert.rejects(
-        askDaemon(parts, { withinMs: 9000, signal: done.signal }, (client) => everythingOf(client.flows())),
+        callDaemon(deps, { timeoutMs: 9000, signal: done.signal }, (client) => collectAll(client.flows())),
       );
-      await parts.clock.until("the request arrives", () => request !== undefined);
+      await deps.clock.until("the request arrives", () => request !== undefined);
       if (cause === "signal") done.abort();
-      await parts.clock.until(
+      await deps.clock.until(
         "the request is aborted",
         () => request?.aborted === true,
         cause === "signal" ? 0 : 9000,

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { FlowReport } from "../../../src/api/index.ts";
 import { ClusterFlows } from "../../../src/ui/watch/cluster-flows.ts";
-import { inTurn, sampleFlow } from "../../api/fake-service.ts";
+import { sampleFlow, toAsync } from "../../api/fake-service.ts";
 import { TestClock } from "../../cnm/deterministic.ts";
 
 test("a node that floods or never completes its response affects only its own flows", async () => {
   const flows = new ClusterFlows(new TestClock());
   await flows.follow(
-    inTurn([
+    toAsync([
       ...Array.from({ length: 1001 }, (_, Port) => ({ ...sampleFlow, Node: "west", Port })),
       sampleFlow,
     ]),
@@ -17,20 +17,20 @@ test("a node that floods or never completes its response affects only its own fl
     [flows.list().length, flows.gaps()],
     [1001, ["flows of west are missing: they are too many for the map"]],
   );
-  async function* brokenOff(): AsyncGenerator<FlowReport> {
+  async function* interrupted(): AsyncGenerator<FlowReport> {
     yield { Type: "complete", Node: sampleFlow.Node };
     throw new Error("too late");
   }
-  await assert.rejects(flows.renew(brokenOff()));
+  await assert.rejects(flows.resync(interrupted()));
   assert.equal(flows.list().length, 1000);
-  await flows.renew(inTurn([]));
+  await flows.resync(toAsync([]));
   assert.deepEqual([flows.list(), flows.gaps()], [[], []]);
 });
 
 test("excludes historical bytes from the rate and measures it from each node's first report", async () => {
   const flows = new ClusterFlows({ monotonic: () => 60_000 });
   await flows.follow(
-    inTurn<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),
+    toAsync<FlowReport>([{ Type: "complete", Node: "east" }, sampleFlow, { ...sampleFlow, Node: "west" }]),
   );
   assert.deepEqual(
     flows.list().map(({ bytesPerSecond }) => bytesPerSecond),
@@ -41,7 +41,7 @@ test("excludes historical bytes from the rate and measures it from each node's f
 test("resets a node's flow rates when its daemon restarts", async () => {
   const [flows, { Node }] = [new ClusterFlows(new TestClock()), sampleFlow];
   await flows.follow(
-    inTurn<FlowReport>([
+    toAsync<FlowReport>([
       { Type: "complete", Node },
       sampleFlow,
       { Type: "missing", Node, Reason: "its daemon has restarted" },

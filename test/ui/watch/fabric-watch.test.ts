@@ -7,9 +7,9 @@ import type { Fabric } from "../../../src/ui/fabric.ts";
 import { FabricWatch } from "../../../src/ui/watch/fabric-watch.ts";
 import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../api/fake-service.ts";
 import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
-import { type TestParts, withParts } from "../test-parts.ts";
+import { type TestDeps, withDeps } from "../test-parts.ts";
 
-interface Scene extends TestParts {
+interface Fixture extends TestDeps {
   readonly watch: FabricWatch;
   /** Updates the fake cluster and emits an event of the given type. */
   readonly change: (type: Event["Type"], fields?: Partial<SampleCluster>) => void;
@@ -17,32 +17,35 @@ interface Scene extends TestParts {
   readonly shows: (field: keyof Fabric, pattern: RegExp, ...longerSleeps: readonly number[]) => Promise<void>;
 }
 
-function withWatch(own: Partial<AllOperations>, work: (scene: Scene) => Promise<void>): Promise<void> {
+function withWatch(
+  overrides: Partial<AllOperations>,
+  work: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
   let cluster = sampleCluster();
   const emitter = new EventEmitter();
   const events: AllOperations["events"] = async function* ({ signal }) {
     for await (const [event] of on(emitter, "event", { signal })) yield event;
   };
-  return withParts({ ...daemonOf(() => cluster), events, ...own }, async (parts) => {
+  return withDeps({ ...daemonOf(() => cluster), events, ...overrides }, async (deps) => {
     const done = new AbortController();
-    const watch = new FabricWatch(parts, done.signal);
-    const change: Scene["change"] = (Type, fields) => {
+    const watch = new FabricWatch(deps, done.signal);
+    const change: Fixture["change"] = (Type, fields) => {
       cluster = { ...cluster, ...fields };
       emitter.emit("event", { ...sampleEvent(1), Type });
     };
-    const shows: Scene["shows"] = (field, pattern, ...longer) =>
-      parts.clock.until(
+    const shows: Fixture["shows"] = (field, pattern, ...longer) =>
+      deps.clock.until(
         `${field} has ${pattern}`,
         () => pattern.test(JSON.stringify(watch.snapshot()[field])),
         ...longer,
       );
     try {
-      await parts.clock.until("the watch subscribes to events", () => emitter.listenerCount("event") === 1);
-      await work({ ...parts, watch, change, shows });
+      await deps.clock.until("the watch subscribes to events", () => emitter.listenerCount("event") === 1);
+      await work({ ...deps, watch, change, shows });
     } finally {
       done.abort();
     }
-    await parts.clock.until("all streams are closed", () => emitter.listenerCount("event") === 0);
+    await deps.clock.until("all streams are closed", () => emitter.listenerCount("event") === 0);
   });
 }
 
@@ -237,17 +240,17 @@ test("keeps the last 200 events sorted by time, and refreshes early when the str
   }));
   const waiting: Event[] = [];
   const events = () => openStream(waiting.splice(0), AbortSignal.abort());
-  return withParts({ ...daemonOf(sampleCluster), events }, async (parts) => {
+  return withDeps({ ...daemonOf(sampleCluster), events }, async (deps) => {
     const done = new AbortController();
-    const watch = new FabricWatch(parts, done.signal);
+    const watch = new FabricWatch(deps, done.signal);
     const ids = () => watch.snapshot().events.map(({ Id }) => Id);
     try {
-      await parts.clock.until(
+      await deps.clock.until(
         "the watch refreshes",
-        () => parts.calls.filter(([name]) => name === "info").length > 1,
+        () => deps.calls.filter(([name]) => name === "info").length > 1,
       );
       waiting.push(...all);
-      await parts.clock.until("all events arrive", () => ids().includes("200"));
+      await deps.clock.until("all events arrive", () => ids().includes("200"));
       assert.deepEqual(
         ids(),
         all.slice(1).map(({ Id }) => Id),

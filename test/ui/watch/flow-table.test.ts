@@ -7,8 +7,8 @@ import { sampleFlow } from "../../api/fake-service.ts";
 function newTable() {
   const time = { ms: 0 };
   const table = new FlowTable({ monotonic: () => time.ms });
-  const add = (fields: Partial<Flow> = {}, figures: "news" | "total" = "news") =>
-    table.add({ ...sampleFlow, Count: 1, Bytes: 1000, ...fields }, figures);
+  const add = (fields: Partial<Flow> = {}, kind: "delta" | "total" = "kind") =>
+    table.add({ ...sampleFlow, Count: 1, Bytes: 1000, ...fields }, kind);
   const rows = () =>
     table.list().map(({ flow, count, bytesPerSecond }) => `${flow.Verdict} ${count} ${bytesPerSecond}`);
   return { time, table, add, rows };
@@ -38,7 +38,7 @@ test("tracks allowed and denied external clients separately, and expires outdate
   add(from("192.0.2.9"));
   assert.deepEqual(rows(), ["denied 1 0", "allowed 1 1000"]);
   add({ ...from("192.0.2.8"), Verdict: "denied", Outdated: true });
-  table.forgetBefore(1);
+  table.evictBefore(1);
   assert.deepEqual(rows(), ["allowed 1 1000"]);
 });
 
@@ -65,7 +65,7 @@ test("a port scan fills only that client's quota, and expired flows free capacit
   assert.deepEqual(Array.from({ length: 21 }, (_, at) => scan(`${at}`)).slice(18), [1000, 1000, 0]);
   time.ms = 1;
   assert.equal(scan("0"), 1000);
-  table.forgetBefore(1);
+  table.evictBefore(1);
   assert.deepEqual([table.list().length, scan("new")], [1000, 1000]);
 });
 

@@ -13,7 +13,7 @@ import { type SampleCluster, sampleCluster } from "../sample-cluster.ts";
 
 const empty = sampleCluster({ nodes: 0, stacks: 0 });
 const itemsIn = (parts: Partial<SampleCluster>) => itemsOf({ ...empty, ...parts }, parts.containers ?? []);
-const ofTask: ContainerSummary = {
+const taskSummary: ContainerSummary = {
   ...sampleSummary,
   Name: sampleTask.Name,
   Labels: { "weft.service": "web", "weft.task": sampleTask.Id },
@@ -26,27 +26,33 @@ const cases: readonly (readonly [
   failure: string | undefined,
   shown: string,
 ])[] = [
-  ["a task that its node lists", {}, ofTask, undefined, "web.1 running weft"],
-  ["a task that is not healthy yet", { State: "starting" }, ofTask, undefined, "web.1 starting weft waiting"],
+  ["a task that its node lists", {}, taskSummary, undefined, "web.1 running weft"],
+  [
+    "a task that is not healthy yet",
+    { State: "starting" },
+    taskSummary,
+    undefined,
+    "web.1 starting weft waiting",
+  ],
   ["an unscheduled task", { State: "pending", Node: "" }, undefined, undefined, "web.1 pending waiting"],
-  ["a failed task", { State: "failed" }, ofTask, undefined, "web.1 failed waiting"],
+  ["a failed task", { State: "failed" }, taskSummary, undefined, "web.1 failed waiting"],
   ["a completed task", { State: "complete" }, undefined, undefined, ""],
   [
     "a stopped task that its node still lists",
     { State: "shutdown", DesiredState: "shutdown" },
-    ofTask,
+    taskSummary,
     undefined,
     "",
   ],
-  ["a task on a worker", undefined, ofTask, undefined, "web.1 running weft"],
+  ["a task on a worker", undefined, taskSummary, undefined, "web.1 running weft"],
   [
     "a container with task labels on a down node",
     undefined,
-    { ...ofTask, Name: "miner" },
+    { ...taskSummary, Name: "miner" },
     "it is down",
     "miner its node is silent weft",
   ],
-  ["a deleted task on a down node", undefined, ofTask, "it is down", ""],
+  ["a deleted task on a down node", undefined, taskSummary, "it is down", ""],
   ["a container on a down node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
   [
     "a Docker container",
@@ -123,7 +129,7 @@ test("shows nodes with duplicate hostnames separately, and marks drained nodes",
 });
 
 test("infers services from local tasks on a worker", () => {
-  const items = itemsIn({ scope: "node", containers: [{ Node: "node1", Items: [ofTask] }] });
+  const items = itemsIn({ scope: "node", containers: [{ Node: "node1", Items: [taskSummary] }] });
   assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
 });
 
@@ -153,17 +159,21 @@ test("omits commands and environment variables, and truncates long labels", () =
 test("a container cannot pose as a task through image labels or from another node", () => {
   for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
     assert.doesNotMatch(
-      JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...ofTask, Name }] }] })),
+      JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...taskSummary, Name }] }] })),
       /service:/,
     );
-  const fitted = { ...ofTask, Name: "web.miner", Labels: { ...ofTask.Labels, "weft.task": "miner" } };
+  const spoofed = {
+    ...taskSummary,
+    Name: "web.miner",
+    Labels: { ...taskSummary.Labels, "weft.task": "miner" },
+  };
   assert.doesNotMatch(
-    JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [fitted] }] })),
+    JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [spoofed] }] })),
     /service:/,
   );
   const items = itemsIn({
     tasks: [sampleTask],
-    containers: [{ Node: "west", Items: [{ ...ofTask, Labels: {} }] }],
+    containers: [{ Node: "west", Items: [{ ...taskSummary, Labels: {} }] }],
   });
   assert.deepEqual(
     items.filter(({ service }) => service !== undefined).map(({ node }) => node),

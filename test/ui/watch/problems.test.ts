@@ -5,22 +5,22 @@ import { problemsOf } from "../../../src/ui/watch/problems.ts";
 import { sampleNode, sampleSummary } from "../../api/fake-service.ts";
 import { sampleCluster, withFaults } from "../sample-cluster.ts";
 
-const [sound, faulty] = [sampleCluster(), withFaults(sampleCluster())];
+const [healthy, faulty] = [sampleCluster(), withFaults(sampleCluster())];
 const finding = (code: Finding["Code"], subject = "", Level: Finding["Level"] = "problem"): Finding => ({
   ...checkOf(code, subject),
   Level,
   Found: "bad",
   Advice: "mend it",
 });
-const silent = (from: number, to: number, ...Problems: NodePing["Problems"]): NodePing => ({
+const failed = (from: number, to: number, ...Problems: NodePing["Problems"]): NodePing => ({
   From: `node${from}`,
   To: `node${to}`,
   Problems,
 });
-const answered = (from: number, to: number): NodePing => ({ ...silent(from, to), RoundTripMs: 1 });
+const answered = (from: number, to: number): NodePing => ({ ...failed(from, to), RoundTripMs: 1 });
 
 test("explains a disconnected node and a failing service before the doctor checks have run", () => {
-  assert.deepEqual(problemsOf(sound, [], []), []);
+  assert.deepEqual(problemsOf(healthy, [], []), []);
   const [node = "", service = ""] = problemsOf(faulty, [], []).map(
     ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
   );
@@ -32,34 +32,34 @@ for (const [what, pings, lost] of [
   [
     "a blocked port",
     [
-      silent(2, 1, { Code: "packet-loss", Message: "4789/udp is lost" }),
-      silent(1, 2, { Code: "packet-loss", Message: "4789/udp is lost" }),
+      failed(2, 1, { Code: "packet-loss", Message: "4789/udp is lost" }),
+      failed(1, 2, { Code: "packet-loss", Message: "4789/udp is lost" }),
     ],
     ["node:node1,node:node2 4789/udp is lost"],
   ],
   [
     "a ready node that does not answer",
-    [silent(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
+    [failed(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
     ["node:node1,node:node2 node2 does not answer"],
   ],
-  ["a single failed probe", [silent(1, 2), answered(3, 2)], []],
+  ["a single failed probe", [failed(1, 2), answered(3, 2)], []],
   [
     "a dead node",
     [
-      silent(1, 3, { Code: "no-response", Message: "node3 does not answer" }),
-      silent(2, 3),
-      silent(3, 1, { Code: "not-probed", Message: "node3 was not asked: it is down" }),
+      failed(1, 3, { Code: "no-response", Message: "node3 does not answer" }),
+      failed(2, 3),
+      failed(3, 1, { Code: "not-probed", Message: "node3 was not asked: it is down" }),
     ],
     [],
   ],
   [
     "a node that only the manager cannot reach",
-    [silent(1, 3), answered(2, 3)],
+    [failed(1, 3), answered(2, 3)],
     ["node:node1,node:node3 node3 does not answer node1, although it answers other nodes"],
   ],
   [
     "a blocked manager port",
-    [silent(1, 3, { Code: "packet-loss", Message: "2377/tcp is lost" })],
+    [failed(1, 3, { Code: "packet-loss", Message: "2377/tcp is lost" })],
     ["node:node1,node:node3 2377/tcp is lost"],
   ],
 ] as const)
@@ -75,8 +75,8 @@ for (const [what, pings, lost] of [
 test("uses the doctor's advice for a connectivity loss once it is available", () => {
   const adviceWith = (...Items: Finding[]) =>
     problemsOf(
-      sound,
-      [silent(1, 2, { Code: "packet-loss", Channel: "ESP", Message: "ESP is lost" })],
+      healthy,
+      [failed(1, 2, { Code: "packet-loss", Channel: "ESP", Message: "ESP is lost" })],
       [
         { Node: "liar", Items: [finding("cluster-probes", "ESP")] },
         { Node: "node1", Items },
@@ -110,7 +110,7 @@ test("attaches findings to their node or container, merges duplicates and drops 
     },
   ];
   assert.deepEqual(
-    problemsOf(sound, [], checks).map(({ Check, about }) => `${Check} - ${about}`),
+    problemsOf(healthy, [], checks).map(({ Check, about }) => `${Check} - ${about}`),
     [
       "container web - container:web@node2",
       "cluster: node node1 - node:node2",
@@ -126,7 +126,7 @@ test("reports restarting and unhealthy containers, and lists quorum loss first",
     { ...sampleSummary, Name: "sick", Health: "unhealthy" as const },
   ];
   const problems = problemsOf(
-    sound,
+    healthy,
     [],
     [{ Node: "node1", Items: [finding("cluster-quorum")] }],
     [
@@ -151,7 +151,7 @@ test("keeps problems separate for nodes with the same hostname", () => {
     UniqueName: Status === "away" ? "east.1f1f1f1f1f1f" : undefined,
   }));
   assert.deepEqual(
-    problemsOf({ ...sound, nodes }, [], []).map(({ about }) => about),
+    problemsOf({ ...healthy, nodes }, [], []).map(({ about }) => about),
     [["node:east"], ["node:east.1f1f1f1f1f1f"]],
   );
 });

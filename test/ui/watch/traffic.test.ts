@@ -122,13 +122,13 @@ test("drops the lowest-traffic flows and their servers when over the limit, and 
 });
 
 test("a malicious node cannot evict another node's flow or claim it for its own container", () => {
-  const lies = Array.from(
+  const forged = Array.from(
     { length: 2000 },
     (_, Port): Flow => ({ ...sampleFlow, Node: "node1", Verdict: "denied", Port }),
   );
   const { traffic } = fabricOf({
     ...cluster,
-    flows: [...lies, { ...sampleFlow, Node: "node2", To: container("db", "shop_back", "172.18.0.2") }],
+    flows: [...forged, { ...sampleFlow, Node: "node2", To: container("db", "shop_back", "172.18.0.2") }],
   });
   assert.equal(traffic.find(({ verdict }) => verdict === "allowed")?.to, "container:db@node2");
 });
@@ -151,10 +151,10 @@ test("lists one row per port and verdict, with external client IPs and node-qual
 });
 
 test("a flood from one node does not cause other nodes' flows to be aggregated", () => {
-  const calm = sampleCluster();
+  const normal = sampleCluster();
   const flood = Array.from({ length: 2000 }, (_, Port): Flow => ({ ...sampleFlow, Node: "node3", Port }));
   assert.ok(
-    fabricOf({ ...calm, flows: [...calm.flows, ...flood] }).traffic.some(
+    fabricOf({ ...normal, flows: [...normal.flows, ...flood] }).traffic.some(
       ({ toName }) => toName === "shop_db.1",
     ),
   );

@@ -7,7 +7,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     path: "/v1/containers/{container}/stream",
     operation: "containerStream",
     summary: "Opens a channel to a sandbox, for its command, further programs and its ports.",
-    answer: { kind: "upgrade" },
+    response: { kind: "upgrade" },
     run: ({ channels }, { reference }) => channels.containerStream(reference),
   }),
   route({
@@ -16,7 +16,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     operation: "taskStream",
     summary:
       "Opens a channel to a task on any node, for further programs and its ports. A service's name means one of its running tasks.",
-    answer: { kind: "upgrade" },
+    response: { kind: "upgrade" },
     run: ({ channels }, { reference, signal }) => channels.taskStream(reference, signal),
   }),
 ];

@@ -8,12 +8,12 @@ import {
   ClusterRestore,
   ClusterUpdate,
   JoinToken,
-  mostBackupBytes,
+  maxBackupBytes,
   Node,
   NodeRole,
   NodeUpdate,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
 export const clusterRoutes: readonly AnyRoute[] = [
   route({
@@ -22,7 +22,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "initCluster",
     summary: "Creates a cluster with this host as its first manager.",
     body: ClusterInit,
-    answer: { kind: "json", status: 201, schema: ClusterMembership },
+    response: { kind: "json", status: 201, schema: ClusterMembership },
     run: ({ cluster }, { body }) => cluster.init(body),
   }),
   route({
@@ -31,7 +31,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "joinCluster",
     summary: "Joins a cluster.",
     body: ClusterJoin,
-    answer: { kind: "json", status: 200, schema: ClusterMembership },
+    response: { kind: "json", status: 200, schema: ClusterMembership },
     run: ({ cluster }, { body }) => cluster.join(body),
   }),
   route({
@@ -42,7 +42,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     query: z.strictObject({
       force: flag("Leave also if sandboxes use its networks, as its last manager, or if no manager answers."),
     }),
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }, { query }) => cluster.leave(query),
   }),
   route({
@@ -50,7 +50,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster",
     operation: "cluster",
     summary: "Describes the cluster.",
-    answer: { kind: "json", status: 200, schema: Cluster },
+    response: { kind: "json", status: 200, schema: Cluster },
     run: ({ cluster }) => cluster.inspect(),
   }),
   route({
@@ -59,7 +59,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "updateCluster",
     summary: "Changes settings of the cluster.",
     body: ClusterUpdate,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }, { body }) => cluster.update(body),
   }),
   route({
@@ -74,7 +74,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
         description: "Issue a single-use token that expires after this many seconds.",
       }),
     }),
-    answer: { kind: "json", status: 200, schema: JoinToken },
+    response: { kind: "json", status: 200, schema: JoinToken },
     run: ({ cluster }, { query: { role, ...options } }) => cluster.joinToken(role, options),
   }),
   route({
@@ -82,7 +82,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/keys",
     operation: "clusterKeys",
     summary: "Describes the keys by which the nodes encrypt what they send to each other.",
-    answer: { kind: "json", status: 200, schema: ClusterKeys },
+    response: { kind: "json", status: 200, schema: ClusterKeys },
     run: ({ cluster }) => cluster.keys(),
   }),
   route({
@@ -90,7 +90,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/keys/rotate",
     operation: "rotateClusterKeys",
     summary: "Begins to replace the keys. The nodes understand each other all the while.",
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }) => cluster.rotateKeys(),
   }),
   route({
@@ -98,7 +98,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/ca/rotate",
     operation: "rotateClusterCa",
     summary: "Begins to replace the CA, the certificates of all nodes, and the join tokens.",
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }) => cluster.rotateCa(),
   }),
   route({
@@ -106,7 +106,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/backup",
     operation: "backupCluster",
     summary: "Returns a file with all records and secrets of the cluster.",
-    answer: { kind: "bytes", contentType: "application/octet-stream" },
+    response: { kind: "bytes", contentType: "application/octet-stream" },
     run: ({ cluster }) => cluster.backupCluster(),
   }),
   route({
@@ -115,8 +115,8 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "restoreCluster",
     summary: "Makes this host the only manager of the cluster in a backup.",
     body: ClusterRestore,
-    bodyBytes: 1.5 * mostBackupBytes,
-    answer: { kind: "json", status: 200, schema: ClusterMembership },
+    bodyBytes: 1.5 * maxBackupBytes,
+    response: { kind: "json", status: 200, schema: ClusterMembership },
     run: ({ cluster }, { body }) => cluster.restoreCluster(body),
   }),
   route({
@@ -124,8 +124,8 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/nodes",
     operation: "nodes",
     summary: "Lists the cluster's nodes in the order in which they joined.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: Node },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: Node },
     run: ({ cluster }, { query }) => cluster.nodes(query.filters),
   }),
   route({
@@ -133,7 +133,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     path: "/v1/nodes/{node}",
     operation: "node",
     summary: "Describes a node. `self` is the node that answers.",
-    answer: { kind: "json", status: 200, schema: Node },
+    response: { kind: "json", status: 200, schema: Node },
     run: ({ cluster }, { reference }) => cluster.node(reference),
   }),
   route({
@@ -142,7 +142,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "updateNode",
     summary: "Changes a node's availability and labels.",
     body: NodeUpdate,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }, { reference, body }) => cluster.updateNode(reference, body),
   }),
   route({
@@ -151,7 +151,7 @@ export const clusterRoutes: readonly AnyRoute[] = [
     operation: "removeNode",
     summary: "Removes a node from the cluster.",
     query: z.strictObject({ force: flag("Remove the node also if it is not down.") }),
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ cluster }, { reference, query }) => cluster.removeNode(reference, query),
   }),
 ];

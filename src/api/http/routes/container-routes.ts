@@ -8,7 +8,7 @@ import {
   Created,
   WaitResult,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, LogTime, plannedRoute, route, Seconds, Tail } from "../route.ts";
+import { type AnyRoute, dryRunRoute, FiltersParam, flag, LogTime, route, Seconds, Tail } from "../route.ts";
 
 const StopParameters = z.strictObject({ timeout: Seconds });
 
@@ -17,14 +17,14 @@ const KillParameters = z.strictObject({
 });
 
 export const containerRoutes: readonly AnyRoute[] = [
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/containers",
     operation: "createContainer",
     summary: "Creates a sandbox and connects it to its networks.",
     query: z.strictObject({ start: flag("Also start the command, in the background.") }),
     body: ContainerCreate,
-    answer: { kind: "json", status: 201, schema: Created },
+    response: { kind: "json", status: 201, schema: Created },
     run: ({ containers }, { body, query }) => containers.createContainer(body, query),
   }),
   route({
@@ -34,9 +34,9 @@ export const containerRoutes: readonly AnyRoute[] = [
     summary: "Lists sandboxes, newest first.",
     query: z.strictObject({
       all: flag("Also list sandboxes that are not running."),
-      filters: FiltersText,
+      filters: FiltersParam,
     }),
-    answer: { kind: "list", item: ContainerSummary },
+    response: { kind: "list", item: ContainerSummary },
     run: ({ host }, { query }) => host.containers(query.filters, { all: query.all }),
   }),
   route({
@@ -44,52 +44,52 @@ export const containerRoutes: readonly AnyRoute[] = [
     path: "/v1/containers/{container}",
     operation: "container",
     summary: "Describes a sandbox.",
-    answer: { kind: "json", status: 200, schema: Container },
+    response: { kind: "json", status: 200, schema: Container },
     run: ({ host }, { reference }) => host.container(reference),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "DELETE",
     path: "/v1/containers/{container}",
     operation: "removeContainer",
     summary: "Removes a sandbox.",
     query: z.strictObject({ force: flag("Kill the command first if it is running.") }),
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ containers }, { reference, query }) => containers.removeContainer(reference, query),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/containers/{container}/start",
     operation: "startContainer",
     summary: "Starts a sandbox's command, in the background.",
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ containers }, { reference }) => containers.startContainer(reference),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/containers/{container}/stop",
     operation: "stopContainer",
     summary: "Stops a sandbox's command: sends its stop signal, and SIGKILL after the timeout.",
     query: StopParameters,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ containers }, { reference, query }) =>
       containers.stopContainer(reference, { timeout: query.timeout }),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/containers/{container}/kill",
     operation: "killContainer",
     summary: "Sends a signal to a sandbox's command.",
     query: KillParameters,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ containers }, { reference, query }) => containers.killContainer(reference, query),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/containers/{container}/restart",
     operation: "restartContainer",
     summary: "Stops a sandbox's command and starts it again.",
     query: StopParameters,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ containers }, { reference, query }) =>
       containers.restartContainer(reference, { timeout: query.timeout }),
   }),
@@ -99,7 +99,7 @@ export const containerRoutes: readonly AnyRoute[] = [
     operation: "waitContainer",
     summary: "Waits until a sandbox's command has ended. Answers at once if it is not running.",
     query: z.strictObject({ start: flag("Start the command first, and wait only for the end of this run.") }),
-    answer: { kind: "json", status: 200, schema: WaitResult },
+    response: { kind: "json", status: 200, schema: WaitResult },
     notMeasured: true,
     run: ({ host }, { reference, query, signal }) =>
       host.waitContainer(reference, { start: query.start, signal }),
@@ -109,7 +109,7 @@ export const containerRoutes: readonly AnyRoute[] = [
     path: "/v1/containers/{container}/attach",
     operation: "attachContainer",
     summary: "Returns where a client on this host can connect to a sandbox's command.",
-    answer: { kind: "json", status: 200, schema: ContainerConsole },
+    response: { kind: "json", status: 200, schema: ContainerConsole },
     run: ({ host }, { reference }) => host.attachContainer(reference),
   }),
   route({
@@ -117,7 +117,7 @@ export const containerRoutes: readonly AnyRoute[] = [
     path: "/v1/containers/{container}/processes",
     operation: "containerProcesses",
     summary: "Lists the processes in a sandbox.",
-    answer: { kind: "list", item: ContainerProcess },
+    response: { kind: "list", item: ContainerProcess },
     run: ({ host }, { reference }) => host.containerProcesses(reference),
   }),
   route({
@@ -132,7 +132,7 @@ export const containerRoutes: readonly AnyRoute[] = [
       until: LogTime,
       follow: flag("Continue with new output until the command has ended."),
     }),
-    answer: { kind: "bytes", contentType: "application/octet-stream" },
+    response: { kind: "bytes", contentType: "application/octet-stream" },
     run: ({ host }, { reference, query, signal }) => host.logs(reference, { ...query, signal }),
   }),
 ];

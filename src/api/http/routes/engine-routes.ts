@@ -7,7 +7,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     path: "/v1/engines",
     operation: "engines",
     summary: "Lists the container engines whose containers can use weft's networks.",
-    answer: { kind: "list", item: Engine },
+    response: { kind: "list", item: Engine },
     run: ({ engines }) => engines.engines(),
   }),
   route({
@@ -16,7 +16,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     operation: "addEngine",
     summary: "Lets a container engine use weft's networks.",
     body: EngineAdd,
-    answer: { kind: "json", status: 200, schema: EngineChanges },
+    response: { kind: "json", status: 200, schema: EngineChanges },
     run: ({ engines }, { body }) => engines.addEngine(body),
   }),
   route({
@@ -24,7 +24,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     path: "/v1/engines/{engine}",
     operation: "removeEngine",
     summary: "Removes weft's networks from a container engine.",
-    answer: { kind: "json", status: 200, schema: EngineChanges },
+    response: { kind: "json", status: 200, schema: EngineChanges },
     run: ({ engines }, { reference }) => engines.removeEngine(reference),
   }),
   route({
@@ -33,7 +33,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     operation: "createAttachment",
     summary: "Connects a container of an engine to a network, and creates its sandbox first if it has none.",
     body: Attach,
-    answer: { kind: "json", status: 200, schema: ContainerEndpoint },
+    response: { kind: "json", status: 200, schema: ContainerEndpoint },
     run: ({ engines }, { body }) => engines.createAttachment(body),
   }),
   route({
@@ -42,7 +42,7 @@ export const engineRoutes: readonly AnyRoute[] = [
     operation: "removeAttachment",
     summary: "Disconnects a container of an engine, and removes its sandbox with its last network.",
     body: Detach,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ engines }, { body }) => engines.removeAttachment(body),
   }),
 ];

@@ -9,7 +9,7 @@ import {
   Trace,
   TraceRequest,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
 const Port = z
   .string()
@@ -32,7 +32,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     operation: "trace",
     summary: "Sends a real probe, and returns its hops and why it got no answer.",
     body: TraceRequest,
-    answer: { kind: "json", status: 200, schema: Trace },
+    response: { kind: "json", status: 200, schema: Trace },
     run: ({ explain }, { body }) => explain.trace(body),
   }),
   route({
@@ -41,7 +41,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     operation: "capture",
     summary: "Streams a sandbox's packets as a pcapng file, until the sandbox ends.",
     query: z.strictObject({ port: Port }),
-    answer: { kind: "bytes", contentType: "application/x-pcapng" },
+    response: { kind: "bytes", contentType: "application/x-pcapng" },
     notMeasured: true,
     run: ({ explain }, { reference, query, signal }) => explain.capture(reference, { ...query, signal }),
   }),
@@ -50,7 +50,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/stats",
     operation: "stats",
     summary: "Lists the counters of this host's running containers.",
-    answer: { kind: "list", item: ContainerStats },
+    response: { kind: "list", item: ContainerStats },
     run: ({ explain }) => explain.stats(),
   }),
   route({
@@ -58,7 +58,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/ping",
     operation: "pingNodes",
     summary: "Lets the nodes probe each other now. A worker lists only its own probes.",
-    answer: { kind: "list", item: NodePing },
+    response: { kind: "list", item: NodePing },
     run: ({ explain }) => explain.pingNodes(),
   }),
   route({
@@ -66,7 +66,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/doctor",
     operation: "clusterDoctor",
     summary: "Checks every node.",
-    answer: { kind: "list", item: NodeFindings },
+    response: { kind: "list", item: NodeFindings },
     run: ({ explain }) => explain.clusterDoctor(),
   }),
   route({
@@ -74,7 +74,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/engines",
     operation: "clusterEngines",
     summary: "Lists the engines of every node.",
-    answer: { kind: "list", item: NodeEngines },
+    response: { kind: "list", item: NodeEngines },
     run: ({ explain }) => explain.clusterEngines(),
   }),
   route({
@@ -82,8 +82,8 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/containers",
     operation: "clusterContainers",
     summary: "Lists the sandboxes of every node.",
-    query: z.strictObject({ all: flag("Lists stopped sandboxes too."), filters: FiltersText }),
-    answer: { kind: "list", item: NodeContainers },
+    query: z.strictObject({ all: flag("Lists stopped sandboxes too."), filters: FiltersParam }),
+    response: { kind: "list", item: NodeContainers },
     run: ({ explain }, { query: { all, filters } }) => explain.clusterContainers(filters, { all }),
   }),
   route({
@@ -91,7 +91,7 @@ export const explainRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/stats",
     operation: "clusterStats",
     summary: "Lists the counters of the running containers of every node.",
-    answer: { kind: "list", item: NodeStats },
+    response: { kind: "list", item: NodeStats },
     run: ({ explain }) => explain.clusterStats(),
   }),
 ];

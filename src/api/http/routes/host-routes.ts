@@ -9,7 +9,7 @@ import {
   RepairReport,
   Version,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, plannedRoute, route } from "../route.ts";
+import { type AnyRoute, dryRunRoute, FiltersParam, route } from "../route.ts";
 
 /** Content type of the Prometheus text exposition format. */
 export const metricsType = "text/plain; version=0.0.4; charset=utf-8";
@@ -20,7 +20,7 @@ const EventParameters = z.strictObject({
       "Returns the events after this time, or after the event with this Id. A time is RFC 3339, seconds since 1970, or a duration before now, such as 10m. Default: only new events.",
   }),
   until: z.string().optional().meta({ description: "The time at which the stream ends." }),
-  filters: FiltersText,
+  filters: FiltersParam,
 });
 
 export const hostRoutes: readonly AnyRoute[] = [
@@ -29,7 +29,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/_ping",
     operation: "ping",
     summary: "Answers OK.",
-    answer: { kind: "text", contentType: "text/plain; charset=utf-8" },
+    response: { kind: "text", contentType: "text/plain; charset=utf-8" },
     run: () => "OK",
   }),
   route({
@@ -37,7 +37,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/version",
     operation: "version",
     summary: "Returns the versions of the daemon and its host.",
-    answer: { kind: "json", status: 200, schema: Version },
+    response: { kind: "json", status: 200, schema: Version },
     notMeasured: true,
     run: ({ host }) => host.version(),
   }),
@@ -46,7 +46,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/info",
     operation: "info",
     summary: "Returns key figures of the daemon and its host.",
-    answer: { kind: "json", status: 200, schema: Info },
+    response: { kind: "json", status: 200, schema: Info },
     notMeasured: true,
     run: ({ host }) => host.info(),
   }),
@@ -55,15 +55,15 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/drift",
     operation: "drift",
     summary: "Lists the differences between the host and the state that weft wants.",
-    answer: { kind: "list", item: DriftItem },
+    response: { kind: "list", item: DriftItem },
     run: ({ host }) => host.drift(),
   }),
-  plannedRoute({
+  dryRunRoute({
     method: "POST",
     path: "/v1/repair",
     operation: "repair",
     summary: "Repairs the differences between the host and the state that weft wants.",
-    answer: { kind: "json", status: 200, schema: RepairReport },
+    response: { kind: "json", status: 200, schema: RepairReport },
     run: ({ host }) => host.repair(),
   }),
   route({
@@ -71,7 +71,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/doctor",
     operation: "doctor",
     summary: "Checks what this kernel and host offer, and says what is missing and what to do about it.",
-    answer: { kind: "list", item: Finding },
+    response: { kind: "list", item: Finding },
     run: ({ host }) => host.doctor(),
   }),
   route({
@@ -80,7 +80,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     operation: "plan",
     summary: "Returns what a request would change in the kernel, without changing anything.",
     body: PlanRequest,
-    answer: { kind: "json", status: 200, schema: Plan },
+    response: { kind: "json", status: 200, schema: Plan },
     run: ({ host }, { body }) => host.plan(body),
   }),
   route({
@@ -90,7 +90,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     summary:
       "Streams events as they happen, on a manager those of the whole cluster. To resume, pass the last event's Id as `since`.",
     query: EventParameters,
-    answer: { kind: "lines", item: Event },
+    response: { kind: "lines", item: Event },
     run: ({ explain }, { query, signal }) => explain.events({ ...query, signal }),
   }),
   route({
@@ -98,7 +98,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/v1/store/backup",
     operation: "backup",
     summary: "Returns a consistent copy of the store.",
-    answer: { kind: "bytes", contentType: "application/octet-stream" },
+    response: { kind: "bytes", contentType: "application/octet-stream" },
     run: ({ host }, { signal }) => host.backup(signal),
   }),
   route({
@@ -106,7 +106,7 @@ export const hostRoutes: readonly AnyRoute[] = [
     path: "/metrics",
     operation: "metrics",
     summary: "Returns metrics in Prometheus' text format.",
-    answer: { kind: "text", contentType: metricsType },
+    response: { kind: "text", contentType: metricsType },
     run: ({ host }) => host.metrics(),
   }),
 ];

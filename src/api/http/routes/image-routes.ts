@@ -8,7 +8,7 @@ import {
   ImageRemoval,
   PullProgress,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
 /** Slashes in an image name must be percent-encoded in the path. */
 export const imageRoutes: readonly AnyRoute[] = [
@@ -17,8 +17,8 @@ export const imageRoutes: readonly AnyRoute[] = [
     path: "/v1/images",
     operation: "images",
     summary: "Lists the images, newest first.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: Image },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: Image },
     run: ({ images }, { query }) => images.images(query.filters),
   }),
   route({
@@ -26,7 +26,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     path: "/v1/images/{image}",
     operation: "image",
     summary: "Describes an image.",
-    answer: { kind: "json", status: 200, schema: Image },
+    response: { kind: "json", status: 200, schema: Image },
     run: ({ images }, { reference }) => images.image(reference),
   }),
   route({
@@ -35,7 +35,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "pullImage",
     summary: "Fetches an image from its registry. The pull ends if the client disconnects.",
     body: ImagePull,
-    answer: { kind: "lines", item: PullProgress },
+    response: { kind: "lines", item: PullProgress },
     run: ({ images }, { body, signal }) => images.pullImage(body, signal),
   }),
   route({
@@ -44,7 +44,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "importImage",
     summary: "Makes an image of a tar archive with a root directory.",
     body: ImageImport,
-    answer: { kind: "json", status: 201, schema: Image },
+    response: { kind: "json", status: 201, schema: Image },
     run: ({ images }, { body, signal }) => images.importImage(body, signal),
   }),
   route({
@@ -53,7 +53,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "loadImages",
     summary: "Reads the images in an archive.",
     body: ImageLoad,
-    answer: { kind: "list", item: Image },
+    response: { kind: "list", item: Image },
     run: ({ images }, { body, signal }) => images.loadImages(body, signal),
   }),
   route({
@@ -62,7 +62,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "tagImage",
     summary: "Gives an image a further name. Another image loses this name.",
     query: z.strictObject({ name: z.string().meta({ description: "The new name." }) }),
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ images }, { reference, query }) => images.tagImage(reference, query.name),
   }),
   route({
@@ -75,7 +75,7 @@ export const imageRoutes: readonly AnyRoute[] = [
         "Remove all names of an image that is given by its id, and also a name that a sandbox uses.",
       ),
     }),
-    answer: { kind: "json", status: 200, schema: ImageRemoval },
+    response: { kind: "json", status: 200, schema: ImageRemoval },
     run: ({ images }, { reference, query }) => images.removeImage(reference, query),
   }),
   route({
@@ -84,7 +84,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "pruneImages",
     summary: "Removes the images that have no tag and no sandbox.",
     query: z.strictObject({ all: flag("Also remove images with a tag.") }),
-    answer: { kind: "json", status: 200, schema: ImageRemoval },
+    response: { kind: "json", status: 200, schema: ImageRemoval },
     run: ({ images }, { query }) => images.pruneImages(query),
   }),
   route({
@@ -93,7 +93,7 @@ export const imageRoutes: readonly AnyRoute[] = [
     operation: "checkAuth",
     summary: "Asks a registry whether it accepts a login. The daemon does not keep the login.",
     body: AuthConfig,
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ images }, { body, signal }) => images.checkAuth(body, signal),
   }),
 ];

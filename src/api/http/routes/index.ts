@@ -21,7 +21,7 @@ const openApiRoute = route({
   path: "/v1/openapi.json",
   operation: "openapi",
   summary: "Returns this description.",
-  answer: { kind: "json", status: 200, schema: OpenApiDocument },
+  response: { kind: "json", status: 200, schema: OpenApiDocument },
   notMeasured: true,
   run: () => openApi(),
 });

@@ -7,7 +7,7 @@ import {
   PolicyRemove,
   PolicyReport,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
 const text = (description: string) => z.string().min(1).max(300).optional().meta({ description });
 
@@ -19,7 +19,7 @@ export const policyRoutes: readonly AnyRoute[] = [
     operation: "applyPolicies",
     summary: "Creates or replaces policies. Answers when every node that answers enforces them.",
     body: PolicyApply,
-    answer: { kind: "json", status: 200, schema: PolicyReport },
+    response: { kind: "json", status: 200, schema: PolicyReport },
     run: ({ policies }, { body }) => policies.applyPolicies(body),
   }),
   route({
@@ -27,8 +27,8 @@ export const policyRoutes: readonly AnyRoute[] = [
     path: "/v1/policies",
     operation: "policies",
     summary: "Lists the policies of this host's networks and of the cluster's.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: PolicyInfo },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: PolicyInfo },
     run: ({ policies }, { query }) => policies.policies(query.filters),
   }),
   route({
@@ -36,7 +36,7 @@ export const policyRoutes: readonly AnyRoute[] = [
     path: "/v1/policies/{policy}",
     operation: "policy",
     summary: "Describes a policy.",
-    answer: { kind: "json", status: 200, schema: PolicyInfo },
+    response: { kind: "json", status: 200, schema: PolicyInfo },
     run: ({ policies }, { reference }) => policies.policy(reference),
   }),
   route({
@@ -45,7 +45,7 @@ export const policyRoutes: readonly AnyRoute[] = [
     operation: "removePolicies",
     summary: "Removes some policies together, unless a test of another policy would fail.",
     body: PolicyRemove,
-    answer: { kind: "json", status: 200, schema: PolicyReport },
+    response: { kind: "json", status: 200, schema: PolicyReport },
     run: ({ policies }, { body }) => policies.removePolicies(body.Names),
   }),
   route({
@@ -53,7 +53,7 @@ export const policyRoutes: readonly AnyRoute[] = [
     path: "/v1/networks/{network}/matrix",
     operation: "policyMatrix",
     summary: "Returns who may reach whom on a network.",
-    answer: { kind: "json", status: 200, schema: PolicyMatrix },
+    response: { kind: "json", status: 200, schema: PolicyMatrix },
     run: ({ policies }, { reference }) => policies.matrix(reference),
   }),
   route({
@@ -70,7 +70,7 @@ export const policyRoutes: readonly AnyRoute[] = [
       to: text("The server, in the same forms, or a name such as *.example.org."),
       port: text("A port or a range, perhaps with /tcp, /udp or /sctp."),
     }),
-    answer: { kind: "lines", item: FlowReport },
+    response: { kind: "lines", item: FlowReport },
     notMeasured: true,
     run: ({ policies }, { query, signal }) => policies.flows({ ...query, signal }),
   }),

@@ -1,20 +1,20 @@
 import { z } from "zod";
 import { Created, Secret, SecretCreate } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, route } from "../route.ts";
 
 /** Builds the routes for secrets or configs, which share the same API. */
 export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
   const plural = `${kind}s` as const;
-  const capitalised = kind === "secret" ? "Secret" : "Config";
+  const capitalized = kind === "secret" ? "Secret" : "Config";
   return [
     route({
       method: "POST",
       path: `/v1/${plural}`,
-      operation: `create${capitalised}`,
+      operation: `create${capitalized}`,
       summary: `Creates a ${kind}.`,
       body: SecretCreate,
       bodyBytes: 2 * 1024 * 1024,
-      answer: { kind: "json", status: 201, schema: Created },
+      response: { kind: "json", status: 201, schema: Created },
       run: (service, { body }) => service[plural].create(body),
     }),
     route({
@@ -22,8 +22,8 @@ export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
       path: `/v1/${plural}`,
       operation: plural,
       summary: `Lists the latest version of each ${kind}.`,
-      query: z.strictObject({ filters: FiltersText }),
-      answer: { kind: "list", item: Secret },
+      query: z.strictObject({ filters: FiltersParam }),
+      response: { kind: "list", item: Secret },
       run: (service, { query }) => service[plural].list(query.filters),
     }),
     route({
@@ -31,15 +31,15 @@ export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
       path: `/v1/${plural}/{${kind}}`,
       operation: kind,
       summary: `Describes a ${kind}.`,
-      answer: { kind: "json", status: 200, schema: Secret },
+      response: { kind: "json", status: 200, schema: Secret },
       run: (service, { reference }) => service[plural].inspect(reference),
     }),
     route({
       method: "DELETE",
       path: `/v1/${plural}/{${kind}}`,
-      operation: `remove${capitalised}`,
+      operation: `remove${capitalized}`,
       summary: `Removes all versions of a ${kind} that no service has.`,
-      answer: { kind: "nothing" },
+      response: { kind: "nothing" },
       run: (service, { reference }) => service[plural].remove(reference),
     }),
   ];

@@ -8,7 +8,7 @@ import {
   Task,
   TaskOutput,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, flag, LogTime, route, Tail } from "../route.ts";
+import { type AnyRoute, FiltersParam, flag, LogTime, route, Tail } from "../route.ts";
 
 export const serviceRoutes: readonly AnyRoute[] = [
   route({
@@ -17,7 +17,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     operation: "createService",
     summary: "Creates a service. Its tasks start soon after.",
     body: ServiceRequest,
-    answer: { kind: "json", status: 201, schema: ServiceChange },
+    response: { kind: "json", status: 201, schema: ServiceChange },
     run: ({ services }, { body }) => services.createService(body),
   }),
   route({
@@ -25,8 +25,8 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services",
     operation: "services",
     summary: "Lists the services.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: Service },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: Service },
     run: ({ services }, { query }) => services.services(query.filters),
   }),
   route({
@@ -34,7 +34,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services/{service}",
     operation: "service",
     summary: "Describes a service.",
-    answer: { kind: "json", status: 200, schema: Service },
+    response: { kind: "json", status: 200, schema: Service },
     run: ({ services }, { reference }) => services.service(reference),
   }),
   route({
@@ -43,7 +43,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     operation: "tasks",
     summary:
       "Lists a service's tasks by slot, and in each slot the newest first. Ended tasks are there for a while.",
-    answer: { kind: "list", item: Task },
+    response: { kind: "list", item: Task },
     run: ({ services }, { reference }) => services.tasks(reference),
   }),
   route({
@@ -51,8 +51,8 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/tasks",
     operation: "clusterTasks",
     summary: "Lists the tasks of all services, by service and slot.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: Task },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: Task },
     run: ({ services }, { query }) => services.clusterTasks(query.filters),
   }),
   route({
@@ -62,7 +62,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     summary:
       "Returns some services and their tasks, and then each change. Ends when one of the services is removed.",
     body: ServiceProgressRequest,
-    answer: { kind: "lines", item: ServiceProgress },
+    response: { kind: "lines", item: ServiceProgress },
     run: ({ services }, { body, signal }) => services.serviceProgress(body.Services, signal),
   }),
   route({
@@ -75,7 +75,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
       since: LogTime,
       follow: flag("Continue with new output, also of new tasks."),
     }),
-    answer: { kind: "lines", item: TaskOutput },
+    response: { kind: "lines", item: TaskOutput },
     run: ({ services }, { reference, query, signal }) =>
       services.serviceLogs(reference, { ...query, signal }),
   }),
@@ -88,7 +88,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
       version: z.coerce.number().int().meta({ description: "The version that the change is based on." }),
     }),
     body: ServiceRequest,
-    answer: { kind: "json", status: 200, schema: ServiceChange },
+    response: { kind: "json", status: 200, schema: ServiceChange },
     run: ({ services }, { reference, query, body }) => services.updateService(reference, body, query.version),
   }),
   route({
@@ -96,7 +96,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services/{service}/rollback",
     operation: "rollbackService",
     summary: "Gives a service the configuration back that it had before the last change.",
-    answer: { kind: "json", status: 200, schema: ServiceChange },
+    response: { kind: "json", status: 200, schema: ServiceChange },
     run: ({ services }, { reference }) => services.rollbackService(reference),
   }),
   route({
@@ -104,7 +104,7 @@ export const serviceRoutes: readonly AnyRoute[] = [
     path: "/v1/services/{service}",
     operation: "removeService",
     summary: "Removes a service. Its tasks end soon after.",
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ services }, { reference }) => services.removeService(reference),
   }),
 ];

@@ -11,7 +11,7 @@ export const stackRoutes: readonly AnyRoute[] = [
       "Creates or changes networks, secrets, configs and services, all or none, and gives them the label weft.stack.",
     body: StackSpec,
     bodyBytes: 16 * 1024 * 1024, // includes secret and config data
-    answer: { kind: "list", item: StackChange },
+    response: { kind: "list", item: StackChange },
     run: ({ services }, { reference, body, signal }) => services.deployStack(reference, body, signal),
   }),
   route({
@@ -19,7 +19,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     path: "/v1/stacks/{stack}",
     operation: "removeStack",
     summary: "Removes a stack's services, waits until their tasks have ended, and removes its other parts.",
-    answer: { kind: "list", item: StackChange },
+    response: { kind: "list", item: StackChange },
     run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
   }),
 ];

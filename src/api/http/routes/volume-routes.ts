@@ -7,7 +7,7 @@ import {
   VolumeRelease,
   VolumeRemoval,
 } from "../../schema/index.ts";
-import { type AnyRoute, FiltersText, route } from "../route.ts";
+import { type AnyRoute, FiltersParam, route } from "../route.ts";
 
 export const volumeRoutes: readonly AnyRoute[] = [
   route({
@@ -16,7 +16,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     operation: "createVolume",
     summary: "Creates a volume, unless the host has it with the same options.",
     body: VolumeCreate,
-    answer: { kind: "json", status: 201, schema: Volume },
+    response: { kind: "json", status: 201, schema: Volume },
     run: ({ volumes }, { body }) => volumes.createVolume(body),
   }),
   route({
@@ -24,8 +24,8 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/volumes",
     operation: "volumes",
     summary: "Lists the volumes.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: Volume },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: Volume },
     run: ({ volumes }, { query }) => volumes.volumes(query.filters),
   }),
   route({
@@ -33,7 +33,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/volumes/{volume}",
     operation: "volume",
     summary: "Describes a volume.",
-    answer: { kind: "json", status: 200, schema: Volume },
+    response: { kind: "json", status: 200, schema: Volume },
     run: ({ volumes }, { reference }) => volumes.volume(reference),
   }),
   route({
@@ -41,7 +41,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/volumes/{volume}",
     operation: "removeVolume",
     summary: "Removes a volume with its files. The files of a volume with options stay where they are.",
-    answer: { kind: "nothing" },
+    response: { kind: "nothing" },
     run: ({ volumes }, { reference }) => volumes.removeVolume(reference),
   }),
   route({
@@ -49,8 +49,8 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/volumes/prune",
     operation: "pruneVolumes",
     summary: "Removes the volumes that no sandbox has.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "json", status: 200, schema: VolumeRemoval },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "json", status: 200, schema: VolumeRemoval },
     run: ({ volumes }, { query }) => volumes.pruneVolumes(query.filters),
   }),
   route({
@@ -58,8 +58,8 @@ export const volumeRoutes: readonly AnyRoute[] = [
     path: "/v1/cluster/volumes",
     operation: "clusterVolumes",
     summary: "Lists the volumes of every node, including those of Docker and Podman.",
-    query: z.strictObject({ filters: FiltersText }),
-    answer: { kind: "list", item: NodeVolumes },
+    query: z.strictObject({ filters: FiltersParam }),
+    response: { kind: "list", item: NodeVolumes },
     run: ({ services }, { query }) => services.clusterVolumes(query.filters),
   }),
   route({
@@ -68,7 +68,7 @@ export const volumeRoutes: readonly AnyRoute[] = [
     operation: "releaseVolume",
     summary: "Lets the tasks that are bound to a volume run on other nodes. Moves and deletes no data.",
     query: VolumeMove,
-    answer: { kind: "json", status: 200, schema: VolumeRelease },
+    response: { kind: "json", status: 200, schema: VolumeRelease },
     run: ({ services }, { reference, query }) => services.releaseVolume(reference, query),
   }),
 ];

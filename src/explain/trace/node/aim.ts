@@ -1,21 +1,26 @@
 import { contains, type Id, type IpAddress } from "../../../core/index.ts";
 import { nodesWithTasks } from "../../../services/index.ts";
-import { most } from "../evidence.ts";
-import type { Aim, Sender } from "../questions.ts";
+import { limits } from "../evidence.ts";
+import type { Sender, TraceTarget } from "../questions.ts";
 import { lookUp } from "./look-up.ts";
-import { freeTags } from "./probe.ts";
+import { assignTags } from "./probe.ts";
 import { nameDenial } from "./rulings.ts";
-import { netnsOf, servicesAt, type TraceParts } from "./trace-parts.ts";
+import { netnsOf, servicesAt, type TraceDeps } from "./trace-parts.ts";
 
 /**
  * Resolves the target as the sender would and plans the probes. Services are load balanced round-robin, so a
  * service gets two probes per task. Throws SANDBOX_NOT_FOUND.
  */
-export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6: boolean): Promise<Aim> {
-  const { controller, node, facts } = parts;
+export async function resolveTarget(
+  deps: TraceDeps,
+  sender: Sender,
+  to: string,
+  isIpv6: boolean,
+): Promise<TraceTarget> {
+  const { controller, node, facts } = deps;
   const sandbox = sender.container === undefined ? undefined : controller.sandbox(sender.container);
   const networks = (sandbox?.endpoints() ?? []).map(({ networkId }) => controller.network(networkId).name);
-  const lookup = await lookUp(parts, sandbox, to, isIpv6);
+  const lookup = await lookUp(deps, sandbox, to, isIpv6);
   const { addresses } = lookup;
 
   // A node has to subscribe to a network to learn who owns its addresses.
@@ -23,32 +28,32 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
     if (subnets.some(({ subnet }) => addresses.some((address) => contains(subnet, address))))
       await node.overlay.follow(id);
 
-  const hosts = hostsAt(parts, addresses);
+  const hosts = hostsAt(deps, addresses);
   const isToHost =
     hosts.length > 0 || facts.hostAddresses().some(({ address }) => addresses.includes(address));
-  const [service] = servicesAt(parts, sender, addresses).filter(
+  const [service] = servicesAt(deps, sender, addresses).filter(
     ({ vips }) => isToHost || vips.some((vip) => addresses.includes(vip)),
   );
   const tasks = service === undefined ? new Map<Id, number>() : nodesWithTasks(node.records, service);
   const count = [...tasks.values()].reduce((sum, one) => sum + one, 0);
-  const copies = count > 1 && addresses.length === 1 ? Math.min(most.probes, 2 * count) : 1;
+  const copies = count > 1 && addresses.length === 1 ? Math.min(limits.probes, 2 * count) : 1;
   const targets = addresses.flatMap((address) => Array.from({ length: copies }, () => address));
-  const holders = node.records.networks.flatMap(({ id }) =>
+  const owners = node.records.networks.flatMap(({ id }) =>
     addresses.flatMap((address) => node.records.addresses.holderOf(id, address) ?? []),
   );
 
   const denial =
-    sandbox && addresses.length === 0 && lookup.upstream ? nameDenial(parts, sandbox, to, sender) : undefined;
+    sandbox && addresses.length === 0 && lookup.upstream ? nameDenial(deps, sandbox, to, sender) : undefined;
 
   return {
     lookup,
     ...(denial && { denial }),
-    networks: networks.slice(0, most.items),
+    networks: networks.slice(0, limits.items),
     ...(service && { service: { name: service.name, isVip: !isToHost, tasks: count } }),
-    ...freeTags(netnsOf(parts, sender), sender, targets, parts.random),
-    nodes: [...new Set([...holders, ...tasks.keys(), ...hosts])]
+    ...assignTags(netnsOf(deps, sender), sender, targets, deps.random),
+    nodes: [...new Set([...owners, ...tasks.keys(), ...hosts])]
       .filter((id) => node.records.node(id) !== undefined)
-      .slice(0, most.items),
+      .slice(0, limits.items),
   };
 }
 
@@ -56,7 +61,7 @@ export async function aim(parts: TraceParts, sender: Sender, to: string, isIpv6:
  * Returns the nodes with one of `addresses`. Records list only one or two addresses per node, so this falls
  * back to every node on the same subnet.
  */
-function hostsAt({ node }: TraceParts, addresses: readonly IpAddress[]): readonly Id[] {
+function hostsAt({ node }: TraceDeps, addresses: readonly IpAddress[]): readonly Id[] {
   const { nodes } = node.records;
   const known = nodes.filter(({ address, vtep }) => addresses.includes(address) || addresses.includes(vtep));
   const nearby = nodes.filter(({ subnets }) =>

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { inNetnsAt } from "../../../kernel/index.ts";
-import type { Counter } from "../evidence.ts";
+import type { KernelCounter } from "../evidence.ts";
 
 /** The kernel's names for each counter, as printed by nstat(8). */
-const kernelNames: Readonly<Record<Counter, readonly string[]>> = {
+const kernelNames: Readonly<Record<KernelCounter, readonly string[]>> = {
   "reverse path": ["TcpExtIPReversePathFilter"],
   checksum: [
     "TcpInCsumErrors",
@@ -30,13 +30,13 @@ export function readProcFiles(netns: string, paths: readonly string[]): readonly
 }
 
 /** Snapshots the counters and returns a function listing those that grew. Both throw KernelError. */
-export function watchCounters(netns: string): () => readonly Counter[] {
+export function watchCounters(netns: string): () => readonly KernelCounter[] {
   const before = readCounters(netns);
   return () => {
     const now = readCounters(netns);
-    const hasRisen = (name: string) => (now.get(name) ?? 0) > (before.get(name) ?? 0);
-    const counters = Object.keys(kernelNames) as Counter[]; // the record has exactly these keys
-    return counters.filter((counter) => kernelNames[counter].some(hasRisen));
+    const increased = (name: string) => (now.get(name) ?? 0) > (before.get(name) ?? 0);
+    const counters = Object.keys(kernelNames) as KernelCounter[]; // the record has exactly these keys
+    return counters.filter((counter) => kernelNames[counter].some(increased));
   };
 }
 

@@ -3,13 +3,13 @@
 import { familyOf, protocolNumbers } from "../../../core/index.ts";
 import type { TunnelPorts } from "../../../drivers/index.ts";
 import { nftables } from "../../../kernel/netlink/index.ts";
-import type { Sighting } from "../evidence.ts";
-import type { Round } from "../questions.ts";
+import type { TraceEvent } from "../evidence.ts";
+import type { ProbeRound } from "../questions.ts";
 
 const { jump, limit, match, meta, payload, payloadBits, rules, setMeta } = nftables;
 
 /** A rule that matches a traced packet, along with the packet's probe, direction and layer. */
-export interface Mark extends Pick<Sighting, "probe" | "way" | "layer"> {
+export interface Mark extends Pick<TraceEvent, "probe" | "direction" | "layer"> {
   readonly clauses: readonly nftables.Clause[];
 }
 
@@ -24,7 +24,7 @@ const hooks = ["prerouting", "input", "forward", "output", "postrouting"] as con
 const flags = { syn: 0x02, reset: 0x04, push: 0x08 } as const;
 const icmp = { 4: { protocol: 1, there: 8, back: 0 }, 6: { protocol: 58, there: 128, back: 129 } } as const;
 /** Combined size of the UDP, VXLAN and Ethernet headers, and the layout of the inner IP header. */
-const beforeInnerIp = 8 + 8 + 14;
+const innerIpOffset = 8 + 8 + 14;
 const innerIp = {
   4: { type: 0x0800, protocolAt: 9, bytes: 20 },
   6: { type: 0x86dd, protocolAt: 6, bytes: 40 },
@@ -34,37 +34,41 @@ const neighbourDiscovery = { from: 135, to: 136 } as const;
 const samplesPerSecond = 20;
 
 /** Returns the marks for a table family. Hosts pass `tunnels` to also match encapsulated probes. */
-export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: TunnelPorts): readonly Mark[] {
-  const ofProbes = round.probes.flatMap(({ address, tag }, probe) =>
-    (["there", "back"] as const).flatMap((way): Mark[] => {
+export function marksFor(
+  round: ProbeRound,
+  family: nftables.TableFamily,
+  tunnels?: TunnelPorts,
+): readonly Mark[] {
+  const probeMarks = round.probes.flatMap(({ address, tag }, probe) =>
+    (["there", "back"] as const).flatMap((direction): Mark[] => {
       const ip = innerIp[familyOf(address)];
       const protocol =
         round.protocol === "icmp" ? icmp[familyOf(address)].protocol : protocolNumbers[round.protocol];
-      const isTagged = (offset: number) => transportMatches(round, { address, tag }, way, offset);
+      const isTagged = (offset: number) => transportMatches(round, { address, tag }, direction, offset);
       const inner: Mark = {
         probe,
-        way,
+        direction,
         layer: "inner",
         clauses: [match(meta("l4proto"), "==", protocol), ...isTagged(0)],
       };
       if (tunnels === undefined) return [inner];
       const clauses = [
         match(payload("udp dport"), "==", { from: tunnels.clear, to: tunnels.encrypted }),
-        match(bytesAt(beforeInnerIp - 2, 2), "==", ip.type),
-        match(bytesAt(beforeInnerIp + ip.protocolAt, 1), "==", protocol),
-        ...isTagged(beforeInnerIp + ip.bytes),
+        match(bytesAt(innerIpOffset - 2, 2), "==", ip.type),
+        match(bytesAt(innerIpOffset + ip.protocolAt, 1), "==", protocol),
+        ...isTagged(innerIpOffset + ip.bytes),
       ];
-      return [inner, { probe, way, layer: "tunnel", clauses }];
+      return [inner, { probe, direction, layer: "tunnel", clauses }];
     }),
   );
   const sample = (layer: Mark["layer"], clause: nftables.Clause): Mark => ({
-    way: "there",
+    direction: "there",
     layer,
     // Scale the limit, because each packet is counted in several chains.
     clauses: [clause, limit(samplesPerSecond * hooks.length, 1, samplesPerSecond * hooks.length)],
   });
   return [
-    ...ofProbes,
+    ...probeMarks,
     sample("neighbour", match(payload("icmpv6 type"), "==", neighbourDiscovery)),
     ...(family === "bridge" ? [sample("neighbour", match(meta("protocol"), "==", "arp"))] : []),
     ...(tunnels === undefined ? [] : [sample("esp", match(meta("l4proto"), "==", "esp"))]),
@@ -73,25 +77,25 @@ export function marksFor(round: Round, family: nftables.TableFamily, tunnels?: T
 
 /** Matches a probe's or reply's transport header, `offset` bytes past the outer transport header. */
 function transportMatches(
-  { protocol, size }: Round,
-  { address, tag }: Round["probes"][number],
-  way: Mark["way"],
+  { protocol, size }: ProbeRound,
+  { address, tag }: ProbeRound["probes"][number],
+  direction: Mark["direction"],
   offset: number,
 ): readonly nftables.Clause[] {
   if (protocol === "icmp")
     return [
-      match(bytesAt(offset, 1), "==", icmp[familyOf(address)][way]),
+      match(bytesAt(offset, 1), "==", icmp[familyOf(address)][direction]),
       match(bytesAt(offset + 4, 2), "==", tag),
     ];
-  const hasPort = match(bytesAt(offset + (way === "there" ? 0 : 2), 2), "==", tag);
+  const hasPort = match(bytesAt(offset + (direction === "there" ? 0 : 2), 2), "==", tag);
   if (protocol === "udp") return [hasPort];
   // Trace one packet per connection: the SYN, or for size probes, the large packet after the handshake.
   const tcpFlags = bytesAt(offset + 13, 1);
   if (size === undefined)
-    return [hasPort, match(tcpFlags, "has", way === "there" ? flags.syn : flags.syn | flags.reset)];
+    return [hasPort, match(tcpFlags, "has", direction === "there" ? flags.syn : flags.syn | flags.reset)];
   return [
     hasPort,
-    way === "there" ? match(tcpFlags, "has", flags.push) : match(tcpFlags, "lacks", flags.syn),
+    direction === "there" ? match(tcpFlags, "has", flags.push) : match(tcpFlags, "lacks", flags.syn),
   ];
 }
 

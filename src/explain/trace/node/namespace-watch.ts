@@ -1,4 +1,4 @@
-import { longestMessage } from "../../../cluster/index.ts";
+import { maxMessageLength } from "../../../cluster/index.ts";
 import type { TunnelPorts } from "../../../drivers/index.ts";
 import { inNetnsAt, isKernelError, isOwnTable, traceTablePrefix } from "../../../kernel/index.ts";
 import {
@@ -7,19 +7,19 @@ import {
   NetlinkSocket,
   nftables,
 } from "../../../kernel/netlink/index.ts";
-import type { RuleMatch, Sighting } from "../evidence.ts";
-import type { Round } from "../questions.ts";
+import type { RuleMatch, TraceEvent } from "../evidence.ts";
+import type { ProbeRound } from "../questions.ts";
 import { type Mark, markChain, marksFor, markTable } from "./marks.ts";
-import { sightingsOf } from "./sightings.ts";
+import { traceEventsOf } from "./sightings.ts";
 
 /** Caps the events read, because a container with NET_ADMIN can enable tracing for all its packets. */
-const mostEvents = 20_000;
+const maxEvents = 20_000;
 
 /**
  * Marks probes in one network namespace and collects the kernel's trace events. The tables are owned by the
  * netlink socket, so the kernel deletes them even if this process is killed.
  */
-export class NamespaceWatch {
+export class NamespaceTracer {
   readonly #socket: NetlinkSocket;
   readonly #events: MulticastSocket;
   readonly #table: string;
@@ -29,7 +29,7 @@ export class NamespaceWatch {
   readonly #chains = new Map<string, readonly nftables.Rule[]>();
 
   /** Set `host` to trace the host's bridges and tunnels too. Cleans up and throws on KernelError. */
-  constructor(netns: string, round: Round, host?: { readonly tunnels: TunnelPorts | undefined }) {
+  constructor(netns: string, round: ProbeRound, host?: { readonly tunnels: TunnelPorts | undefined }) {
     this.#table = traceTablePrefix + round.id.slice(0, 12);
     this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
     try {
@@ -53,17 +53,17 @@ export class NamespaceWatch {
   }
 
   /** Returns the events so far, with only decisive rules unless `isVerbose`. Throws KernelError. */
-  sightings(
+  traceEvents(
     linkName: (index: number | undefined) => string | undefined,
     isVerbose: boolean,
-  ): readonly Sighting[] {
-    const events: nftables.TraceEvent[] = [];
+  ): readonly TraceEvent[] {
+    const events: nftables.NftTraceEvent[] = [];
     for (const message of this.#events.drain()) {
       const event = nftables.decodeTraceEvent(message);
-      if (event !== undefined && events.push(event) > mostEvents)
+      if (event !== undefined && events.push(event) > maxEvents)
         throw new Error("the kernel traces too many other packets there");
     }
-    return sightingsOf(events, {
+    return traceEventsOf(events, {
       table: this.#table,
       markOf: ({ family, handle }) => this.#marks.get(`${family} ${handle}`),
       matchOf: (event) => this.#matchOf(event, isVerbose),
@@ -74,7 +74,7 @@ export class NamespaceWatch {
   /** Deletes the tables. Never rejects. */
   async close(): Promise<void> {
     this.#events.close();
-    await this.#socket.closeSlowly().catch(() => {}); // the descriptor is closed anyway
+    await this.#socket.closeAsync().catch(() => {}); // the descriptor is closed anyway
   }
 
   #addTable(family: nftables.TableFamily, marks: readonly Mark[], devices?: readonly string[]): void {
@@ -95,12 +95,12 @@ export class NamespaceWatch {
     }
   }
 
-  #matchOf(event: nftables.TraceEvent, isVerbose: boolean): RuleMatch | undefined {
+  #matchOf(event: nftables.NftTraceEvent, isVerbose: boolean): RuleMatch | undefined {
     const { family, table, chain, type, handle, verdict } = event;
     const isShown = verdict === "drop" || verdict === "queue" || isVerbose;
     const mayBeForeignNat = type === "rule" && verdict === "accept" && !isOwnTable(table);
     if (type === "return" || !(isShown || mayBeForeignNat)) return undefined;
-    const text = type === "policy" ? `policy ${verdict}` : this.#ruleText(event).slice(0, longestMessage);
+    const text = type === "policy" ? `policy ${verdict}` : this.#ruleText(event).slice(0, maxMessageLength);
     if (!isShown && !/nat to|NAT|masquerade|redir/i.test(text)) return undefined;
     return {
       table: `${family} ${table}`,
@@ -111,7 +111,7 @@ export class NamespaceWatch {
     };
   }
 
-  #ruleText({ family, table, chain, handle }: nftables.TraceEvent): string {
+  #ruleText({ family, table, chain, handle }: nftables.NftTraceEvent): string {
     const [name, key] = [{ family, table }, `${family} ${table} ${chain}`];
     const elementsOf = (set: string) =>
       nftables

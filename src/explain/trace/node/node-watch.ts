@@ -1,95 +1,98 @@
-import { longestMessage } from "../../../cluster/index.ts";
+import { maxMessageLength } from "../../../cluster/index.ts";
 import type { Sandbox } from "../../../cnm/index.ts";
 import { addressPart, compact, familyOf, type IpAddress, messageOf, within } from "../../../core/index.ts";
 import { tunnelPorts } from "../../../drivers/index.ts";
 import { isUnspecified } from "../../../ports/index.ts";
-import { most, type NodeReport, type Owner, type Place, type Sighting } from "../evidence.ts";
-import type { ReportRequest, Round } from "../questions.ts";
-import { rulingsOf } from "./rulings.ts";
-import { meshProxyTarget, meshServicesAt, servicesAt, type TraceParts } from "./trace-parts.ts";
-import { hostEndOf, type PlaceToWatch, WatchedPlace } from "./watched-place.ts";
+import {
+  type AddressOwner,
+  limits,
+  type NetnsReport,
+  type NodeReport,
+  type TraceEvent,
+} from "../evidence.ts";
+import type { ProbeRound, ReportRequest } from "../questions.ts";
+import { decisionsOf } from "./rulings.ts";
+import { meshProxyTarget, meshServicesAt, servicesAt, type TraceDeps } from "./trace-parts.ts";
+import { hostEndOf, type NetnsSpec, TracedNetns } from "./watched-place.ts";
 
 /** How long a report waits for the drift check. */
-const driftMs = 400;
+const driftTimeoutMs = 400;
 
 /** Traces one round of probes on this node, in the host and in any container they may reach. */
-export class NodeWatch {
-  readonly #parts: TraceParts;
-  readonly #round: Round;
-  readonly #host: WatchedPlace;
+export class NodeTracer {
+  readonly #deps: TraceDeps;
+  readonly #round: ProbeRound;
+  readonly #host: TracedNetns;
   /** Each container with its tracer, or the error that prevented tracing it. */
-  readonly #containers: readonly (readonly [PlaceToWatch, WatchedPlace | string])[];
+  readonly #containers: readonly (readonly [NetnsSpec, TracedNetns | string])[];
 
   /** Throws KernelError if the host namespace can't be traced. */
-  constructor(parts: TraceParts, round: Round) {
-    const port = parts.node.records.fabric?.dataPort;
-    const sandboxes = sandboxesOnTheWay(parts, round).map((sandbox) => placeOf(parts, sandbox));
-    this.#parts = parts;
+  constructor(deps: TraceDeps, round: ProbeRound) {
+    const port = deps.node.records.fabric?.dataPort;
+    const sandboxes = sandboxesOnPath(deps, round).map((sandbox) => netnsSpecOf(deps, sandbox));
+    this.#deps = deps;
     this.#round = round;
-    this.#host = new WatchedPlace(
-      { container: "", endpoints: [], netns: parts.hostNetns },
+    this.#host = new TracedNetns(
+      { container: "", endpoints: [], netns: deps.hostNetns },
       round,
       port === undefined ? undefined : tunnelPorts(port),
     );
-    this.#containers = sandboxes.map((place) => [
-      place,
-      orReason(() => new WatchedPlace(place, round, undefined)),
-    ]);
+    this.#containers = sandboxes.map((ns) => [ns, orError(() => new TracedNetns(ns, round, undefined))]);
   }
 
   /** Returns everything this node observed. Throws KernelError. */
   async report(request: ReportRequest): Promise<NodeReport> {
     const hostLinks = this.#host.links();
-    const hostSightings = this.#host.sightings(hostLinks, request);
-    const containers = this.#containers.map(([place, watched]) => {
-      const look = (one: WatchedPlace, links = one.links()) => ({
+    const hostTraceEvents = this.#host.traceEvents(hostLinks, request);
+    const containers = this.#containers.map(([ns, watched]) => {
+      const collect = (one: TracedNetns, links = one.links()) => ({
         watched: one,
         links,
-        sightings: one.sightings(links, request),
+        traceEvents: one.traceEvents(links, request),
       });
-      return { place, seen: typeof watched === "string" ? watched : orReason(() => look(watched)) };
+      return { ns, seen: typeof watched === "string" ? watched : orError(() => collect(watched)) };
     });
     const seen = containers.flatMap((one) => (typeof one.seen === "string" ? [] : one.seen));
-    const sightings = [...hostSightings, ...seen.flatMap((one) => one.sightings)].filter(
+    const traceEvents = [...hostTraceEvents, ...seen.flatMap((one) => one.traceEvents)].filter(
       ({ probe }) => probe !== undefined,
     );
     const addresses = [
       ...new Set([
         ...this.#round.probes.map(({ address }) => address),
-        ...sightings.flatMap(({ source, destination }) => [source, destination]),
+        ...traceEvents.flatMap(({ source, destination }) => [source, destination]),
       ]),
     ];
-    const owners = ownersOf(this.#parts, addresses, sightings);
-    const { own } = this.#parts.node.records; // a lost packet may have been headed for this node
-    const concerns = {
+    const owners = ownersOf(this.#deps, addresses, traceEvents);
+    const { own } = this.#deps.node.records; // a lost packet may have been headed for this node
+    const scope = {
       addresses: [
         ...(own ? [own.vtep, own.address] : []),
         ...addresses,
         ...owners.flatMap(({ vtep }) => vtep ?? []),
       ],
       links: seen.flatMap(({ links }) => links.flatMap((link) => hostEndOf(link, hostLinks) ?? [])),
-      networks: containers.flatMap(({ place }) => place.endpoints.map(({ network }) => network)),
+      networks: containers.flatMap(({ ns }) => ns.endpoints.map(({ network }) => network)),
       macs: owners.flatMap(({ mac }) => mac ?? []),
     };
-    const places = containers.map(({ place, seen: one }) => {
+    const namespaces = containers.map(({ ns, seen: one }) => {
       const described =
         typeof one === "string"
           ? one
-          : orReason(() => one.watched.describe(one.sightings, one.links, hostLinks, concerns));
-      return typeof described === "string" ? unseenPlace(place, described) : described;
+          : orError(() => one.watched.describe(one.traceEvents, one.links, hostLinks, scope));
+      return typeof described === "string" ? failedReport(ns, described) : described;
     });
-    const rulings = rulingsOf(this.#parts, this.#round, hostSightings);
+    const decisions = decisionsOf(this.#deps, this.#round, hostTraceEvents);
     return compact({
-      places: [this.#host.describe(hostSightings, hostLinks, hostLinks, concerns), ...places],
+      namespaces: [this.#host.describe(hostTraceEvents, hostLinks, hostLinks, scope), ...namespaces],
       owners,
-      rulings: rulings.length === 0 ? undefined : rulings,
+      decisions: decisions.length === 0 ? undefined : decisions,
       meshService: meshServicesAt(
-        this.#parts,
+        this.#deps,
         this.#round,
         this.#round.probes.map(({ address }) => address),
       )[0]?.name,
-      proxyTarget: proxyTargetOf(this.#parts, this.#round),
-      drift: request.hasFailed ? await driftOf(this.#parts) : [],
+      proxyTarget: proxyTargetOf(this.#deps, this.#round),
+      drift: request.hasFailed ? await driftOf(this.#deps) : [],
     });
   }
 
@@ -101,24 +104,24 @@ export class NodeWatch {
 }
 
 /** Returns errors as strings, so that a container exiting midway doesn't abort the trace. */
-function orReason<T>(work: () => T): T | string {
+function orError<T>(work: () => T): T | string {
   try {
     return work();
   } catch (error) {
-    return messageOf(error).slice(0, longestMessage);
+    return messageOf(error).slice(0, maxMessageLength);
   }
 }
 
-function unseenPlace({ container, endpoints }: PlaceToWatch, failure: string): Place {
-  const nothing = { sightings: [], links: [], routes: [], neighbours: [], fdb: [], counters: [] };
+function failedReport({ container, endpoints }: NetnsSpec, failure: string): NetnsReport {
+  const nothing = { traceEvents: [], links: [], routes: [], neighbours: [], fdb: [], counters: [] };
   return { container, endpoints, failure, ...nothing, usesLegacyIptables: false, isConntrackFull: false };
 }
 
 /** Returns the source container and those that may receive a probe, most likely first. */
-function sandboxesOnTheWay(parts: TraceParts, round: Round): readonly Sandbox[] {
-  const { controller, facts, node } = parts;
+function sandboxesOnPath(deps: TraceDeps, round: ProbeRound): readonly Sandbox[] {
+  const { controller, facts, node } = deps;
   const addresses = round.probes.map(({ address }) => address);
-  const services = servicesAt(parts, round, addresses).map(({ id }) => id);
+  const services = servicesAt(deps, round, addresses).map(({ id }) => id);
   const isToHost = facts.hostAddresses().some(({ address }) => addresses.includes(address));
   const endpointsOf = (sandbox: Sandbox) => sandbox.endpoints().map((endpoint) => endpoint.record());
   const reasons: readonly ((sandbox: Sandbox) => boolean)[] = [
@@ -139,10 +142,10 @@ function sandboxesOnTheWay(parts: TraceParts, round: Round): readonly Sandbox[] 
     (sandbox) => isToHost && sandbox.info().handover === true,
   ];
   const sandboxes = controller.sandboxes().filter((sandbox) => !sandbox.info().hostNetns);
-  return [...new Set(reasons.flatMap((reason) => sandboxes.filter(reason)))].slice(0, most.containers);
+  return [...new Set(reasons.flatMap((reason) => sandboxes.filter(reason)))].slice(0, limits.containers);
 }
 
-function placeOf({ controller }: TraceParts, sandbox: Sandbox): PlaceToWatch {
+function netnsSpecOf({ controller }: TraceDeps, sandbox: Sandbox): NetnsSpec {
   const endpoints = sandbox.endpoints().map((endpoint) => {
     const { name, driver } = controller.network(endpoint.networkId);
     const { macAddress: mac, addresses } = endpoint.record();
@@ -154,48 +157,56 @@ function placeOf({ controller }: TraceParts, sandbox: Sandbox): PlaceToWatch {
       addresses: addresses.map(({ address }) => addressPart(address)),
     });
   });
-  return { container: sandbox.containerId, netns: sandbox.key, endpoints: endpoints.slice(0, most.items) };
+  return { container: sandbox.containerId, netns: sandbox.key, endpoints: endpoints.slice(0, limits.items) };
 }
 
 /** Looks up the owners of the traced packets' IP and MAC addresses in this node's records. */
 function ownersOf(
-  { controller, node }: TraceParts,
+  { controller, node }: TraceDeps,
   addresses: readonly IpAddress[],
-  sightings: readonly Sighting[],
-): Owner[] {
-  const macs = new Set(sightings.map(({ mac }) => mac));
-  const ofNodes = node.records.nodes.flatMap(({ id, address, vtep, hostname: name }) => {
-    const way = addresses.includes(address) ? node.wireguard.statusOf(id) : undefined;
-    const wireguard = way && compact({ relay: way.relay?.hostname, isUp: way.isUp });
+  traceEvents: readonly TraceEvent[],
+): AddressOwner[] {
+  const macs = new Set(traceEvents.map(({ mac }) => mac));
+  const nodeOwners = node.records.nodes.flatMap(({ id, address, vtep, hostname: name }) => {
+    const status = addresses.includes(address) ? node.wireguard.statusOf(id) : undefined;
+    const wireguard = status && compact({ relay: status.relay?.hostname, isUp: status.isUp });
     return [...new Set([address, vtep])].map(
-      (one): Owner => compact({ address: one, kind: "node", name, wireguard } as const),
+      (one): AddressOwner => compact({ address: one, kind: "node", name, wireguard } as const),
     );
   });
-  const ofServices = controller
+  const serviceOwners = controller
     .services()
-    .flatMap(({ name, vips }) => vips.map((address): Owner => ({ address, kind: "service", name })));
-  const ofRemotes = controller.networks().flatMap(({ id, name: network }) =>
+    .flatMap(({ name, vips }) => vips.map((address): AddressOwner => ({ address, kind: "service", name })));
+  const remoteOwners = controller.networks().flatMap(({ id, name: network }) =>
     controller.remotes(id).flatMap(({ names: [name], macAddress: mac, vtep, ...remote }) => {
       const hostname = node.questions.hostnameOf(remote.node);
       const kind = name === undefined ? "node" : "container";
       return remote.addresses.map(
-        (address): Owner => ({ address, kind, name: name ?? hostname, node: hostname, network, mac, vtep }),
+        (address): AddressOwner => ({
+          address,
+          kind,
+          name: name ?? hostname,
+          node: hostname,
+          network,
+          mac,
+          vtep,
+        }),
       );
     }),
   );
-  return [...ofServices, ...ofRemotes, ...ofNodes]
+  return [...serviceOwners, ...remoteOwners, ...nodeOwners]
     .filter(({ address, mac }) => addresses.includes(address) || (mac !== undefined && macs.has(mac)))
-    .slice(0, 2 * most.items);
+    .slice(0, 2 * limits.items);
 }
 
 /** The proxy for a routing mesh port connects to the same port locally; see cnm/balancing/mesh.ts. */
-function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget"] {
+function proxyTargetOf(deps: TraceDeps, round: ProbeRound): NodeReport["proxyTarget"] {
   const { protocol, port, probes } = round;
   if (port === undefined) return undefined;
-  const inMesh = probes[0] && meshProxyTarget(parts, round, probes[0].address);
+  const inMesh = probes[0] && meshProxyTarget(deps, round, probes[0].address);
   if (inMesh !== undefined) return { address: inMesh, port };
   const family = familyOf(probes[0]?.address ?? "");
-  for (const sandbox of parts.controller.sandboxes()) {
+  for (const sandbox of deps.controller.sandboxes()) {
     const binding = sandbox
       .ports()
       .find(
@@ -204,17 +215,17 @@ function proxyTargetOf(parts: TraceParts, round: Round): NodeReport["proxyTarget
           one.hostPort === port &&
           (isUnspecified(one.hostAddress) || one.hostAddress === probes[0]?.address),
       );
-    const own = binding && placeOf(parts, sandbox).endpoints.flatMap(({ addresses }) => addresses);
+    const own = binding && netnsSpecOf(deps, sandbox).endpoints.flatMap(({ addresses }) => addresses);
     const address = own?.find((one) => familyOf(one) === family) ?? own?.[0];
     if (binding !== undefined && address !== undefined) return { address, port: binding.port };
   }
   return undefined;
 }
 
-async function driftOf({ controller, clock }: TraceParts): Promise<NodeReport["drift"]> {
+async function driftOf({ controller, clock }: TraceDeps): Promise<NodeReport["drift"]> {
   const compared = controller.drift().catch(() => undefined); // `weft drift` shows the error
-  const drifts = await within(clock, driftMs, compared);
+  const drifts = await within(clock, driftTimeoutMs, compared);
   return drifts
-    ?.slice(0, most.items)
-    .map(({ identity, drift }) => ({ identity: identity.slice(-longestMessage), drift }));
+    ?.slice(0, limits.items)
+    .map(({ identity, drift }) => ({ identity: identity.slice(-maxMessageLength), drift }));
 }

@@ -9,7 +9,7 @@ import {
   type Random,
   waitUntil,
 } from "../../../core/index.ts";
-import { harmlessQuery } from "../../../dns/index.ts";
+import { localhostQuery } from "../../../dns/index.ts";
 import {
   connectionState,
   inNetnsAt,
@@ -19,15 +19,15 @@ import {
   socketAddress,
   sys,
 } from "../../../kernel/index.ts";
-import type { Outcome } from "../evidence.ts";
-import type { Aim, Probe, Round, Sender } from "../questions.ts";
+import type { ProbeOutcome } from "../evidence.ts";
+import type { Probe, ProbeRound, Sender, TraceTarget } from "../questions.ts";
 
 /** Reply timeout. Allows for one retransmission after 1 s, by the kernel for TCP or by us otherwise. */
-const answerMs = 1900;
-const againAfterMs = 1000;
+const replyTimeoutMs = 1900;
+const retryMs = 1000;
 /** How long to wait to see if the server closes a new connection, and the socket poll interval. */
 const closeMs = 20;
-const everyMs = 4;
+const intervalMs = 4;
 
 /** Per-family socket domain, IP header size and ICMP constants (RFC 792, RFC 4443 §4). */
 const families = {
@@ -40,12 +40,12 @@ const headerBytes = { tcp: 32, datagram: 8 } as const;
 const sparePorts = { from: 61_100, count: 4400 } as const;
 
 /** Assigns each probe a tag. Uses ephemeral ports, so that firewalls treat it like real traffic. */
-export function freeTags(
+export function assignTags(
   netns: string,
   sender: Sender,
   targets: readonly IpAddress[],
   random: Random,
-): Pick<Aim, "probes" | "hasNoFreePort"> {
+): Pick<TraceTarget, "probes" | "hasNoFreePort"> {
   const spare =
     sparePorts.from + (Buffer.from(random.bytes(2)).readUInt16BE() % (sparePorts.count - targets.length));
   const sockets: number[] = [];
@@ -73,14 +73,19 @@ export function freeTags(
 }
 
 /** Sends a probe and waits for the reply. Throws KernelError only if socket setup fails. */
-export async function sendProbe(netns: string, round: Round, probe: Probe, clock: Clock): Promise<Outcome> {
+export async function sendProbe(
+  netns: string,
+  round: ProbeRound,
+  probe: Probe,
+  clock: Clock,
+): Promise<ProbeOutcome> {
   const { address, tag } = probe;
   const fd = open(netns, round, address);
   try {
     if (round.protocol !== "icmp")
       sys.bind(fd, socketAddress(families[familyOf(address)].any, tag), `port ${tag}`);
     sys.connectNow(fd, socketAddress(address, round.port ?? 0), address);
-    return { result: await (round.protocol === "tcp" ? connection : datagram)(fd, round, probe, clock) };
+    return { result: await (round.protocol === "tcp" ? probeTcp : probeDatagram)(fd, round, probe, clock) };
   } catch (error) {
     if (isKernelError(error) && error.call !== "bind") return { result: "error", errno: error.errnoName };
     if (error instanceof SocketError) return { result: "error", errno: error.message };
@@ -93,14 +98,14 @@ export async function sendProbe(netns: string, round: Round, probe: Probe, clock
 /** A pending socket error. The message is the errno name. */
 class SocketError extends Error {}
 
-async function connection(
+async function probeTcp(
   fd: number,
-  { size }: Round,
+  { size }: ProbeRound,
   { address }: Probe,
   clock: Clock,
-): Promise<Outcome["result"]> {
-  const until = (condition: () => boolean, withinMs = answerMs) =>
-    waitUntil(clock, { withinMs, everyMs }, condition);
+): Promise<ProbeOutcome["result"]> {
+  const until = (condition: () => boolean, timeoutMs = replyTimeoutMs) =>
+    waitUntil(clock, { timeoutMs, intervalMs }, condition);
   let state = connectionState(fd);
   const hasAnswer = () => {
     if (state === "pending") state = connectionState(fd);
@@ -124,17 +129,19 @@ async function connection(
     return (await until(isAcknowledged)) ? "answered" : "stalled";
   }
   // Send at most one MSS. More would travel as a GSO packet, which veths and bridges pass regardless of MTU.
-  const bytes = Math.min(
-    size - families[familyOf(address)].ipBytes - headerBytes.tcp,
-    segmentsOf(fd).mostBytes,
-  );
+  const bytes = Math.min(size - families[familyOf(address)].ipBytes - headerBytes.tcp, segmentsOf(fd).mss);
   // Most servers ignore empty lines.
   if (errnoOf(() => sys.sendNow(fd, Buffer.alloc(bytes, "\n"), bytes)) !== undefined) return "closed";
   return (await until(isAcknowledged)) ? "answered" : "silent";
 }
 
-async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): Promise<Outcome["result"]> {
-  const message = messageOf(round, probe);
+async function probeDatagram(
+  fd: number,
+  round: ProbeRound,
+  probe: Probe,
+  clock: Clock,
+): Promise<ProbeOutcome["result"]> {
+  const message = buildMessage(round, probe);
   const { domain, reply } = families[familyOf(probe.address)];
   const received = Buffer.alloc(128);
   // EMSGSIZE from path MTU discovery isn't a failure: the kernel fragments the next packet.
@@ -155,19 +162,19 @@ async function datagram(fd: number, round: Round, probe: Probe, clock: Clock): P
     }
     return false;
   };
-  for (const withinMs of [againAfterMs, answerMs - againAfterMs]) {
+  for (const timeoutMs of [retryMs, replyTimeoutMs - retryMs]) {
     unlessTooLarge(() => sys.sendNow(fd, message, message.length));
-    if (await waitUntil(clock, { withinMs, everyMs }, isAnswered)) return "answered";
+    if (await waitUntil(clock, { timeoutMs, intervalMs }, isAnswered)) return "answered";
   }
   return "silent";
 }
 
-function messageOf({ protocol, port, size = 0 }: Round, { address, tag }: Probe): Buffer {
+function buildMessage({ protocol, port, size = 0 }: ProbeRound, { address, tag }: Probe): Buffer {
   const { ipBytes, request } = families[familyOf(address)];
-  const words = protocol === "udp" && port === 53 ? harmlessQuery() : Buffer.from("weft trace\n");
-  const padding = Buffer.alloc(Math.max(0, size - ipBytes - headerBytes.datagram - words.length), "\n");
-  if (protocol === "udp") return Buffer.concat([words, padding]);
-  const echo = Buffer.concat([Buffer.of(request, 0, 0, 0, tag >> 8, tag & 0xff, 0, 1), words, padding]);
+  const payload = protocol === "udp" && port === 53 ? localhostQuery() : Buffer.from("weft trace\n");
+  const padding = Buffer.alloc(Math.max(0, size - ipBytes - headerBytes.datagram - payload.length), "\n");
+  if (protocol === "udp") return Buffer.concat([payload, padding]);
+  const echo = Buffer.concat([Buffer.of(request, 0, 0, 0, tag >> 8, tag & 0xff, 0, 1), payload, padding]);
   echo.writeUInt16BE(internetChecksum(echo), 2); // the kernel does this for ICMPv6
   return echo;
 }

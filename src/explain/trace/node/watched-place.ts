@@ -2,18 +2,18 @@ import { addressPart, compact, familyOf, type IpAddress, isLinkLocal } from "../
 import type { TunnelPorts } from "../../../drivers/index.ts";
 import { inNetnsAt, isKernelError, isOwnLink, listListeners } from "../../../kernel/index.ts";
 import { NETLINK_ROUTE, NetlinkSocket, rtnetlink } from "../../../kernel/netlink/index.ts";
-import { type Link, most, type Place, type Sighting } from "../evidence.ts";
-import type { ReportRequest, Round } from "../questions.ts";
+import { limits, type NetnsReport, type TraceEvent, type TraceLink } from "../evidence.ts";
+import type { ProbeRound, ReportRequest } from "../questions.ts";
 import { readProcFiles, watchCounters } from "./counters.ts";
-import { NamespaceWatch } from "./namespace-watch.ts";
+import { NamespaceTracer } from "./namespace-watch.ts";
 
 /** A network namespace that a probe may pass through. */
-export interface PlaceToWatch extends Pick<Place, "container" | "endpoints"> {
+export interface NetnsSpec extends Pick<NetnsReport, "container" | "endpoints"> {
   readonly netns: string;
 }
 
 /** Addresses, links, networks and remote MACs to report on, beyond those seen in trace events. */
-export interface Concerns {
+export interface ReportScope {
   readonly addresses: readonly IpAddress[];
   readonly links: readonly string[];
   readonly networks: readonly string[];
@@ -21,27 +21,27 @@ export interface Concerns {
 }
 
 /** Neighbor states that mean resolution hasn't succeeded: NUD_INCOMPLETE and NUD_FAILED. */
-const unanswered = 0x01 | 0x20;
+const unresolved = 0x01 | 0x20;
 
 /** Collects a namespace's trace events and network state. All methods throw KernelError. */
-export class WatchedPlace {
-  readonly #place: PlaceToWatch;
-  readonly #round: Round;
+export class TracedNetns {
+  readonly #spec: NetnsSpec;
+  readonly #round: ProbeRound;
   readonly #tunnels: TunnelPorts | undefined;
   readonly #socket: NetlinkSocket;
-  readonly #watch: NamespaceWatch;
-  readonly #risenCounters: ReturnType<typeof watchCounters>;
+  readonly #tracer: NamespaceTracer;
+  readonly #changedCounters: ReturnType<typeof watchCounters>;
   readonly #qdiscs: readonly rtnetlink.Qdisc[];
 
-  constructor(place: PlaceToWatch, round: Round, tunnels: TunnelPorts | undefined) {
-    this.#place = place;
+  constructor(spec: NetnsSpec, round: ProbeRound, tunnels: TunnelPorts | undefined) {
+    this.#spec = spec;
     this.#round = round;
     this.#tunnels = tunnels;
-    this.#risenCounters = watchCounters(place.netns);
-    this.#socket = inNetnsAt(place.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
+    this.#changedCounters = watchCounters(spec.netns);
+    this.#socket = inNetnsAt(spec.netns, () => NetlinkSocket.open(NETLINK_ROUTE));
     try {
       this.#qdiscs = rtnetlink.listQdiscs(this.#socket);
-      this.#watch = new NamespaceWatch(place.netns, round, place.container === "" ? { tunnels } : undefined);
+      this.#tracer = new NamespaceTracer(spec.netns, round, spec.container === "" ? { tunnels } : undefined);
     } catch (error) {
       this.#socket.close();
       throw error;
@@ -53,27 +53,27 @@ export class WatchedPlace {
   }
 
   /** Returns the trace events for the requested probes, plus any relevant sampled packets. */
-  sightings(links: readonly rtnetlink.Link[], { probes, isVerbose }: ReportRequest): readonly Sighting[] {
-    const isTelling = ({ probe, layer, hook, rules }: Sighting) =>
+  traceEvents(links: readonly rtnetlink.Link[], { probes, isVerbose }: ReportRequest): readonly TraceEvent[] {
+    const isRelevant = ({ probe, layer, hook, rules }: TraceEvent) =>
       probe === undefined
         ? rules.some(({ verdict }) => verdict === "drop") || (layer === "esp" && hook === "input")
         : probes.includes(probe);
-    return this.#watch
-      .sightings((index) => nameOf(links, index), isVerbose)
-      .filter(isTelling)
-      .slice(0, most.sightings);
+    return this.#tracer
+      .traceEvents((index) => nameOf(links, index), isVerbose)
+      .filter(isRelevant)
+      .slice(0, limits.traceEvents);
   }
 
   /** Returns a snapshot of the namespace state that is relevant to the probes. */
   describe(
-    sightings: readonly Sighting[],
+    traceEvents: readonly TraceEvent[],
     links: readonly rtnetlink.Link[],
     hostLinks: readonly rtnetlink.Link[],
-    concerns: Concerns,
-  ): Place {
-    const { container, endpoints, netns } = this.#place;
-    const seen = sightings.flatMap(({ source, destination }) => [source, destination]);
-    const addresses = [...new Set([...concerns.addresses, ...seen])].slice(0, most.items);
+    scope: ReportScope,
+  ): NetnsReport {
+    const { container, endpoints, netns } = this.#spec;
+    const seen = traceEvents.flatMap(({ source, destination }) => [source, destination]);
+    const addresses = [...new Set([...scope.addresses, ...seen])].slice(0, limits.items);
     const routes = addresses.flatMap((to) => {
       const route = rtnetlink.routeTo(this.#socket, to);
       return route
@@ -92,12 +92,12 @@ export class WatchedPlace {
       .listNeighbours(this.#socket)
       .filter(({ address }) => nextHops.has(address))
       .map(({ address, link, mac, state = 0 }) =>
-        compact({ address, link: nameOf(links, link) ?? "", mac: state & unanswered ? undefined : mac }),
+        compact({ address, link: nameOf(links, link) ?? "", mac: state & unresolved ? undefined : mac }),
       );
-    const described = this.#describeLinks(links, hostLinks, sightings, {
-      ...concerns,
+    const described = this.#describeLinks(links, hostLinks, traceEvents, {
+      ...scope,
       addresses,
-      links: [...concerns.links, ...routes.flatMap(({ link }) => link ?? [])],
+      links: [...scope.links, ...routes.flatMap(({ link }) => link ?? [])],
     });
     const files = [
       "sys/net/netfilter/nf_conntrack_count",
@@ -105,53 +105,53 @@ export class WatchedPlace {
       "thread-self/net/ip_tables_names",
       "thread-self/net/ip6_tables_names",
     ];
-    const [flows, mostFlows, ...legacyTables] = readProcFiles(netns, files);
+    const [flows, maxFlows, ...legacyTables] = readProcFiles(netns, files);
     return {
       ...{ container, endpoints, routes },
-      sightings: [...sightings],
+      traceEvents: [...traceEvents],
       links: described,
-      neighbours: neighbours.slice(0, most.items),
-      fdb: this.#tunnelEntries(links, described, concerns),
-      listeners: this.#listeners(sightings),
-      counters: [...this.#risenCounters()],
+      neighbours: neighbours.slice(0, limits.items),
+      fdb: this.#tunnelEntries(links, described, scope),
+      listeners: this.#listeners(traceEvents),
+      counters: [...this.#changedCounters()],
       usesLegacyIptables: legacyTables.join("") !== "",
-      isConntrackFull: Number(mostFlows) > 0 && Number(flows) >= 0.99 * Number(mostFlows),
+      isConntrackFull: Number(maxFlows) > 0 && Number(flows) >= 0.99 * Number(maxFlows),
     };
   }
 
   close(): Promise<void> {
     this.#socket.close();
-    return this.#watch.close();
+    return this.#tracer.close();
   }
 
   #describeLinks(
     links: readonly rtnetlink.Link[],
     hostLinks: readonly rtnetlink.Link[],
-    sightings: readonly Sighting[],
-    concerns: Concerns,
-  ): Link[] {
-    const { container, netns } = this.#place;
+    traceEvents: readonly TraceEvent[],
+    scope: ReportScope,
+  ): TraceLink[] {
+    const { container, netns } = this.#spec;
     const allAddresses = rtnetlink.listAddresses(this.#socket);
     const addressesOf = ({ index }: rtnetlink.Link) =>
       allAddresses
         .flatMap(({ link, address }) => (link === index ? addressPart(address) : []))
         .filter((one) => !isLinkLocal(one));
-    const names = new Set([...concerns.links, ...sightings.flatMap((one) => [one.in, one.out])]);
+    const names = new Set([...scope.links, ...traceEvents.flatMap((one) => [one.in, one.out])]);
     const networks = new Set([
-      ...concerns.networks,
+      ...scope.networks,
       ...links.flatMap((link) => (names.has(link.name) ? (networkOf(link) ?? []) : [])),
     ]);
-    const isConcerned = (link: rtnetlink.Link) =>
+    const inScope = (link: rtnetlink.Link) =>
       container !== "" ||
       names.has(link.name) ||
       networks.has(networkOf(link) ?? "") ||
-      sightings.some(({ vni }) => vni !== undefined && vni === vniOf(link)) ||
-      addressesOf(link).some((address) => concerns.addresses.includes(address));
+      traceEvents.some(({ vni }) => vni !== undefined && vni === vniOf(link)) ||
+      addressesOf(link).some((address) => scope.addresses.includes(address));
     const qdiscs = rtnetlink.listQdiscs(this.#socket);
     const isIpv6 = this.#round.probes.some(({ address }) => familyOf(address) === 6);
     return links
-      .filter(isConcerned)
-      .slice(0, 2 * most.items)
+      .filter(inScope)
+      .slice(0, 2 * limits.items)
       .map((link) => {
         const [forwarding] = readProcFiles(netns, [
           `sys/net/${isIpv6 ? "ipv6/conf/all" : `ipv4/conf/${link.name}`}/forwarding`,
@@ -159,7 +159,7 @@ export class WatchedPlace {
         return compact({
           ...{ name: link.name, isUp: link.up, mtu: link.mtu, mac: link.mac },
           hasCarrier: (link.flags & rtnetlink.IFF_RUNNING) !== 0,
-          addresses: addressesOf(link).slice(0, most.items),
+          addresses: addressesOf(link).slice(0, limits.items),
           bridge: nameOf(links, link.master),
           isIsolated: link.port?.isolated === true,
           forwards: forwarding !== "0",
@@ -174,21 +174,21 @@ export class WatchedPlace {
   }
 
   /** Ignores default qdiscs, which drop only under overload and wouldn't drop every retry. */
-  #busyQdisc(qdiscs: readonly rtnetlink.Qdisc[], { index }: rtnetlink.Link): Link["qdisc"] {
+  #busyQdisc(qdiscs: readonly rtnetlink.Qdisc[], { index }: rtnetlink.Link): TraceLink["qdisc"] {
     return qdiscs
       .filter(({ link, handle }) => link === index && handle !== 0)
-      .map(({ kind, handle, drops, waiting }) => {
+      .map(({ kind, handle, drops, queued }) => {
         const before = this.#qdiscs.find((one) => one.link === index && one.handle === handle);
-        return { kind, packets: Math.max(0, drops - (before?.drops ?? 0)) + waiting };
+        return { kind, packets: Math.max(0, drops - (before?.drops ?? 0)) + queued };
       })
       .find(({ packets }) => packets > 0);
   }
 
   #tunnelEntries(
     links: readonly rtnetlink.Link[],
-    described: readonly Link[],
-    { macs }: Concerns,
-  ): Place["fdb"] {
+    described: readonly TraceLink[],
+    { macs }: ReportScope,
+  ): NetnsReport["fdb"] {
     return links
       .filter((link) => described.some(({ name, vni }) => name === link.name && vni !== undefined))
       .flatMap(({ index, name }) =>
@@ -197,22 +197,22 @@ export class WatchedPlace {
           .filter(({ mac }) => macs.includes(mac))
           .map(({ mac, destination }) => compact({ link: name, mac, vtep: destination })),
       )
-      .slice(0, most.items);
+      .slice(0, limits.items);
   }
 
-  #listeners(sightings: readonly Sighting[]): Place["listeners"] {
+  #listeners(traceEvents: readonly TraceEvent[]): NetnsReport["listeners"] {
     const { protocol, port } = this.#round;
     if (protocol === "icmp") return undefined;
     const ports = new Set([
       port ?? 0,
-      ...sightings.flatMap(({ way, layer, destinationPort }) =>
-        way === "there" && layer === "inner" ? (destinationPort ?? []) : [],
+      ...traceEvents.flatMap(({ direction, layer, destinationPort }) =>
+        direction === "there" && layer === "inner" ? (destinationPort ?? []) : [],
       ),
     ]);
     try {
-      return listListeners(this.#place.netns, protocol, [...ports])
+      return listListeners(this.#spec.netns, protocol, [...ports])
         ?.toSorted((a, b) => Number(ports.has(b.port)) - Number(ports.has(a.port)))
-        .slice(0, most.items);
+        .slice(0, limits.items);
     } catch (error) {
       if (isKernelError(error, "ENOENT", "EPROTONOSUPPORT")) return undefined; // the kernel has no sock_diag
       throw error;

@@ -1,16 +1,16 @@
 import type { TraceHop } from "../../../api/index.ts";
-import type { Aim } from "../questions.ts";
-import type { Failure } from "./scene.ts";
+import type { TraceTarget } from "../questions.ts";
+import type { TraceFailure } from "./scene.ts";
 
 /** A container or service that owns a name the source failed to resolve. */
-export interface Namesake {
+export interface NameOwner {
   /** Display text, such as `container db on node2` or `service db`. */
   readonly text: string;
   readonly networks: readonly { readonly name: string; readonly isReachable: boolean }[];
 }
 
 /** The trace source, as described in the verdict. */
-export interface Asker {
+export interface TraceOrigin {
   readonly name: string;
   readonly node: string;
   readonly isHost: boolean;
@@ -18,40 +18,44 @@ export interface Asker {
 }
 
 /** Returns the name resolution hop, or nothing if the target is an IP address. */
-export function nameHops({ name, node }: Asker, to: string, { lookup, service }: Aim): readonly TraceHop[] {
-  const { result, addresses, asked } = lookup;
+export function nameHops(
+  { name, node }: TraceOrigin,
+  to: string,
+  { lookup, service }: TraceTarget,
+): readonly TraceHop[] {
+  const { result, addresses, queried } = lookup;
   const hop = { Node: node, Namespace: name, Direction: "forward", Rules: [] as string[] } as const;
   if (result === "address") return [];
   if (addresses.length === 0)
-    return [{ ...hop, Step: "lost", Text: `${to} has no address, by ${asked.join(", ") || "/etc/hosts"}` }];
+    return [{ ...hop, Step: "lost", Text: `${to} has no address, by ${queried.join(", ") || "/etc/hosts"}` }];
   const what = result === "node" ? "a node, " : service?.isVip ? "a service, " : "";
-  const by = result === "node" ? `; ${name} itself does not know this name` : `, by ${asked.join(", ")}`;
+  const by = result === "node" ? `; ${name} itself does not know this name` : `, by ${queried.join(", ")}`;
   return [{ ...hop, Step: "name", Text: `${to} is ${what}${addresses.join(", ")}${by}` }];
 }
 
 /** Explains why the source couldn't resolve a name. */
-export function whyUnknown(
-  asker: Asker,
+export function explainUnresolved(
+  origin: TraceOrigin,
   to: string,
-  { lookup, networks, denial }: Aim,
-  namesake: Namesake | undefined,
-): Failure {
-  const { result, asked, upstream } = lookup;
-  const { name, node } = asker;
+  { lookup, networks, denial }: TraceTarget,
+  owner: NameOwner | undefined,
+): TraceFailure {
+  const { result, queried, upstream } = lookup;
+  const { name, node } = origin;
   if (result === "other family")
     return {
       cause: "unknown-name",
       verdict: `${to} has no IPv6 address for ${name}.`,
       advice: "Leave out -6, or create the network with --ipv6.",
     };
-  if (!asker.isHost && networks.every((network) => network === "none"))
+  if (!origin.isHost && networks.every((network) => network === "none"))
     return {
       cause: "no-shared-network",
       verdict: `${name} is on no network, so it knows no names.`,
       advice: "Start it anew with --network.",
     };
-  if (upstream === undefined && result === "silent" && !(asker.isHost && namesake))
-    return asked.length === 0
+  if (upstream === undefined && result === "silent" && !(origin.isHost && owner))
+    return queried.length === 0
       ? {
           cause: "dead-name-server",
           verdict: `The /etc/resolv.conf of ${name} has no name server.`,
@@ -59,10 +63,10 @@ export function whyUnknown(
         }
       : {
           cause: "dead-name-server",
-          verdict: `${name} gets no answer from its name server ${asked.join(" or ")}.`,
-          advice: `\`weft trace ${name} ${asked[0]?.includes(":") ? `[${asked[0]}]` : asked[0]}:53/udp\` says why.`,
+          verdict: `${name} gets no answer from its name server ${queried.join(" or ")}.`,
+          advice: `\`weft trace ${name} ${queried[0]?.includes(":") ? `[${queried[0]}]` : queried[0]}:53/udp\` says why.`,
         };
-  if (namesake !== undefined) return notShared(asker, to, networks, namesake, upstream !== undefined);
+  if (owner !== undefined) return notShared(origin, to, networks, owner, upstream !== undefined);
   // A single-label name is unlikely to be external.
   if (denial !== undefined && to.includes("."))
     return {
@@ -77,26 +81,26 @@ export function whyUnknown(
       advice:
         "A container has its name only while it runs. See `weft ps -a --all-nodes` and `weft service ls`.",
     };
-  const [server = ""] = upstream ?? asked;
+  const [server = ""] = upstream ?? queried;
   return {
     cause: "dead-name-server",
     verdict: upstream
       ? `No container or service is called ${to}, and weft's resolver gets no answer about it from ${upstream.join(" or ")}.`
-      : `The name server ${asked.join(" or ")} fails to look up ${to}.`,
+      : `The name server ${queried.join(" or ")} fails to look up ${to}.`,
     advice: `If it is a name of the outside, \`weft trace ${upstream ? node : name} ${server.includes(":") ? `[${server}]` : server}:53/udp\` says whether that server can be reached.`,
   };
 }
 
 /** Networks that have no DNS service discovery. */
-const withoutNames = ["bridge", "ingress"];
+const withoutDns = ["bridge", "ingress"];
 
 function notShared(
-  { name, node, isHost, isTask }: Asker,
+  { name, node, isHost, isTask }: TraceOrigin,
   to: string,
   own: readonly string[],
-  { text, networks }: Namesake,
+  { text, networks }: NameOwner,
   hasResolver: boolean,
-): Failure {
+): TraceFailure {
   const cause = "no-shared-network";
   const theirs = networks.map((network) => network.name);
   if (isHost)
@@ -113,7 +117,7 @@ function notShared(
       advice: mode === "host" ? "Use the address of its node." : `Start it anew on a network of ${name}.`,
     };
   const shared = networks.find(
-    (network) => network.isReachable && own.includes(network.name) && !withoutNames.includes(network.name),
+    (network) => network.isReachable && own.includes(network.name) && !withoutDns.includes(network.name),
   );
   if (shared !== undefined && !hasResolver)
     return {
@@ -129,7 +133,7 @@ function notShared(
     };
   const list = (names: readonly string[]) =>
     names.length === 0 ? "no network" : `network ${names.join(", ")}`;
-  const open = networks.find((network) => network.isReachable && !withoutNames.includes(network.name))?.name;
+  const open = networks.find((network) => network.isReachable && !withoutDns.includes(network.name))?.name;
   const connect = isTask
     ? `weft service update --network-add ${open} ${name.split(".")[0]}`
     : `weft network connect ${open} ${name}`;

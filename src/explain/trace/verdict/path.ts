@@ -1,107 +1,122 @@
 // Kernel trace events have no timestamps and packet IDs change at each link, so the path is reconstructed
 // from which events can follow each other.
 
-import type { Sighting } from "../evidence.ts";
-import { destinationText, hostOf, type Scene, type SeenPlace, type Step, sourceText } from "./scene.ts";
+import type { TraceEvent } from "../evidence.ts";
+import {
+  destinationText,
+  hostOf,
+  type NetnsView,
+  type PathStep,
+  sourceText,
+  type TraceContext,
+} from "./scene.ts";
 
 /** Returns the observed steps of the probe's forward or return path. */
-export function pathOf(scene: Scene, way: Sighting["way"]): readonly Step[] {
+export function pathOf(ctx: TraceContext, direction: TraceEvent["direction"]): readonly PathStep[] {
   const unused = new Map(
-    scene.places.map((place) => [
-      place,
-      place.sightings.filter((one) => one.probe === scene.probe && one.way === way),
+    ctx.namespaces.map((ns) => [
+      ns,
+      ns.traceEvents.filter((one) => one.probe === ctx.probe && one.direction === direction),
     ]),
   );
-  const steps: Step[] = [];
-  for (let next = firstOf(scene, way, unused); next !== undefined; next = nextOf(scene, steps, unused)) {
-    const { place, sighting } = next;
-    const rest = unused.get(place) ?? [];
-    unused.set(place, rest.slice(rest.indexOf(sighting) + 1));
-    steps.push({ ...sighting, place, isBridged: isBridged(sighting, place, steps.at(-1)) });
+  const steps: PathStep[] = [];
+  for (let next = firstOf(ctx, direction, unused); next !== undefined; next = nextOf(ctx, steps, unused)) {
+    const { ns, traceEvent } = next;
+    const rest = unused.get(ns) ?? [];
+    unused.set(ns, rest.slice(rest.indexOf(traceEvent) + 1));
+    steps.push({ ...traceEvent, ns, isBridged: isBridged(traceEvent, ns, steps.at(-1)) });
   }
   return steps;
 }
 
 /** Whether the packet is about to be transmitted on a link. */
-export function isExit({ hook, edge }: Sighting): boolean {
+export function isExit({ hook, edge }: TraceEvent): boolean {
   return hook === "postrouting" && edge === "end";
 }
 
 /** Whether the packet has passed all of the receiver's hooks and is ready for socket delivery. */
-export function hasArrived({ hook, edge, level, layer }: Sighting): boolean {
+export function hasArrived({ hook, edge, level, layer }: TraceEvent): boolean {
   return hook === "input" && edge === "end" && level === "ip" && layer === "inner";
 }
 
-type Unused = ReadonlyMap<SeenPlace, readonly Sighting[]>;
-type Found = { readonly place: SeenPlace; readonly sighting: Sighting } | undefined;
+type Unused = ReadonlyMap<NetnsView, readonly TraceEvent[]>;
+type Found = { readonly ns: NetnsView; readonly traceEvent: TraceEvent } | undefined;
 
-function firstOf({ source, address, places }: Scene, way: Sighting["way"], unused: Unused): Found {
+function firstOf(
+  { source, address, namespaces }: TraceContext,
+  direction: TraceEvent["direction"],
+  unused: Unused,
+): Found {
   if (source === undefined) return undefined;
-  if (way === "there") return find([source], unused, (one) => isStart(one) && one.destination === address);
+  if (direction === "there")
+    return find([source], unused, (one) => isStart(one) && one.destination === address);
   // A reply from an untraced namespace first appears where it enters a host.
-  const hosts = places.filter(({ container }) => container === "").reverse();
-  return find(places, unused, isStart) ?? find([...hosts, source], unused, isEntry);
+  const hosts = namespaces.filter(({ container }) => container === "").reverse();
+  return find(namespaces, unused, isStart) ?? find([...hosts, source], unused, isEntry);
 }
 
-function nextOf({ places }: Scene, steps: readonly Step[], unused: Unused): Found {
+function nextOf({ namespaces }: TraceContext, steps: readonly PathStep[], unused: Unused): Found {
   const last = steps.at(-1);
   if (last === undefined || hasArrived(last)) return undefined;
-  const { place } = last;
+  const { ns } = last;
   const inner = steps.findLast(({ layer }) => layer === "inner");
-  const continues = (next: Sighting) => {
+  const continues = (next: TraceEvent) => {
     if (next.layer === last.layer) return isSame(last, next) || isTranslated(last, next);
     return next.layer === "tunnel"
       ? isExit(last) && next.hook === "output"
       : inner === undefined || isSame(inner, next);
   };
-  const here = find([place], unused, continues);
-  if (!isExit(last) || (here !== undefined && !isEntry(here.sighting))) return here;
+  const here = find([ns], unused, continues);
+  if (!isExit(last) || (here !== undefined && !isEntry(here.traceEvent))) return here;
   // From a container, the next stop is its host. From a host, it is a local container or another host.
-  const hosts = places.filter((other) => other.container === "" && other !== place);
-  const nearestFirst =
-    place.container === "" ? [...place.node.places.slice(1), ...hosts] : [hostOf(place) ?? place];
-  const entry = (next: Sighting) => isEntry(next) && next.layer === last.layer;
+  const hosts = namespaces.filter((other) => other.container === "" && other !== ns);
+  const nearestFirst = ns.container === "" ? [...ns.node.namespaces.slice(1), ...hosts] : [hostOf(ns) ?? ns];
+  const entry = (next: TraceEvent) => isEntry(next) && next.layer === last.layer;
   return (
     find(
-      last.out === "lo" ? [place] : [...nearestFirst, ...places],
+      last.out === "lo" ? [ns] : [...nearestFirst, ...namespaces],
       unused,
       (next) => entry(next) && isSame(last, next),
     ) ??
     // A router between the two hosts may have applied NAT.
     find(
-      place.container === "" ? hosts : [],
+      ns.container === "" ? hosts : [],
       unused,
       (next) => entry(next) && next.level !== "bridge" && next.destinationPort === last.destinationPort,
     )
   );
 }
 
-function find(places: readonly SeenPlace[], unused: Unused, fits: (sighting: Sighting) => boolean): Found {
-  for (const place of places) {
-    const sighting = unused.get(place)?.find(fits);
-    if (sighting !== undefined) return { place, sighting };
+function find(
+  namespaces: readonly NetnsView[],
+  unused: Unused,
+  matches: (traceEvent: TraceEvent) => boolean,
+): Found {
+  for (const ns of namespaces) {
+    const traceEvent = unused.get(ns)?.find(matches);
+    if (traceEvent !== undefined) return { ns, traceEvent };
   }
   return undefined;
 }
 
-function isStart({ hook, edge, level, layer }: Sighting): boolean {
+function isStart({ hook, edge, level, layer }: TraceEvent): boolean {
   return hook === "output" && edge === "start" && level === "ip" && layer === "inner";
 }
 
-function isEntry({ hook, edge }: Sighting): boolean {
+function isEntry({ hook, edge }: TraceEvent): boolean {
   return (hook === "ingress" || hook === "prerouting") && edge === "start";
 }
 
-function isSame(one: Sighting, other: Sighting): boolean {
+function isSame(one: TraceEvent, other: TraceEvent): boolean {
   return sourceText(one) === sourceText(other) && destinationText(one) === destinationText(other);
 }
 
 /** NAT happens only within a hook. An address change elsewhere is another flow on the same port. */
-function isTranslated(one: Sighting, next: Sighting): boolean {
+function isTranslated(one: TraceEvent, next: TraceEvent): boolean {
   return one.edge === "start" && next.edge === "end" && one.hook === next.hook && one.level === next.level;
 }
 
-function isBridged({ level, layer }: Sighting, place: SeenPlace, before: Step | undefined): boolean {
-  if (level !== "ip" || before?.place !== place || before.layer !== layer) return false;
+function isBridged({ level, layer }: TraceEvent, ns: NetnsView, before: PathStep | undefined): boolean {
+  if (level !== "ip" || before?.ns !== ns || before.layer !== layer) return false;
   return before.level === "bridge" ? before.hook !== "input" : before.isBridged;
 }

@@ -225,19 +225,19 @@ function read<T extends ProtobufMessage>(schema: GenMessage<T>, bytes: Uint8Arra
 }
 
 /** The most fields of a message that are decoded at once, and the most that are skipped. */
-const mostFields = { decoded: 65_536, skipped: 1 << 20 };
+const maxFields = { decoded: 65_536, skipped: 1 << 20 };
 
 /** Throws GOSSIP_MALFORMED if a message has too many fields. It has room for ten million, and each can take a microsecond. */
 function limitFields(bytes: Uint8Array, decoded: readonly { readonly number: number }[]): void {
-  if (bytes.length <= mostFields.decoded) return;
-  const left = { ...mostFields };
+  if (bytes.length <= maxFields.decoded) return;
+  const left = { ...maxFields };
   const input = new BinaryReader(bytes);
   while (input.pos < input.len) {
     const [field, type] = input.tag();
     // A group has any number of fields in it. The protocol has no groups.
     if (type === WireType.StartGroup) throw new MalformedMessage("a message with a group of fields");
     const kind = decoded.some(({ number }) => number === field) ? "decoded" : "skipped";
-    if (--left[kind] < 0) throw new MalformedMessage(`a message with more than ${mostFields[kind]} fields`);
+    if (--left[kind] < 0) throw new MalformedMessage(`a message with more than ${maxFields[kind]} fields`);
     input.skip(type);
   }
 }

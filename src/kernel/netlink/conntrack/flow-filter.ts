@@ -8,12 +8,12 @@ import {
   flowAttributes,
   IPCTNL_MSG_CT_GET,
   messageType,
-  type TupleParts,
+  type PartialTuple,
   tupleToWire,
 } from "./flow.ts";
 
 /** Filter for one direction of a flow. Omitted fields match anything. */
-export type TupleFilter = Pick<TupleParts, "source" | "destination" | "sourcePort" | "destinationPort">;
+export type TupleFilter = Pick<PartialTuple, "source" | "destination" | "sourcePort" | "destinationPort">;
 
 /** Filter for conntrack flows. Omitted fields match anything. */
 export interface FlowFilter {
@@ -39,8 +39,8 @@ const flagOf = { source: 1, destination: 2, protocol: 8, sourcePort: 16, destina
 export function flowDump(filter: FlowFilter): NetlinkRequest {
   const family = filter.family ?? familyOfFilter(filter);
   const { protocol } = filter;
-  const original = narrowed(family, protocol, filter.original);
-  const reply = narrowed(family, undefined, filter.reply);
+  const original = kernelFilter(family, protocol, filter.original);
+  const reply = kernelFilter(family, undefined, filter.reply);
   const narrow = family !== undefined && (original.flags !== 0 || reply.flags !== 0);
   return {
     type: messageType(IPCTNL_MSG_CT_GET),
@@ -61,11 +61,11 @@ function familyOfFilter({ original, reply }: FlowFilter): Family | undefined {
 }
 
 /** Returns the part of a filter that the kernel can apply, and the corresponding filter flags. */
-function narrowed(family: Family | undefined, protocol: number | undefined, filter: TupleFilter = {}) {
+function kernelFilter(family: Family | undefined, protocol: number | undefined, filter: TupleFilter = {}) {
   const { source, destination } = family === 4 ? filter : {};
   const ports =
     protocol === undefined ? {} : { sourcePort: filter.sourcePort, destinationPort: filter.destinationPort };
-  const tuple: TupleParts = { source, destination, protocol, ...ports };
+  const tuple: PartialTuple = { source, destination, protocol, ...ports };
   let flags = 0;
   // Object.keys() types the keys as string, but they are exactly the keys of flagOf.
   for (const part of Object.keys(flagOf) as (keyof typeof flagOf)[])
@@ -122,37 +122,40 @@ const destinationNumbers = [2, 4] as const;
  * have 100,000. It has no false negatives, but false positives are possible because only the last four bytes
  * of each address are compared.
  */
-export function mayBeWanted({ addresses, ports }: FlowHints): (payload: Buffer) => boolean {
-  const endings = new Set<number>();
+export function flowPrefilter({ addresses, ports }: FlowHints): (payload: Buffer) => boolean {
+  const suffixes = new Set<number>();
   for (const address of addresses) {
     const bytes = Buffer.from(addressToBytes(address));
-    endings.add(bytes.readUInt32BE(bytes.length - 4));
+    suffixes.add(bytes.readUInt32BE(bytes.length - 4));
   }
   const wantedPorts = new Set(ports);
 
   return (payload) => {
     const original = attributeIn(payload, headerSize, payload.length, CTA_TUPLE_ORIG);
-    const sentTo = inside(payload, original, CTA_TUPLE_IP);
-    if (hasAddress(payload, sentTo, sourceNumbers) || hasAddress(payload, sentTo, destinationNumbers))
+    const originalIps = findNested(payload, original, CTA_TUPLE_IP);
+    if (
+      hasAddress(payload, originalIps, sourceNumbers) ||
+      hasAddress(payload, originalIps, destinationNumbers)
+    )
       return true;
     if (wantedPorts.size > 0) {
-      const port = inside(payload, inside(payload, original, CTA_TUPLE_PROTO), CTA_PROTO_DST_PORT);
+      const port = findNested(payload, findNested(payload, original, CTA_TUPLE_PROTO), CTA_PROTO_DST_PORT);
       if (port >= 0 && wantedPorts.has(payload.readUInt16BE(port + attributeHeaderSize))) return true;
     }
     const reply = attributeIn(payload, headerSize, payload.length, CTA_TUPLE_REPLY);
-    return hasAddress(payload, inside(payload, reply, CTA_TUPLE_IP), sourceNumbers);
+    return hasAddress(payload, findNested(payload, reply, CTA_TUPLE_IP), sourceNumbers);
   };
 
   function hasAddress(payload: Buffer, addressesAt: number, numbers: readonly [number, number]): boolean {
     const [four, six] = numbers;
-    let at = inside(payload, addressesAt, four);
-    if (at < 0) at = inside(payload, addressesAt, six);
-    return at >= 0 && endings.has(payload.readUInt32BE(at + readU16(payload, at) - 4));
+    let at = findNested(payload, addressesAt, four);
+    if (at < 0) at = findNested(payload, addressesAt, six);
+    return at >= 0 && suffixes.has(payload.readUInt32BE(at + readU16(payload, at) - 4));
   }
 }
 
 /** Returns the offset of attribute `number` nested in the attribute at `at`, or -1 if either is missing. */
-function inside(payload: Buffer, at: number, number: number): number {
+function findNested(payload: Buffer, at: number, number: number): number {
   if (at < 0) return -1;
   return attributeIn(payload, at + attributeHeaderSize, at + readU16(payload, at), number);
 }

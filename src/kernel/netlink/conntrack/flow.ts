@@ -125,10 +125,10 @@ export const flowAttributes = attributes({
 type TupleWire = typeof tuple extends Codec<infer T> ? T : never;
 
 /** A partial {@link FlowTuple}. */
-export type TupleParts = { readonly [P in keyof FlowTuple]?: FlowTuple[P] | undefined };
+export type PartialTuple = { readonly [P in keyof FlowTuple]?: FlowTuple[P] | undefined };
 
 /** Converts a full or partial tuple to netlink attributes. */
-export function tupleToWire({ icmp, zone, ...rest }: TupleParts): TupleWire {
+export function tupleToWire({ icmp, zone, ...rest }: PartialTuple): TupleWire {
   const { source, destination, protocol, sourcePort, destinationPort } = rest;
   const one = source ?? destination;
   const query =

@@ -23,10 +23,10 @@ import {
   TCP_CONNTRACK_ESTABLISHED,
   tupleToWire,
 } from "./flow.ts";
-import { type FlowFilter, type FlowHints, flowDump, matchesFlow, mayBeWanted } from "./flow-filter.ts";
+import { type FlowFilter, type FlowHints, flowDump, flowPrefilter, matchesFlow } from "./flow-filter.ts";
 
 /** Maximum requests per datagram, chosen so that the receive buffer can hold an error for each. */
-const requestsAtOnce = 1000;
+const batchSize = 1000;
 
 /** Returns the flows in the socket's namespace that match the filter. Throws KernelError. */
 export function listFlows(socket: NetlinkSocket, filter: FlowFilter = {}): Flow[] {
@@ -38,16 +38,16 @@ export function listFlows(socket: NetlinkSocket, filter: FlowFilter = {}): Flow[
  * (about 10 ms with default settings). If `hints` is given, most non-matching flows are skipped without
  * decoding, though a few may remain.
  */
-export function listFlowsSlowly(
+export function listFlowsAsync(
   socket: NetlinkSocket,
   filter: FlowFilter,
   hints?: FlowHints,
 ): Promise<Flow[]> {
   const matches = matching(filter);
-  if (hints === undefined) return socket.dumpSlow(flowDump(filter), matches);
-  const mayBe = mayBeWanted(hints);
-  return socket.dumpSlow(flowDump(filter), (message) =>
-    mayBe(message.payload) ? matches(message) : undefined,
+  if (hints === undefined) return socket.dumpAsync(flowDump(filter), matches);
+  const prefilter = flowPrefilter(hints);
+  return socket.dumpAsync(flowDump(filter), (message) =>
+    prefilter(message.payload) ? matches(message) : undefined,
   );
 }
 
@@ -58,9 +58,9 @@ export type FlowSelection = { readonly max: number } | FlowHints;
 export async function selectFlows(socket: NetlinkSocket, selection: FlowSelection): Promise<Flow[]> {
   const count = countFlows(socket);
   if (count === 0) return [];
-  if (!("max" in selection)) return listFlowsSlowly(socket, {}, selection);
-  if (count !== undefined && count <= selection.max) return listFlowsSlowly(socket, {});
-  const flows = socket.beginDump(flowDump({}), decodeFlow, selection.max);
+  if (!("max" in selection)) return listFlowsAsync(socket, {}, selection);
+  if (count !== undefined && count <= selection.max) return listFlowsAsync(socket, {});
+  const flows = socket.partialDump(flowDump({}), decodeFlow, selection.max);
   return flows.filter((flow) => flow !== undefined).slice(0, selection.max);
 }
 
@@ -115,8 +115,8 @@ export function deleteFlow({ id, original, reply, zone }: Flow): NetlinkRequest 
 /** Deletes the flows. Returns the number of flows that still existed. Throws KernelError. */
 export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): number {
   let deleted = 0;
-  for (let at = 0; at < flows.length; at += requestsAtOnce) {
-    for (const outcome of socket.request(flows.slice(at, at + requestsAtOnce).map(deleteFlow))) {
+  for (let at = 0; at < flows.length; at += batchSize) {
+    for (const outcome of socket.request(flows.slice(at, at + batchSize).map(deleteFlow))) {
       if (outcome === undefined) deleted++;
       else if (!isKernelError(outcome, "ENOENT")) throw outcome;
     }
@@ -125,7 +125,7 @@ export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): numb
 }
 
 /** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
-export type UnseenFlow = Pick<Flow, "original" | "zone">;
+export type UntrackedFlow = Pick<Flow, "original" | "zone">;
 
 /** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
 const openStatus = 0x2 | 0x4 | 0x8;
@@ -134,7 +134,7 @@ const liberal = 0x0808;
 /** Default value of nf_conntrack_tcp_timeout_established. */
 const establishedSeconds = 432_000;
 
-function addFlow({ original, zone }: UnseenFlow): NetlinkRequest {
+function addFlow({ original, zone }: UntrackedFlow): NetlinkRequest {
   const { source, destination, protocol, sourcePort, destinationPort } = original;
   const reply = {
     source: destination,
@@ -165,8 +165,8 @@ function addFlow({ original, zone }: UnseenFlow): NetlinkRequest {
  * Adds conntrack entries for established connections. Existing entries are left unchanged, whichever
  * direction they were recorded in. Throws KernelError.
  */
-export function addFlows(socket: NetlinkSocket, flows: readonly UnseenFlow[]): void {
-  for (let at = 0; at < flows.length; at += requestsAtOnce)
-    for (const outcome of socket.request(flows.slice(at, at + requestsAtOnce).map(addFlow)))
+export function addFlows(socket: NetlinkSocket, flows: readonly UntrackedFlow[]): void {
+  for (let at = 0; at < flows.length; at += batchSize)
+    for (const outcome of socket.request(flows.slice(at, at + batchSize).map(addFlow)))
       if (outcome !== undefined && !isKernelError(outcome, "EEXIST")) throw outcome;
 }

@@ -14,7 +14,7 @@ export {
   deleteFlows,
   type FlowSelection,
   listFlows,
-  listFlowsSlowly,
+  listFlowsAsync,
   selectFlows,
-  type UnseenFlow,
+  type UntrackedFlow,
 } from "./flows.ts";

@@ -161,6 +161,6 @@ export function expressionCodec<W, E>(
 }
 
 /** Maps the kernel's default value to undefined, since rules are compared with defaults omitted. */
-export function unless<T>(value: T | undefined, otherwise: T): T | undefined {
-  return value === otherwise ? undefined : value;
+export function nonDefault<T>(value: T | undefined, defaultValue: T): T | undefined {
+  return value === defaultValue ? undefined : value;
 }

@@ -4,7 +4,7 @@ import { attribute, attributes } from "../attributes.ts";
 import { type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { u32be } from "../wire.ts";
-import { batchEnd } from "./protocol.ts";
+import { batchMarker } from "./protocol.ts";
 
 /** One request in a transaction. Builders return arrays of changes so that callers can concatenate them. */
 export interface Change extends NetlinkRequest {
@@ -42,7 +42,7 @@ export interface CommitOptions {
 }
 
 /** The errors from a rejected transaction. */
-export interface CommitRefusals {
+export interface CommitErrors {
   /** Errors keyed by change index. Empty if the kernel rejected the transaction as a whole. */
   readonly changes: ReadonlyMap<number, KernelError>;
   readonly first: KernelError;
@@ -56,8 +56,8 @@ export interface CommitRefusals {
  * generation, the error refers to the first message in the batch.
  */
 export function commit(socket: NetlinkSocket, changes: readonly Change[], options: CommitOptions = {}): void {
-  const refusals = tryCommit(socket, changes, options);
-  if (refusals !== undefined) throw refusals.first;
+  const errors = tryCommit(socket, changes, options);
+  if (errors !== undefined) throw errors.first;
 }
 
 /**
@@ -69,28 +69,28 @@ export function tryCommit(
   socket: NetlinkSocket,
   changes: readonly Change[],
   options: CommitOptions = {},
-): CommitRefusals | undefined {
+): CommitErrors | undefined {
   const [head] = changes;
   if (head === undefined) return undefined;
   const { generation } = options;
   const all = `${changes.length} changes from ${head.object} on`;
   const object = generation === undefined ? all : `${all}, for generation ${generation}`;
   const [begin, ...outcomes] = socket.batch([
-    batchEnd("begin", object, batchAttributes, compact({ generation })),
+    batchMarker("begin", object, batchAttributes, compact({ generation })),
     ...changes,
-    batchEnd("end", object, batchAttributes, {}),
+    batchMarker("end", object, batchAttributes, {}),
   ]);
-  const refused = new Map<number, KernelError>();
+  const rejected = new Map<number, KernelError>();
   for (const [i, change] of changes.entries()) {
     const outcome = outcomes[i];
-    if (outcome !== undefined) refused.set(i, located(outcome, change));
+    if (outcome !== undefined) rejected.set(i, withLocation(outcome, change));
   }
-  const [first = begin ?? outcomes[changes.length]] = refused.values();
-  return first === undefined ? undefined : { changes: refused, first };
+  const [first = begin ?? outcomes[changes.length]] = rejected.values();
+  return first === undefined ? undefined : { changes: rejected, first };
 }
 
 /** Adds the rejected element's name to an error, if the kernel reported its offset. */
-function located(error: KernelError, change: Change): KernelError {
+function withLocation(error: KernelError, change: Change): KernelError {
   const { words, offset } = error.details;
   if (typeof offset !== "number") return error;
   const object = change.objectAt?.(offset);

@@ -221,7 +221,7 @@ export function datatypeById(id: number): DatatypeName | undefined {
 const scratch = new Writer();
 
 /** Encodes a value into a new buffer. Codec errors are propagated. */
-export function bytesWith<T>(codec: Pick<Codec<T>, "write">, value: T): Buffer {
+export function encodeWith<T>(codec: Pick<Codec<T>, "write">, value: T): Buffer {
   scratch.length = 0;
   codec.write(scratch, value);
   return Buffer.from(scratch.finish());

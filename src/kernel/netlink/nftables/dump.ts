@@ -8,7 +8,7 @@ import { type NftSet, type SetName, type SetType, setAttributes, setFromWire } f
 import { type Table, tableAttributes, tableFromWire } from "./table.ts";
 
 /** Splits a dumped message into family and attributes, and decodes them with `read`. */
-function opened<T>(message: NetlinkMessage, read: (family: TableFamily, attributes: Buffer) => T): T {
+function decodeWith<T>(message: NetlinkMessage, read: (family: TableFamily, attributes: Buffer) => T): T {
   const { header, attributes } = splitNfgenmsg(message);
   return read(familyFromNumber(header.family), attributes);
 }
@@ -23,7 +23,7 @@ export function listTables(socket: NetlinkSocket, family?: TableFamily): readonl
     value: {},
   });
   return socket.dump(call, (message) =>
-    opened(message, (found, bytes) => tableFromWire(found, tableAttributes.read(bytes))),
+    decodeWith(message, (found, bytes) => tableFromWire(found, tableAttributes.read(bytes))),
   );
 }
 
@@ -38,7 +38,7 @@ export function listChains(socket: NetlinkSocket, name: TableName): readonly Cha
   });
   // The kernel returns the chains of every table in the family, so filter them here.
   return socket.dump(call, (message) =>
-    opened(message, (family, bytes) => {
+    decodeWith(message, (family, bytes) => {
       const wire = chainAttributes.read(bytes);
       return wire.table === name.table ? chainFromWire(family, wire) : undefined;
     }),
@@ -50,7 +50,7 @@ export function listAllChains(socket: NetlinkSocket): readonly Chain[] {
   const call = request({ call: "NFT_MSG_GETCHAIN", object: "chains", codec: chainAttributes, value: {} });
   return socket.dump(call, (message) => {
     try {
-      return opened(message, (family, bytes) => chainFromWire(family, chainAttributes.read(bytes)));
+      return decodeWith(message, (family, bytes) => chainFromWire(family, chainAttributes.read(bytes)));
     } catch (error) {
       if (error instanceof RangeError) return undefined;
       throw error;
@@ -59,14 +59,14 @@ export function listAllChains(socket: NetlinkSocket): readonly Chain[] {
 }
 
 /**
- * Returns the rules of a table or a single chain, in order. `maybe` receives each rule's raw attributes and
- * can return false to skip the rule without decoding it. Throws KernelError.
+ * Returns the rules of a table or a single chain, in order. `prefilter` receives each rule's raw attributes
+ * and can return false to skip the rule without decoding it. Throws KernelError.
  */
 export function listRules(
   socket: NetlinkSocket,
   name: TableName,
   chain?: string,
-  maybe: (attributes: Buffer) => boolean = () => true,
+  prefilter: (attributes: Buffer) => boolean = () => true,
 ): readonly Rule[] {
   const call = request({
     call: "NFT_MSG_GETRULE",
@@ -76,8 +76,8 @@ export function listRules(
     value: { table: name.table, chain },
   });
   return socket.dump(call, (message) =>
-    opened(message, (family, bytes) =>
-      maybe(bytes) ? ruleFromWire(family, ruleAttributes.read(bytes)) : undefined,
+    decodeWith(message, (family, bytes) =>
+      prefilter(bytes) ? ruleFromWire(family, ruleAttributes.read(bytes)) : undefined,
     ),
   );
 }
@@ -92,7 +92,7 @@ export function listSets(socket: NetlinkSocket, name: TableName): readonly NftSe
     value: { table: name.table },
   });
   return socket.dump(call, (message) =>
-    opened(message, (family, bytes) => setFromWire(family, setAttributes.read(bytes))),
+    decodeWith(message, (family, bytes) => setFromWire(family, setAttributes.read(bytes))),
   );
 }
 

@@ -155,10 +155,10 @@ function boundsOfKey(fields: readonly FieldType[], parts: readonly KeyPart[]): B
     throw new RangeError(`the key has ${parts.length} parts, but the set has ${fields.length} fields`);
   const low = Buffer.alloc(lengthOfFields(fields));
   const high = Buffer.alloc(low.length);
-  for (const [i, { field, bytes: place }] of splitFields(fields, low).entries()) {
+  for (const [i, { field, bytes: slot }] of splitFields(fields, low).entries()) {
     const bounds = boundsOf(field, parts[i] ?? ""); // the lengths were compared above
-    place.set(bounds.low);
-    bounds.high.copy(high, place.byteOffset - low.byteOffset);
+    slot.set(bounds.low);
+    bounds.high.copy(high, slot.byteOffset - low.byteOffset);
   }
   return { low, high };
 }
@@ -237,7 +237,7 @@ function dataFromWire(type: SetType, wire: ElementWire["data"]): SetElement["dat
 }
 
 /** Maximum size in bytes of one element list, since attribute lengths are limited to 16 bits. */
-const listMaximum = 60_000;
+const maxListBytes = 60_000;
 
 /**
  * Codec for an element list. Like the kernel, it ignores each entry's attribute type when decoding, because
@@ -358,7 +358,7 @@ function chunks(type: SetType, elements: readonly SetElement[]): readonly Chunk[
   for (const [i, element] of elements.entries()) {
     const start = writer.length;
     writeElement(writer, type, element);
-    if (writer.length - begin > listMaximum) cut(i, start);
+    if (writer.length - begin > maxListBytes) cut(i, start);
     starts.push(start - begin);
   }
   cut(elements.length, writer.length);

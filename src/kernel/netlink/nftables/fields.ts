@@ -1,10 +1,10 @@
 import type { Codec, Writer } from "../wire.ts";
 import {
-  bytesWith,
   type Datatype,
   type DatatypeName,
   datatypeById,
   datatypes,
+  encodeWith,
   type FieldValue,
 } from "./datatypes.ts";
 
@@ -25,14 +25,14 @@ export type FieldType = DatatypeName | IntegerField | RawField;
 /** nft doesn't assign type ID 0, so we use it for sets whose type nft doesn't need to know. */
 const rawId = 0;
 const integerId = 4;
-const maximumIntegerBytes = 6;
+const maxIntegerBytes = 6;
 
 /** Resolves a field type to its Datatype. Throws RangeError for an invalid integer width. */
 export function fieldDatatype(type: FieldType): Datatype {
   if (typeof type === "string") return datatypes[type];
   if ("raw" in type) return { id: rawId, size: type.raw, order: "network", codec: rawCodec(type.raw) };
   const size = Math.ceil(type.integer / 8);
-  if (size < 1 || size > maximumIntegerBytes)
+  if (size < 1 || size > maxIntegerBytes)
     throw new RangeError(`an integer field cannot have ${type.integer} bits`);
   const order = type.order ?? "network";
   return { id: integerId, size, order, codec: integerCodec(size, order) };
@@ -40,7 +40,7 @@ export function fieldDatatype(type: FieldType): Datatype {
 
 /** Returns the field type with the given nft type ID and byte size, if there is one. */
 function fieldFromId(id: number, size: number, order: "network" | "host"): FieldType | undefined {
-  if (id === integerId && size <= maximumIntegerBytes)
+  if (id === integerId && size <= maxIntegerBytes)
     return order === "host" ? { integer: size * 8, order } : { integer: size * 8 };
   const name = datatypeById(id);
   return name !== undefined && datatypes[name].size === size ? name : undefined;
@@ -48,7 +48,7 @@ function fieldFromId(id: number, size: number, order: "network" | "host"): Field
 
 /** Encodes a value. Throws RangeError if it is out of range, or INVALID_ADDRESS for a bad address. */
 export function encodeField(type: FieldType, value: FieldValue): Buffer {
-  return bytesWith(fieldDatatype(type).codec, value);
+  return encodeWith(fieldDatatype(type).codec, value);
 }
 
 export function decodeField(type: FieldType, bytes: Buffer): FieldValue {
@@ -172,7 +172,7 @@ export function writeFields(
  * number of values is wrong or a value is out of range, or INVALID_ADDRESS for a malformed address.
  */
 export function encodeFields(fields: readonly FieldType[], values: readonly FieldValue[]): Buffer {
-  return bytesWith({ write: (writer) => writeFields(writer, fields, values) }, undefined);
+  return encodeWith({ write: (writer) => writeFields(writer, fields, values) }, undefined);
 }
 
 /** Decodes the values of a key. Throws RangeError if `bytes` is too short. */

@@ -34,7 +34,7 @@ export function generationFromWire(wire: typeof generationAttributes extends Cod
  * Returns the current ruleset generation. Its `pid` is the calling thread's ID in the initial PID namespace.
  * Throws KernelError.
  */
-export function askGeneration(socket: NetlinkSocket): Generation {
+export function queryGeneration(socket: NetlinkSocket): Generation {
   const call = request({
     call: "NFT_MSG_GETGEN",
     object: "generation",
@@ -51,13 +51,13 @@ export function askGeneration(socket: NetlinkSocket): Generation {
 
 /** Returns the current ruleset generation ID. Throws KernelError. */
 export function getGeneration(socket: NetlinkSocket): number {
-  return askGeneration(socket).id;
+  return queryGeneration(socket).id;
 }
 
 /** Filter spec that drops the NFNLGRP_NFTABLES notifications caused by a given thread. */
 export interface GenerationsFilter {
   readonly filter: "generations";
-  /** Thread ID in the initial PID namespace; see {@link askGeneration}. */
+  /** Thread ID in the initial PID namespace; see {@link queryGeneration}. */
   readonly exceptThread: number;
 }
 

@@ -18,7 +18,7 @@ export {
 export type { Register } from "./codecs.ts";
 export {
   type Change,
-  type CommitRefusals,
+  type CommitErrors,
   commit,
   tryCommit,
 } from "./commit.ts";
@@ -34,7 +34,7 @@ export {
 } from "./element.ts";
 export * from "./expressions/index.ts";
 export type { FieldType } from "./fields.ts";
-export { askGeneration, getGeneration } from "./generation.ts";
+export { getGeneration, queryGeneration } from "./generation.ts";
 export { type KeyPart, normalData, normalKey } from "./interval.ts";
 export { decodeNotification, type Notification, notifiedTable, type TouchedTable } from "./notification.ts";
 export { NFNLGRP_NFTABLES, type TableFamily, type TableName } from "./protocol.ts";
@@ -56,5 +56,5 @@ export {
   rebuildTable,
   type TableDefinition,
 } from "./table-definition.ts";
-export { decodeTraceEvent, NFNLGRP_NFTRACE, type TracedHeaders, type TraceEvent } from "./trace.ts";
+export { decodeTraceEvent, NFNLGRP_NFTRACE, type NftTraceEvent, type TracedHeaders } from "./trace.ts";
 export type { TypeofField } from "./typeof.ts";

@@ -90,7 +90,7 @@ export interface TouchedTable extends TableName {
 }
 
 /** Maps message types to the kind of object they describe. */
-const parts: Readonly<Partial<Record<MessageName, TouchedTable["what"]>>> = {
+const objectKinds: Readonly<Partial<Record<MessageName, TouchedTable["what"]>>> = {
   NFT_MSG_NEWTABLE: "table",
   NFT_MSG_DELTABLE: "table",
   NFT_MSG_NEWCHAIN: "chain",
@@ -116,7 +116,7 @@ export function notifiedTable(message: NetlinkMessage): TouchedTable | undefined
   const { header, attributes: rest } = splitNfgenmsg(message);
   const { table } = inTable.read(rest);
   if (table === undefined) return undefined;
-  const what = name === undefined ? "other" : (parts[name] ?? "other");
+  const what = name === undefined ? "other" : (objectKinds[name] ?? "other");
   try {
     return { family: familyFromNumber(header.family), table, what };
   } catch (error) {

@@ -115,7 +115,7 @@ export function request<T>(init: RequestInit<T>): NetlinkRequest {
 }
 
 /** Builds a batch begin or end message. `codec` encodes its attributes. */
-export function batchEnd<T>(
+export function batchMarker<T>(
   which: "begin" | "end",
   object: string,
   codec: Codec<T>,

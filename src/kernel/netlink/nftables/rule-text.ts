@@ -29,16 +29,16 @@ export function ruleText(
   elementsOf: ElementsOf,
 ): string {
   const registers = new Map<Register, Loaded>();
-  const words = expressions.flatMap((expression) => {
+  const tokens = expressions.flatMap((expression) => {
     const loaded = load(expression, registers);
-    if (loaded === undefined) return wordsOf(expression, registers, elementsOf);
+    if (loaded === undefined) return tokensOf(expression, registers, elementsOf);
     // A load into register 0 starts a new key; loads into later registers extend a concatenation.
     if (loaded.into === 0) registers.clear();
     registers.set(loaded.into, loaded);
     return [];
   });
   // Like nft, merge paired comparisons into a range and fold the protocol into port matches.
-  const all = words
+  const all = tokens
     .join(" ")
     .replace(/(\S+ \S+) >= (\S+) \1 <= (\S+)/g, "$1 $2-$3")
     .replace(
@@ -81,19 +81,19 @@ const unknownValue: Loaded = { name: "<value>", type: { integer: 32, order: "hos
 
 /** Identifies the header field being loaded. Subnet matches may load only an address's leading bytes. */
 function headerField({ base, offset, length }: PayloadLoad): Loaded {
-  const fits = Object.entries(headerFields).filter(
+  const candidates = Object.entries(headerFields).filter(
     ([, field]) => field.base === base && field.offset === offset,
   );
   const [name, field] =
-    fits.find(([, one]) => one.length === length) ??
-    fits.find(([, one]) => one.length > length && isAddress(one.type)) ??
+    candidates.find(([, one]) => one.length === length) ??
+    candidates.find(([, one]) => one.length > length && isAddress(one.type)) ??
     [];
   if (name !== undefined && field !== undefined) return { name, type: field.type };
   const header = { link: "ll", network: "nh", transport: "th", inner: "ih", tunnel: "tun" }[base];
   return { name: `@${header},${offset * 8},${length * 8}`, type: { raw: length } };
 }
 
-function wordsOf(
+function tokensOf(
   expression: Expression,
   registers: ReadonlyMap<Register, Loaded>,
   elementsOf: ElementsOf,
@@ -109,9 +109,9 @@ function wordsOf(
     }
     case "lookup": {
       const key = Array.from(registers.values(), ({ name }) => name).join(" . ");
-      const how = expression.into === "verdict" ? ["vmap"] : expression.inverted ? ["!="] : [];
+      const operator = expression.into === "verdict" ? ["vmap"] : expression.inverted ? ["!="] : [];
       const isNamed = !expression.set.startsWith("__");
-      return [key, ...how, isNamed ? `@${expression.set}` : setText(elementsOf(expression.set))];
+      return [key, ...operator, isNamed ? `@${expression.set}` : setText(elementsOf(expression.set))];
     }
     case "verdict":
       return [Object.values(expression.verdict).join(" ")];
@@ -174,13 +174,13 @@ function isAddress(type: FieldType): boolean {
 }
 
 /** Maximum number of set elements to display. */
-const mostElements = 8;
+const maxElements = 8;
 
 function setText(elements: readonly SetElement[]): string {
   const partText = (part: KeyPart) => (typeof part === "object" ? `${part.from}-${part.to}` : String(part));
   const keys = elements.map(({ key }) => (key === "*" ? key : key.map(partText).join(" . ")));
-  const shown = keys.sort((a, b) => a.localeCompare(b, "en", { numeric: true })).slice(0, mostElements);
-  return `{ ${[...shown, ...(keys.length === 0 || keys.length > mostElements ? ["…"] : [])].join(", ")} }`;
+  const shown = keys.sort((a, b) => a.localeCompare(b, "en", { numeric: true })).slice(0, maxElements);
+  return `{ ${[...shown, ...(keys.length === 0 || keys.length > maxElements ? ["…"] : [])].join(", ")} }`;
 }
 
 /** NFTA_MATCH_* and NFTA_TARGET_* from include/uapi/linux/netfilter/nf_tables_compat.h. */

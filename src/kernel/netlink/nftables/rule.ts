@@ -68,7 +68,7 @@ export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
 }
 
 /** Where to insert a rule: at the start of the chain or next to a given handle. Omit to append. */
-export type RulePlace = "first" | { readonly after: bigint } | { readonly before: bigint };
+export type InsertAt = "first" | { readonly after: bigint } | { readonly before: bigint };
 
 /** Identifies a rule. */
 export interface RuleName extends ChainName {
@@ -79,11 +79,11 @@ const describeRules = (name: ChainName) => describe("rule in chain", name, name.
 const describeRule = (name: RuleName) => describe("rule", name, name.chain, `handle ${name.handle}`);
 
 /** Builds the changes that create a rule's anonymous sets and then add the rule. */
-export function addRule(chain: ChainName, rule: RuleDefinition, place?: RulePlace): readonly Change[] {
-  const position = typeof place === "object" ? ("after" in place ? place.after : place.before) : undefined;
-  const appends = place === undefined || (typeof place === "object" && "after" in place);
+export function addRule(chain: ChainName, rule: RuleDefinition, at?: InsertAt): readonly Change[] {
+  const position = typeof at === "object" ? ("after" in at ? at.after : at.before) : undefined;
+  const appends = at === undefined || (typeof at === "object" && "after" in at);
   const sets: Change[] = [];
-  const expressions = rule.steps.map((step) => withoutAnonymous(chain, step, sets));
+  const expressions = rule.steps.map((step) => lowerStep(chain, step, sets));
   const userdata = commentUserdata(rule.comment);
   const change = request({
     call: "NFT_MSG_NEWRULE",
@@ -122,7 +122,7 @@ function ruleRequest(
 let lastSetId = 0;
 
 /** Lowers a step to a kernel expression, appending the changes for any anonymous set to `sets`. */
-function withoutAnonymous(table: TableName, step: RuleStep, sets: Change[]): Expression {
+function lowerStep(table: TableName, step: RuleStep, sets: Change[]): Expression {
   if (step.kind !== "lookup-anonymous") return step;
   lastSetId = (lastSetId + 1) >>> 0;
   // The kernel fills in %d, so requests in this batch must refer to the set by ID.

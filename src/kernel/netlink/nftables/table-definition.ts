@@ -71,7 +71,7 @@ export interface TablesRead {
  * keeps changing).
  */
 export function readTables(socket: NetlinkSocket, isWanted: (name: string) => boolean): TablesRead {
-  return whileUnchanged(socket, "tables", () => {
+  return consistentRead(socket, "tables", () => {
     const tables = listTables(socket);
     const named = tables.filter(({ table }) => isWanted(table));
     return {
@@ -82,7 +82,7 @@ export function readTables(socket: NetlinkSocket, isWanted: (name: string) => bo
 }
 
 /** Retries `read` until it runs with no concurrent ruleset change. Gives up with KernelError (EAGAIN). */
-function whileUnchanged<T>(socket: NetlinkSocket, object: string, read: () => T): T {
+function consistentRead<T>(socket: NetlinkSocket, object: string, read: () => T): T {
   for (let attempt = 0; attempt < readAttempts; attempt++) {
     const generation = getGeneration(socket);
     const found = read();
@@ -98,11 +98,14 @@ function definitionOf(socket: NetlinkSocket, { family, table, flags, comment }: 
   const sets = listSets(socket, name);
   const anonymous = new Map(sets.filter((one) => one.anonymous).map((one) => [one.set, one]));
   const named = sets.filter((one) => !one.anonymous);
-  const chainEntries = chains.map(({ chain, hook, comment: words }): [string, ChainDefinition] => {
+  const chainEntries = chains.map(({ chain, hook, comment: chainComment }): [string, ChainDefinition] => {
     const own = rules.filter((rule) => rule.chain === chain);
     return [
       chain,
-      { rules: own.map((rule) => define(socket, rule, anonymous)), ...compact({ hook, comment: words }) },
+      {
+        rules: own.map((rule) => define(socket, rule, anonymous)),
+        ...compact({ hook, comment: chainComment }),
+      },
     ];
   });
   return {
@@ -166,7 +169,7 @@ function inPlace(
     ({ chain, hook }) => !definition.chains[chain]?.kept && (hook ?? definition.chains[chain]),
   );
   const outdated = own.filter((one) => !isAsDefined(one, definition));
-  const stays = new Set(chains.filter((one) => !outdated.includes(one)).map(({ chain }) => chain));
+  const retained = new Set(chains.filter((one) => !outdated.includes(one)).map(({ chain }) => chain));
   const typed = Object.entries(definition.sets).map(([set, type]) => {
     const found = sets.get(set)?.type;
     return { set: { ...name, set }, type, found, same: deepEqual(found, type) };
@@ -181,10 +184,10 @@ function inPlace(
     ...addTable({ ...name, flags: definition.flags ?? [] }), // changes only the flags
     ...typed.flatMap(({ set, type, same }) => (same ? [] : addSet(set, type))),
     ...written.flatMap(([chain, { hook, comment }]) =>
-      stays.has(chain) ? [] : addChain({ ...name, chain, ...compact({ hook, comment }) }),
+      retained.has(chain) ? [] : addChain({ ...name, chain, ...compact({ hook, comment }) }),
     ),
     ...written.flatMap(([chain, { rules, kept }]) =>
-      kept && stays.has(chain) ? [] : rules.flatMap((rule) => addRule({ ...name, chain }, rule)),
+      kept && retained.has(chain) ? [] : rules.flatMap((rule) => addRule({ ...name, chain }, rule)),
     ),
   ];
 }

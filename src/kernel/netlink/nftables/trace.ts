@@ -9,7 +9,7 @@ export const NFNLGRP_NFTRACE = 9;
 const NFT_MSG_TRACE = 17;
 
 /** An nftrace event that describes how a chain handled a packet. */
-export interface TraceEvent extends ChainName {
+export interface NftTraceEvent extends ChainName {
   /** Trace ID, shared by all of a packet's events until it crosses a link. */
   readonly packet: number;
   /** `rule`: a rule matched. `return`: a called chain ended. `policy`: a base chain's policy applied. */
@@ -55,7 +55,7 @@ const types = [undefined, "policy", "return", "rule"] as const;
 const verdicts = ["drop", "accept", "drop", "queue"] as const;
 
 /** Decodes NFT_MSG_TRACE. Returns undefined for other messages. */
-export function decodeTraceEvent(message: NetlinkMessage): TraceEvent | undefined {
+export function decodeTraceEvent(message: NetlinkMessage): NftTraceEvent | undefined {
   if (message.type !== ((NFNL_SUBSYS_NFTABLES << 8) | NFT_MSG_TRACE)) return undefined;
   const { header, attributes: rest } = splitNfgenmsg(message);
   const { table = "", chain = "", packet = 0, handle, network, ...wire } = traceAttributes.read(rest);

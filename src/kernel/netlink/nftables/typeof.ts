@@ -97,7 +97,7 @@ function decodeField(entries: readonly UserdataEntry[]): TypeofField | undefined
   switch (u32Value(userdataValue(entries, 0))) {
     case EXPR_PAYLOAD:
       return number(0) === 0 && number(1) === 0
-        ? decodePlace(number(2) - 1, number(3), number(4))
+        ? decodeRawPayload(number(2) - 1, number(3), number(4))
         : decodeHeaderField(number(0), number(1));
     case EXPR_META:
       return decodeMeta(number(0));
@@ -123,7 +123,7 @@ function decodeMeta(number: number): TypeofField | undefined {
   return meta === undefined ? undefined : { meta };
 }
 
-function decodePlace(base: number, offsetBits: number, lengthBits: number): TypeofField | undefined {
+function decodeRawPayload(base: number, offsetBits: number, lengthBits: number): TypeofField | undefined {
   // Object.keys returns string[]; the keys are PayloadBases.
   const payload = (Object.keys(payloadBases) as PayloadBase[]).find((name) => payloadBases[name] === base);
   return payload === undefined ? undefined : { payload, offsetBits, lengthBits };

@@ -10,9 +10,9 @@ export interface UserdataEntry {
 }
 
 /** The kernel's userdata size limit (NFT_USERDATA_MAXLEN). */
-const userdataMaximum = 256;
+const maxUserdataBytes = 256;
 
-const entryMaximum = 255;
+const maxEntryBytes = 255;
 
 /**
  * Encodes entries. Returns undefined if there are none. Throws RangeError if they exceed the kernel's
@@ -21,13 +21,13 @@ const entryMaximum = 255;
 export function writeUserdata(entries: readonly UserdataEntry[]): Uint8Array | undefined {
   if (entries.length === 0) return undefined;
   const parts = entries.flatMap(({ type, value }) => {
-    if (value.length > entryMaximum)
-      throw new RangeError(`the userdata has ${value.length} bytes, at most ${entryMaximum} are allowed`);
+    if (value.length > maxEntryBytes)
+      throw new RangeError(`the userdata has ${value.length} bytes, at most ${maxEntryBytes} are allowed`);
     return [Buffer.from([type, value.length]), value];
   });
   const whole = Buffer.concat(parts);
-  if (whole.length > userdataMaximum)
-    throw new RangeError(`the userdata has ${whole.length} bytes, at most ${userdataMaximum} are allowed`);
+  if (whole.length > maxUserdataBytes)
+    throw new RangeError(`the userdata has ${whole.length} bytes, at most ${maxUserdataBytes} are allowed`);
   return whole;
 }
 

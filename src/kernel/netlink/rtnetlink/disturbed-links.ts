@@ -32,7 +32,7 @@ import { decodeRoute } from "./route.ts";
  *   churn is ignored.
  * - Forwarding is disabled, globally or on a link.
  */
-export interface DisturbedLinksFilter {
+export interface LinkDriftSpec {
   readonly filter: "disturbed-links";
   /** IFLA_GROUP of the links to watch. */
   readonly group: number;
@@ -42,8 +42,8 @@ export interface DisturbedLinksFilter {
   readonly protocol: number;
 }
 
-/** Link dump request that seeds a {@link DisturbedLinkFilter} with the existing links. */
-export const disturbedLinksQuery: NetlinkRequest = {
+/** Link dump request that seeds a {@link LinkDriftFilter} with the existing links. */
+export const linkDriftQuery: NetlinkRequest = {
   type: RTM_GETLINK,
   flags: 0,
   call: "RTM_GETLINK",
@@ -73,22 +73,22 @@ interface LinkState {
 }
 
 /**
- * Implements {@link DisturbedLinksFilter} by comparing each link message with the link's last known state.
- * The first message for a link in the group only sets the baseline.
+ * Implements {@link LinkDriftSpec} by comparing each link message with the link's last known state. The first
+ * message for a link in the group only sets the baseline.
  */
-export class DisturbedLinkFilter {
-  readonly #filter: DisturbedLinksFilter;
+export class LinkDriftFilter {
+  readonly #filter: LinkDriftSpec;
   readonly #links = new Map<number, LinkState>();
   /** States of the links outside the group. */
   readonly #foreign = new Map<number, LinkState>();
 
-  constructor(filter: DisturbedLinksFilter) {
+  constructor(filter: LinkDriftSpec) {
     this.#filter = filter;
   }
 
   pass(datagram: Buffer): readonly Uint8Array[] {
     let passes = false;
-    for (const message of readMessages(datagram)) if (this.#isDisturbance(message)) passes = true; // no early exit
+    for (const message of readMessages(datagram)) if (this.#isDrift(message)) passes = true; // no early exit
     return passes ? [Uint8Array.prototype.slice.call(datagram)] : [];
   }
 
@@ -97,16 +97,16 @@ export class DisturbedLinkFilter {
     this.#foreign.clear();
   }
 
-  #isDisturbance(message: NetlinkMessage): boolean {
+  #isDrift(message: NetlinkMessage): boolean {
     switch (message.type) {
       case RTM_NEWLINK:
       case RTM_DELLINK:
-        return this.#isLinkDisturbance(message);
+        return this.#isLinkDrift(message);
       case RTM_DELADDR:
         return this.#isKnown(decodeAddress(message)?.link);
       case RTM_NEWROUTE:
       case RTM_DELROUTE:
-        return this.#isRouteDisturbance(message);
+        return this.#isRouteDrift(message);
       case RTM_DELNEIGH: {
         const entry = decodeFdbEntry(message);
         if (entry !== undefined) return this.#links.get(entry.link)?.kind === "vxlan";
@@ -118,7 +118,7 @@ export class DisturbedLinkFilter {
     }
   }
 
-  #isRouteDisturbance(message: NetlinkMessage): boolean {
+  #isRouteDrift(message: NetlinkMessage): boolean {
     const route = decodeRoute(message);
     if (route?.link === undefined) return false;
     if (this.#foreign.get(route.link)?.kind === "bridge") return lengthOf(route.destination) === 0;
@@ -127,13 +127,13 @@ export class DisturbedLinkFilter {
     );
   }
 
-  #isLinkDisturbance({ type, flags, payload }: NetlinkMessage): boolean {
+  #isLinkDrift({ type, flags, payload }: NetlinkMessage): boolean {
     const header = ifinfomsg.read(payload);
     // Ignore the AF_BRIDGE messages that a bridge sends for its ports, which have fewer attributes.
     if (header.family !== AF_UNSPEC) return false;
     const { index } = header;
     const { name, mtu, master, mac, info, group } = layout.read(payload.subarray(ifinfomsg.size));
-    const former = this.#links.get(index);
+    const previous = this.#links.get(index);
     const up = (header.flags & IFF_UP) !== 0;
     const kind = info?.kind;
     const state = { name, up, mtu, master, mac: kind === "bridge" ? undefined : mac, kind };
@@ -141,28 +141,28 @@ export class DisturbedLinkFilter {
     if (group !== this.#filter.group || isGone) {
       this.#links.delete(index);
       if (group === this.#filter.deletionGroup) return false;
-      if (group === this.#filter.group || former !== undefined) return true;
-      return this.#isForeignDisturbance(index, isGone ? undefined : state, (flags & NLM_F_MULTI) !== 0);
+      if (group === this.#filter.group || previous !== undefined) return true;
+      return this.#isForeignChange(index, isGone ? undefined : state, (flags & NLM_F_MULTI) !== 0);
     }
     this.#foreign.delete(index);
     this.#links.set(index, state);
-    return former !== undefined && hasLost(former, state);
+    return previous !== undefined && hasDrifted(previous, state);
   }
 
   /**
    * Whether to report a message about a link outside the group. `state` is undefined if the link was deleted.
    * A link first seen in a dump doesn't count as newly created.
    */
-  #isForeignDisturbance(index: number, state: LinkState | undefined, isDump: boolean): boolean {
-    const former = this.#foreign.get(index);
+  #isForeignChange(index: number, state: LinkState | undefined, isDump: boolean): boolean {
+    const previous = this.#foreign.get(index);
     if (state === undefined) return this.#foreign.delete(index);
     this.#foreign.set(index, state);
-    if (former === undefined) return !isDump;
+    if (previous === undefined) return !isDump;
     return (
-      former.name !== state.name ||
-      former.mtu !== state.mtu ||
-      former.up !== state.up ||
-      former.master !== state.master
+      previous.name !== state.name ||
+      previous.mtu !== state.mtu ||
+      previous.up !== state.up ||
+      previous.master !== state.master
     );
   }
 
@@ -171,12 +171,12 @@ export class DisturbedLinkFilter {
   }
 }
 
-function hasLost(former: LinkState, now: LinkState): boolean {
+function hasDrifted(previous: LinkState, now: LinkState): boolean {
   return (
-    (former.up && !now.up) ||
-    (former.master !== undefined && former.master !== now.master) ||
-    former.name !== now.name ||
-    (former.up && former.mtu !== now.mtu) || // a new link's MTU is set after the link is first announced
-    former.mac !== now.mac
+    (previous.up && !now.up) ||
+    (previous.master !== undefined && previous.master !== now.master) ||
+    previous.name !== now.name ||
+    (previous.up && previous.mtu !== now.mtu) || // a new link's MTU is set after the link is first announced
+    previous.mac !== now.mac
   );
 }

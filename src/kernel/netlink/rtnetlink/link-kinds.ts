@@ -260,7 +260,7 @@ export type BridgePort = Attributes<typeof bridgePortOptions>;
 
 type KnownKind = Exclude<LinkKind["kind"], "other">;
 
-const nothing: Codec<object> = { write: () => {}, read: () => ({}) };
+const noOptions: Codec<object> = { write: () => {}, read: () => ({}) };
 
 // Keyed by the kernel's link type name (IFLA_INFO_KIND).
 const dataCodecs: Readonly<Record<KnownKind, Codec<object>>> = {
@@ -271,9 +271,9 @@ const dataCodecs: Readonly<Record<KnownKind, Codec<object>>> = {
   ipvlan: ipvlanOptions,
   vlan: vlanOptions,
   vrf: vrfOptions,
-  dummy: nothing,
-  ifb: nothing,
-  wireguard: nothing,
+  dummy: noOptions,
+  ifb: noOptions,
+  wireguard: noOptions,
 };
 
 function isKnownKind(name: string): name is KnownKind {

@@ -174,10 +174,10 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
     throw new TypeError(`link ${link} cannot be renamed by name: give its index`);
   }
   // RTM_SETLINK ignores IFLA_LINKINFO, so use RTM_NEWLINK, which only updates without NLM_F_CREATE.
-  const special = kind !== undefined || port !== undefined;
+  const hasInfo = kind !== undefined || port !== undefined;
   return linkMessage({
-    call: special ? "RTM_NEWLINK" : "RTM_SETLINK",
-    type: special ? RTM_NEWLINK : RTM_SETLINK,
+    call: hasInfo ? "RTM_NEWLINK" : "RTM_SETLINK",
+    type: hasInfo ? RTM_NEWLINK : RTM_SETLINK,
     object: target.object,
     index: target.index,
     up,
@@ -185,7 +185,7 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
       ...rest,
       ...target.attributes,
       familySpecific: mode === undefined ? undefined : { inet6: { addrGenMode: mode } },
-      linkInfo: special ? { kind, port } : undefined,
+      linkInfo: hasInfo ? { kind, port } : undefined,
     },
   });
 }

@@ -25,7 +25,7 @@ export interface Qdisc {
   readonly isIngress: boolean;
   /** Packets dropped by the qdisc or its filters. */
   readonly drops: number;
-  readonly waiting: number;
+  readonly queued: number;
 }
 
 /** Returns the qdiscs of all links in the socket's namespace. Throws KernelError. */
@@ -38,7 +38,7 @@ export function listQdiscs(socket: NetlinkSocket): readonly Qdisc[] {
       const { link, handle, parent } = tcmsg.read(payload);
       const { kind = "", statistics } = qdiscAttributes.read(payload.subarray(tcmsg.size));
       const { drops = 0, length = 0 } = statistics?.queue ?? {};
-      return { link, kind, handle, isIngress: parent === TC_H_INGRESS, drops, waiting: length };
+      return { link, kind, handle, isIngress: parent === TC_H_INGRESS, drops, queued: length };
     },
   );
 }

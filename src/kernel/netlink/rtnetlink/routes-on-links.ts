@@ -20,7 +20,7 @@ const oneSettingBytes = headerSize + 4 + 2 * 8;
  * To avoid needless wakeups, it also drops two kinds of notifications that accompany every new link: new
  * neighbors, and full netconf messages, which are longer than single-setting updates.
  */
-export function routesOnLinks(protocols: readonly number[]): Buffer {
+export function onLinkRouteFilter(protocols: readonly number[]): Buffer {
   const pass = [bpf.return, 0, 0, 0xffff_ffff] as const;
   const drop = [bpf.return, 0, 0, 0] as const;
   return encodeBpf([

@@ -50,7 +50,7 @@ const stateId = struct({ destination: xfrmAddress, spi: u32be, family: u16, prot
 
 /** The kernel's name for AES-GCM (RFC 4106), used with the full-length ICV. */
 const algorithm = "rfc4106(gcm(aes))";
-const checkBits = 128;
+const icvBits = 128;
 
 /** struct xfrm_algo_aead: a 64-byte algorithm name, the key and ICV lengths in bits, and the key. */
 const aesGcmKey: Codec<Uint8Array> = {
@@ -58,7 +58,7 @@ const aesGcmKey: Codec<Uint8Array> = {
     writer.bytes(Buffer.from(algorithm));
     writer.zeros(64 - algorithm.length);
     writer.u32(key.length * 8);
-    writer.u32(checkBits);
+    writer.u32(icvBits);
     writer.bytes(key);
   },
   read: (value) => Buffer.from(value.subarray(72)),

@@ -2,13 +2,13 @@ import assert from "node:assert/strict";
 import type { MemoryHost } from "../memory-cluster.ts";
 import type { MemoryContainer } from "../memory-containers.ts";
 import { readSecret } from "./ordered-service.ts";
-import type { Scene } from "./scene.ts";
+import type { Fixture } from "./scene.ts";
 
 /**
  * Invariants: a slot never moves away from its local volume, and two writers never overlap on reachable
  * hosts. Checked against the containers and the network, never the managers' records.
  */
-export function dataIsSafe(scene: Scene): () => void {
+export function dataIsSafe(fixture: Fixture): () => void {
   const homes = new Map<string, MemoryHost>();
   /** When each host was last partitioned from a manager, in ms since the Unix epoch. */
   const lastCut = new Map<MemoryHost, number>();
@@ -18,7 +18,7 @@ export function dataIsSafe(scene: Scene): () => void {
 
   const onStart = (host: MemoryHost, started: MemoryContainer) => {
     const { kind } =
-      scene.services.find((one) => one.kind.name === readSecret(started.env).name) ?? assert.fail();
+      fixture.services.find((one) => one.kind.name === readSecret(started.env).name) ?? assert.fail();
     if (kind.storage === "none") return;
     const slot = slotOf(host, started);
     const home = homes.get(slot) ?? host;
@@ -26,23 +26,25 @@ export function dataIsSafe(scene: Scene): () => void {
     if (kind.storage === "local" && home !== host)
       violations.push(`${started.name} left its data on ${home.name}`);
 
-    for (const other of scene.hosts)
-      for (const rival of other.containers.running()) {
-        if (rival.task === started.task || slotOf(other, rival) !== slot) continue;
-        const [older, olderHost] = rival.created < started.created ? [rival, other] : [started, host];
+    for (const other of fixture.hosts)
+      for (const writer of other.containers.running()) {
+        if (writer.task === started.task || slotOf(other, writer) !== slot) continue;
+        const [older, olderHost] = writer.created < started.created ? [writer, other] : [started, host];
         const wasUnreachable = other !== host && (lastCut.get(olderHost) ?? 0) >= older.created;
         if (!(kind.failover === "auto" && wasUnreachable))
-          violations.push(`${started.name} started while ${rival.name} was writing on ${other.name}`);
+          violations.push(`${started.name} started while ${writer.name} was writing on ${other.name}`);
       }
   };
-  for (const host of scene.hosts) host.containers.starts.subscribe((container) => onStart(host, container));
+  for (const host of fixture.hosts) host.containers.starts.subscribe((container) => onStart(host, container));
 
   return () => {
-    for (const host of scene.hosts)
+    for (const host of fixture.hosts)
       if (
-        scene.managers.some((manager) => manager.isOn && scene.cluster.isCut(manager.address, host.address))
+        fixture.managers.some(
+          (manager) => manager.isOn && fixture.cluster.isCut(manager.address, host.address),
+        )
       )
-        lastCut.set(host, scene.now);
+        lastCut.set(host, fixture.now);
     assert.equal(violations.join("; "), "");
   };
 }

@@ -13,9 +13,9 @@ export class Dice {
     this.#random = seededRandom(`schedule ${seed}`);
   }
 
-  /** Returns an integer from `least` to `most`, inclusive. */
-  between(least: number, most: number): number {
-    return least + (Buffer.from(this.#random.bytes(4)).readUInt32BE() % (most - least + 1));
+  /** Returns an integer from `min` to `max`, inclusive. */
+  between(min: number, max: number): number {
+    return min + (Buffer.from(this.#random.bytes(4)).readUInt32BE() % (max - min + 1));
   }
 
   /** Returns true with probability 1/`count`. */

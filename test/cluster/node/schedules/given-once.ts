@@ -4,10 +4,10 @@ import { addressPart, type Id, type IpAddress } from "../../../../src/core/index
 import { overlayOption } from "../../../../src/drivers/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { overlaysOn } from "./network-steps.ts";
-import type { Scene } from "./scene.ts";
+import type { Fixture } from "./scene.ts";
 
 /** The resources that a host uses on one network. */
-interface Use {
+interface Usage {
   readonly network: Id;
   readonly name: string;
   /** The network's VNI and subnets. */
@@ -24,7 +24,7 @@ export function addressesIn(network: Network): readonly IpAddress[] {
   );
 }
 
-function usesOf(host: MemoryHost): readonly Use[] {
+function usesOf(host: MemoryHost): readonly Usage[] {
   return overlaysOn(host).map((network) => {
     const { id, name, options, pools } = network.info();
     const numbers = [`VNI ${options[overlayOption.vni]}`, ...pools.map(({ pool }) => pool)];
@@ -36,10 +36,10 @@ function usesOf(host: MemoryHost): readonly Use[] {
  * Invariant: no address, subnet or VNI is in use twice, and no host uses a network that was removed without
  * force. Containers keep running, and keep their addresses, while their daemon is down.
  */
-export function givenOnce(scene: Scene): () => void {
-  const uses = new Map<MemoryHost, readonly Use[]>();
+export function uniqueAllocations(fixture: Fixture): () => void {
+  const uses = new Map<MemoryHost, readonly Usage[]>();
   return () => {
-    for (const host of scene.hosts)
+    for (const host of fixture.hosts)
       if (host.isUp) uses.set(host, usesOf(host));
       else if (!host.isOn) uses.delete(host);
     const networks = new Map<string, Id>();
@@ -51,7 +51,8 @@ export function givenOnce(scene: Scene): () => void {
     for (const [host, all] of uses)
       for (const { network, name, numbers, addresses } of all) {
         if (addresses.length === 0) continue;
-        if (scene.removedNetworks.has(network)) assert.fail(`${host.name} uses the removed network ${name}`);
+        if (fixture.removedNetworks.has(network))
+          assert.fail(`${host.name} uses the removed network ${name}`);
         for (const number of numbers) claim(network, number);
         for (const address of addresses) {
           if (users.has(address)) assert.fail(`${users.get(address)} and ${host.name} both use ${address}`);
@@ -59,7 +60,7 @@ export function givenOnce(scene: Scene): () => void {
         }
       }
     // A newly created network must not collide with one that is still in use.
-    for (const { id, vni, subnets } of scene.createdNetworks.splice(0))
+    for (const { id, vni, subnets } of fixture.createdNetworks.splice(0))
       for (const number of [`VNI ${vni}`, ...subnets.map(({ subnet }) => subnet)]) claim(id, number);
   };
 }

@@ -2,14 +2,14 @@ import assert from "node:assert/strict";
 import type { IpsecStateObject } from "../../../../src/kernel/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { addressesIn } from "./given-once.ts";
-import type { Scene } from "./scene.ts";
+import type { Fixture } from "./scene.ts";
 
 function statesOf({ kernel }: MemoryHost): readonly IpsecStateObject[] {
   return kernel.all().flatMap(({ object }) => (object.kind === "ipsec-state" ? [object] : []));
 }
 
 /** Invariant: a host never reuses an outbound IPsec SA after deleting it. See `EncryptingHost`. */
-export function statesUsedOnce({ hosts }: Scene): () => void {
+export function statesUsedOnce({ hosts }: Fixture): () => void {
   const present = new Map<MemoryHost, ReadonlySet<number>>();
   const gone = new Set<string>();
   return () => {
@@ -26,7 +26,7 @@ export function statesUsedOnce({ hosts }: Scene): () => void {
 /**
  * Asserts that hosts on the encrypted network can decrypt each other's traffic. All daemons must be running.
  */
-export function checkDecryption({ hosts }: Scene): void {
+export function checkDecryption({ hosts }: Fixture): void {
   const members = hosts.filter(({ controller }) => addressesIn(controller.network("back")).length > 0);
   for (const sender of members)
     for (const receiver of members.filter((host) => host !== sender)) {

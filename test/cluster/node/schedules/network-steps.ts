@@ -1,19 +1,19 @@
 import type { Network } from "../../../../src/cnm/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
-import { lastingNetworks, type Scene, type Step } from "./scene.ts";
+import { type Fixture, fixedNetworks, type ScheduleStep } from "./scene.ts";
 
 /** Deliberately few names, so that new networks often reuse the name of a removed one. */
-const passingNetworks = ["red", "blue"];
+const tempNetworks = ["red", "blue"];
 
 export function overlaysOn({ controller }: MemoryHost): readonly Network[] {
   return controller.networks().filter(({ driver }) => driver === "overlay");
 }
 
 /** Creates an overlay network and returns whether it succeeded. */
-export function createNetwork(scene: Scene, name: string): Promise<boolean> {
-  const isBack = name === lastingNetworks[1];
+export function createNetwork(fixture: Fixture, name: string): Promise<boolean> {
+  const isBack = name === fixedNetworks[1];
   const options: Record<string, string> = isBack ? { encrypted: "" } : {};
-  return scene.command(`create network ${name}`, async (manager, { node }) => {
+  return fixture.command(`create network ${name}`, async (manager, { node }) => {
     const { id } = await node.networks.create({
       name,
       ipv6: isBack,
@@ -22,80 +22,82 @@ export function createNetwork(scene: Scene, name: string): Promise<boolean> {
       options,
       labels: {},
     });
-    scene.createdNetworks.push(...manager.networks().filter((overlay) => overlay.id === id));
+    fixture.createdNetworks.push(...manager.networks().filter((overlay) => overlay.id === id));
   });
 }
 
 /** Starts a container. The caller must advance virtual time. */
-export function runContainer(scene: Scene, host: MemoryHost, network: string): Promise<boolean> {
-  const name = scene.newName("box");
+export function runContainer(fixture: Fixture, host: MemoryHost, network: string): Promise<boolean> {
+  const name = fixture.newName("box");
   const { controller } = host;
-  scene.note(`${host.name}: run ${name} on ${network}`);
-  return scene.succeeds(name, () =>
+  fixture.note(`${host.name}: run ${name} on ${network}`);
+  return fixture.succeeds(name, () =>
     controller.createSandbox(name, { endpoints: [{ network: controller.network(network) }] }),
   );
 }
 
-async function runAnywhere(scene: Scene): Promise<void> {
-  const host = scene.dice.any(scene.up);
-  const network = host && scene.dice.any(overlaysOn(host));
+async function runAnywhere(fixture: Fixture): Promise<void> {
+  const host = fixture.dice.any(fixture.up);
+  const network = host && fixture.dice.any(overlaysOn(host));
   if (host !== undefined && network !== undefined)
-    await scene.during(runContainer(scene, host, network.name));
+    await fixture.during(runContainer(fixture, host, network.name));
 }
 
-async function removeContainer(scene: Scene): Promise<void> {
-  const host = scene.dice.any(scene.up);
+async function removeContainer(fixture: Fixture): Promise<void> {
+  const host = fixture.dice.any(fixture.up);
   const boxes = host?.controller.sandboxes().filter(({ containerId }) => containerId.startsWith("box"));
-  const box = scene.dice.any(boxes ?? []);
-  if (box !== undefined) await scene.attempt(`${host?.name}: remove ${box.containerId}`, () => box.delete());
+  const box = fixture.dice.any(boxes ?? []);
+  if (box !== undefined)
+    await fixture.attempt(`${host?.name}: remove ${box.containerId}`, () => box.delete());
 }
 
 /** Creates a network, or removes it if it exists. Sometimes races with a container start. */
-async function createOrRemove(scene: Scene): Promise<void> {
-  const { dice, cluster } = scene;
-  const name = dice.pick(passingNetworks);
-  const id = scene.deciding[0]?.node.records.networks.find((overlay) => overlay.name === name)?.id;
-  const host = dice.any(scene.up);
+async function createOrRemove(fixture: Fixture): Promise<void> {
+  const { dice, cluster } = fixture;
+  const name = dice.pick(tempNetworks);
+  const id = fixture.quorate[0]?.node.records.networks.find((overlay) => overlay.name === name)?.id;
+  const host = dice.any(fixture.up);
   if (id === undefined) {
-    await createNetwork(scene, name);
-    await scene.wait(50);
-    if (host !== undefined && dice.oneIn(2)) await scene.during(runContainer(scene, host, name));
+    await createNetwork(fixture, name);
+    await fixture.wait(50);
+    if (host !== undefined && dice.oneIn(2)) await fixture.during(runContainer(fixture, host, name));
     return;
   }
   const force = dice.oneIn(2);
   const soon = () => new Promise<void>((resolve) => cluster.time.after(dice.between(0, 15), resolve));
-  const racing = host && dice.oneIn(2) ? soon().then(() => runContainer(scene, host, name)) : undefined;
-  const isRemoved = await scene.command(`remove network ${name}${force ? " by force" : ""}`, (_, { node }) =>
-    soon().then(() => node.networks.remove(id, { force })),
+  const racing = host && dice.oneIn(2) ? soon().then(() => runContainer(fixture, host, name)) : undefined;
+  const isRemoved = await fixture.command(
+    `remove network ${name}${force ? " by force" : ""}`,
+    (_, { node }) => soon().then(() => node.networks.remove(id, { force })),
   );
-  if (isRemoved && !force) scene.removedNetworks.add(id);
-  if (racing !== undefined) await scene.during(racing);
+  if (isRemoved && !force) fixture.removedNetworks.add(id);
+  if (racing !== undefined) await fixture.during(racing);
 }
 
 /**
  * Force-removes a network that an unreachable host is using, then creates a new one. Random steps would
  * rarely produce this sequence.
  */
-async function replaceUsedNetwork(scene: Scene): Promise<void> {
-  const { dice, cluster } = scene;
-  const name = dice.pick(passingNetworks);
-  const host = dice.any(scene.up.filter((one) => one !== scene.hosts[0]));
-  if (host === undefined || !(await createNetwork(scene, name))) return;
-  await scene.wait(50);
-  if (!(await scene.during(runContainer(scene, host, name)))) return;
+async function replaceUsedNetwork(fixture: Fixture): Promise<void> {
+  const { dice, cluster } = fixture;
+  const name = dice.pick(tempNetworks);
+  const host = dice.any(fixture.up.filter((one) => one !== fixture.hosts[0]));
+  if (host === undefined || !(await createNetwork(fixture, name))) return;
+  await fixture.wait(50);
+  if (!(await fixture.during(runContainer(fixture, host, name)))) return;
   const { id } = host.controller.network(name);
-  scene.note(`lose ${host.name}`);
+  fixture.note(`lose ${host.name}`);
   if (dice.oneIn(2)) await host.stop();
-  else for (const other of scene.hosts) if (other !== host) cluster.cut(host, other);
-  await scene.wait(host.isUp ? 9500 : 100);
-  await scene.command(`remove network ${name} by force`, (_, { node }) =>
+  else for (const other of fixture.hosts) if (other !== host) cluster.cut(host, other);
+  await fixture.wait(host.isUp ? 9500 : 100);
+  await fixture.command(`remove network ${name} by force`, (_, { node }) =>
     node.networks.remove(id, { force: true }),
   );
-  await createNetwork(scene, dice.pick(passingNetworks));
+  await createNetwork(fixture, dice.pick(tempNetworks));
 }
 
 /** User operations on networks and standalone containers. */
-export const networkSteps: readonly Step[] = [
+export const networkSteps: readonly ScheduleStep[] = [
   [5, runAnywhere],
   [3, removeContainer],
   [6, createOrRemove],

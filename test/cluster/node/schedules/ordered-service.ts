@@ -2,16 +2,16 @@ import { ServiceSpec } from "../../../../src/api/index.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 
 /** One requested configuration of a service. */
-export interface Order {
+export interface ServiceConfig {
   readonly replicas: number;
   /** Incremented on each update. Every generation has a different secret. */
-  readonly edition: number;
+  readonly generation: number;
 }
 
 /** A service command issued by the schedule. */
 interface Change {
   /** Undefined for a removal. */
-  readonly order: Order | undefined;
+  readonly config: ServiceConfig | undefined;
   /**
    * When the command completed, in ms since the Unix epoch. Infinity if it is pending or failed, since it may
    * still take effect.
@@ -37,13 +37,13 @@ export interface ServiceKind {
 export const secretPrefix = "SECRET=";
 
 /** Parses the service name and generation from a task's environment. */
-export function readSecret(env: readonly string[]): { readonly name: string; readonly edition: number } {
-  const [name = "", edition] = (env[0] ?? "").slice(secretPrefix.length).split("-");
-  return { name, edition: Number(edition) };
+export function readSecret(env: readonly string[]): { readonly name: string; readonly generation: number } {
+  const [name = "", generation] = (env[0] ?? "").slice(secretPrefix.length).split("-");
+  return { name, generation: Number(generation) };
 }
 
 /** The expected state of a service, tracked independently of the managers. */
-export class OrderedService {
+export class ServiceModel {
   readonly kind: ServiceKind;
   readonly #changes: Change[] = [];
 
@@ -52,28 +52,28 @@ export class OrderedService {
   }
 
   /** The last requested configuration. Undefined after a removal. */
-  get last(): Order | undefined {
-    return this.#changes.at(-1)?.order;
+  get last(): ServiceConfig | undefined {
+    return this.#changes.at(-1)?.config;
   }
 
   /** The highest generation requested so far. */
-  get edition(): number {
-    return Math.max(0, ...this.#changes.map(({ order }) => order?.edition ?? 0));
+  get generation(): number {
+    return Math.max(0, ...this.#changes.map(({ config }) => config?.generation ?? 0));
   }
 
   /**
    * The configurations the managers may hold: the last confirmed one and all later ones. Undefined means that
    * the service does not exist.
    */
-  get possible(): readonly (Order | undefined)[] {
+  get possible(): readonly (ServiceConfig | undefined)[] {
     const confirmed = this.#changes.findLastIndex(({ until }) => Number.isFinite(until));
-    const orders = this.#changes.slice(Math.max(0, confirmed)).map(({ order }) => order);
-    return confirmed < 0 ? [undefined, ...orders] : orders;
+    const configs = this.#changes.slice(Math.max(0, confirmed)).map(({ config }) => config);
+    return confirmed < 0 ? [undefined, ...configs] : configs;
   }
 
   /** Records a command. Call the returned function with the current time if a manager confirms it. */
-  begin(order: Order | undefined): (now: number) => void {
-    const change = { order, until: Number.POSITIVE_INFINITY };
+  begin(config: ServiceConfig | undefined): (now: number) => void {
+    const change = { config, until: Number.POSITIVE_INFINITY };
     this.#changes.push(change);
     return (now) => {
       change.until = now;
@@ -81,22 +81,23 @@ export class OrderedService {
   }
 
   /** Whether a command has made a task obsolete. `created` is in ms since the Unix epoch. */
-  dismisses({
+  obsoletes({
     slot,
-    edition,
+    generation,
     created,
   }: {
     readonly slot: number;
-    readonly edition: number;
+    readonly generation: number;
     readonly created: number;
   }): boolean {
     return this.#changes.some(
-      ({ order, until }) =>
-        until >= created && (order === undefined || order.edition > edition || order.replicas < slot),
+      ({ config, until }) =>
+        until >= created &&
+        (config === undefined || config.generation > generation || config.replicas < slot),
     );
   }
 
-  specOf({ replicas, edition }: Order): ServiceSpec {
+  specOf({ replicas, generation }: ServiceConfig): ServiceSpec {
     const { name, mode, network, constraints, startsFirst, storage, failover } = this.kind;
     const Options = storage === "network" ? { type: "nfs", device: "nas:/export" } : {};
     const Mounts =
@@ -107,7 +108,7 @@ export class OrderedService {
       ...(mode === "replicated" && { Replicas: replicas }),
       Constraints: constraints,
       Container: {
-        Command: { Args: ["serve"], Env: [`${secretPrefix}${name}-${edition}`], Mounts },
+        Command: { Args: ["serve"], Env: [`${secretPrefix}${name}-${generation}`], Mounts },
         Networks: [{ Network: network }],
       },
       Failover: failover,

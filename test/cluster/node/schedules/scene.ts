@@ -2,28 +2,28 @@ import assert from "node:assert/strict";
 import type { Manager } from "../../../../src/cluster/manager/manager.ts";
 import type { ClusterNetwork } from "../../../../src/cluster/manager/records.ts";
 import { type Id, isWeftError } from "../../../../src/core/index.ts";
-import { firstMoment } from "../daemon-life.ts";
+import { startTime } from "../daemon-life.ts";
 import type { MemoryCluster, MemoryHost } from "../memory-cluster.ts";
 import type { Dice } from "./dice.ts";
-import type { OrderedService } from "./ordered-service.ts";
+import type { ServiceModel } from "./ordered-service.ts";
 
 /** A schedule action and its relative weight. */
-export type Step = readonly [weight: number, run: (scene: Scene) => Promise<void> | void];
+export type ScheduleStep = readonly [weight: number, run: (fixture: Fixture) => Promise<void> | void];
 
 /** Networks that exist for the whole schedule. `back` is encrypted and dual-stack. */
-export const lastingNetworks = ["front", "back"] as const;
+export const fixedNetworks = ["front", "back"] as const;
 
 /** The interval between invariant checks, in virtual ms. */
-const lookEveryMs = 250;
+const checkEveryMs = 250;
 
 /** A simulated cluster and the history of what the schedule has done to it. */
-export class Scene {
+export class Fixture {
   readonly cluster: MemoryCluster;
   readonly dice: Dice;
   readonly managers: readonly MemoryHost[];
   /** The compromised worker. Its daemon behaves normally, and attacks are injected alongside it. */
-  readonly liar: MemoryHost;
-  readonly services: OrderedService[] = [];
+  readonly attacker: MemoryHost;
+  readonly services: ServiceModel[] = [];
   /** Hosts that may currently be drained, and hosts that are shutting down. */
   readonly drained = new Set<MemoryHost>();
   readonly shuttingDown = new Set<MemoryHost>();
@@ -43,7 +43,7 @@ export class Scene {
     this.cluster = cluster;
     this.dice = dice;
     this.managers = cluster.hosts.slice(0, managers);
-    this.liar = cluster.hosts.at(-1) ?? assert.fail("the cluster has no hosts");
+    this.attacker = cluster.hosts.at(-1) ?? assert.fail("the cluster has no hosts");
     this.#ids = new Map(cluster.hosts.map((host) => [host, host.node.records.joined.node]));
   }
 
@@ -57,13 +57,13 @@ export class Scene {
   }
 
   /** Managers that are running and have quorum. */
-  get deciding(): readonly MemoryHost[] {
+  get quorate(): readonly MemoryHost[] {
     return this.managers.filter(({ isUp, etcd }) => isUp && (this.managers.length === 1 || etcd.hasQuorum));
   }
 
   /** The simulated wall-clock time, in ms since the Unix epoch. */
   get now(): number {
-    return firstMoment + Math.floor(this.cluster.time.monotonic());
+    return startTime + Math.floor(this.cluster.time.monotonic());
   }
 
   idOf(host: MemoryHost): Id {
@@ -81,15 +81,15 @@ export class Scene {
   }
 
   /** Checks the invariants. */
-  look(): void {
+  check(): void {
     for (const check of this.invariants) check();
   }
 
   /** Advances time, checking the invariants periodically. */
   async wait(ms: number): Promise<void> {
-    for (let left = ms; left > 0; left -= lookEveryMs) {
-      await this.cluster.time.run(Math.min(left, lookEveryMs));
-      this.look();
+    for (let left = ms; left > 0; left -= checkEveryMs) {
+      await this.cluster.time.run(Math.min(left, checkEveryMs));
+      this.check();
     }
   }
 
@@ -100,7 +100,7 @@ export class Scene {
       isDone = true;
     };
     work.then(end, end);
-    for (let ms = 5, waited = 0; !isDone; waited += ms, ms = Math.min(2 * ms, lookEveryMs)) {
+    for (let ms = 5, waited = 0; !isDone; waited += ms, ms = Math.min(2 * ms, checkEveryMs)) {
       assert.ok(waited < 100_000, "command timed out");
       await this.wait(ms);
     }

@@ -5,116 +5,117 @@ import assert from "node:assert/strict";
 import { RecordChanges } from "../../../../src/cluster/protocol.ts";
 import { taskTable } from "../../../../src/services/records.ts";
 import type { MemoryCluster } from "../memory-cluster.ts";
-import { noLieBelieved } from "./believed-lies.ts";
+import { noForgeryAccepted } from "./believed-lies.ts";
 import { dataIsSafe } from "./data-safety.ts";
 import { Dice } from "./dice.ts";
 import { faultSteps, heal, start } from "./fault-steps.ts";
-import { givenOnce } from "./given-once.ts";
+import { uniqueAllocations } from "./given-once.ts";
 import { statesUsedOnce } from "./ipsec.ts";
-import { lyingGossip, stopLying } from "./lying-gossip.ts";
-import { lyingRequests } from "./lying-requests.ts";
+import { gossipAttacks, stopAttacks } from "./lying-gossip.ts";
+import { rpcAttacks } from "./lying-requests.ts";
 import { createNetwork, networkSteps, runContainer } from "./network-steps.ts";
-import { stoppedForReasons } from "./reasons.ts";
-import { lastingNetworks, Scene } from "./scene.ts";
+import { stopsAreJustified } from "./reasons.ts";
+import { Fixture, fixedNetworks } from "./scene.ts";
 import { Secrets } from "./secrets.ts";
 import { createService, serviceSteps, trustedLabel, undrain } from "./service-steps.ts";
 import { checkSettled } from "./settled.ts";
 
 /** All steps, each repeated according to its weight. */
-const steps = [...faultSteps, ...networkSteps, ...serviceSteps, ...lyingGossip, ...lyingRequests].flatMap(
+const steps = [...faultSteps, ...networkSteps, ...serviceSteps, ...gossipAttacks, ...rpcAttacks].flatMap(
   ([weight, run]) => Array.from({ length: weight }, () => run),
 );
 
 /** Time allowed for convergence, in ms. Gossip does a full sync only every 30 s, with one peer. */
-const healingMs = 180_000;
+const convergeMs = 180_000;
 /**
  * Minimum wait before checking convergence, in ms. A manager may still mark a node down up to one heartbeat
  * timeout after the last fault.
  */
-const calmMs = 10_000;
+const quietMs = 10_000;
 
 /** Runs a seed's schedule on an empty cluster. Throws if an invariant is violated. */
 export async function runSchedule(cluster: MemoryCluster, seed: number): Promise<void> {
   const dice = new Dice(seed);
-  const scene = await setUp(cluster, dice);
-  const secrets = new Secrets(scene);
-  logTasks(scene);
-  const checkStates = statesUsedOnce(scene);
-  scene.invariants.push(
-    givenOnce(scene),
-    dataIsSafe(scene),
-    stoppedForReasons(scene),
-    noLieBelieved(scene),
+  const fixture = await setUp(cluster, dice);
+  const secrets = new Secrets(fixture);
+  logTasks(fixture);
+  const checkStates = statesUsedOnce(fixture);
+  fixture.invariants.push(
+    uniqueAllocations(fixture),
+    dataIsSafe(fixture),
+    stopsAreJustified(fixture),
+    noForgeryAccepted(fixture),
     () => secrets.check(),
   );
-  for (let i = 0; i < 2; i++) await createService(scene);
-  await scene.wait(500);
+  for (let i = 0; i < 2; i++) await createService(fixture);
+  await fixture.wait(500);
   for (let left = dice.between(10, 60); left > 0; left--) {
-    await dice.pick(steps)(scene);
-    await scene.wait(dice.pick([1, 5, 30, 200]));
+    await dice.pick(steps)(fixture);
+    await fixture.wait(dice.pick([1, 5, 30, 200]));
     checkStates();
   }
   secrets.search();
-  heal(scene);
-  for (const host of scene.hosts) if (!host.isUp) await start(host, scene);
-  await stopLying(scene);
-  await untilSettled(scene);
+  heal(fixture);
+  for (const host of fixture.hosts) if (!host.isUp) await start(host, fixture);
+  await stopAttacks(fixture);
+  await untilSettled(fixture);
   checkStates();
   secrets.search();
-  for (const host of scene.hosts) await host.kill();
+  for (const host of fixture.hosts) await host.kill();
 }
 
 /** Forms a cluster of one or three managers, at least one honest worker, and the attacker. */
-async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Scene> {
+async function setUp(cluster: MemoryCluster, dice: Dice): Promise<Fixture> {
   const [managers, size] = dice.pick([
     [1, 3],
     [1, 4],
     [3, 5],
   ] as const);
   for (let i = 0; i < size; i++) await cluster.add();
-  const scene = new Scene(cluster, dice, managers);
-  const { node } = scene.hosts[0] ?? assert.fail("the cluster has no hosts");
-  for (const host of scene.hosts.slice(1, -1))
-    await scene.during(node.manager.updateNode(scene.idOf(host), { labels: trustedLabel }));
-  for (const host of scene.managers.slice(1)) await scene.during(node.setRole(scene.idOf(host), "manager"));
-  for (const name of lastingNetworks) {
-    assert.ok(await createNetwork(scene, name));
-    await scene.wait(100);
+  const fixture = new Fixture(cluster, dice, managers);
+  const { node } = fixture.hosts[0] ?? assert.fail("the cluster has no hosts");
+  for (const host of fixture.hosts.slice(1, -1))
+    await fixture.during(node.manager.updateNode(fixture.idOf(host), { labels: trustedLabel }));
+  for (const host of fixture.managers.slice(1))
+    await fixture.during(node.setRole(fixture.idOf(host), "manager"));
+  for (const name of fixedNetworks) {
+    assert.ok(await createNetwork(fixture, name));
+    await fixture.wait(100);
     // Peers accept the attacker's entries only on networks it has joined.
-    assert.ok(await scene.during(runContainer(scene, scene.liar, name)));
+    assert.ok(await fixture.during(runContainer(fixture, fixture.attacker, name)));
   }
-  return scene;
+  return fixture;
 }
 
 /** Logs every task update that a node receives, which helps diagnose most failures. */
-function logTasks(scene: Scene): void {
-  scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+function logTasks(fixture: Fixture): void {
+  fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
     if (operation !== "POST /v1/records") return;
     const { Records } = RecordChanges.parse(answer);
     for (const [key, value] of Object.entries(Records)) {
-      if (value === null || !key.startsWith(taskTable.folder)) continue;
+      if (value === null || !key.startsWith(taskTable.keyPrefix)) continue;
       const {
         name,
         status: { state, message },
         spec: { desiredState },
       } = taskTable.schema.parse(value);
-      scene.cluster.log.push(
-        `${scene.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, desiredState ${desiredState} ${message}`,
+      fixture.cluster.log.push(
+        `${fixture.cluster.time.monotonic()} ${caller.name}: task ${name} is ${state}, desiredState ${desiredState} ${message}`,
       );
     }
   });
 }
 
-async function untilSettled(scene: Scene): Promise<void> {
-  const end = scene.now + healingMs;
-  await scene.wait(calmMs);
+async function untilSettled(fixture: Fixture): Promise<void> {
+  const end = fixture.now + convergeMs;
+  await fixture.wait(quietMs);
   for (;;) {
-    await undrain(scene);
+    await undrain(fixture);
     try {
-      return await checkSettled(scene);
+      return await checkSettled(fixture);
     } catch (error) {
-      if (scene.now > end) throw error;
+      if (fixture.now > end) throw error;
     }
-    await scene.wait(3000);
+    await fixture.wait(3000);
   }
 }

@@ -3,23 +3,23 @@ import { RecordChanges } from "../../../../src/cluster/protocol.ts";
 import type { TaskRecord, TaskTemplate } from "../../../../src/services/records.ts";
 import type { MemoryHost } from "../memory-cluster.ts";
 import { readSecret, secretPrefix } from "./ordered-service.ts";
-import type { Scene } from "./scene.ts";
+import type { Fixture } from "./scene.ts";
 
 /**
  * Invariant: a task's environment reaches only nodes that are assigned the task and satisfy its constraints.
  * Inspects all manager responses, host stores and containers.
  */
 export class Secrets {
-  readonly #scene: Scene;
+  readonly #fixture: Fixture;
   /** The first host to see each task. */
   readonly #hosts = new Map<string, MemoryHost>();
   /** The task templates assigned to each host, as "HOST TEMPLATE_ID". */
   readonly #templates = new Set<string>();
   readonly #leaks: string[] = [];
 
-  constructor(scene: Scene) {
-    this.#scene = scene;
-    scene.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
+  constructor(fixture: Fixture) {
+    this.#fixture = fixture;
+    fixture.cluster.exchanges.subscribe(({ caller, operation, answer }) => {
       const values =
         operation === "POST /v1/records" ? Object.values(RecordChanges.parse(answer).Records) : [answer];
       for (const value of values) this.#noteTask(caller, value);
@@ -34,8 +34,8 @@ export class Secrets {
 
   /** Scans all stores and containers (slow), then calls {@link check}. */
   search(): void {
-    for (const host of this.#scene.hosts) {
-      const isManager = this.#scene.managers.includes(host);
+    for (const host of this.#fixture.hosts) {
+      const isManager = this.#fixture.managers.includes(host);
       for (const { key, value } of host.store.range(""))
         if (!isManager || !key.startsWith("manager")) this.#inspect(host, value, `its record ${key}`);
       for (const { task, env } of host.containers.history) this.#see(host, task, env, "a container");
@@ -54,7 +54,7 @@ export class Secrets {
   #noteTask(host: MemoryHost, value: unknown): void {
     const { node, spec } = (value ?? {}) as Partial<TaskRecord>; // checked below
     const template = spec?.template;
-    if (template !== undefined && node === this.#scene.idOf(host))
+    if (template !== undefined && node === this.#fixture.idOf(host))
       this.#templates.add(`${host.name} ${template}`);
   }
 
@@ -63,7 +63,7 @@ export class Secrets {
     const first = this.#hosts.get(task) ?? host;
     this.#hosts.set(task, first);
     if (first !== host) this.#leaks.push(`${host.name} has a task of ${first.name} in ${where}`);
-    if (!this.#scene.services.some(({ kind }) => kind.name === name && kind.hosts.includes(host)))
+    if (!this.#fixture.services.some(({ kind }) => kind.name === name && kind.hosts.includes(host)))
       this.#leaks.push(`${host.name} has the secret of ${name} in ${where}, against its constraints`);
   }
 }

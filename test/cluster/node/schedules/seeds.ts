@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 
 /** Most objects are short-lived, so a larger V8 young generation cuts run time by about 10%. */
-const quickMemory = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
+const heapFlags = ["--min-semi-space-size=64", "--max-semi-space-size=64"];
 
 /**
  * Runs the schedules for seeds FROM-TO, unless overridden by WEFT_SEED or WEFT_SEEDS. Uses a child process,
@@ -14,7 +14,7 @@ export async function checkSeeds(range: string): Promise<void> {
   const { WEFT_SEED: seed, WEFT_SEEDS: seeds = range } = process.env;
   const main = fileURLToPath(new URL("main.js", import.meta.url));
   const args =
-    seed === undefined ? [...quickMemory, main, seeds] : ["--enable-source-maps", main, `${seed}-${seed}`];
+    seed === undefined ? [...heapFlags, main, seeds] : ["--enable-source-maps", main, `${seed}-${seed}`];
   const [status] = await once(spawn(process.execPath, args, { stdio: ["ignore", 2, 2] }), "exit");
   assert.equal(status, 0, "a schedule failed; see the output above for its seed");
 }

@@ -1,14 +1,14 @@
 import { Services } from "../../../../src/services/manager/services.ts";
-import { type Order, OrderedService, type ServiceKind } from "./ordered-service.ts";
-import { lastingNetworks, type Scene, type Step } from "./scene.ts";
+import { type ServiceConfig, type ServiceKind, ServiceModel } from "./ordered-service.ts";
+import { type Fixture, fixedNetworks, type ScheduleStep } from "./scene.ts";
 
 /** The label set on every host except the first and the attacker. */
 export const trustedLabel = { trusted: "yes" };
 
-const mostServices = 4;
+const maxServices = 4;
 
-function placement({ dice, hosts, liar }: Scene): Pick<ServiceKind, "constraints" | "hosts"> {
-  const named = dice.pick(hosts.filter((host) => host !== liar));
+function placement({ dice, hosts, attacker }: Fixture): Pick<ServiceKind, "constraints" | "hosts"> {
+  const named = dice.pick(hosts.filter((host) => host !== attacker));
   return dice.pick([
     { constraints: [], hosts },
     { constraints: [], hosts },
@@ -18,91 +18,94 @@ function placement({ dice, hosts, liar }: Scene): Pick<ServiceKind, "constraints
 }
 
 /** Creates a service unless the limit has been reached. */
-export async function createService(scene: Scene): Promise<void> {
-  const { dice, services } = scene;
-  if (services.filter(({ last }) => last !== undefined).length >= mostServices) return;
+export async function createService(fixture: Fixture): Promise<void> {
+  const { dice, services } = fixture;
+  if (services.filter(({ last }) => last !== undefined).length >= maxServices) return;
   const storage = dice.pick(["none", "none", "local", "network"] as const);
-  const service = new OrderedService({
-    name: scene.newName("service"),
+  const service = new ServiceModel({
+    name: fixture.newName("service"),
     mode: dice.oneIn(4) ? "global" : "replicated",
-    network: dice.pick(lastingNetworks),
+    network: dice.pick(fixedNetworks),
     startsFirst: storage === "none" && dice.oneIn(2),
     storage,
     failover: storage === "network" ? dice.pick(["auto", "manual"] as const) : undefined,
-    ...placement(scene),
+    ...placement(fixture),
   });
   services.push(service);
-  await deploy(scene, service);
+  await deploy(fixture, service);
 }
 
 /** Removes a service and immediately creates it again, while its old tasks are still running. */
-async function redeploy(scene: Scene): Promise<void> {
-  await change(scene, () => undefined);
-  const service = scene.dice.any(scene.services.filter(({ last }) => last === undefined));
-  if (service !== undefined && scene.deciding.length > 0) await deploy(scene, service);
+async function redeploy(fixture: Fixture): Promise<void> {
+  await change(fixture, () => undefined);
+  const service = fixture.dice.any(fixture.services.filter(({ last }) => last === undefined));
+  if (service !== undefined && fixture.quorate.length > 0) await deploy(fixture, service);
 }
 
-async function drain(scene: Scene): Promise<void> {
-  const host = scene.dice.pick(scene.hosts);
-  if (scene.deciding.length === 0) return;
-  scene.drained.add(host);
-  await scene.command(`drain ${host.name}`, (manager) =>
-    manager.updateNode(scene.idOf(host), { availability: "drain" }),
+async function drain(fixture: Fixture): Promise<void> {
+  const host = fixture.dice.pick(fixture.hosts);
+  if (fixture.quorate.length === 0) return;
+  fixture.drained.add(host);
+  await fixture.command(`drain ${host.name}`, (manager) =>
+    manager.updateNode(fixture.idOf(host), { availability: "drain" }),
   );
 }
 
 /** Reactivates all drained nodes. */
-export async function undrain(scene: Scene): Promise<void> {
-  for (const host of scene.deciding.length === 0 ? [] : scene.drained) {
+export async function undrain(fixture: Fixture): Promise<void> {
+  for (const host of fixture.quorate.length === 0 ? [] : fixture.drained) {
     if (
-      !(await scene.command(`activate ${host.name}`, (manager) =>
-        manager.updateNode(scene.idOf(host), { availability: "active" }),
+      !(await fixture.command(`activate ${host.name}`, (manager) =>
+        manager.updateNode(fixture.idOf(host), { availability: "active" }),
       ))
     )
       continue;
-    scene.drained.delete(host);
-    scene.lastEviction.set(host, scene.now);
+    fixture.drained.delete(host);
+    fixture.lastEviction.set(host, fixture.now);
   }
 }
 
-async function deploy(scene: Scene, service: OrderedService): Promise<void> {
-  const order = { replicas: scene.dice.between(1, 3), edition: service.edition + 1 };
-  const confirm = service.begin(order);
+async function deploy(fixture: Fixture, service: ServiceModel): Promise<void> {
+  const config = { replicas: fixture.dice.between(1, 3), generation: service.generation + 1 };
+  const confirm = service.begin(config);
   const { name, mode, constraints, storage } = service.kind;
-  const what = `create ${name}, ${mode} ${order.replicas} ${constraints}, storage ${storage}`;
-  if (await scene.command(what, (manager) => Services.of(manager).create(service.specOf(order))))
-    confirm(scene.now);
+  const what = `create ${name}, ${mode} ${config.replicas} ${constraints}, storage ${storage}`;
+  if (await fixture.command(what, (manager) => Services.of(manager).create(service.specOf(config))))
+    confirm(fixture.now);
 }
 
 /** Updates a random service to the result of `next`, or removes it if that is undefined. */
-async function change(scene: Scene, next: (last: Order) => Order | undefined): Promise<void> {
-  const service = scene.dice.any(scene.services.filter(({ last }) => last !== undefined));
-  if (service?.last === undefined || scene.deciding.length === 0) return;
+async function change(
+  fixture: Fixture,
+  next: (last: ServiceConfig) => ServiceConfig | undefined,
+): Promise<void> {
+  const service = fixture.dice.any(fixture.services.filter(({ last }) => last !== undefined));
+  if (service?.last === undefined || fixture.quorate.length === 0) return;
   const { name } = service.kind;
-  const order = next(service.last);
-  const confirm = service.begin(order);
-  const isDone = await scene.command(`make ${name} ${JSON.stringify(order) ?? "go"}`, (manager) => {
+  const config = next(service.last);
+  const confirm = service.begin(config);
+  const isDone = await fixture.command(`make ${name} ${JSON.stringify(config) ?? "go"}`, (manager) => {
     const services = Services.of(manager);
-    if (order === undefined) return services.remove(name);
-    return services.update(name, service.specOf(order), services.find(name).version);
+    if (config === undefined) return services.remove(name);
+    return services.update(name, service.specOf(config), services.find(name).version);
   });
-  if (isDone) confirm(scene.now);
+  if (isDone) confirm(fixture.now);
 }
 
-function exitTask(scene: Scene): void {
-  const host = scene.dice.pick(scene.hosts);
-  const container = scene.dice.any(host.containers.running());
+function exitTask(fixture: Fixture): void {
+  const host = fixture.dice.pick(fixture.hosts);
+  const container = fixture.dice.any(host.containers.running());
   if (container === undefined) return;
-  scene.note(`${container.name} exits on ${host.name}`);
-  host.containers.exit(container.task, scene.dice.between(0, 1));
+  fixture.note(`${container.name} exits on ${host.name}`);
+  host.containers.exit(container.task, fixture.dice.between(0, 1));
 }
 
 /** Service operations, node drains and task exits. */
-export const serviceSteps: readonly Step[] = [
+export const serviceSteps: readonly ScheduleStep[] = [
   [3, createService],
-  [3, (scene) => change(scene, (last) => ({ ...last, replicas: scene.dice.between(0, 4) }))],
-  [2, (scene) => change(scene, (last) => ({ ...last, edition: last.edition + 1 }))],
-  [1, (scene) => change(scene, () => undefined)],
+  [3, (fixture) => change(fixture, (last) => ({ ...last, replicas: fixture.dice.between(0, 4) }))],
+  [2, (fixture) => change(fixture, (last) => ({ ...last, generation: last.generation + 1 }))],
+  [1, (fixture) => change(fixture, () => undefined)],
   [2, exitTask],
   [1, redeploy],
   [1, drain],

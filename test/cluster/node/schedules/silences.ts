@@ -1,48 +1,48 @@
 import { defaultTimes } from "../../../../src/cluster/manager/node-status.ts";
-import { Goodbye, Heartbeat } from "../../../../src/cluster/protocol.ts";
-import type { Exchange, MemoryHost } from "../memory-cluster.ts";
-import type { Scene } from "./scene.ts";
+import { Heartbeat, ShutdownNotice } from "../../../../src/cluster/protocol.ts";
+import type { MemoryHost, RpcExchange } from "../memory-cluster.ts";
+import type { Fixture } from "./scene.ts";
 
 const { heartbeatTimeout, restartGrace } = defaultTimes;
 /** Timing tolerance in ms: managers probe every 500 ms, while the schedule samples every 250 ms. */
-const blurMs = 1000;
+const slackMs = 1000;
 const never = Number.NEGATIVE_INFINITY;
 
 /** A host's liveness timestamps, in ms since the Unix epoch. */
-interface Signs {
+interface HostTimes {
   /** When a manager with quorum last received a heartbeat. */
-  heard: number;
+  heartbeat: number;
   /** When it last qualified for the grace period: reachable, and running or gracefully restarting. */
-  excused: number;
+  inGrace: number;
   /** When the managers were last entitled to mark the host down. */
   lost: number;
   /** The daemon run that announced a restart. Cleared by a heartbeat from a new run. */
-  awayRun?: string | undefined;
+  stoppedRun?: string | undefined;
 }
 
 /**
  * Determines when the managers were entitled to mark a host down, using only network and power state. Never
  * consults a manager.
  */
-export class Silences {
-  readonly #scene: Scene;
-  readonly #signs = new Map<MemoryHost, Signs>();
+export class LivenessOracle {
+  readonly #fixture: Fixture;
+  readonly #times = new Map<MemoryHost, HostTimes>();
   /** When quorum was last missing, and when a sole manager was last without worker heartbeats. */
-  #headless = never;
-  #alone = never;
+  #noQuorumAt = never;
+  #isolatedAt = never;
   /** When a manager could last reach any other host. */
-  #company = never;
+  #connectedAt = never;
 
-  constructor(scene: Scene) {
-    this.#scene = scene;
-    scene.cluster.exchanges.subscribe((exchange) => this.#listen(exchange));
+  constructor(fixture: Fixture) {
+    this.#fixture = fixture;
+    fixture.cluster.exchanges.subscribe((exchange) => this.#listen(exchange));
     // Invariant checks pause while a daemon stops, but a stopping manager keeps evaluating liveness for a few
     // seconds.
-    const keepLooking = () => {
-      this.look();
-      scene.cluster.time.after(blurMs / 4, keepLooking);
+    const poll = () => {
+      this.sample();
+      fixture.cluster.time.after(slackMs / 4, poll);
     };
-    keepLooking();
+    poll();
   }
 
   /**
@@ -54,52 +54,56 @@ export class Silences {
   }
 
   /** Whether the sole manager has lost contact with all workers at any point since `time`. */
-  wasAlone(time: number): boolean {
-    return this.#alone >= time;
+  wasIsolated(time: number): boolean {
+    return this.#isolatedAt >= time;
   }
 
   /** Samples the current network and host state. */
-  look(): void {
-    const { cluster, hosts, managers, deciding, now } = this.#scene;
-    if (deciding.length === 0) this.#headless = now;
+  sample(): void {
+    const { cluster, hosts, managers, quorate, now } = this.#fixture;
+    if (quorate.length === 0) this.#noQuorumAt = now;
     for (const host of hosts) {
-      const signs = this.#of(host);
+      const times = this.#of(host);
       const reaches = ({ address }: MemoryHost) => !cluster.isCut(host.address, address);
-      if (deciding.every(reaches) && (host.isUp || signs.awayRun !== undefined)) signs.excused = now;
+      if (quorate.every(reaches) && (host.isUp || times.stoppedRun !== undefined)) times.inGrace = now;
     }
     const workers = hosts.slice(1).map((host) => this.#of(host));
-    if (managers.length === 1 && workers.every(({ heard }) => now - heard >= heartbeatTimeout / 2 - blurMs))
-      this.#alone = now;
     if (
-      deciding.some((one) => hosts.some((host) => host !== one && !cluster.isCut(one.address, host.address)))
+      managers.length === 1 &&
+      workers.every(({ heartbeat }) => now - heartbeat >= heartbeatTimeout / 2 - slackMs)
     )
-      this.#company = now;
-    if (now - this.#company > heartbeatTimeout / 2 + blurMs) return;
+      this.#isolatedAt = now;
+    if (
+      quorate.some((one) => hosts.some((host) => host !== one && !cluster.isCut(one.address, host.address)))
+    )
+      this.#connectedAt = now;
+    if (now - this.#connectedAt > heartbeatTimeout / 2 + slackMs) return;
     for (const host of hosts) if (this.#isLost(host, now)) this.#of(host).lost = now;
   }
 
   #isLost(host: MemoryHost, now: number): boolean {
-    const { heard, excused } = this.#of(host);
-    if (now - Math.max(heard, this.#headless) < heartbeatTimeout - blurMs) return false;
-    if (now - heard >= restartGrace - blurMs) return true;
-    return now - excused >= heartbeatTimeout - blurMs;
+    const { heartbeat, inGrace } = this.#of(host);
+    if (now - Math.max(heartbeat, this.#noQuorumAt) < heartbeatTimeout - slackMs) return false;
+    if (now - heartbeat >= restartGrace - slackMs) return true;
+    return now - inGrace >= heartbeatTimeout - slackMs;
   }
 
-  #listen({ caller, manager, operation, body }: Exchange): void {
-    const signs = this.#of(caller);
+  #listen({ caller, manager, operation, body }: RpcExchange): void {
+    const times = this.#of(caller);
     if (operation === "POST /v1/goodbye") {
-      const { Reason, Run } = Goodbye.parse(body);
-      signs.awayRun = Reason === "restart" ? Run : undefined;
+      const { Reason, Run } = ShutdownNotice.parse(body);
+      times.stoppedRun = Reason === "restart" ? Run : undefined;
     }
-    if (operation !== "POST /v1/heartbeat" || !this.#scene.deciding.includes(manager)) return;
-    signs.heard = this.#scene.now;
-    if (signs.awayRun !== undefined && Heartbeat.parse(body).Run !== signs.awayRun) signs.awayRun = undefined;
+    if (operation !== "POST /v1/heartbeat" || !this.#fixture.quorate.includes(manager)) return;
+    times.heartbeat = this.#fixture.now;
+    if (times.stoppedRun !== undefined && Heartbeat.parse(body).Run !== times.stoppedRun)
+      times.stoppedRun = undefined;
   }
 
-  #of(host: MemoryHost): Signs {
-    const { now } = this.#scene;
-    const signs = this.#signs.get(host) ?? { heard: now, excused: now, lost: never };
-    this.#signs.set(host, signs);
-    return signs;
+  #of(host: MemoryHost): HostTimes {
+    const { now } = this.#fixture;
+    const times = this.#times.get(host) ?? { heartbeat: now, inGrace: now, lost: never };
+    this.#times.set(host, times);
+    return times;
   }
 }

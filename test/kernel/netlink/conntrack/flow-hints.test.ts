@@ -7,7 +7,7 @@ import {
   flowAttributes,
   tupleToWire,
 } from "../../../../src/kernel/netlink/conntrack/flow.ts";
-import { mayBeWanted } from "../../../../src/kernel/netlink/conntrack/flow-filter.ts";
+import { flowPrefilter } from "../../../../src/kernel/netlink/conntrack/flow-filter.ts";
 import { withNfgenmsg } from "../../../../src/kernel/netlink/message.ts";
 import { Writer } from "../../../../src/kernel/netlink/wire.ts";
 
@@ -41,14 +41,14 @@ test("the prefilter accepts a flow with any hinted address or port", () => {
       const payload = payloadOf(flow);
       const { original, reply } = flow;
       for (const one of [original.source, original.destination, reply.source])
-        assert.ok(mayBeWanted({ addresses: [other.original.source, one], ports: [] })(payload), one);
-      assert.ok(mayBeWanted({ addresses: [], ports: [original.destinationPort ?? -1] })(payload));
-      assert.ok(!mayBeWanted({ addresses: [], ports: [] })(payload));
+        assert.ok(flowPrefilter({ addresses: [other.original.source, one], ports: [] })(payload), one);
+      assert.ok(flowPrefilter({ addresses: [], ports: [original.destinationPort ?? -1] })(payload));
+      assert.ok(!flowPrefilter({ addresses: [], ports: [] })(payload));
       const ending = (address: string) => address.slice(-4);
       const known = [original.source, original.destination, reply.source].map(ending);
-      const strangers = [other.original.source, reply.destination].filter((a) => !known.includes(ending(a)));
-      const strangePort = (original.destinationPort ?? 0) ^ 1;
-      assert.ok(!mayBeWanted({ addresses: strangers, ports: [strangePort] })(payload), strangers.join());
+      const unrelated = [other.original.source, reply.destination].filter((a) => !known.includes(ending(a)));
+      const otherPort = (original.destinationPort ?? 0) ^ 1;
+      assert.ok(!flowPrefilter({ addresses: unrelated, ports: [otherPort] })(payload), unrelated.join());
     }),
   );
 });
@@ -61,7 +61,7 @@ test("the prefilter rejects truncated and empty messages", () => {
     sourcePort: 1,
     destinationPort: 2,
   };
-  const mayBe = mayBeWanted({ addresses: [flow.source], ports: [2] });
+  const mayBe = flowPrefilter({ addresses: [flow.source], ports: [2] });
   assert.ok(mayBe(payloadOf({ original: flow, reply: flow })));
   for (const payload of [Buffer.alloc(0), Buffer.alloc(4), Buffer.alloc(32)]) assert.ok(!mayBe(payload));
 });

@@ -8,7 +8,7 @@ import {
   type Flow,
   type FlowFilter,
   listFlows,
-  listFlowsSlowly,
+  listFlowsAsync,
   matchesFlow,
 } from "../../../../src/kernel/netlink/conntrack/index.ts";
 import { NETLINK_NETFILTER } from "../../../../src/kernel/netlink/socket.ts";
@@ -18,18 +18,18 @@ import { insertFlow } from "../../flows.ts";
 const address = parseAddress;
 
 /** Inserts five DNATed flows to published ports. */
-function published(host: TestNetns): void {
-  insertFlow(host, { protocol: "tcp", to: "192.0.2.1", port: 80, behind: "10.0.0.2", client: "192.0.2.7" });
-  insertFlow(host, { protocol: "udp", to: "192.0.2.1", port: 53, behind: "10.0.0.2", client: "192.0.2.7" });
-  insertFlow(host, { protocol: "udp", to: "192.0.2.2", port: 53, behind: "10.0.0.3", client: "192.0.2.8" });
+function insertFlows(host: TestNetns): void {
+  insertFlow(host, { protocol: "tcp", to: "192.0.2.1", port: 80, backend: "10.0.0.2", client: "192.0.2.7" });
+  insertFlow(host, { protocol: "udp", to: "192.0.2.1", port: 53, backend: "10.0.0.2", client: "192.0.2.7" });
+  insertFlow(host, { protocol: "udp", to: "192.0.2.2", port: 53, backend: "10.0.0.3", client: "192.0.2.8" });
   insertFlow(host, {
     protocol: "udp",
     to: "2001:db8::1",
     port: 53,
-    behind: "fd00::2",
+    backend: "fd00::2",
     client: "2001:db8::7",
   });
-  insertFlow(host, { protocol: "sctp", to: "192.0.2.1", port: 80, behind: "10.0.0.2", client: "192.0.2.7" });
+  insertFlow(host, { protocol: "sctp", to: "192.0.2.1", port: 80, backend: "10.0.0.2", client: "192.0.2.7" });
 }
 
 const rows: readonly (readonly [FlowFilter, number])[] = [
@@ -54,21 +54,21 @@ test("listFlows() returns exactly the flows that match the filter", () =>
   withNetns(1, async ([host]) => {
     const socket = host.netlink(NETLINK_NETFILTER);
     assert.equal(countFlows(socket), 0);
-    published(host);
+    insertFlows(host);
     const all = listFlows(socket);
     assert.equal(countFlows(socket), all.length);
-    assert.deepEqual(ids(await listFlowsSlowly(socket, {})), ids(all));
+    assert.deepEqual(ids(await listFlowsAsync(socket, {})), ids(all));
     for (const [filter, count] of rows) {
       const found = listFlows(socket, filter);
       assert.equal(found.length, count, JSON.stringify(filter));
-      const here = all.filter((flow) => matchesFlow(filter, flow));
-      assert.deepEqual(ids(found), ids(here), JSON.stringify(filter));
+      const expected = all.filter((flow) => matchesFlow(filter, flow));
+      assert.deepEqual(ids(found), ids(expected), JSON.stringify(filter));
     }
   }));
 
 test("filters flows by address and port in the kernel", () =>
   withNetns(1, ([host]) => {
-    published(host);
+    insertFlows(host);
     const socket = host.netlink(NETLINK_NETFILTER);
     for (const [filter, count] of rows) {
       const { family, protocol, original, reply } = filter;
@@ -84,7 +84,7 @@ test("filters flows by address and port in the kernel", () =>
 
 test("deleteFlows() deletes only the given flows, and ignores missing ones", () =>
   withNetns(1, ([host]) => {
-    published(host);
+    insertFlows(host);
     const socket = host.netlink(NETLINK_NETFILTER);
     const doomed = listFlows(socket, { reply: { source: address("10.0.0.2") } });
     assert.equal(deleteFlows(socket, doomed.slice(0, 1)), 1);
@@ -98,7 +98,7 @@ test("deleteFlows() deletes only the given flows, and ignores missing ones", () 
 
 test("does not delete a newer flow with the same tuples but a different ID", () =>
   withNetns(1, ([host]) => {
-    published(host);
+    insertFlows(host);
     const socket = host.netlink(NETLINK_NETFILTER);
     const flows = listFlows(socket);
     const others = flows.map((flow) => ({ ...flow, id: flow.id ^ 1 }));
@@ -146,13 +146,13 @@ test("deletes ICMP flows and flows in a conntrack zone", () =>
     );
     insertFlow(
       host,
-      { protocol: "udp", to: "192.0.2.1", port: 53, behind: "10.0.0.2", client: "192.0.2.7" },
+      { protocol: "udp", to: "192.0.2.1", port: 53, backend: "10.0.0.2", client: "192.0.2.7" },
       "-w",
       "9",
     );
     insertFlow(
       host,
-      { protocol: "udp", to: "192.0.2.1", port: 53, behind: "10.0.0.2", client: "192.0.2.7" },
+      { protocol: "udp", to: "192.0.2.1", port: 53, backend: "10.0.0.2", client: "192.0.2.7" },
       "--orig-zone",
       "7",
     );

@@ -317,7 +317,7 @@ for (const [types, values] of wrongValues)
   });
 
 /** Generates non-overlapping integer ranges up to `limit`. */
-function apart(limit: number) {
+function disjointRanges(limit: number) {
   return fc.uniqueArray(fc.nat(limit), { minLength: 2, maxLength: 40 }).map((cuts) => {
     const sorted = cuts.sort((a, b) => a - b);
     const pairs: (readonly [number, number])[] = [];
@@ -335,7 +335,7 @@ const dotted = (value: number) => {
 test("reassembles intervals from start and end elements in any order", () => {
   const type: SetType = { key: ["ipv4_addr"], interval: true };
   fc.assert(
-    fc.property(apart(0xffff_ffff), fc.infiniteStream(fc.nat()), (pairs, random) => {
+    fc.property(disjointRanges(0xffff_ffff), fc.infiniteStream(fc.nat()), (pairs, random) => {
       const elements = pairs.map(([from, to]) => ({ key: [{ from: dotted(from), to: dotted(to) }] }));
       const wires = elements.flatMap((element) => elementToWire(type, element));
       const keyed = wires.map((wire) => ({ wire, at: random.next().value }));

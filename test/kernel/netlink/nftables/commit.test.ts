@@ -42,7 +42,7 @@ const netsType = { key: ["ipv4_addr"], interval: true } as const satisfies SetTy
 const one = { ...table, chain: "one" };
 const two = { ...table, chain: "two" };
 
-const made: readonly Change[] = [
+const setup: readonly Change[] = [
   ...addTable(table),
   ...addSet(ports, portsType),
   ...addSet(nets, netsType),
@@ -65,13 +65,13 @@ const texts = (elements: readonly SetElement[]) =>
   elements.map((one) => JSON.stringify([one.key, one.data])).sort();
 
 /** Matches a kernel error with the given errno whose message names `object`. */
-const refusal = (name: string, object: RegExp) => (error: unknown) =>
+const failsWith = (name: string, object: RegExp) => (error: unknown) =>
   isKernelError(error, name) && object.test(error.message);
 
 test("commits 10,000 set elements in one transaction", () =>
   inNamespace((socket) => {
-    const changes = [...made, ...addElements(ports, portsType, many)];
-    assert.ok(changes.length > made.length + 5); // a netlink attribute holds at most 64 KiB
+    const changes = [...setup, ...addElements(ports, portsType, many)];
+    assert.ok(changes.length > setup.length + 5); // a netlink attribute holds at most 64 KiB
     commit(socket, changes);
     const found = listElements(socket, ports, portsType);
     assert.deepEqual(texts(found), texts(many));
@@ -83,7 +83,7 @@ test("commits 10,000 set elements in one transaction", () =>
 test("lists every element while the kernel is resizing the set's hash table", async () => {
   for (let round = 0; round < 10; round++)
     await inNamespace((socket) => {
-      commit(socket, [...made, ...addElements(ports, portsType, many)]);
+      commit(socket, [...setup, ...addElements(ports, portsType, many)]);
       const keys = listElements(socket, ports, portsType).map(({ key }) => String(key));
       assert.equal(keys.length, many.length);
       assert.equal(new Set(keys).size, many.length);
@@ -92,46 +92,46 @@ test("lists every element while the kernel is resizing the set's hash table", as
 
 test("identifies the one duplicate among 10,000 elements and adds none of them", () =>
   inNamespace((socket) => {
-    commit(socket, [...made, ...addElements(ports, portsType, [published(7777)])]);
+    commit(socket, [...setup, ...addElements(ports, portsType, [published(7777)])]);
     assert.throws(
       () => commit(socket, addElements(ports, portsType, many, { exclusive: true })),
-      refusal("EEXIST", /element 10\.0\.30\.97 \. tcp \. 80 of set inet t ports/),
+      failsWith("EEXIST", /element 10\.0\.30\.97 \. tcp \. 80 of set inet t ports/),
     );
     assert.equal(listElements(socket, ports, portsType).length, 1);
   }));
 
 test("rejects an existing key with different data, even without `exclusive`", () =>
   inNamespace((socket) => {
-    commit(socket, [...made, ...addElements(ports, portsType, [published(1)])]);
+    commit(socket, [...setup, ...addElements(ports, portsType, [published(1)])]);
     commit(socket, addElements(ports, portsType, [published(1)]));
     const other = { ...published(1), data: ["192.0.2.2", 1] } as const;
     assert.throws(
       () => commit(socket, addElements(ports, portsType, [other])),
-      refusal("EEXIST", /10\.0\.0\.1/),
+      failsWith("EEXIST", /10\.0\.0\.1/),
     );
   }));
 
 test("rejects an overlapping interval and names it in the error", () =>
   inNamespace((socket) => {
-    commit(socket, [...made, ...addElements(nets, netsType, [{ key: ["10.0.0.0/8"] }])]);
+    commit(socket, [...setup, ...addElements(nets, netsType, [{ key: ["10.0.0.0/8"] }])]);
     const both = [{ key: ["192.0.2.0/24"] }, { key: ["10.1.0.0/16"] }];
     assert.throws(
       () => commit(socket, addElements(nets, netsType, both, { exclusive: true })),
-      refusal("EEXIST", /element 10\.1\.0\.0\/16 of set inet t nets/),
+      failsWith("EEXIST", /element 10\.1\.0\.0\/16 of set inet t nets/),
     );
     assert.deepEqual(listElements(socket, nets, netsType), [{ key: ["10.0.0.0/8"] }]);
   }));
 
 const hook = { type: "filter", hook: "input", priority: 0, policy: "accept" } as const;
 
-interface Refused {
+interface FailureCase {
   readonly what: string;
   readonly changes: () => readonly Change[];
   readonly errno: string;
   readonly object: RegExp;
 }
 
-const refused: readonly Refused[] = [
+const failures: readonly FailureCase[] = [
   {
     what: "creating a table twice",
     changes: () => addTable(table, { exclusive: true }),
@@ -194,19 +194,19 @@ const refused: readonly Refused[] = [
   },
 ];
 
-for (const { what, changes, errno, object } of refused) {
+for (const { what, changes, errno, object } of failures) {
   test(`${what} fails with ${errno} and rolls back the batch`, () =>
     inNamespace((socket) => {
-      commit(socket, made);
+      commit(socket, setup);
       const before = readTable(socket, table);
       const innocent = addSet({ ...table, set: "innocent" }, { key: ["mark"] });
-      assert.throws(() => commit(socket, [...innocent, ...changes()]), refusal(errno, object));
+      assert.throws(() => commit(socket, [...innocent, ...changes()]), failsWith(errno, object));
       assert.deepEqual(readTable(socket, table), before);
     }));
 }
 
 /** NFT_MSG_DESTROY* was added in Linux 6.3. */
-const knowsDestroy = () => {
+const hasDestroy = () => {
   const [major = 0, minor = 0] = release().split(".").map(Number);
   return major > 6 || (major === 6 && minor >= 3);
 };
@@ -214,7 +214,7 @@ const knowsDestroy = () => {
 test("deleting with `ifExists` ignores missing objects, but requires Linux 6.3", () =>
   inNamespace((socket) => {
     const ifExists = { ifExists: true };
-    if (!knowsDestroy()) {
+    if (!hasDestroy()) {
       assert.throws(
         () => commit(socket, deleteTable(table, ifExists)),
         (error) => isKernelError(error, "EINVAL"),
@@ -222,7 +222,7 @@ test("deleting with `ifExists` ignores missing objects, but requires Linux 6.3",
       return;
     }
     commit(socket, deleteTable(table, ifExists));
-    commit(socket, made);
+    commit(socket, setup);
     commit(socket, [
       ...deleteElements(ports, portsType, [published(1)], ifExists),
       ...deleteRule({ ...one, handle: 4711n }, ifExists),
@@ -235,7 +235,7 @@ test("deleting with `ifExists` ignores missing objects, but requires Linux 6.3",
 
 test("flushes chains and sets", () =>
   inNamespace((socket) => {
-    commit(socket, [...made, ...addElements(ports, portsType, [published(1)])]);
+    commit(socket, [...setup, ...addElements(ports, portsType, [published(1)])]);
     const jumps = rule("inet", [jump("two")]);
     commit(socket, [...addRule(one, jumps), ...addRule(one, jumps)]);
     assert.equal(listRules(socket, table, "one").length, 2);

@@ -6,7 +6,7 @@ import {
   type TableDefinition,
 } from "../../../../src/kernel/netlink/nftables/index.ts";
 import { readCapture } from "./captures.ts";
-import { understand, written } from "./from-messages.ts";
+import { decodeBatch, toMessages } from "./from-messages.ts";
 import { dns, fabric, slots, vni } from "./rule-sets.ts";
 
 const cases: readonly (readonly [string, TableDefinition])[] = [
@@ -18,18 +18,18 @@ const cases: readonly (readonly [string, TableDefinition])[] = [
 
 for (const [name, definition] of cases) {
   test(`${name}: the table definition round-trips through netlink messages`, () => {
-    assert.deepEqual(understand(written(createTable(definition))).definition, definition);
+    assert.deepEqual(decodeBatch(toMessages(createTable(definition))).definition, definition);
   });
 }
 
 for (const [name, definition] of cases.filter(([name]) => name !== "slots")) {
   test(`${name}: the builder's output matches the nft capture`, () => {
-    assert.deepEqual(understand(readCapture(name).messages).definition, definition);
+    assert.deepEqual(decodeBatch(readCapture(name).messages).definition, definition);
   });
 }
 
 test("slots: the builder's output matches nft, except for a scratch register and a typeof", () => {
-  const sent = understand(readCapture("slots").messages).definition;
+  const sent = decodeBatch(readCapture("slots").messages).definition;
   assert.deepEqual(sent.chains, {
     ...slots.chains,
     out: { ...slots.chains.out, rules: slots.chains.out?.rules.map(scratchAsNft) },
@@ -51,14 +51,14 @@ function scratchAsNft(rule: { readonly steps: readonly object[] }, index: number
 }
 
 test("decodes set elements sent by nft", () => {
-  assert.deepEqual(understand(readCapture("vni").messages).elements, {
+  assert.deepEqual(decodeBatch(readCapture("vni").messages).elements, {
     vnis: [{ key: [100] }, { key: [200] }],
   });
-  assert.deepEqual(understand(readCapture("slots").messages).elements, {
+  assert.deepEqual(decodeBatch(readCapture("slots").messages).elements, {
     // The key is declared as `typeof ... jhash`, which weft doesn't model, so it decodes as raw bytes.
     aff: [{ key: ["0a0000010050000003000000"], data: ["10.1.0.1", 8080] }],
   });
-  assert.deepEqual(understand(readCapture("language").messages).elements, {
+  assert.deepEqual(decodeBatch(readCapture("language").messages).elements, {
     a: [
       { key: ["10.0.0.0/8"] },
       { key: [{ from: "192.168.0.1", to: "192.168.0.9" }] },
@@ -74,11 +74,11 @@ test("decodes set elements sent by nft", () => {
 });
 
 test("round-trips every expression nft sends, treating only those weft never uses as unknown", () => {
-  const { definition } = understand(readCapture("language").messages);
+  const { definition } = decodeBatch(readCapture("language").messages);
   const steps = Object.values(definition.chains).flatMap(({ rules }) => rules.flatMap((rule) => rule.steps));
   assert.deepEqual(
     steps.flatMap((step) => (step.kind === "unknown" ? [step.name] : [])),
     ["redir", "dynset", "socket", "tproxy"],
   );
-  assert.deepEqual(understand(written(createTable(definition))).definition, definition);
+  assert.deepEqual(decodeBatch(toMessages(createTable(definition))).definition, definition);
 });

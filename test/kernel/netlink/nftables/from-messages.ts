@@ -31,14 +31,14 @@ import { tableAttributes, tableFromWire } from "../../../../src/kernel/netlink/n
 import { Writer } from "../../../../src/kernel/netlink/wire.ts";
 
 /** The table that an nftables batch would create, reconstructed from its messages. */
-export interface Understood {
+export interface DecodedBatch {
   readonly definition: TableDefinition;
   /** Elements added to each named set. */
   readonly elements: Readonly<Record<string, readonly SetElement[]>>;
 }
 
 /** Encodes changes as netlink messages. */
-export function written(changes: readonly Change[]): readonly NetlinkMessage[] {
+export function toMessages(changes: readonly Change[]): readonly NetlinkMessage[] {
   const writer = new Writer();
   for (const [i, change] of changes.entries()) writeMessage(writer, change, 0, i);
   return [...readMessages(Buffer.from(writer.finish()))];
@@ -52,7 +52,7 @@ interface SeenSet {
 }
 
 /** Reconstructs a table from the messages that create it, whether sent by weft or nft. */
-export function understand(messages: readonly NetlinkMessage[]): Understood {
+export function decodeBatch(messages: readonly NetlinkMessage[]): DecodedBatch {
   const reader = new Reader();
   for (const message of messages) reader.read(message);
   return reader.result();
@@ -121,7 +121,7 @@ class Reader {
     this.#chains.set(chain, { ...before, rules: [...before.rules, { steps, ...compact({ comment }) }] });
   }
 
-  result(): Understood {
+  result(): DecodedBatch {
     if (this.#table === undefined) throw new Error("no table");
     const named = [...this.#sets.values()].filter(({ anonymous }) => !anonymous);
     return {

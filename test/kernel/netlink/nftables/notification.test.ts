@@ -26,7 +26,7 @@ const SOL_NETLINK = 270;
 const NETLINK_ADD_MEMBERSHIP = 1;
 
 /** Runs `work` and returns the nftables notifications for its three transactions. */
-function listening(host: TestNetns, work: () => void): readonly Notification[] {
+function capture(host: TestNetns, work: () => void): readonly Notification[] {
   const fd = host.run(() => sys.socket(sys.AF_NETLINK, sys.SOCK_RAW, NETLINK_NETFILTER));
   try {
     // An unbound socket receives no multicasts. Port 0 in struct sockaddr_nl lets the kernel pick one.
@@ -35,16 +35,16 @@ function listening(host: TestNetns, work: () => void): readonly Notification[] {
     sys.setsockopt(fd, SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NFNLGRP_NFTABLES);
     work();
     const buffer = Buffer.alloc(1 << 16);
-    const heard: Notification[] = [];
+    const received: Notification[] = [];
     // The kernel sends a transaction's notifications before the ACK, ending with the new generation.
-    while (heard.filter(({ event }) => event === "generation").length < 3) {
+    while (received.filter(({ event }) => event === "generation").length < 3) {
       const length = sys.recv(fd, buffer, 0, "notifications");
       for (const message of readMessages(Buffer.from(buffer.subarray(0, length)))) {
         const notification = decodeNotification(message);
-        if (notification !== undefined) heard.push(notification);
+        if (notification !== undefined) received.push(notification);
       }
     }
-    return heard;
+    return received;
   } finally {
     sys.close(fd);
   }
@@ -57,7 +57,7 @@ test("a monitor receives each transaction's changes, followed by its generation"
     const type = { key: ["ifname"] } as const satisfies SetType;
     const elements = [{ key: ["br0"] }];
     const before = getGeneration(socket);
-    const heard = listening(host, () => {
+    const received = capture(host, () => {
       const table = [...addTable(name), ...addChain(name), ...addSet(name, type)];
       commit(socket, [
         ...table,
@@ -68,18 +68,18 @@ test("a monitor receives each transaction's changes, followed by its generation"
       commit(socket, deleteTable(name));
     });
     assert.deepEqual(
-      heard.map(({ event }) => event),
+      received.map(({ event }) => event),
       [
         ...["new-table", "new-chain", "new-set", "new-rule", "new-elements", "generation"],
         ...["delete-elements", "generation"],
         ...["delete-rule", "delete-set", "delete-chain", "delete-table", "generation"],
       ],
     );
-    const changed = heard.flatMap((one) => ("elements" in one ? [one.elements(type)] : []));
+    const changed = received.flatMap((one) => ("elements" in one ? [one.elements(type)] : []));
     assert.deepEqual(changed, [elements, elements]);
-    const made = heard.flatMap((one) => (one.event === "generation" ? [one.generation] : []));
+    const generations = received.flatMap((one) => (one.event === "generation" ? [one.generation] : []));
     assert.deepEqual(
-      made.map(({ id, pid }) => [id - before, pid]),
+      generations.map(({ id, pid }) => [id - before, pid]),
       [
         [1, process.pid],
         [2, process.pid],

@@ -29,8 +29,8 @@ import {
 } from "../../../../src/kernel/netlink/nftables/index.ts";
 import { NETLINK_NETFILTER, type NetlinkSocket } from "../../../../src/kernel/netlink/socket.ts";
 import { type TestNetns, withNetns } from "../../../netns-fixture.ts";
-import { fixtureFolder, readCapture } from "./captures.ts";
-import { understand } from "./from-messages.ts";
+import { fixtureDir, readCapture } from "./captures.ts";
+import { decodeBatch } from "./from-messages.ts";
 import { readTable } from "./read-table.ts";
 import { dns, fabric, slots, vni } from "./rule-sets.ts";
 
@@ -62,7 +62,7 @@ for (const [name, definition] of [
       const ours = host.exec("nft", "list", "ruleset");
       const oursAsJson = host.exec("nft", "-j", "list", "ruleset");
       commit(socket, deleteTable(definition));
-      host.exec("nft", "-f", join(fixtureFolder, `${name}.nft`));
+      host.exec("nft", "-f", join(fixtureDir, `${name}.nft`));
       assert.equal(ours, host.exec("nft", "list", "ruleset"));
       assert.equal(ours, readCapture(name).listing);
       assert.deepEqual(withoutHandles(oursAsJson), withoutHandles(host.exec("nft", "-j", "list", "ruleset")));
@@ -84,8 +84,8 @@ test("nft lists weft's slot map with the expected typeof declaration", () =>
 for (const name of ["fabric", "dns", "vni", "slots", "language"]) {
   test(`${name}: reads and recreates a table loaded by nft`, () =>
     inNamespace((socket, host) => {
-      host.exec("nft", "-f", join(fixtureFolder, `${name}.nft`));
-      const { definition } = understand(readCapture(name).messages);
+      host.exec("nft", "-f", join(fixtureDir, `${name}.nft`));
+      const { definition } = decodeBatch(readCapture(name).messages);
       const found = readTable(socket, definition);
       assert.ok(found);
       if (name !== "language") assert.deepEqual(found, definition);

@@ -9,7 +9,6 @@ import {
   dnat,
   drop,
   fib,
-  goBack,
   goTo,
   jhash,
   limit,
@@ -22,6 +21,7 @@ import {
   payload,
   payloadBits,
   reject,
+  ret,
   rule,
   setMeta,
   snat,
@@ -31,9 +31,9 @@ import {
   withBits,
 } from "../../../../src/kernel/netlink/nftables/index.ts";
 import { readCapture } from "./captures.ts";
-import { understand } from "./from-messages.ts";
+import { decodeBatch } from "./from-messages.ts";
 
-const language = understand(readCapture("language").messages).definition.chains.foreign?.rules ?? [];
+const language = decodeBatch(readCapture("language").messages).definition.chains.foreign?.rules ?? [];
 
 /** Builder equivalents of the rules in test/fixtures/nftables/language.nft, by rule index. */
 const sameAsNft: readonly (readonly [number, string, readonly Clause[]])[] = [
@@ -77,7 +77,7 @@ const sameAsNft: readonly (readonly [number, string, readonly Clause[]])[] = [
   [
     17,
     "conntrack directions",
-    [match(ct("direction"), "==", "original"), match(ct("ip saddr", "original"), "==", "1.2.3.4"), goBack],
+    [match(ct("direction"), "==", "original"), match(ct("ip saddr", "original"), "==", "1.2.3.4"), ret],
   ],
   [18, "a goto", [goTo("other")]],
   [20, "a negated match", [match(payload("tcp dport"), "!=", 80), drop]],
@@ -114,8 +114,8 @@ test("emits each implicit protocol check only once per rule", () => {
     match(payload("tcp dport"), "==", 1),
     match(payload("tcp sport"), "==", 2),
   ];
-  const asked = kinds("inet", clauses).filter((kind) => kind.startsWith("meta"));
-  assert.deepEqual(asked, ["meta nfproto", "meta l4proto"]);
+  const checks = kinds("inet", clauses).filter((kind) => kind.startsWith("meta"));
+  assert.deepEqual(checks, ["meta nfproto", "meta l4proto"]);
 });
 
 test("omits a protocol check that is already explicit or implied by the table family", () => {
@@ -140,7 +140,7 @@ test("adds implicit protocol checks for fields used in hashes and map lookups", 
 
 const long: Term = concat(...Array.from({ length: 5 }, () => meta("iifname")));
 
-const nonsense: readonly (readonly [string, TableFamily, () => readonly Clause[]])[] = [
+const invalid: readonly (readonly [string, TableFamily, () => readonly Clause[]])[] = [
   ["an IPv6 match in an IPv4 table", "ip", () => [match(payload("ip6 saddr"), "==", "::1")]],
   [
     "TCP and UDP matches in one rule",
@@ -157,7 +157,7 @@ const nonsense: readonly (readonly [string, TableFamily, () => readonly Clause[]
   ["a match on an untyped map result", "inet", () => [match(map(meta("iif"), "m"), "==", 1)]],
 ];
 
-for (const [what, family, clauses] of nonsense)
+for (const [what, family, clauses] of invalid)
   test(`rejects ${what}`, () => {
     assert.throws(() => rule(family, clauses()), RangeError);
   });

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parseInterfaceAddress, parseMac, parsePrefix } from "../../../../src/core/index.ts";
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
-import type { NetlinkSocket, RequestOutcome } from "../../../../src/kernel/netlink/socket.ts";
+import type { NetlinkSocket, RequestResult } from "../../../../src/kernel/netlink/socket.ts";
 import { withNetns } from "../../../netns-fixture.ts";
 import {
   addFdbEntry,
@@ -21,14 +21,14 @@ const vx4 = 101;
 const vx6 = 102;
 const weftProtocol = 99;
 
-const taken = (outcomes: readonly RequestOutcome[]) => assert.deepEqual(outcomes.filter(Boolean), []);
-const names = (outcomes: readonly RequestOutcome[]) => outcomes.map((one) => one?.errnoName);
+const assertOk = (outcomes: readonly RequestResult[]) => assert.deepEqual(outcomes.filter(Boolean), []);
+const names = (outcomes: readonly RequestResult[]) => outcomes.map((one) => one?.errnoName);
 
 /** Runs `work` in a namespace with two VXLAN links and a bridge that has carrier and addresses. */
 async function withLinks(work: (socket: NetlinkSocket) => void): Promise<void> {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
-    taken(
+    assertOk(
       socket.request([
         rt.changeLink("lo", { up: true }),
         rt.createLink({ name: "br0", index: br0, up: true, kind: { kind: "bridge" } }),
@@ -66,15 +66,15 @@ test("addresses are added, replaced, listed by link, and deleted", async () => {
       address: parseInterfaceAddress("fd00:1::1/64"),
       flags: rt.IFA_F_NODAD | IFA_F_NOPREFIXROUTE,
     };
-    taken(socket.request([rt.addAddress(v4), rt.addAddress(v6)]));
+    assertOk(socket.request([rt.addAddress(v4), rt.addAddress(v6)]));
     assert.deepEqual(names(socket.request([rt.addAddress(v4)])), ["EEXIST"]);
     const of = (address: string) =>
       rt.listAddresses(socket, { link: br0 }).find((one) => one.address === address);
     assert.equal(of("10.0.1.1/24")?.protocol, weftProtocol);
     assert.equal(of("fd00:1::1/64")?.flags, v6.flags | IFA_F_PERMANENT);
-    taken(socket.request([replaceAddress({ ...v4, validSeconds: 1000 })]));
+    assertOk(socket.request([replaceAddress({ ...v4, validSeconds: 1000 })]));
     assert.ok((of("10.0.1.1/24")?.validSeconds ?? 0) > 900);
-    taken(socket.request([rt.deleteAddress(v4), rt.deleteAddress(v6)]));
+    assertOk(socket.request([rt.deleteAddress(v4), rt.deleteAddress(v6)]));
     assert.deepEqual(names(socket.request([rt.deleteAddress(v4)])), ["EADDRNOTAVAIL"]);
     assert.equal(of("10.0.1.1/24"), undefined);
     assert.deepEqual(rt.listAddresses(socket, { link: 4711 }), []);
@@ -134,12 +134,12 @@ for (const { what, route } of routes) {
   test(`reads a route back unchanged: ${what}`, async () => {
     await withLinks((socket) => {
       const ours = { ...route, protocol: weftProtocol };
-      taken(socket.request([rt.addRoute(ours)]));
+      assertOk(socket.request([rt.addRoute(ours)]));
       assert.deepEqual(names(socket.request([rt.addRoute(ours)])), ["EEXIST"]);
       const [found, ...more] = rt.listRoutes(socket, { protocol: weftProtocol });
       assert.equal(more.length, 0);
       assert.deepEqual({ ...found, ...ours }, found);
-      taken(socket.request([rt.replaceRoute(ours), rt.deleteRoute(ours)]));
+      assertOk(socket.request([rt.replaceRoute(ours), rt.deleteRoute(ours)]));
       assert.deepEqual(names(socket.request([rt.deleteRoute(ours)])), ["ESRCH"]);
     });
   });
@@ -148,7 +148,7 @@ for (const { what, route } of routes) {
 test("filters routes by table, link, type and family", async () => {
   await withLinks((socket) => {
     const destination = parsePrefix("10.9.0.0/24");
-    taken(socket.request([rt.addRoute({ destination, link: br0, table: 1000, protocol: weftProtocol })]));
+    assertOk(socket.request([rt.addRoute({ destination, link: br0, table: 1000, protocol: weftProtocol })]));
     const count = (filter: rt.RouteFilter) => rt.listRoutes(socket, filter).length;
     assert.equal(count({ table: 1000 }), 1);
     assert.equal(count({ table: 1001 }), 0);
@@ -168,22 +168,22 @@ test("adds, replaces, lists and deletes neighbors, and lists proxy entries separ
     const mac = parseMac("02:42:00:00:00:50");
     for (const address of [parseAddress("10.0.0.50"), parseAddress("fd00::50")]) {
       const one = { link: br0, address, mac, protocol: weftProtocol };
-      taken(socket.request([addNeighbour(one)]));
+      assertOk(socket.request([addNeighbour(one)]));
       assert.deepEqual(names(socket.request([addNeighbour(one)])), ["EEXIST"]);
-      taken(socket.request([rt.replaceNeighbour({ ...one, mac: parseMac("02:42:00:00:00:51") })]));
+      assertOk(socket.request([rt.replaceNeighbour({ ...one, mac: parseMac("02:42:00:00:00:51") })]));
       const found = rt.listNeighbours(socket, { link: br0 }).find((other) => other.address === address);
       assert.deepEqual(found, { ...one, mac: "02:42:00:00:00:51", state: rt.NUD_PERMANENT, flags: 0 });
       assert.equal(rt.listNeighbours(socket, { link: vx4 }).length, 0);
-      taken(socket.request([rt.deleteNeighbour(one)]));
+      assertOk(socket.request([rt.deleteNeighbour(one)]));
     }
     const proxy = { link: br0, address: parseAddress("10.0.0.60"), flags: rt.NTF_PROXY };
-    taken(socket.request([addNeighbour(proxy)]));
+    assertOk(socket.request([addNeighbour(proxy)]));
     const proxies = rt.listNeighbours(socket, { family: 4, proxy: true });
     assert.deepEqual(
       proxies.map((one) => one.address),
       ["10.0.0.60"],
     );
-    taken(socket.request([rt.deleteNeighbour(proxy)]));
+    assertOk(socket.request([rt.deleteNeighbour(proxy)]));
   });
 });
 
@@ -194,35 +194,35 @@ test("FDB entries are added, replaced, appended, listed by link, and deleted", a
       [vx6, parseAddress("2001:db8::1"), parseAddress("2001:db8::2")],
     ] as const) {
       const entry = { link, mac: parseMac("02:42:00:00:00:60"), owner: "self" } as const;
-      taken(socket.request([addFdbEntry({ ...entry, destination: first })]));
+      assertOk(socket.request([addFdbEntry({ ...entry, destination: first })]));
       assert.deepEqual(names(socket.request([addFdbEntry({ ...entry, destination: first })])), ["EEXIST"]);
-      taken(socket.request([rt.replaceFdbEntry({ ...entry, destination: second, port: 4444, vni: 9 })]));
+      assertOk(socket.request([rt.replaceFdbEntry({ ...entry, destination: second, port: 4444, vni: 9 })]));
       const listed = () => rt.listFdb(socket, { link });
       assert.deepEqual(listed(), [
         { ...entry, destination: second, port: 4444, vni: 9, state: rt.NUD_PERMANENT, flags: 0 },
       ]);
-      taken(socket.request([rt.deleteFdbEntry(entry)]));
+      assertOk(socket.request([rt.deleteFdbEntry(entry)]));
       const flood = { link, mac: defaultFdbMac, owner: "self" } as const;
-      taken(
+      assertOk(
         socket.request([
           appendFdbEntry({ ...flood, destination: first }),
           appendFdbEntry({ ...flood, destination: second }),
         ]),
       );
-      taken(socket.request([rt.deleteFdbEntry({ ...flood, destination: first })]));
+      assertOk(socket.request([rt.deleteFdbEntry({ ...flood, destination: first })]));
       assert.deepEqual(
         listed().map((one) => one.destination),
         [second],
       );
     }
     const ofBridge = { link: 110, mac: parseMac("02:42:00:00:00:61"), owner: "master" } as const;
-    taken(socket.request([addFdbEntry(ofBridge)]));
+    assertOk(socket.request([addFdbEntry(ofBridge)]));
     // Kernels with VLAN filtering add an extra entry for each VLAN on the port.
     const found = rt
       .listFdb(socket, { master: br0 })
       .find(({ mac, vlan }) => mac === ofBridge.mac && vlan === undefined);
     assert.deepEqual(found, { ...ofBridge, master: br0, state: rt.NUD_NOARP, flags: 0 });
-    taken(socket.request([rt.deleteFdbEntry(ofBridge)]));
+    assertOk(socket.request([rt.deleteFdbEntry(ofBridge)]));
   });
 });
 
@@ -248,13 +248,13 @@ test("adds policy routing rules, lists them by protocol and deletes them", async
         protocol: weftProtocol,
       },
     ];
-    taken(socket.request(rules.map(addRule)));
+    assertOk(socket.request(rules.map(addRule)));
     for (const rule of rules) {
       const listed = rt.listRules(socket, { family: rule.family, protocol: weftProtocol });
       const found = listed.find((one) => one.priority === rule.priority);
       assert.deepEqual({ ...found, ...rule }, found);
     }
-    taken(socket.request(rules.map(deleteRule)));
+    assertOk(socket.request(rules.map(deleteRule)));
     assert.equal(rt.listRules(socket, { protocol: weftProtocol }).length, 0);
     assert.deepEqual(names(socket.request([deleteRule({ family: 4, priority: 100 })])), ["ENOENT"]);
   });
@@ -264,7 +264,7 @@ test("assigns an ID to a peer network namespace", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
     assert.equal(rt.namespaceIdOf(socket, b.fd), undefined);
-    taken(socket.request([rt.assignNamespaceId(b.fd, 7)]));
+    assertOk(socket.request([rt.assignNamespaceId(b.fd, 7)]));
     assert.equal(rt.namespaceIdOf(socket, b.fd), 7);
     assert.deepEqual(names(socket.request([rt.assignNamespaceId(b.fd)])), ["EEXIST"]);
   });

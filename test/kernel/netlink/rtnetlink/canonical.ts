@@ -20,22 +20,22 @@ export interface CanonicalRequest {
 }
 
 /** An attribute's payload: a string (NUL terminator optional), or a header and nested attributes. */
-type Inside = "text" | { readonly header: number; readonly members: Readonly<Record<number, Inside>> };
+type Layout = "text" | { readonly header: number; readonly members: Readonly<Record<number, Layout>> };
 
-const flat: Inside = { header: 0, members: {} };
+const flat: Layout = { header: 0, members: {} };
 
-function linkMembers(data: Inside): Readonly<Record<number, Inside>> {
+function linkMembers(data: Layout): Readonly<Record<number, Layout>> {
   const info = { header: 0, members: { 1: "text", 2: data, 4: "text", 5: flat } } as const;
   return { 3: "text", 18: info, 20: "text", 26: { header: 0, members: { 10: flat } }, 53: "text" };
 }
 
-const vethPeer: Inside = { header: 16, members: linkMembers(flat) };
+const vethPeer: Layout = { header: 16, members: linkMembers(flat) };
 
 /** Header size and attribute layout for each message group, keyed by its RTM_NEW* type. */
 const layouts: Readonly<
   Record<
     number,
-    { readonly header: number; readonly members: (isVeth: boolean) => Readonly<Record<number, Inside>> }
+    { readonly header: number; readonly members: (isVeth: boolean) => Readonly<Record<number, Layout>> }
   >
 > = {
   [rtm.RTM_NEWLINK]: {
@@ -49,7 +49,7 @@ const layouts: Readonly<
   [rtm.RTM_NEWNSID]: { header: 4, members: () => ({}) },
 };
 
-function flatten(bytes: Buffer, members: Readonly<Record<number, Inside>>, path: string): string[] {
+function flatten(bytes: Buffer, members: Readonly<Record<number, Layout>>, path: string): string[] {
   const found: string[] = [];
   for (const { number, payload } of readAttributes(bytes)) {
     const inside = members[number];

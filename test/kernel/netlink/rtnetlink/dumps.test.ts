@@ -171,10 +171,10 @@ test("decodes gateway, onlink, blackhole and multipath routes", () => {
 
 test("decodes IPv6 routes, including the default route", () => {
   const routes = decoded("ip -6 route show table all", rt.decodeRoute);
-  const byDefault = routes.find((one) => one.destination === "::/0");
-  assert.equal(byDefault?.gateway, "fd00::9");
-  assert.equal(byDefault?.protocol, 99);
-  assert.equal(byDefault?.priority, 1024);
+  const defaultRoute = routes.find((one) => one.destination === "::/0");
+  assert.equal(defaultRoute?.gateway, "fd00::9");
+  assert.equal(defaultRoute?.protocol, 99);
+  assert.equal(defaultRoute?.priority, 1024);
   assert.equal(routes.find((one) => one.destination === "fd02::/48")?.type, "unreachable");
 });
 

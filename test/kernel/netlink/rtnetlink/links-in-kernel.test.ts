@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress, parseInterfaceAddress, parseMac } from "../../../../src/core/index.ts";
 import * as rt from "../../../../src/kernel/netlink/rtnetlink/index.ts";
-import type { NetlinkSocket, RequestOutcome } from "../../../../src/kernel/netlink/socket.ts";
+import type { NetlinkSocket, RequestResult } from "../../../../src/kernel/netlink/socket.ts";
 import { withNetns } from "../../../netns-fixture.ts";
 
-const taken = (outcomes: readonly RequestOutcome[]) => assert.deepEqual(outcomes.filter(Boolean), []);
+const assertOk = (outcomes: readonly RequestResult[]) => assert.deepEqual(outcomes.filter(Boolean), []);
 
 function link(socket: NetlinkSocket, ref: rt.LinkRef): rt.Link {
   const found = rt.getLink(socket, ref);
@@ -17,7 +17,7 @@ test("creates a bridge with a fixed index, brings it up and adds addresses in on
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
     const mac = parseMac("02:42:00:00:00:01");
-    taken(
+    assertOk(
       socket.request([
         rt.createLink({
           name: "br0",
@@ -63,7 +63,7 @@ test("creates a veth bridge port and configures its peer in another namespace in
       txQueueLength: 7,
       netnsFd: sandbox.fd,
     };
-    taken(
+    assertOk(
       inHost.request([
         rt.createLink({ name: "br0", index: 3000, up: true, kind: { kind: "bridge" } }),
         rt.createLink({
@@ -78,7 +78,7 @@ test("creates a veth bridge port and configures its peer in another namespace in
         rt.changeLink("v0", { alias: "weft", port: { hairpin: true, isolated: true } }),
       ]),
     );
-    taken(
+    assertOk(
       inSandbox.request([
         rt.changeLink("eth0", { up: true, addrGenMode: "none" }),
         rt.addAddress({ link: 3001, address: parseInterfaceAddress("10.0.0.2/24") }),
@@ -104,7 +104,7 @@ test("the kernel ignores an index set only on a veth's peer, and rejects a dupli
     const socket = a.netlink();
     const veth = (name: string, peer: rt.VethPeer) => rt.createLink({ name, kind: { kind: "veth", peer } });
     // The peer's index is honored only if the first end also specifies one.
-    taken(socket.request([veth("v0", { name: "p0", index: 4000, netnsFd: b.fd })]));
+    assertOk(socket.request([veth("v0", { name: "p0", index: 4000, netnsFd: b.fd })]));
     assert.notEqual(link(b.netlink(), "p0").index, 4000);
     const [outcome] = socket.request([
       rt.createLink({ name: "v1", index: link(socket, "v0").index, kind: { kind: "bridge" } }),
@@ -116,15 +116,15 @@ test("the kernel ignores an index set only on a veth's peer, and rejects a dupli
 test("modifies links by index and by name", async () => {
   await withNetns(2, ([a, b]) => {
     const socket = a.netlink();
-    taken(socket.request([rt.createLink({ name: "old", index: 900, kind: { kind: "bridge" } })]));
-    taken(
+    assertOk(socket.request([rt.createLink({ name: "old", index: 900, kind: { kind: "bridge" } })]));
+    assertOk(
       socket.request([
         rt.changeLink(900, { name: "new" }),
         rt.changeLink("new", { mtu: 1280, group: 3, up: true }),
       ]),
     );
     assert.equal(link(socket, "new").mtu, 1280);
-    taken(
+    assertOk(
       socket.request([
         rt.changeLink("new", { up: false }),
         rt.changeLink(900, { kind: { kind: "bridge", stp: 1 } }),
@@ -133,9 +133,9 @@ test("modifies links by index and by name", async () => {
     const { up, kind } = link(socket, 900);
     assert.equal(up, false);
     assert.equal(kind?.kind === "bridge" ? kind.stp : undefined, 1);
-    taken(socket.request([rt.changeLink("new", { mac: parseMac("02:00:00:00:00:09"), alias: "x" })]));
-    taken(socket.request([rt.createLink({ name: "v", kind: { kind: "veth", peer: { name: "w" } } })]));
-    taken(
+    assertOk(socket.request([rt.changeLink("new", { mac: parseMac("02:00:00:00:00:09"), alias: "x" })]));
+    assertOk(socket.request([rt.createLink({ name: "v", kind: { kind: "veth", peer: { name: "w" } } })]));
+    assertOk(
       socket.request([rt.changeLink(link(socket, "w").index, { netnsFd: b.fd, name: "eth0", newIndex: 50 })]),
     );
     assert.equal(link(b.netlink(), 50).name, "eth0");
@@ -151,9 +151,9 @@ test("links are deleted by index, by name, and by group in one request", async (
     const bridges = Array.from({ length: 6 }, (_, i) =>
       rt.createLink({ name: `b${i}`, index: 100 + i, group: i < 4 ? 7 : 8, kind: { kind: "bridge" } }),
     );
-    taken(socket.request(bridges));
+    assertOk(socket.request(bridges));
     assert.equal(rt.listLinks(socket, { group: 7 }).length, 4);
-    taken(socket.request([rt.deleteLinkGroup(7), rt.deleteLink("b4"), rt.deleteLink(105)]));
+    assertOk(socket.request([rt.deleteLinkGroup(7), rt.deleteLink("b4"), rt.deleteLink(105)]));
     assert.deepEqual(
       rt.listLinks(socket).map((one) => one.name),
       ["lo"],
@@ -170,7 +170,7 @@ test("links are deleted by index, by name, and by group in one request", async (
 test("filters links by kind and by master", async () => {
   await withNetns(1, ([ns]) => {
     const socket = ns.netlink();
-    taken(
+    assertOk(
       socket.request([
         rt.createLink({ name: "br0", index: 100, kind: { kind: "bridge" } }),
         rt.createLink({ name: "v0", master: 100, kind: { kind: "veth", peer: { name: "v1" } } }),
@@ -205,7 +205,7 @@ test("reads back VXLAN and macvlan settings", async () => {
       l2miss: true,
       l3miss: true,
     } as const;
-    taken(
+    assertOk(
       socket.request([
         rt.createLink({ name: "br0", index: 100, kind: { kind: "bridge" } }),
         rt.createLink({ name: "vx", kind: vxlan }),

@@ -44,7 +44,7 @@ function linksOf(command: string): readonly rt.Link[] {
   return messages.map(rt.decodeLink).filter((link) => link !== undefined);
 }
 
-const told = ({ name, lower, lowerNetnsId, kind }: rt.Link) => ({ name, lower, lowerNetnsId, kind });
+const summary = ({ name, lower, lowerNetnsId, kind }: rt.Link) => ({ name, lower, lowerNetnsId, kind });
 
 test("macvlan, ipvlan and VLAN requests match those sent by ip, including across namespaces", () => {
   assert.equal(requests.length, ours.length);
@@ -58,7 +58,7 @@ test("macvlan, ipvlan and VLAN requests match those sent by ip, including across
 test("decodes a VLAN link's parent, tag and protocol", () => {
   const flags = { flags: VLAN_FLAG_REORDER_HDR, mask: 0xffffffff };
   const links = linksOf("ip -d link show").filter(({ lower }) => lower !== undefined);
-  assert.deepEqual(links.map(told), [
+  assert.deepEqual(links.map(summary), [
     {
       name: "eth9.10",
       lower: eth9,
@@ -76,7 +76,7 @@ test("decodes a VLAN link's parent, tag and protocol", () => {
 
 test("decodes the parent and mode of macvlan and ipvlan links in another namespace", () => {
   const links = linksOf("ip -n box -d link show").filter(({ lower }) => lower !== undefined);
-  assert.deepEqual(links.map(told), [
+  assert.deepEqual(links.map(summary), [
     { name: "eth0", lower: eth9, lowerNetnsId: 0, kind: { kind: "macvlan", mode: "private", flags: 0 } },
     { name: "eth1", lower: eth9, lowerNetnsId: 0, kind: { kind: "macvlan", mode: "bridge", flags: 0 } },
     {

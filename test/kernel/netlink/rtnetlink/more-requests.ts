@@ -62,10 +62,10 @@ export function appendFdbEntry(entry: FdbEntry): NetlinkRequest {
 }
 
 function ruleRequest(call: string, type: number, flags: number, rule: Rule): NetlinkRequest {
-  const makes = type === RTM_NEWRULE;
+  const isCreate = type === RTM_NEWRULE;
   const { family, action, table, from, to, tos, flags: ruleFlags, ...rest } = rule;
-  const looksUp = action === undefined || action === "lookup";
-  const number = table ?? (makes && looksUp && rest.l3mdev !== 1 ? RT_TABLE_MAIN : 0);
+  const isLookup = action === undefined || action === "lookup";
+  const number = table ?? (isCreate && isLookup && rest.l3mdev !== 1 ? RT_TABLE_MAIN : 0);
   return {
     type,
     flags,
@@ -78,7 +78,7 @@ function ruleRequest(call: string, type: number, flags: number, rule: Rule): Net
         sourceLength: from === undefined ? 0 : lengthOf(from),
         tos: tos ?? 0,
         table: number < 256 ? number : 0,
-        action: action ?? (makes ? "lookup" : "unspecified"),
+        action: action ?? (isCreate ? "lookup" : "unspecified"),
         flags: ruleFlags ?? 0,
       });
       ruleAttributes.write(writer, {

@@ -365,7 +365,7 @@ function fdb(): Record<string, NetlinkRequest> {
 }
 
 /** Strips iproute2 encoding quirks that make no difference to the kernel. */
-function withoutHabits(command: string, request: CanonicalRequest): CanonicalRequest {
+function withoutQuirks(command: string, request: CanonicalRequest): CanonicalRequest {
   const drop: RegExp[] = [];
   // iproute2 sends the port kind as the link kind. The kernel ignores both here.
   if (command.includes("bridge_slave")) drop.push(/^\/18\/[14]=/);
@@ -394,8 +394,8 @@ for (const [file, requests] of Object.entries(ours)) {
       const mine = requests[command];
       assert.ok(mine !== undefined);
       assert.deepEqual(
-        withoutHabits(command, canonical(requestBytes(mine))),
-        withoutHabits(command, canonical(Buffer.from(request, "hex"))),
+        withoutQuirks(command, canonical(requestBytes(mine))),
+        withoutQuirks(command, canonical(Buffer.from(request, "hex"))),
       );
     });
   }

@@ -1,7 +1,7 @@
 import { compact } from "../../../../core/index.ts";
 import { attribute } from "../../attributes.ts";
 import { text, u16be, u32be, u64be } from "../../wire.ts";
-import { exactly, expressionCodec, flagBits, required, symbol, unless } from "../codecs.ts";
+import { exactly, expressionCodec, flagBits, nonDefault, required, symbol } from "../codecs.ts";
 
 /** Counts packets and bytes. The values are only present in rules read from the kernel. */
 export interface Counter {
@@ -32,7 +32,7 @@ export const counterCodec = expressionCodec(
   (e: Counter) => e,
   (wire): Counter => ({
     kind: "counter",
-    ...compact({ packets: unless(wire.packets, 0n), bytes: unless(wire.bytes, 0n) }),
+    ...compact({ packets: nonDefault(wire.packets, 0n), bytes: nonDefault(wire.bytes, 0n) }),
   }),
 );
 
@@ -99,11 +99,11 @@ export const logCodec = expressionCodec(
     kind: "log",
     ...compact({
       prefix: wire.prefix,
-      level: unless(wire.level, LOGLEVEL_WARNING),
-      flags: unless(wire.flags, 0),
+      level: nonDefault(wire.level, LOGLEVEL_WARNING),
+      flags: nonDefault(wire.flags, 0),
       group: wire.group,
-      snaplen: unless(wire.snaplen, 0),
-      queueThreshold: unless(wire.queueThreshold, 0),
+      snaplen: nonDefault(wire.snaplen, 0),
+      queueThreshold: nonDefault(wire.queueThreshold, 0),
     }),
   }),
 );

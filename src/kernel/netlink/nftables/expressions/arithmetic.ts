@@ -5,11 +5,11 @@ import {
   exactly,
   expressionCodec,
   type Hex,
+  nonDefault,
   type Register,
   register,
   required,
   symbol,
-  unless,
 } from "../codecs.ts";
 import { dataValue } from "../data.ts";
 
@@ -148,7 +148,7 @@ export const numgenCodec = expressionCodec(
     mode: required(wire.type, "NFTA_NG_TYPE"),
     modulus: required(wire.modulus, "NFTA_NG_MODULUS"),
     into: required(wire.dreg, "NFTA_NG_DREG"),
-    ...compact({ offset: unless(wire.offset, 0) }),
+    ...compact({ offset: nonDefault(wire.offset, 0) }),
   }),
 );
 
@@ -173,7 +173,7 @@ export const hashCodec = expressionCodec(
     const common = {
       modulus: required(wire.modulus, "NFTA_HASH_MODULUS"),
       into: required(wire.dreg, "NFTA_HASH_DREG"),
-      ...compact({ offset: unless(wire.offset, 0) }),
+      ...compact({ offset: nonDefault(wire.offset, 0) }),
     };
     if (wire.type === "symhash") return { kind: "symhash", ...common };
     return {

@@ -27,9 +27,9 @@ import {
   type PayloadSet,
   payloadCodec,
 } from "./payload.ts";
-import { type Fib, fibCodec, type Route, routeCodec, type Xfrm, xfrmCodec } from "./routing.ts";
+import { type Fib, fibCodec, type RouteLoad, routeCodec, type Xfrm, xfrmCodec } from "./routing.ts";
 import { type Lookup, lookupCodec } from "./sets.ts";
-import { type Decide, type Immediate, immediateCodec, type Reject, rejectCodec } from "./verdicts.ts";
+import { type Immediate, immediateCodec, type Reject, rejectCodec, type VerdictExpr } from "./verdicts.ts";
 
 /** An unsupported expression, or one with unrecognized attributes, preserved as raw bytes. */
 export interface UnknownExpression {
@@ -47,7 +47,7 @@ export type Expression =
   | Counter
   | CtLoad
   | CtSet
-  | Decide
+  | VerdictExpr
   | Dynset
   | ExtensionHeaderLoad
   | ExtensionHeaderSet
@@ -67,7 +67,7 @@ export type Expression =
   | PayloadSet
   | Range
   | Reject
-  | Route
+  | RouteLoad
   | Shift
   | SymmetricHash
   | UnknownExpression

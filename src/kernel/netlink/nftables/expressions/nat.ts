@@ -55,7 +55,7 @@ function end(from: Register | undefined, to: Register | undefined): Register | u
   return to === from ? undefined : to;
 }
 
-function some(flags: readonly NatFlag[] | undefined): readonly NatFlag[] | undefined {
+function nonEmpty(flags: readonly NatFlag[] | undefined): readonly NatFlag[] | undefined {
   return flags === undefined || flags.length === 0 ? undefined : flags;
 }
 
@@ -81,7 +81,7 @@ export const natCodec = expressionCodec(
       addressEnd: end(wire.address, wire.addressEnd),
       port: wire.port,
       portEnd: end(wire.port, wire.portEnd),
-      flags: some(wire.flags),
+      flags: nonEmpty(wire.flags),
     }),
   }),
 );
@@ -93,6 +93,6 @@ export const masqueradeCodec = expressionCodec(
   (e: Masquerade) => e,
   (wire): Masquerade => ({
     kind: "masquerade",
-    ...compact({ port: wire.port, portEnd: end(wire.port, wire.portEnd), flags: some(wire.flags) }),
+    ...compact({ port: wire.port, portEnd: end(wire.port, wire.portEnd), flags: nonEmpty(wire.flags) }),
   }),
 );

@@ -1,7 +1,15 @@
 import { compact } from "../../../../core/index.ts";
 import { attribute } from "../../attributes.ts";
 import { u8, u32be } from "../../wire.ts";
-import { exactly, expressionCodec, type Register, register, required, symbol, unless } from "../codecs.ts";
+import {
+  exactly,
+  expressionCodec,
+  nonDefault,
+  type Register,
+  register,
+  required,
+  symbol,
+} from "../codecs.ts";
 
 /** Values of enum nft_payload_bases. */
 export const payloadBases = { link: 0, network: 1, transport: 2, inner: 3, tunnel: 4 } as const;
@@ -50,10 +58,10 @@ export const payloadCodec = expressionCodec(
   "payload",
   layout,
   (e: PayloadLoad | PayloadSet) => {
-    const place = { base: e.base, offset: e.offset, length: e.length };
-    if (e.kind === "payload") return { ...place, dreg: e.into };
+    const field = { base: e.base, offset: e.offset, length: e.length };
+    if (e.kind === "payload") return { ...field, dreg: e.into };
     return {
-      ...place,
+      ...field,
       sreg: e.from,
       checksumType: e.checksum?.type,
       checksumOffset: e.checksum?.offset,
@@ -61,18 +69,18 @@ export const payloadCodec = expressionCodec(
     };
   },
   (wire): PayloadLoad | PayloadSet => {
-    const place = {
+    const field = {
       base: required(wire.base, "NFTA_PAYLOAD_BASE"),
       offset: required(wire.offset, "NFTA_PAYLOAD_OFFSET"),
       length: required(wire.length, "NFTA_PAYLOAD_LEN"),
     };
     if (wire.sreg === undefined)
-      return { kind: "payload", ...place, into: required(wire.dreg, "NFTA_PAYLOAD_DREG") };
+      return { kind: "payload", ...field, into: required(wire.dreg, "NFTA_PAYLOAD_DREG") };
     // The kernel reports type 0 and offset 0 if the expression doesn't update a checksum.
     const { checksumType: type = "none", checksumOffset: offset = 0 } = wire;
     const checksum = type === "none" ? undefined : { type, offset };
     const pseudoHeader = wire.checksumFlags === NFT_PAYLOAD_L4CSUM_PSEUDOHDR ? (true as const) : undefined;
-    return { kind: "payload-set", ...place, from: wire.sreg, ...compact({ checksum, pseudoHeader }) };
+    return { kind: "payload-set", ...field, from: wire.sreg, ...compact({ checksum, pseudoHeader }) };
   },
 );
 
@@ -80,7 +88,7 @@ export const payloadCodec = expressionCodec(
 const headers = { ipv6: 0, tcpopt: 1, ipv4: 2, sctp: 3, dccp: 4 } as const;
 
 /** A byte range within an IPv6 extension header, an SCTP chunk, or a TCP, IPv4 or DCCP option. */
-interface Place {
+interface HeaderField {
   readonly of: keyof typeof headers;
   /** Header or option type, such as 2 for the TCP MSS option. */
   readonly type: number;
@@ -89,14 +97,14 @@ interface Place {
 }
 
 /** Loads data from an extension header or option. With `present`, only tests whether it exists. */
-export interface ExtensionHeaderLoad extends Place {
+export interface ExtensionHeaderLoad extends HeaderField {
   readonly kind: "exthdr";
   readonly present?: true;
   readonly into: Register;
 }
 
 /** Overwrites data in an extension header or option. */
-export interface ExtensionHeaderSet extends Place {
+export interface ExtensionHeaderSet extends HeaderField {
   readonly kind: "exthdr-set";
   readonly from: Register;
 }
@@ -116,22 +124,22 @@ export const extensionHeaderCodec = expressionCodec(
     sreg: attribute(7, register),
   }),
   (e: ExtensionHeaderLoad | ExtensionHeaderSet) => {
-    const place = { type: e.type, offset: e.offset, length: e.length, of: e.of };
-    if (e.kind === "exthdr-set") return { ...place, sreg: e.from };
-    return { ...place, dreg: e.into, flags: e.present ? NFT_EXTHDR_F_PRESENT : undefined };
+    const field = { type: e.type, offset: e.offset, length: e.length, of: e.of };
+    if (e.kind === "exthdr-set") return { ...field, sreg: e.from };
+    return { ...field, dreg: e.into, flags: e.present ? NFT_EXTHDR_F_PRESENT : undefined };
   },
   (wire): ExtensionHeaderLoad | ExtensionHeaderSet => {
-    const place = {
+    const field = {
       of: wire.of ?? "ipv6",
       type: required(wire.type, "NFTA_EXTHDR_TYPE"),
       offset: required(wire.offset, "NFTA_EXTHDR_OFFSET"),
       length: required(wire.length, "NFTA_EXTHDR_LEN"),
     };
-    if (wire.sreg !== undefined) return { kind: "exthdr-set", ...place, from: wire.sreg };
-    const present = unless(wire.flags, 0) === undefined ? undefined : (true as const);
+    if (wire.sreg !== undefined) return { kind: "exthdr-set", ...field, from: wire.sreg };
+    const present = nonDefault(wire.flags, 0) === undefined ? undefined : (true as const);
     return {
       kind: "exthdr",
-      ...place,
+      ...field,
       ...compact({ present }),
       into: required(wire.dreg, "NFTA_EXTHDR_DREG"),
     };

@@ -5,11 +5,11 @@ import {
   exactly,
   expressionCodec,
   flags,
+  nonDefault,
   type Register,
   register,
   required,
   symbol,
-  unless,
 } from "../codecs.ts";
 
 /** Route lookup inputs (enum nft_fib_flags). */
@@ -54,7 +54,7 @@ const routeKeys = { classid: 0, nexthop4: 1, nexthop6: 2, "tcp-mss": 3, ipsec: 4
 const xfrmKeys = { daddr4: 1, daddr6: 2, saddr4: 3, saddr6: 4, reqid: 5, spi: 6 } as const;
 
 /** Loads a property of the packet's route, such as its next hop, TCP MSS, or whether it uses IPsec. */
-export interface Route {
+export interface RouteLoad {
   readonly kind: "rt";
   readonly key: keyof typeof routeKeys;
   readonly into: Register;
@@ -74,8 +74,8 @@ export interface Xfrm {
 export const routeCodec = expressionCodec(
   "rt",
   exactly({ dreg: attribute(1, register), key: attribute(2, symbol(routeKeys)) }),
-  (e: Route) => ({ dreg: e.into, key: e.key }),
-  (wire): Route => ({
+  (e: RouteLoad) => ({ dreg: e.into, key: e.key }),
+  (wire): RouteLoad => ({
     kind: "rt",
     key: required(wire.key, "NFTA_RT_KEY"),
     into: required(wire.dreg, "NFTA_RT_DREG"),
@@ -105,6 +105,6 @@ export const xfrmCodec = expressionCodec(
     key: required(wire.key, "NFTA_XFRM_KEY"),
     direction: required(wire.direction, "NFTA_XFRM_DIR") === XFRM_POLICY_IN ? "in" : "out",
     into: required(wire.dreg, "NFTA_XFRM_DREG"),
-    ...compact({ nesting: unless(wire.nesting, 0) }),
+    ...compact({ nesting: nonDefault(wire.nesting, 0) }),
   }),
 );

@@ -11,7 +11,7 @@ export interface Immediate {
 }
 
 /** Ends the rule with a verdict. */
-export interface Decide {
+export interface VerdictExpr {
   readonly kind: "verdict";
   readonly verdict: Verdict;
 }
@@ -20,11 +20,11 @@ export interface Decide {
 export const immediateCodec = expressionCodec(
   "immediate",
   exactly({ dreg: attribute(1, register), data: nested(2, data) }),
-  (e: Immediate | Decide) =>
+  (e: Immediate | VerdictExpr) =>
     e.kind === "verdict"
       ? { dreg: "verdict" as const, data: { verdict: e.verdict } }
       : { dreg: e.into, data: { value: e.value } },
-  (wire): Immediate | Decide => {
+  (wire): Immediate | VerdictExpr => {
     const given = required(wire.data, "NFTA_IMMEDIATE_DATA");
     if ("verdict" in given) return { kind: "verdict", verdict: given.verdict };
     return { kind: "immediate", into: required(wire.dreg, "NFTA_IMMEDIATE_DREG"), value: given.value };

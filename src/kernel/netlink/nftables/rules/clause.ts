@@ -19,7 +19,7 @@ export type Operand = KeyPart | SetReference | readonly KeyPart[] | readonly (re
 
 /**
  * A match operator. "in" is an alias for "==" that reads better with sets. `has` matches if any of the given
- * bits is set, and `lacks` if none are.
+ * bits is set, and `denied` if none are.
  */
 export type MatchOperator = Comparison | "in" | "has" | "lacks";
 
@@ -136,16 +136,16 @@ const icmpxCodes = {
 } as const;
 
 /** Drops the packet and replies with an ICMP or ICMPv6 error, or a TCP reset. */
-export function reject(why: keyof typeof icmpxCodes | "tcp-reset" = "port-unreachable"): Clause {
-  if (why === "tcp-reset") return expressionClause({ kind: "reject", with: "tcp-reset", code: 0 });
-  return expressionClause({ kind: "reject", with: "icmpx", code: icmpxCodes[why] });
+export function reject(reason: keyof typeof icmpxCodes | "tcp-reset" = "port-unreachable"): Clause {
+  if (reason === "tcp-reset") return expressionClause({ kind: "reject", with: "tcp-reset", code: 0 });
+  return expressionClause({ kind: "reject", with: "icmpx", code: icmpxCodes[reason] });
 }
 
 /** Accepts the packet at this hook. Chains that run later can still drop it. */
 export const accept: Verdict = { verdict: "accept" };
 export const drop: Verdict = { verdict: "drop" };
 /** nft's `return` verdict, which resumes evaluation in the calling chain. */
-export const goBack: Verdict = { verdict: "return" };
+export const ret: Verdict = { verdict: "return" };
 
 /** Evaluates another chain and then returns to this one. */
 export function jump(chain: string): Verdict {

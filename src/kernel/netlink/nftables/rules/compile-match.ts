@@ -1,6 +1,6 @@
 import { compact } from "../../../../core/index.ts";
 import { u8, u32 } from "../../wire.ts";
-import { bytesWith, type FieldValue } from "../datatypes.ts";
+import { encodeWith, type FieldValue } from "../datatypes.ts";
 import { type SetElement, sortElements } from "../element.ts";
 import type { Comparison, Expression } from "../expressions/index.ts";
 import { encodeField, type FieldType, fieldDatatype } from "../fields.ts";
@@ -93,11 +93,11 @@ function loadComparable(left: Term, field: FieldType, op: Comparison): readonly 
 }
 
 function comparable(field: FieldType, op: Comparison, value: Buffer): Buffer {
-  const turns = isOrder(op) && fieldDatatype(field).order === "host" && littleEndian;
-  return turns ? Buffer.from(value).reverse() : value;
+  const swap = isOrder(op) && fieldDatatype(field).order === "host" && littleEndian;
+  return swap ? Buffer.from(value).reverse() : value;
 }
 
-const littleEndian = bytesWith(u32, 1)[0] === 1;
+const littleEndian = encodeWith(u32, 1)[0] === 1;
 
 function inRange(left: Term, op: Comparison, { from, to }: FieldRange): readonly Expression[] {
   const field = single(left);
@@ -139,7 +139,7 @@ function bits(
   const field = single(left);
   const datatype = fieldDatatype(field);
   const value = names.reduce<number>((sum, name) => (sum | bitOf(datatype.bits, name)) >>> 0, 0);
-  const mask = bytesWith(datatype.size === 1 ? u8 : u32, value);
+  const mask = encodeWith(datatype.size === 1 ? u8 : u32, value);
   if (mask.length !== datatype.size)
     throw new RangeError(`"${op}" works with values of 1 or 4 bytes, not ${datatype.size}`);
   const none = Buffer.alloc(mask.length);

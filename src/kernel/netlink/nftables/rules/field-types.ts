@@ -9,7 +9,7 @@ export interface FieldNeeds {
 }
 
 /** A header field's byte offset, length and type. */
-export interface HeaderFieldPlace {
+export interface HeaderFieldSpec {
   readonly base: PayloadBase;
   readonly offset: number;
   readonly length: number;
@@ -23,7 +23,7 @@ function field(
   length: number,
   type: FieldType,
   needs: FieldNeeds,
-): HeaderFieldPlace {
+): HeaderFieldSpec {
   return { base, offset, length, type, needs };
 }
 
@@ -68,7 +68,7 @@ export const headerFields = {
   "icmp type": field("transport", 0, 1, "icmp_type", icmp),
   "icmpv6 type": field("transport", 0, 1, "icmpv6_type", icmpv6),
   "icmpv6 taddr": field("transport", 8, 16, "ipv6_addr", icmpv6),
-} as const satisfies Readonly<Record<string, HeaderFieldPlace>>;
+} as const satisfies Readonly<Record<string, HeaderFieldSpec>>;
 
 /** A header field name in nft syntax. */
 export type HeaderFieldName = keyof typeof headerFields;

@@ -1,7 +1,7 @@
 import { compact } from "../../../../core/index.ts";
 import { u32 } from "../../wire.ts";
 import { slotCount, slotsOf } from "../codecs.ts";
-import { bytesWith } from "../datatypes.ts";
+import { encodeWith } from "../datatypes.ts";
 import type { Expression } from "../expressions/index.ts";
 import { fieldDatatype, lengthOfFields } from "../fields.ts";
 import { headerFields } from "./field-types.ts";
@@ -75,7 +75,7 @@ function shifted(offset: number): { readonly offset?: number } {
 }
 
 function mask(slot: number, bits: number, xor: number): Expression {
-  const hex = (value: number) => bytesWith(u32, value).toString("hex");
+  const hex = (value: number) => encodeWith(u32, value).toString("hex");
   return { kind: "mask", from: slot, into: slot, length: u32.size, mask: hex(bits), xor: hex(xor) };
 }
 
