@@ -33,3 +33,4 @@ export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./well-known.ts";
 export * from "./worker-thread.ts";
+export { findBinary, findExecutable } from "./executables.ts";

@@ -1,3 +1,4 @@
+import { findBinary } from "../core/index.ts";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
@@ -5,7 +6,7 @@ import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
 import type { AuthConfig } from "../api/index.ts";
 import { type Clock, WeftError } from "../core/index.ts";
-import { ConfinedProcess, findBinary, loggedMessage } from "../runtime/index.ts";
+import { ConfinedProcess, loggedMessage } from "../runtime/index.ts";
 
 /** A single invocation of skopeo(1). */
 export interface SkopeoCall {

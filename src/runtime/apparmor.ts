@@ -1,12 +1,12 @@
 // AppArmor is a second line of defense. It keeps a container from mounting, from changing kernel settings,
 // and from tracing or signaling the host's processes, even if a runtime bug has left one of those open.
 
+import { findExecutable } from "../core/index.ts";
 import { execFile } from "node:child_process";
 import { existsSync, readFileSync } from "node:fs";
 import { promisify } from "node:util";
 import { messageOf, WeftError } from "../core/index.ts";
 import type { ContainerInit } from "./container-init.ts";
-import { findExecutable } from "./programs.ts";
 
 const profileName = "weft-default";
 const loadedProfiles = "/sys/kernel/security/apparmor/profiles";

@@ -1,3 +1,4 @@
+import { findBinary } from "../core/index.ts";
 import { createHash } from "node:crypto";
 import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,7 +14,6 @@ import { mountExtraLayers, mountRoot, prepareLayers, unmountExtraLayers, unmount
 import { type MonitorInit, startMonitor } from "./monitor.ts";
 import { guardRoot, resolveMounts } from "./mount-targets.ts";
 import { type ContainerFacts, mountsOf, ociConfig } from "./oci-config.ts";
-import { findBinary } from "./programs.ts";
 import { entersUserNamespace } from "./user-namespace.ts";
 
 type BindInit = Extract<MountInit, { readonly type: "bind" }>;

@@ -24,7 +24,7 @@ export { type LogOptions, readLog } from "./log-reader.ts";
 export { isReservedPath } from "./mount-targets.ts";
 export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
-export { findBinaries, findBinary, findExecutable, type RuntimeBinaries } from "./programs.ts";
+export { findBinaries,   type RuntimeBinaries } from "./programs.ts";
 export { removeTree } from "./remove-tree.ts";
 export { runCheck } from "./run-check.ts";
 export { parseSignal } from "./signals.ts";

@@ -1,7 +1,7 @@
+import { findExecutable } from "../core/index.ts";
 import { execFile } from "node:child_process";
 import { lstatSync } from "node:fs";
 import { promisify } from "node:util";
-import { findExecutable } from "./programs.ts";
 
 const timeoutMs = 3_600_000;
 

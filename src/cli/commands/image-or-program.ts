@@ -1,6 +1,7 @@
 // The first argument of `weft run` and `weft service create` is always an image, or an executable if --rootfs
 // is set.
 
+import { findExecutable } from "../../core/index.ts";
 import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
 import { messageOf } from "../../core/index.ts";
@@ -20,7 +21,6 @@ export async function hostExecutable(
   { env, cwd, isRemote }: CliEnvironment,
 ): Promise<string | undefined> {
   if (isRemote) return undefined;
-  const { findExecutable } = await import("../../runtime/index.ts"); // lazy, to keep CLI startup fast
   return arg.includes("/")
     ? findExecutable(resolve(cwd(), arg), ["/"])
     : findExecutable(arg, (env.PATH ?? "").split(delimiter));

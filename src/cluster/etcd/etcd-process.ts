@@ -1,3 +1,4 @@
+import { findBinary } from "../../core/index.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
@@ -5,7 +6,6 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { type Clock, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
 import { lockHolder } from "../../kernel/index.ts";
-import { findBinary } from "../../runtime/index.ts";
 import { EtcdClient } from "../../store/index.ts";
 import { etcdName, type NodeCredentials } from "../identity/index.ts";
 

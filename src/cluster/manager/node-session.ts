@@ -1,3 +1,4 @@
+import { heavyTokens } from "./quota.ts";
 import type { RequestHead, UpgradeHandler } from "../../api/index.ts";
 import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
 import { markCaughtUp } from "../etcd/members.ts";
@@ -75,8 +76,7 @@ export function createSessionDeps(
   };
 }
 
-/** Token cost of signing a certificate or reading all records, and body bytes per token. */
-export const heavyTokens = 20;
+/** Request body bytes that cost one token. */
 const bytesPerToken = 4096;
 /** Addresses per token, when merely listed and when allocated or freed. */
 const addressesPerToken = 64;

@@ -45,3 +45,6 @@ export class Quota {
     return waitMs;
   }
 }
+
+/** Token cost of signing a certificate or reading all records. */
+export const heavyTokens = 20;

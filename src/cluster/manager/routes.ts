@@ -1,3 +1,4 @@
+import { heavyTokens } from "./quota.ts";
 import type { ManagerRoute } from "../manager-route.ts";
 import {
   AddressesRequest,
@@ -16,7 +17,7 @@ import {
   shutdownNoticeBytes,
 } from "../protocol.ts";
 import { AnswerBatch, AnswerReceipt, batchLimits } from "../questions/question.ts";
-import { heavyTokens, type NodeSession } from "./node-session.ts";
+import type { NodeSession } from "./node-session.ts";
 
 function route<Body = undefined, Result = void>(definition: ManagerRoute<NodeSession, Body, Result>) {
   return definition;

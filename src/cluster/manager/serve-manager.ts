@@ -1,3 +1,4 @@
+import { heavyTokens } from "./quota.ts";
 import type { TLSSocket } from "node:tls";
 import { type AnyRoute, Application, type HttpLog, serveTls, type TlsServer } from "../../api/index.ts";
 import { type Clock, compact, isWeftError, parseAddress, systemClock } from "../../core/index.ts";
@@ -15,7 +16,7 @@ import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
 import { holderAt, homesOf } from "./node-keys.ts";
-import { createSessionDeps, heavyTokens, NodeSession } from "./node-session.ts";
+import { createSessionDeps, NodeSession } from "./node-session.ts";
 import type { WarningLog } from "./refusal-log.ts";
 import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
 

@@ -1,3 +1,5 @@
+import { wireguardMtuOf } from "./link-mtu.ts";
+import { linkMtuOf } from "./link-mtu.ts";
 import { createSocket } from "node:dgram";
 import { lookup } from "node:dns/promises";
 import { once } from "node:events";
@@ -13,7 +15,7 @@ import {
   isLinkLocal,
   isLoopback,
   lengthOf,
-  minMtu,
+  
   type Prefix,
   parseAddress,
   WeftError,
@@ -169,23 +171,6 @@ function externalAddresses(facts: HostFacts): readonly IpAddress[] {
   return [...links]
     .flatMap((link) => facts.addressesOn(link).map(addressPart))
     .filter((one) => !isLinkLocal(one));
-}
-
-/** Returns the MTU of the link that has the given local address. */
-export function linkMtuOf(facts: HostFacts, address: IpAddress): number {
-  const links = new Set(facts.hostSubnets().flatMap(({ link }) => link ?? []));
-  const link = [...links].find((name) => facts.addressesOn(name).some((one) => addressPart(one) === address));
-  const mtu = link === undefined ? undefined : facts.link(link)?.mtu;
-  return Math.max(minMtu.ipv6, mtu ?? ethernetMtu);
-}
-
-const ethernetMtu = 1500;
-/** IPv6, UDP and WireGuard headers plus the auth tag. On IPv4, the 20 spare bytes cover PPPoE. */
-const wireguardBytes = 40 + 8 + 16 + 16;
-
-/** Returns the WireGuard MTU for the link with `address`. Very low link MTUs cause fragmentation. */
-export function wireguardMtuOf(facts: HostFacts, address: IpAddress): number {
-  return Math.max(minMtu.ipv6, linkMtuOf(facts, address) - wireguardBytes);
 }
 
 function resolveAddress(facts: HostFacts, wanted: string): IpAddress {

@@ -1,8 +1,8 @@
+import { linkMtuOf } from "./link-mtu.ts";
 import { type Clock, ConcurrencyLimit, KeyedLock } from "../../core/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { ProbePath } from "../../kernel/index.ts";
 import type { NodeRecord } from "../manager/records.ts";
-import { linkMtuOf } from "./node-facts.ts";
 import type { NodeNetwork } from "./node-network.ts";
 import type { NodeRecords } from "./node-records.ts";
 

@@ -1,10 +1,10 @@
+import { wireguardMtuOf } from "../node/link-mtu.ts";
 import { createSecretKey, type KeyObject } from "node:crypto";
 import { type Clock, type Id, prefixOf, waitUntil } from "../../core/index.ts";
 import { directPath, type PeerPath, type Relay, type WireguardConfig } from "../../drivers/index.ts";
 import type { HostFacts } from "../../facts/index.ts";
 import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
 import { hostAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
-import { wireguardMtuOf } from "../node/node-facts.ts";
 import type { NodeRecords } from "../node/node-records.ts";
 import { EndpointSearch, endpointsOf } from "./endpoint-search.ts";
 import { seenTable } from "./seen-table.ts";

@@ -1,16 +1,11 @@
+import { findBinary } from "../../core/index.ts";
 import { checkOf, type Engine, type Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { type Controller, type HostDrift, offenseMinutes } from "../../cnm/index.ts";
 import { type FailingJob, isWeftError, messageOf } from "../../core/index.ts";
 import { engineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../facts/index.ts";
-import {
-  appArmorState,
-  cgroupProblem,
-  findBinaries,
-  findBinary,
-  type RuntimeBinaries,
-} from "../../runtime/index.ts";
+import { appArmorState, cgroupProblem, findBinaries, type RuntimeBinaries } from "../../runtime/index.ts";
 import { freeBytes } from "../../store/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { clusterFindings } from "./cluster-findings.ts";
