@@ -1,9 +1,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { resolverTable } from "../src/cnm/names/resolver-table.ts";
 import { parseAddress, parseInterfaceAddress, parsePrefix } from "../src/core/index.ts";
-import { element, hostTable } from "../src/drivers/firewall/table.ts";
-import { inNetns, openNetns, removeNetns } from "../src/kernel/index.ts";
+import { inNetns, openNetns, removeNetns } from "../src/linux/kernel/index.ts";
 import {
   createNetns,
   inNetnsAt,
@@ -12,8 +10,10 @@ import {
   NetlinkSocket,
   nftables,
   rtnetlink,
-} from "../src/kernel/netlink/index.ts";
-import { close } from "../src/kernel/syscalls.ts";
+} from "../src/linux/kernel/netlink/index.ts";
+import { close } from "../src/linux/kernel/syscalls.ts";
+import { resolverTable } from "../src/network/cnm/resolver/resolver-table.ts";
+import { element, hostTable } from "../src/network/drivers/firewall/table.ts";
 
 const { addAddress, addRoute, changeLink, createLink, deleteLink, setBridgePort } = rtnetlink;
 

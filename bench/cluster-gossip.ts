@@ -1,5 +1,4 @@
-import { databaseOptions, membershipProfile } from "../src/cluster/node/endpoint-gossip.ts";
-import { addressToBytes, type IpAddress, macFromIpv4, parseAddress, parseIpv4 } from "../src/core/index.ts";
+import { databaseOptions, membershipProfile } from "../src/cluster/endpoints/endpoint-gossip.ts";
 import {
   type GossipEnv,
   Keyring,
@@ -7,11 +6,12 @@ import {
   Membership,
   NetworkDb,
   type Timers,
-} from "../src/gossip/index.ts";
-import { encodeMessage } from "../src/gossip/networkdb/wire/codec.ts";
-import { VirtualTime } from "../test/gossip/networkdb/virtual-time.ts";
-import { MemoryNetwork } from "../test/gossip/simulation/memory-network.ts";
-import { seededRandom } from "../test/gossip/simulation/seeded-random.ts";
+} from "../src/cluster/gossip/index.ts";
+import { encodeMessage } from "../src/cluster/gossip/networkdb/wire/codec.ts";
+import { addressToBytes, type IpAddress, macFromIpv4, parseAddress, parseIpv4 } from "../src/core/index.ts";
+import { VirtualTime } from "../test/cluster/gossip/networkdb/virtual-time.ts";
+import { MemoryNetwork } from "../test/cluster/gossip/simulation/memory-network.ts";
+import { seededRandom } from "../test/cluster/gossip/simulation/seeded-random.ts";
 import { quantile } from "./measure.ts";
 
 export const clusterGossipPart = "cluster-gossip";

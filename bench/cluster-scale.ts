@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { WeftClient } from "../src/api/client/index.ts";
-import { lockHolder } from "../src/kernel/index.ts";
-import { TestLab } from "../test/lab/test-lab.ts";
+import { lockHolder } from "../src/linux/kernel/index.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
 import { timingOf } from "./measure.ts";
 
 /** Names that select these benchmarks. */

@@ -2,9 +2,9 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type Network } from "../src/index.ts";
-import { unmountPrivateDir } from "../src/kernel/index.ts";
-import { WireDriver } from "../test/cnm/wire-driver.ts";
-import { type TestNetns, withNetns } from "../test/netns-fixture.ts";
+import { unmountPrivateDir } from "../src/linux/kernel/index.ts";
+import { WireDriver } from "../test/network/cnm/wire-driver.ts";
+import { type TestNetns, withNetns } from "../test/support/netns-fixture.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
 
 export const conflictProbePart = "conflict-probe";

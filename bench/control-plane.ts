@@ -1,9 +1,9 @@
 import { mkdirSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { LmdbStore } from "../src/core/store/index.ts";
 import { Controller, type Endpoint, type Network, type Sandbox } from "../src/index.ts";
-import { createNetns, mountPrivateDir, removeNetns, unmountPrivateDir } from "../src/kernel/index.ts";
-import { LmdbStore } from "../src/store/index.ts";
+import { createNetns, mountPrivateDir, removeNetns, unmountPrivateDir } from "../src/linux/kernel/index.ts";
 import { BareNetlink } from "./bare-netlink.ts";
 import { type Timing, timed, timingOf } from "./measure.ts";
 

@@ -9,12 +9,12 @@ import { fileURLToPath } from "node:url";
 import { isMainThread, parentPort, Worker } from "node:worker_threads";
 import { decode, encode } from "dns-packet";
 import { type Id, newId, parseAddress } from "../src/core/index.ts";
-import { newCounters } from "../src/dns/counters.ts";
-import { DnsService } from "../src/dns/dns-service.ts";
-import { NameTable } from "../src/dns/name-table.ts";
-import { createView } from "../src/dns/name-view.ts";
-import { createResponder } from "../src/dns/responder.ts";
-import { boundPair } from "../test/dns/bound-sockets.ts";
+import { newCounters } from "../src/network/dns/counters.ts";
+import { DnsService } from "../src/network/dns/dns-service.ts";
+import { NameTable } from "../src/network/dns/name-table.ts";
+import { createView } from "../src/network/dns/name-view.ts";
+import { createResponder } from "../src/network/dns/responder.ts";
+import { boundPair } from "../test/network/dns/bound-sockets.ts";
 
 const seconds = 3;
 const inFlight = 200;

@@ -2,7 +2,7 @@
 // npm run bench:dns [-- --json]
 // npm run bench:dns -- --rounds 21 --seconds 5
 import { parseArgs } from "node:util";
-import { withNetns } from "../test/netns-fixture.ts";
+import { withNetns } from "../test/support/netns-fixture.ts";
 import { withAardvark } from "./dns-peers/aardvark.ts";
 import { type DeletionFigures, deletions, type LatencyFigures } from "./dns-peers/deletions.ts";
 import { withDocker } from "./dns-peers/docker.ts";

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { addDocker, removeDocker, shell } from "../test/cluster/engines.ts";
-import { TestNode } from "../test/cluster/test-cluster.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
+import { makeBusyboxRoot } from "../test/containers/runtime/busybox-root.ts";
+import { addDocker, removeDocker, shell } from "../test/e2e/cluster/engines.ts";
+import { TestNode } from "../test/e2e/cluster/test-cluster.ts";
 import { until } from "../test/e2e/until.ts";
-import { TestLab } from "../test/lab/test-lab.ts";
-import { DockerApi } from "../test/peers/docker-api.ts";
-import { makeBusyboxRoot } from "../test/runtime/busybox-root.ts";
-import type { Comparison } from "./peers/beside.ts";
+import { DockerApi } from "../test/support/peers/docker-api.ts";
+import type { Comparison } from "./peers/compare.ts";
 import { Samples } from "./peers/row.ts";
 
 export const dockerNetworksPart = "docker-networks";

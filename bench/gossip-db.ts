@@ -1,8 +1,8 @@
 import { createServer, connect as dial, type Server } from "node:net";
+import type { Cluster, Member } from "../src/cluster/gossip/cluster.ts";
+import { type GossipEnv, systemTimers } from "../src/cluster/gossip/environment.ts";
+import { NetworkDb } from "../src/cluster/gossip/networkdb/index.ts";
 import { parseAddress, systemRandom } from "../src/core/index.ts";
-import type { Cluster, Member } from "../src/gossip/cluster.ts";
-import { type GossipEnv, systemTimers } from "../src/gossip/environment.ts";
-import { NetworkDb } from "../src/gossip/networkdb/index.ts";
 import { memoryInUse } from "./measure.ts";
 
 export const gossipDbPart = "gossip-db";

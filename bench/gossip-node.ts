@@ -2,14 +2,14 @@
 
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { parseAddress, systemRandom } from "../src/core/index.ts";
 import {
   Keyring,
   Membership,
   openSocketTransport,
   type SocketAddress,
   systemTimers,
-} from "../src/gossip/index.ts";
+} from "../src/cluster/gossip/index.ts";
+import { parseAddress, systemRandom } from "../src/core/index.ts";
 
 /** Configuration sent by the parent process. */
 export interface IdleConfig {

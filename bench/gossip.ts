@@ -2,8 +2,7 @@ import { fork } from "node:child_process";
 import { createCipheriv, createDecipheriv, createSecretKey } from "node:crypto";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { parseAddress, systemRandom } from "../src/core/index.ts";
-import { Keyring, Membership, openSocketTransport, systemTimers } from "../src/gossip/index.ts";
+import { Keyring, Membership, openSocketTransport, systemTimers } from "../src/cluster/gossip/index.ts";
 import {
   crcBytes,
   decodeAlive,
@@ -13,7 +12,8 @@ import {
   MsgpackReader,
   openPacket,
   wrapPacket,
-} from "../src/gossip/wire/index.ts";
+} from "../src/cluster/gossip/wire/index.ts";
+import { parseAddress, systemRandom } from "../src/core/index.ts";
 import type { IdleConfig, IdleUsage } from "./gossip-node.ts";
 import { quantile } from "./measure.ts";
 

@@ -5,8 +5,8 @@ import { pathToFileURL } from "node:url";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { addressPart, type Family, type IpAddress, parseAddress } from "../src/core/index.ts";
-import { BuiltinAllocator, type PoolId, writeLease } from "../src/ipam/index.ts";
-import { LmdbStore, MemoryStore, type Store } from "../src/store/index.ts";
+import { LmdbStore, MemoryStore, type Store } from "../src/core/store/index.ts";
+import { BuiltinAllocator, type PoolId, writeLease } from "../src/network/ipam/index.ts";
 
 /** One table row: a label and a formatted value with its unit. */
 export interface IpamFigure {

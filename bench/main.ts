@@ -29,7 +29,7 @@ import { taskRace, taskRacePart } from "./large-cluster/task-race.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { lanOverlay, lanOverlayPart, overlay, overlayPart } from "./overlay/overlay.ts";
-import { compare, comparisonParts } from "./peers/beside.ts";
+import { compare, comparisonParts } from "./peers/compare.ts";
 import { comparisonTable } from "./peers/table.ts";
 import { podmanNetworks, podmanNetworksPart } from "./podman-networks.ts";
 import { portForward, portForwardPart } from "./port-forward.ts";

@@ -1,7 +1,7 @@
-import { TestNode } from "../test/cluster/test-cluster.ts";
-import { etcdPid, killManager, leaderFirst } from "../test/cluster/test-managers.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
+import { TestNode } from "../test/e2e/cluster/test-cluster.ts";
+import { etcdPid, killManager, leaderFirst } from "../test/e2e/cluster/test-managers.ts";
 import { until } from "../test/e2e/until.ts";
-import { TestLab } from "../test/lab/test-lab.ts";
 import { type ClusterScaleFigures, daemonsOf, memoryOf } from "./cluster-scale.ts";
 import { timed, timingOf } from "./measure.ts";
 

@@ -1,9 +1,9 @@
 import { once } from "node:events";
 import type { Socket } from "node:net";
-import { dial, RunningWeft } from "../test/cluster/channel-steps.ts";
-import { TestNode } from "../test/cluster/test-cluster.ts";
-import { settled } from "../test/cluster/test-services.ts";
-import { TestLab } from "../test/lab/test-lab.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
+import { dial, RunningWeft } from "../test/e2e/cluster/channel-steps.ts";
+import { TestNode } from "../test/e2e/cluster/test-cluster.ts";
+import { settled } from "../test/e2e/cluster/test-services.ts";
 import type { ClusterScaleFigures } from "./cluster-scale.ts";
 import { timed } from "./measure.ts";
 

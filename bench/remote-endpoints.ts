@@ -1,4 +1,3 @@
-import type { Controller, RemoteUpdate } from "../src/cnm/index.ts";
 import {
   type Id,
   type IpAddress,
@@ -7,7 +6,8 @@ import {
   parseInterfaceAddress,
   parseIpv4,
 } from "../src/core/index.ts";
-import { type OverlayFacts, overlayOption } from "../src/drivers/index.ts";
+import type { Controller, RemoteUpdate } from "../src/network/cnm/index.ts";
+import { type OverlayFacts, overlayOption } from "../src/network/drivers/index.ts";
 import { plug } from "../test/e2e/lan.ts";
 import { withHost } from "../test/e2e/test-host.ts";
 import { memoryInUse } from "./measure.ts";

@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { open } from "lmdb";
-import { LmdbStore, type Store, type Transaction } from "../src/store/index.ts";
+import { LmdbStore, type Store, type Transaction } from "../src/core/store/index.ts";
 
 /** One table row: a label and a formatted value with its unit. */
 export interface StoreFigure {

@@ -1,7 +1,7 @@
 import { once } from "node:events";
-import { TestNode } from "../test/cluster/test-cluster.ts";
+import { TestLab } from "../test/cli/lab/test-lab.ts";
+import { TestNode } from "../test/e2e/cluster/test-cluster.ts";
 import { until } from "../test/e2e/until.ts";
-import { TestLab } from "../test/lab/test-lab.ts";
 import type { ClusterScaleFigures } from "./cluster-scale.ts";
 import { timed, timingOf } from "./measure.ts";
 

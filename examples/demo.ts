@@ -8,9 +8,9 @@ import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { messageOf } from "../src/core/index.ts";
+import { createDemoEnv, type DemoEnv } from "./demo/environment.ts";
 import { startLabShop } from "./demo/lab-shop.ts";
 import { Shell, weftProgram } from "./demo/shell.ts";
-import { createDemoEnv, type DemoEnv } from "./demo/stage.ts";
 
 const node = process.execPath;
 /** `weft run` arguments that run this Node.js binary on a private copy of the host's filesystem. */

@@ -3,7 +3,7 @@
 // Run as root, after npm run build: node dist/examples/library-demo.js
 import { fileURLToPath } from "node:url";
 import { type Container, type ContainerInit, Controller, Launcher, type Network } from "../src/index.ts";
-import { createDemoEnv } from "./demo/stage.ts";
+import { createDemoEnv } from "./demo/environment.ts";
 
 const programs = fileURLToPath(new URL("./demo/", import.meta.url));
 const program = (name: string) => `${programs}${name}.js`;

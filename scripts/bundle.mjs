@@ -14,11 +14,11 @@ const libraryEntries = {
 };
 /** Workers and child processes, keyed by the NAME in `new URL("./NAME.js", import.meta.url)`. */
 const programs = {
-  "check-program": "src/store/check-program.ts",
-  "dns-worker": "src/dns/dns-worker.ts",
-  "monitor-worker": "src/kernel/netlink/monitor-worker.ts",
-  "node-program": "src/lab/node-program.ts",
-  "proxy-worker": "src/ports/proxy-worker.ts",
+  "check-program": "src/core/store/check-program.ts",
+  "dns-worker": "src/network/dns/dns-worker.ts",
+  "monitor-worker": "src/linux/kernel/netlink/monitor-worker.ts",
+  "node-program": "src/cli/lab/node-program.ts",
+  "proxy-worker": "src/network/ports/proxy-worker.ts",
 };
 const settings = {
   outdir,
@@ -86,7 +86,7 @@ const command = await build({
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // Build client and daemon chunks separately: the daemon loads native modules a client may not have.
-const isClientPart = ([, source]) => ["src/cli", "src/ui"].some((dir) => source.startsWith(resolve(dir)));
+const isClientPart = ([, source]) => ["src/cli", "src/cli/ui"].some((dir) => source.startsWith(resolve(dir)));
 const buildParts = (isWanted) =>
   build({
     ...modules,
@@ -101,7 +101,7 @@ await build({ ...modules, entryPoints: libraryEntries, splitting: true });
 // The `weft ui` page. It imports a few pure functions from src/core; esbuild drops the Node-only files.
 const page = await build({
   ...settings,
-  entryPoints: ["tsx", "css", "html", "svg"].map((extension) => `src/ui/page/page.${extension}`),
+  entryPoints: ["tsx", "css", "html", "svg"].map((extension) => `src/cli/ui/page/page.${extension}`),
   loader: { ".html": "copy", ".svg": "copy" },
   platform: "browser",
   format: "esm",

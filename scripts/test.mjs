@@ -9,7 +9,7 @@
 //  npm run test:vm -- --all  all files that touch the kernel, in the VM; accepts path filters too
 //  --limit MINUTES           timeout for the VM
 // NAME.full.test.ts files are slow or need large Debian packages, so `npm test` skips them by default.
-// A file can declare the kernel features it needs (test/needs-kernel.ts). If the host is missing one,
+// A file can declare the kernel features it needs (test/support/needs-kernel.ts). If the host is missing one,
 // `test:full` runs that file in the VM. If the VM is missing it too, the file fails rather than skips.
 import { spawnSync } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -17,10 +17,10 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { ciGroups } from "../dist/test/ci-groups.js";
-import { readCoverage, reportCoverage } from "../dist/test/coverage/report.js";
-import { needNames, unmetNeeds } from "../dist/test/kernel-needs.js";
-import { debianSystemWithDeps } from "../dist/test/peers/debian-system.js";
-import { dockerReleases } from "../dist/test/peers/docker-releases.js";
+import { readCoverage, reportCoverage } from "../dist/test/support/coverage/report.js";
+import { needNames, unmetNeeds } from "../dist/test/support/kernel-needs.js";
+import { debianSystemWithDeps } from "../dist/test/support/peers/debian-system.js";
+import { dockerReleases } from "../dist/test/support/peers/docker-releases.js";
 import {
   debianKernel,
   divide,
@@ -28,7 +28,7 @@ import {
   kernelTests,
   runInGuest,
   usesPeer,
-} from "../dist/test/vm/index.js";
+} from "../dist/test/support/vm/index.js";
 
 const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
 /** Files to run in parallel. Most tests just wait on the kernel; the long ones run whole clusters. */
@@ -141,7 +141,7 @@ function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
   mkdirSync(records);
-  const status = runOnHost(inBatches(files), ["--import", resolve("dist/test/coverage/record.js")], {
+  const status = runOnHost(inBatches(files), ["--import", resolve("dist/test/support/coverage/record.js")], {
     WEFT_COVERAGE: records,
   });
   const coverage = readCoverage(records, resolve("dist/src"));
@@ -172,7 +172,7 @@ function inBatches(files) {
 function runOnHost(files, nodeOptions = [], variables = {}) {
   // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates on each of our thousands of spawns.
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
-  if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/npm-environment.ts
+  if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/support/npm-environment.ts
   if (options.update) env.WEFT_UPDATE_SCENARIOS = "1";
   const jobs = options.full ? concurrency.long : concurrency.quick;
   const args = [
@@ -193,7 +193,7 @@ function runOnHost(files, nodeOptions = [], variables = {}) {
 async function runInGuests(files) {
   const clusters = files.filter(
     ({ source }) =>
-      source.startsWith("test/cluster/") || readFileSync(source, "utf8").includes("clusterTests("),
+      /^test\/(e2e\/)?cluster\//.test(source) || readFileSync(source, "utf8").includes("clusterTests("),
   );
   const others = files.filter((file) => !clusters.includes(file));
   const statuses = others.length === 0 ? [] : [await runInVm(others, { countsInstructions: false })];

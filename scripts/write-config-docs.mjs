@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../dist/src/daemon/config.js";
-import { Policy } from "../dist/src/policy/policy.js";
+import { Policy } from "../dist/src/network/policy-rules/policy.js";
 
 const schemaFile = new URL("../docs/reference/config.schema.json", import.meta.url);
 const page = new URL("../docs/guides/daemon.md", import.meta.url);

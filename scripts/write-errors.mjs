@@ -10,7 +10,7 @@ const text = `# Errors
 
 Every error that weft throws is a \`WeftError\` with a stable \`code\`, a \`kind\` that says whose fault it is,
 and a message with the value that was wrong and what would be right. This page is made from the catalogue in
-src/core/error-catalogue.ts by \`npm run errors\`.
+src/core/error-catalog.ts by \`npm run errors\`.
 
 | code | kind | when |
 | --- | --- | --- |

@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { startLabShop } from "../dist/examples/demo/lab-shop.js";
 import { Shell } from "../dist/examples/demo/shell.js";
-import { withMap } from "../dist/test/ui/page/map-page.js";
-import { startUi } from "../dist/test/ui/running-ui.js";
+import { withMap } from "../dist/test/cli/ui/page/map-page.js";
+import { startUi } from "../dist/test/cli/ui/running-ui.js";
 
 async function capture(map) {
   await map.line("denied", "report", "db").waitFor();

@@ -2,7 +2,8 @@
  * weft implements Docker's Container Network Model for Linux as a library. Use a {@link Controller} to create
  * networks, endpoints and sandboxes, and a {@link Launcher} to run processes in sandboxes.
  */
-export * from "./cnm/index.ts";
+
+export * from "./containers/runtime/index.ts";
 export {
   type ErrorCode,
   type ErrorKind,
@@ -11,6 +12,11 @@ export {
   isWeftError,
   WeftError,
 } from "./core/index.ts";
+export type { CheckedStore, StoreEntry, StoreReader, Transaction } from "./core/store/index.ts";
+export type { Feature } from "./linux/facts/index.ts";
+export { isKernelError, KernelError, type KernelObject } from "./linux/kernel/index.ts";
+export type { Drift, Wanted } from "./linux/reconciler/index.ts";
+export * from "./network/cnm/index.ts";
 export type {
   AddressingNeeds,
   ClusterHost,
@@ -37,12 +43,7 @@ export type {
   Publishing,
   RemoteEndpoint,
   TableEntry,
-} from "./drivers/index.ts";
-export { driverKit, ImperativeDriver, NativeDriver } from "./drivers/index.ts";
-export type { Feature } from "./facts/index.ts";
-export type { AddressPoolConfig, IpamDriver, SubnetConfig } from "./ipam/index.ts";
-export { isKernelError, KernelError, type KernelObject } from "./kernel/index.ts";
-export type { PortBinding, PortProtocol, PortRange, PortSpec, PublishedPort } from "./ports/index.ts";
-export type { Drift, Wanted } from "./reconciler/index.ts";
-export * from "./runtime/index.ts";
-export type { CheckedStore, StoreEntry, StoreReader, Transaction } from "./store/index.ts";
+} from "./network/drivers/index.ts";
+export { driverKit, ImperativeDriver, NativeDriver } from "./network/drivers/index.ts";
+export type { AddressPoolConfig, IpamDriver, SubnetConfig } from "./network/ipam/index.ts";
+export type { PortBinding, PortProtocol, PortRange, PortSpec, PublishedPort } from "./network/ports/index.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryDir } from "./fixture-file.ts";
+import { repositoryDir } from "./support/fixture-file.ts";
 
 /** Returns the source of a bundle file and everything it statically imports. */
 function loadedBy(file: string): string {
@@ -12,14 +12,7 @@ function loadedBy(file: string): string {
 }
 
 test("keeps zod, which is slow to load, out of the CLI, client and worker bundles", () => {
-  const commandLine = [
-    "program.cjs",
-    "plugins.cjs",
-    "command-streams.js",
-    "kernel.js",
-    "runtime.js",
-    "lab.js",
-  ];
+  const commandLine = ["program.cjs", "plugins.cjs", "container-streams.js", "kernel.js", "lab.js"];
   const threads = ["dns-worker.js", "proxy-worker.js", "monitor-worker.js"];
   const files = [...commandLine, "client.js", ...threads, "daemon.js"];
   assert.deepEqual(

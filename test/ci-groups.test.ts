@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ciGroups } from "./ci-groups.ts";
-import { repositoryDir } from "./fixture-file.ts";
+import { repositoryDir } from "./support/fixture-file.ts";
 
 test("every file listed in a CI group exists and is listed only once", () => {
   const files = Object.values(ciGroups).flat();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { repositoryDir } from "./fixture-file.ts";
+import { repositoryDir } from "./support/fixture-file.ts";
 
 test("no docstring links to the symbol it documents", () => {
   const dir = join(repositoryDir(), "src");

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync } from "node:fs";
 import { test } from "node:test";
-import { openNetns } from "../src/kernel/netns.ts";
-import * as sys from "../src/kernel/syscalls.ts";
-import { withNetns } from "./netns-fixture.ts";
+import { openNetns } from "../src/linux/kernel/netns.ts";
+import * as sys from "../src/linux/kernel/syscalls.ts";
+import { withNetns } from "./support/netns-fixture.ts";
 
 test("creates empty namespaces by count or by name and removes them afterward", async () => {
   const paths = await withNetns(2, ([a, b]) => {

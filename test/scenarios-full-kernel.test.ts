@@ -1,5 +1,5 @@
-import { needsKernel } from "./needs-kernel.ts";
-import { scenarioNames, testOnLinux } from "./scenario-runner.ts";
+import { needsKernel } from "./support/needs-kernel.ts";
+import { scenarioNames, testOnLinux } from "./support/scenario-runner.ts";
 
 needsKernel("802.1Q", "dummy", "ipvlan", "macvlan");
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { withFakeHost } from "./cnm/world.ts";
+import { withFakeHost } from "./network/cnm/world.ts";
 import {
   playScenario,
   readScenario,
@@ -10,7 +10,7 @@ import {
   testOnLinux,
   updating,
   writeScenario,
-} from "./scenario-runner.ts";
+} from "./support/scenario-runner.ts";
 
 for (const name of scenarioNeeds.flatMap(scenarioNames))
   test(`scenario ${name} matches its golden file in a dry run`, () =>

@@ -1,15 +1,15 @@
 import { spawnSync } from "node:child_process";
 import { weftProgram } from "../../test/cli/weft-program.ts";
-import { idleCommand } from "../../test/e2e/daemon/crowd.ts";
+import { idleCommand } from "../../test/e2e/daemon/load.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
-import { withNetns } from "../../test/netns-fixture.ts";
-import { newestDockerClient } from "../../test/peers/docker-releases.ts";
-import { withDockerd } from "../../test/peers/dockerd.ts";
-import { ownNetns, runProgram } from "../../test/peers/programs.ts";
+import { withNetns } from "../../test/support/netns-fixture.ts";
+import { newestDockerClient } from "../../test/support/peers/docker-releases.ts";
+import { withDockerd } from "../../test/support/peers/dockerd.ts";
+import { ownNetns, runProgram } from "../../test/support/peers/programs.ts";
 import { quantile, timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";
 
-/** Name of the image built by test/peers/busybox-image.ts. */
+/** Name of the image built by test/support/peers/busybox-image.ts. */
 const dockerImage = "busybox";
 
 /** A CLI command to time, with optional untimed cleanup. */

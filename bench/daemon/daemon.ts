@@ -1,7 +1,7 @@
 import { commandLine } from "./command-line.ts";
 import type { DaemonFigure } from "./figures.ts";
 import { manySandboxes } from "./many-sandboxes.ts";
-import { emptyStarts, fullStarts } from "./starts.ts";
+import { emptyStarts, fullStarts } from "./startup.ts";
 
 export const daemonPart = "daemon";
 

@@ -1,11 +1,11 @@
+import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-inventory.ts";
 import {
   containerName,
   createLoad,
   idleCommand,
   type LoadOptions,
   removeLoad,
-} from "../../test/e2e/daemon/crowd.ts";
-import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-account.ts";
+} from "../../test/e2e/daemon/load.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
 import { timed } from "../measure.ts";
 import type { DaemonFigure } from "./figures.ts";

@@ -3,8 +3,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../../test/e2e/until.ts";
-import type { TestNetns } from "../../test/netns-fixture.ts";
-import { runProgram, spawnIn } from "../../test/peers/programs.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
+import { runProgram, spawnIn } from "../../test/support/peers/programs.ts";
 import { type DnsTarget, knownName } from "./peer.ts";
 
 const gateway = "10.88.0.1";

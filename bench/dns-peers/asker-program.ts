@@ -5,8 +5,8 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { encode, RECURSION_DESIRED } from "dns-packet";
-import { isKernelError } from "../../src/kernel/kernel-error.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
+import { isKernelError } from "../../src/linux/kernel/kernel-error.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
 import type { QueryLatencies } from "./asker.ts";
 
 const pauseMs = 1;

@@ -1,8 +1,8 @@
 import { spawn } from "node:child_process";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { inNetnsAt } from "../../src/kernel/index.ts";
-import { printed } from "../../test/peers/programs.ts";
+import { inNetnsAt } from "../../src/linux/kernel/index.ts";
+import { printed } from "../../test/support/peers/programs.ts";
 import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Per-query latencies in ms, in order, and the number of queries that timed out after a second. */

@@ -3,7 +3,7 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs
 import { readFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { spawnIn } from "../../test/peers/programs.ts";
+import { spawnIn } from "../../test/support/peers/programs.ts";
 import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Load parameters, named after the dnsperf options. */

@@ -1,4 +1,4 @@
-import { withDockerd } from "../../test/peers/dockerd.ts";
+import { withDockerd } from "../../test/support/peers/dockerd.ts";
 import { type DnsTarget, knownName } from "./peer.ts";
 
 /** Runs `work` against Docker's embedded DNS server, with two containers on a user-defined network. */

@@ -1,6 +1,6 @@
 import { fileURLToPath } from "node:url";
-import type { TestNetns } from "../../test/netns-fixture.ts";
-import { printed } from "../../test/peers/programs.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
+import { printed } from "../../test/support/peers/programs.ts";
 import type { DnsTarget } from "./peer.ts";
 
 /** Runs `work` against a canned-response server: the upper bound for Node.js sockets, without NAT. */

@@ -1,13 +1,13 @@
-// Benchmarks real managers against thousands of simulated nodes over TLS. See `crowd-program.ts`.
+// Benchmarks real managers against thousands of simulated nodes over TLS. See `fake-nodes-program.ts`.
 
 import { readFileSync } from "node:fs";
 import { setTimeout } from "node:timers/promises";
-import { TestNode } from "../../test/cluster/test-cluster.ts";
-import { etcdPid, killManager, leaderFirst } from "../../test/cluster/test-managers.ts";
-import { TestLab } from "../../test/lab/test-lab.ts";
+import { TestLab } from "../../test/cli/lab/test-lab.ts";
+import { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
+import { etcdPid, killManager, leaderFirst } from "../../test/e2e/cluster/test-managers.ts";
 import { type ClusterScaleFigures, cpuTimeOf, daemonsOf, memoryOf } from "../cluster-scale.ts";
 import { timed } from "../measure.ts";
-import { FakeNodes, heartbeatTimeout } from "./crowd.ts";
+import { FakeNodes, heartbeatTimeout } from "./fake-nodes.ts";
 
 /** Benchmark names by manager count: one manager on LMDB, or three on etcd. */
 export const largeClusterParts = { 1: "large-cluster", 3: "large-cluster-etcd" } as const;

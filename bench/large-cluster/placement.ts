@@ -9,10 +9,10 @@ import { ServiceSpec } from "../../src/api/index.ts";
 import { nodeTable } from "../../src/cluster/index.ts";
 import { Manager } from "../../src/cluster/manager/manager.ts";
 import { newId, parseAddress, systemClock, systemRandom } from "../../src/core/index.ts";
-import { clusterHistory } from "../../src/explain/events/cluster-changes.ts";
+import { CachedStore, LmdbStore } from "../../src/core/store/index.ts";
+import { clusterHistory } from "../../src/diagnostics/events/cluster-changes.ts";
 import { Services, serviceFeature } from "../../src/services/index.ts";
-import type { TaskReport } from "../../src/services/protocol.ts";
-import { CachedStore, LmdbStore } from "../../src/store/index.ts";
+import type { TaskReport } from "../../src/services/model/protocol.ts";
 import type { ClusterScaleFigures } from "../cluster-scale.ts";
 import { timingOf } from "../measure.ts";
 

@@ -1,6 +1,6 @@
-import type { TestNetns } from "../../test/netns-fixture.ts";
-import { newestDockerClient } from "../../test/peers/docker-releases.ts";
-import { type Dockerd, withDockerd } from "../../test/peers/dockerd.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
+import { newestDockerClient } from "../../test/support/peers/docker-releases.ts";
+import { type Dockerd, withDockerd } from "../../test/support/peers/dockerd.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
 /** Runs `work` with a two-node Docker swarm, on hosts numbered `first` and `first + 1`. */

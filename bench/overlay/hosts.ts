@@ -1,6 +1,6 @@
 import { plug } from "../../test/e2e/lan.ts";
 import type { PlainAddresses } from "../../test/e2e/sandbox-addresses.ts";
-import type { TestNetns } from "../../test/netns-fixture.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
 
 /** Names of the overlay network and of the containers on the first and second host. */
 export const [network, server, client] = ["app", "server", "client"];

@@ -1,8 +1,8 @@
 import type { Socket } from "node:dgram";
 import { decode, encode, RECURSION_DESIRED } from "dns-packet";
-import { ownNetns, runProgram } from "../../test/peers/programs.ts";
-import { namedNetns } from "../../test/place.ts";
-import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
+import { bindUdp, closed } from "../../test/network/ports/netns-sockets.ts";
+import { namedNetns } from "../../test/support/named-netns.ts";
+import { ownNetns, runProgram } from "../../test/support/peers/programs.ts";
 import type { Command, OverlayHosts } from "./hosts.ts";
 
 const intervalMs = 1;

@@ -1,6 +1,6 @@
-import { withNetns } from "../../test/netns-fixture.ts";
-import { findProgram, type RunningProgram } from "../../test/peers/programs.ts";
-import type { Comparison } from "../peers/beside.ts";
+import { withNetns } from "../../test/support/netns-fixture.ts";
+import { findProgram, type RunningProgram } from "../../test/support/peers/programs.ts";
+import type { Comparison } from "../peers/compare.ts";
 import type { TrafficPath } from "../peers/lan.ts";
 import { type ComparisonRow, type Contestant, Samples } from "../peers/row.ts";
 import { requestRate, startServers, streamRate } from "../peers/traffic.ts";

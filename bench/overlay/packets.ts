@@ -1,8 +1,8 @@
 import { parseAddress } from "../../src/core/index.ts";
-import { socketAddress } from "../../src/kernel/index.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
-import { namedNetns } from "../../test/place.ts";
-import { bindIn } from "../../test/ports/netns-sockets.ts";
+import { socketAddress } from "../../src/linux/kernel/index.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
+import { bindIn } from "../../test/network/ports/netns-sockets.ts";
+import { namedNetns } from "../../test/support/named-netns.ts";
 import { quantile } from "../measure.ts";
 import type { OverlayHosts } from "./hosts.ts";
 

@@ -1,4 +1,4 @@
-import type { TestNetns } from "../../test/netns-fixture.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
 import { addVeth } from "../peers/lan.ts";
 import { type OverlayHosts, plugHost, underlayOf } from "./hosts.ts";
 

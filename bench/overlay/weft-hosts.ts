@@ -1,7 +1,7 @@
 import { weftProgram } from "../../test/cli/weft-program.ts";
-import { idleCommand } from "../../test/e2e/daemon/crowd.ts";
+import { idleCommand } from "../../test/e2e/daemon/load.ts";
 import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
-import type { TestNetns } from "../../test/netns-fixture.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
 import { client, network, type OverlayHosts, plugHost, server, underlayOf } from "./hosts.ts";
 
 /** Runs `work` with a weft cluster on hosts `first` and `first + 1`. `options` go to `network create`. */

@@ -1,5 +1,5 @@
-import type { DockerEngine } from "../../test/peers/docker-engine.ts";
-import { Dockerd } from "../../test/peers/dockerd.ts";
+import type { DockerEngine } from "../../test/support/peers/docker-engine.ts";
+import { Dockerd } from "../../test/support/peers/dockerd.ts";
 import type { BenchPeer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
 /** Starts dockerd with its packaged defaults in `netns`, and drives it through the Engine API. */

@@ -1,5 +1,5 @@
 import { setSysctl } from "../../test/e2e/uplink.ts";
-import type { TestNetns } from "../../test/netns-fixture.ts";
+import type { TestNetns } from "../../test/support/netns-fixture.ts";
 
 /** The namespaces for a comparison benchmark, to be created by `withNetns`. */
 export const lanNames = [

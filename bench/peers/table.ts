@@ -1,4 +1,4 @@
-import type { Comparison } from "./beside.ts";
+import type { Comparison } from "./compare.ts";
 import { advantage, type ComparisonRow, type Contestant, contestants } from "./row.ts";
 
 const width = 11;

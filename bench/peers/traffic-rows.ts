@@ -1,4 +1,4 @@
-import type { RunningProgram } from "../../test/peers/programs.ts";
+import type { RunningProgram } from "../../test/support/peers/programs.ts";
 import { type LanNamespaces, setUpNat, setUpRoute, setUpVeth, type TrafficPath } from "./lan.ts";
 import type { BenchHost } from "./peer.ts";
 import { type ComparisonRow, type Contestant, Samples } from "./row.ts";

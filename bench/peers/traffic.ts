@@ -1,5 +1,5 @@
 import { fileURLToPath } from "node:url";
-import { type RunningProgram, runProgram, startServer } from "../../test/peers/programs.ts";
+import { type RunningProgram, runProgram, startServer } from "../../test/support/peers/programs.ts";
 import type { TrafficPath } from "./lan.ts";
 
 /** Ports of the iperf3 and web servers. Each is published on the same host port. */

@@ -2,8 +2,8 @@ import { mkdtempSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller, type NewSandbox, type Sandbox } from "../../src/index.ts";
-import { unmountPrivateDir } from "../../src/kernel/index.ts";
-import { repositoryDir } from "../../test/fixture-file.ts";
+import { unmountPrivateDir } from "../../src/linux/kernel/index.ts";
+import { repositoryDir } from "../../test/support/fixture-file.ts";
 import type { BenchPeer, PeerNetwork, PeerSandbox } from "./peer.ts";
 
 /** Runs weft as a library in `netns`, with an on-disk store. */

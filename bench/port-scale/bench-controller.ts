@@ -2,7 +2,7 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Controller } from "../../src/index.ts";
-import { unmountPrivateDir } from "../../src/kernel/index.ts";
+import { unmountPrivateDir } from "../../src/linux/kernel/index.ts";
 
 /** A controller for `netns` with an on-disk store, so it can be closed and reopened. */
 export class BenchController {

@@ -1,9 +1,9 @@
 import { parseAddress } from "../../src/core/index.ts";
-import { socketAddress } from "../../src/kernel/index.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
-import { runProgram } from "../../test/peers/programs.ts";
-import { type NamedNetns, namedNetns } from "../../test/place.ts";
-import { bindIn } from "../../test/ports/netns-sockets.ts";
+import { socketAddress } from "../../src/linux/kernel/index.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
+import { bindIn } from "../../test/network/ports/netns-sockets.ts";
+import { type NamedNetns, namedNetns } from "../../test/support/named-netns.ts";
+import { runProgram } from "../../test/support/peers/programs.ts";
 import { quantile } from "../measure.ts";
 
 /** Ports of sockets that are never read, so timing ends when a datagram is queued or dropped. */

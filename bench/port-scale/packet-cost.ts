@@ -1,5 +1,5 @@
 import { fileURLToPath } from "node:url";
-import { findProgram, runProgram } from "../../test/peers/programs.ts";
+import { findProgram, runProgram } from "../../test/support/peers/programs.ts";
 import { quantile } from "../measure.ts";
 import type { TrafficPath } from "../peers/lan.ts";
 import { requestRate } from "../peers/traffic.ts";

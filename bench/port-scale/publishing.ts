@@ -1,7 +1,7 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import type { Controller, Network } from "../../src/index.ts";
-import { withNetns } from "../../test/netns-fixture.ts";
+import { withNetns } from "../../test/support/netns-fixture.ts";
 import { quantile } from "../measure.ts";
 import { BenchController } from "./bench-controller.ts";
 

@@ -1,7 +1,7 @@
 import { fileURLToPath } from "node:url";
 import { setSysctl } from "../../test/e2e/uplink.ts";
-import { type TestNetns, withNetns } from "../../test/netns-fixture.ts";
-import { type RunningProgram, runProgram, startServer } from "../../test/peers/programs.ts";
+import { type TestNetns, withNetns } from "../../test/support/netns-fixture.ts";
+import { type RunningProgram, runProgram, startServer } from "../../test/support/peers/programs.ts";
 import { addVeth } from "../peers/lan.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
 import { weftPeer } from "../peers/weft-peer.ts";

@@ -1,5 +1,5 @@
-import { namedNetns } from "../../test/place.ts";
-import { bindUdp, closed } from "../../test/ports/netns-sockets.ts";
+import { bindUdp, closed } from "../../test/network/ports/netns-sockets.ts";
+import { namedNetns } from "../../test/support/named-netns.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 import { addMember, type Member, measured, setServices, withServiceHost } from "./service-host.ts";
 

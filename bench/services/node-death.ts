@@ -1,11 +1,11 @@
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { TestNode } from "../../test/cluster/test-cluster.ts";
-import { ask } from "../../test/e2e/services/conversation.ts";
+import { TestLab } from "../../test/cli/lab/test-lab.ts";
+import { makeBusyboxRoot } from "../../test/containers/runtime/busybox-root.ts";
+import { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
+import { ask } from "../../test/e2e/services/flow-client.ts";
 import { until } from "../../test/e2e/until.ts";
-import { TestLab } from "../../test/lab/test-lab.ts";
-import { namedNetns } from "../../test/place.ts";
-import { makeBusyboxRoot } from "../../test/runtime/busybox-root.ts";
+import { namedNetns } from "../../test/support/named-netns.ts";
 import { figureOf, type ServiceFigure } from "./figure.ts";
 
 /** Request interval and request timeout. */

@@ -1,5 +1,5 @@
 import { performance } from "node:perf_hooks";
-import type { Policy } from "../../src/policy/index.ts";
+import type { Policy } from "../../src/network/policy-rules/index.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
 import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { load, type RequestPath } from "./requests.ts";

@@ -1,4 +1,4 @@
-import { runProgram } from "../../test/peers/programs.ts";
+import { runProgram } from "../../test/support/peers/programs.ts";
 import { startWebServer, webPort } from "../peers/traffic.ts";
 import { figureOf, interleave, type ServiceFigure } from "./figure.ts";
 import { addMember, measured, setServices, withServiceHost } from "./service-host.ts";

@@ -1,7 +1,7 @@
-import type { VirtualService } from "../../src/balancer/index.ts";
 import { type Id, macFromIpv4, parseAddress, parseIpv4 } from "../../src/core/index.ts";
 import type { Controller, Endpoint, Network, Sandbox } from "../../src/index.ts";
-import { withNetns } from "../../test/netns-fixture.ts";
+import type { VirtualService } from "../../src/network/load-balancer/index.ts";
+import { withNetns } from "../../test/support/netns-fixture.ts";
 import { BenchController } from "../port-scale/bench-controller.ts";
 
 /** A host with one bridge network, so that tunnel overhead doesn't mask the cost of a VIP. */

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
-import { inNetnsAt } from "../../src/kernel/netlink/index.ts";
+import { inNetnsAt } from "../../src/linux/kernel/netlink/index.ts";
 
 /** Path to the `weft` CLI in this checkout. */
 export const weftProgram = fileURLToPath(new URL("../../bundle/main.cjs", import.meta.url));

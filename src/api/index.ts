@@ -1,6 +1,6 @@
 // The HTTP API: schemas, routes, server and client.
 // Start with http/routes/index.ts.
-// May import: policy, ports, core.
+// May import: network/policy-rules, network/ports, core.
 
 export { filteredTls, keyOfP256 } from "./certificate-filter.ts";
 export { channelOptions, channelPaths, widenWindow } from "./channel-protocol.ts";
@@ -28,12 +28,12 @@ export type {
   UpgradeHandler,
   VolumeOperations,
 } from "./host-service.ts";
-export { errorBody, statusOf } from "./http/answers.ts";
 export { Application } from "./http/app.ts";
 export type {
   HttpLog,
   HttpOptions,
 } from "./http/http-options.ts";
+export { errorBody, statusOf } from "./http/responses.ts";
 export type { AnyRoute, RequestHead } from "./http/route.ts";
 export { hostApplication, openApi } from "./http/routes/index.ts";
 export { type HttpServer, serveHttp, serveTls, type TlsServer } from "./http/serve-http.ts";

@@ -1,5 +1,5 @@
 import { isWeftError, WeftError } from "../core/index.ts";
-import { type ExposedPort, parseExposedRange } from "../ports/index.ts";
+import { type ExposedPort, parseExposedRange } from "../network/ports/index.ts";
 import type { Filters } from "./schema/index.ts";
 
 /** The filters that a list endpoint supports, by key. */

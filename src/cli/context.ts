@@ -4,7 +4,7 @@ import { isatty } from "node:tty";
 import { type ClientOptions, PlanningClient, WeftClient } from "../api/client/index.ts";
 import { SelectedDaemon } from "./contexts/selected-daemon.ts";
 import { ExitError, errorLine, UsageError } from "./failures.ts";
-import { linesText, type OutputLine } from "./text/colour.ts";
+import { linesText, type OutputLine } from "./text/color.ts";
 import { printable } from "./text/printable.ts";
 
 /** Which standard streams are TTYs, and the terminal size in characters. */

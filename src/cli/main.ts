@@ -1,7 +1,8 @@
 #!/usr/bin/env -S node --
 // The `weft` CLI: option parsing, daemon requests and output.
 // Start with program.ts, which lists the commands.
-// May import: ui, lab, daemon, engines, images, api, runtime, policy, kernel, core.
+// May import: cli/lab, cli/ui, daemon, engines, containers/images, containers/runtime, api,
+// network/policy-rules, linux/kernel, core.
 
 // The `--` in the shebang is required. Without it, Node honors --env-file anywhere in weft's arguments, so
 // NODE_OPTIONS in a container's env file could run code on the host.

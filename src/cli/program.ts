@@ -26,7 +26,7 @@ import {
   startCommand,
   stopCommand,
   waitCommand,
-} from "./commands/life.ts";
+} from "./commands/lifecycle.ts";
 import { loginCommand, logoutCommand } from "./commands/login.ts";
 import { logsCommand } from "./commands/logs.ts";
 import { networkCommand } from "./commands/network.ts";

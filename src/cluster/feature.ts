@@ -1,15 +1,15 @@
 // The cluster core handles nodes, identity and networks. Everything else plugs in as a `ClusterFeature`. See
 // CONTRIBUTING.md for an example.
 
-import type { Controller, RemoteRecord } from "../cnm/index.ts";
 import type { Clock, Id, Job, JobSchedule, KeyedLock, Random, Unsubscribe } from "../core/index.ts";
-import type { Store, StoreReader } from "../store/index.ts";
-import type { AnyTable } from "./cluster-table.ts";
-import type { AddressReports } from "./manager/address-reports.ts";
-import type { ClusterNetwork, NodeRecord } from "./manager/records.ts";
-import type { ManagerCaller, ManagerRoute } from "./manager-route.ts";
-import type { NodeRecords } from "./node/node-records.ts";
+import type { Store, StoreReader } from "../core/store/index.ts";
+import type { Controller, RemoteRecord } from "../network/cnm/index.ts";
+import type { AddressReports } from "./ipam/address-reports.ts";
 import type { ShutdownNotice } from "./protocol.ts";
+import type { AnyTable } from "./records/cluster-table.ts";
+import type { NodeRecords } from "./records/node-records.ts";
+import type { ClusterNetwork, NodeRecord } from "./records/records.ts";
+import type { ManagerCaller, ManagerRoute } from "./rpc/manager-route.ts";
 
 /** Dependencies available to a feature on a manager. */
 export interface ManagerDeps {

@@ -1,9 +1,9 @@
 // Clustering: managers own the state of nodes, overlay networks and addresses; nodes apply it.
 // Start with node/cluster-node.ts, then manager/manager.ts. feature.ts says how to add to it.
-// May import: api, runtime, cnm, drivers, policy, balancer, ipam, facts, reconciler, kernel, gossip, store, core.
+// May import: cluster/gossip, api, network/cnm, network/drivers, network/ipam, network/load-balancer,
+// network/policy-rules, linux/facts, linux/kernel, linux/reconciler, core, core/store.
 
-export { ClusterTable } from "./cluster-table.ts";
-export { etcdPort } from "./etcd/members.ts";
+export type { AwaitedNode } from "./ca/rotation.ts";
 export {
   type ClusterFeature,
   type EndpointClaims,
@@ -13,15 +13,30 @@ export {
   type NodeJob,
   nodeRoute,
 } from "./feature.ts";
-export { assignAddresses, freeAll, revokeAddress } from "./manager/addresses.ts";
+export { withFreeAddresses } from "./ipam/allocate-addresses.ts";
+export { pinAddresses, unpinAddresses } from "./ipam/fixed-addresses.ts";
+export type { ClusterNetworkRequest } from "./ipam/subnets.ts";
+export { addNetwork, mtuProblemIn } from "./ipam/subnets.ts";
 export { createBackup } from "./manager/backup.ts";
-export { parseWireguardSubnet } from "./manager/checked-facts.ts";
-export { fabricTable, leaderOf, leaderTable, settingsKey } from "./manager/cluster-records.ts";
-export { findNode } from "./manager/find-node.ts";
-export { pinAddresses, unpinAddresses } from "./manager/fixed-addresses.ts";
-export { withFreeAddresses } from "./manager/give-addresses.ts";
-export { isContested, type TwoAddresses } from "./manager/node-keys.ts";
-export { isResponsive, type NodeStatus, nodeStatus, statusOf, statusTables } from "./manager/node-status.ts";
+export { tablesWith } from "./manager/tables.ts";
+export { etcdPort } from "./membership/etcd-members.ts";
+export { isContested, type TwoAddresses } from "./membership/node-keys.ts";
+export { parseWireguardSubnet } from "./membership/validate-node-info.ts";
+export { ClusterNode } from "./node/cluster-node.ts";
+export { managerPort } from "./node/first-manager.ts";
+export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
+export type { NodePath } from "./node/paths.ts";
+export type { Quorum } from "./node/quorum.ts";
+export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./overlay/cluster-networks.ts";
+export { overlayMtuWarnings } from "./overlay/network-controller.ts";
+export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
+export { assignAddresses, freeAll, revokeAddress } from "./records/addresses.ts";
+export { fabricTable, leaderOf, leaderTable, settingsKey } from "./records/cluster-records.ts";
+export { ClusterTable } from "./records/cluster-table.ts";
+export { findNode } from "./records/find-node.ts";
+export type { ManagerAddress } from "./records/member-record.ts";
+export { NodeRecords } from "./records/node-records.ts";
+export { isResponsive, type NodeStatus, nodeStatus, statusOf, statusTables } from "./records/node-status.ts";
 export {
   advertisedAddressOf,
   type ClusterNetwork,
@@ -31,24 +46,10 @@ export {
   uniqueNameOf,
   votersAmong,
   weightOf,
-} from "./manager/records.ts";
-export type { AwaitedNode } from "./manager/rotation.ts";
-export type { ClusterNetworkRequest } from "./manager/subnets.ts";
-export { addNetwork, mtuProblemIn } from "./manager/subnets.ts";
-export { tablesWith } from "./manager/tables.ts";
-export type { AbsentNetwork, ClusterNetworks, NodeEndpoint } from "./node/cluster-networks.ts";
-export { ClusterNode } from "./node/cluster-node.ts";
-export { managerPort } from "./node/first-manager.ts";
-export { isManagerUnavailable } from "./node/managers.ts";
-export type { ManagerAddress } from "./node/member-record.ts";
-export { overlayMtuWarnings } from "./node/network-keeper.ts";
-export { type NodeHealth, usedByOthers } from "./node/node-health.ts";
-export { NodeRecords } from "./node/node-records.ts";
-export type { NodePath } from "./node/paths.ts";
-export type { Quorum } from "./node/quorum.ts";
-export { listOf, maxMessageLength, StatusMessage } from "./protocol.ts";
-export type { Answerer } from "./questions/outbox.ts";
-export { type Question, question } from "./questions/question.ts";
-export type { NodeAnswer, Questions } from "./questions/questions.ts";
-export { acceptStreams, openStream, streamQuestion } from "./questions/streams.ts";
+} from "./records/records.ts";
+export { isManagerUnavailable } from "./rpc/managers.ts";
+export type { Answerer } from "./rpc/outbox.ts";
+export { type Question, question } from "./rpc/question.ts";
+export type { NodeAnswer, Questions } from "./rpc/questions.ts";
+export { acceptStreams, openStream, streamQuestion } from "./rpc/streams.ts";
 export { formatPeerPath, type PeerStatus } from "./wireguard/wireguard-peers.ts";

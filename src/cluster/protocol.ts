@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { minMtu, unprintable } from "../core/index.ts";
-import { IdText } from "../store/index.ts";
+import { IdText } from "../core/store/index.ts";
 
 // Nodes are upgraded one at a time, so adjacent weft versions must interoperate. Unknown fields are ignored,
 // and every new field needs a default for older nodes.

@@ -1,15 +1,15 @@
 import type { ExecCreate } from "../api/index.ts";
 import type { Id } from "../core/index.ts";
+import { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
+import { environmentOf } from "./container-request.ts";
+import type { CheckTarget } from "./health.ts";
 import {
   type ExecCall,
   execAttached,
   type Launcher,
   type ProcessIdentity,
   runCheck,
-} from "../runtime/index.ts";
-import { type ContainerRecord, requireCommand, requireProcess } from "./container-record.ts";
-import { environmentOf } from "./container-request.ts";
-import type { CheckTarget } from "./health.ts";
+} from "./runtime/index.ts";
 
 /** Builds an OCI runtime exec call. Throws NO_COMMAND, CONTAINER_NOT_RUNNING or INVALID_COMMAND. */
 export function execCall(

@@ -5,7 +5,6 @@ import type {
   EndpointConfig,
   NewEvent,
 } from "../api/index.ts";
-import { type Controller, checkName } from "../cnm/index.ts";
 import {
   type Clock,
   type Id,
@@ -18,13 +17,12 @@ import {
   throwAll,
   WeftError,
 } from "../core/index.ts";
-import type { Images } from "../images/index.ts";
-import { parseSignal } from "../runtime/index.ts";
+import { type Controller, checkName } from "../network/cnm/index.ts";
 import {
   ContainerLifecycle,
   type ContainerLifecycleInit,
   type ContainerRunner,
-} from "./command-lifecycle.ts";
+} from "./container-lifecycle.ts";
 import { ContainerNetworks, type EngineMetadata } from "./container-networks.ts";
 import { assertAttachable, type ContainerRecord, requireCommand, stopSignalOf } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
@@ -37,8 +35,10 @@ import {
   withDefaults,
 } from "./container-request.ts";
 import { imageWarnings, withImage } from "./image-defaults.ts";
+import type { Images } from "./images/index.ts";
 import { type HandoverOptions, OpenSandboxes } from "./open-sandboxes.ts";
 import { restoreContainers } from "./restore-containers.ts";
+import { parseSignal } from "./runtime/index.ts";
 
 export interface ContainerManagerInit {
   readonly controller: Controller;

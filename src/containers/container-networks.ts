@@ -1,7 +1,7 @@
 import type { EndpointConfig } from "../api/index.ts";
-import type { Controller, Endpoint } from "../cnm/index.ts";
 import { deepEqual, type IpAddress, WeftError } from "../core/index.ts";
-import type { PortBinding } from "../ports/index.ts";
+import type { Controller, Endpoint } from "../network/cnm/index.ts";
+import type { PortBinding } from "../network/ports/index.ts";
 import { type ContainerRecord, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { parseNetworkMode } from "./container-request.ts";

@@ -1,9 +1,9 @@
 import { z } from "zod";
 import { ContainerCreate, EndpointConfig } from "../api/index.ts";
-import type { ContainerLabels } from "../cnm/index.ts";
 import { WeftError } from "../core/index.ts";
-import type { ProcessIdentity } from "../runtime/index.ts";
-import { arrayOf, IdText, recordOf, withoutLimits } from "../store/index.ts";
+import { arrayOf, IdText, recordOf, withoutLimits } from "../core/store/index.ts";
+import type { ContainerLabels } from "../network/cnm/index.ts";
+import type { ProcessIdentity } from "./runtime/index.ts";
 
 /** How and when a container exited. */
 const ContainerExit = recordOf({
@@ -16,7 +16,7 @@ const ContainerExit = recordOf({
 });
 export type ContainerExit = z.infer<typeof ContainerExit>;
 
-/** Defined here because the CLI imports src/runtime and starts faster without zod. */
+/** Defined here because the CLI imports src/containers/runtime and starts faster without zod. */
 const StoredProcess: z.ZodType<ProcessIdentity> = recordOf({
   pid: z.number(),
   startTicks: z.number(),

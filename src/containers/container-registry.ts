@@ -1,4 +1,3 @@
-import { type AppRecords, sameName } from "../cnm/index.ts";
 import {
   type FailingJob,
   findByPrefix,
@@ -9,7 +8,8 @@ import {
   shortId,
   WeftError,
 } from "../core/index.ts";
-import { readRecord } from "../store/index.ts";
+import { readRecord } from "../core/store/index.ts";
+import { type AppRecords, sameName } from "../network/cnm/index.ts";
 import { ContainerRecord, isOpen } from "./container-record.ts";
 
 /**

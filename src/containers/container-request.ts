@@ -1,8 +1,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { CommandConfig, ContainerCreate, EndpointConfig, Mount } from "../api/index.ts";
-import type { Network } from "../cnm/index.ts";
 import { compact, parseByteSize, WeftError } from "../core/index.ts";
+import type { Network } from "../network/cnm/index.ts";
+import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
 import {
   type ContainerInit,
   checkContainer,
@@ -13,9 +14,8 @@ import {
   type Privileges,
   parseSignal,
   type SandboxNamespaces,
-} from "../runtime/index.ts";
-import { checkVolume } from "../volumes/index.ts";
-import { type ContainerRecord, stopSignalOf } from "./container-record.ts";
+} from "./runtime/index.ts";
+import { checkVolume } from "./volumes/index.ts";
 
 const defaultLogBytes = 10 * 1024 * 1024;
 const defaultLogFiles = 3;

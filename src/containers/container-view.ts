@@ -7,9 +7,9 @@ import type {
   ContainerStatus,
   ContainerSummary,
 } from "../api/index.ts";
-import type { EndpointRecord, Sandbox as ModelSandbox } from "../cnm/index.ts";
 import { addressPart, durationText, familyOf, type IpAddress, isIpv6, timeText } from "../core/index.ts";
-import type { PortBinding } from "../ports/index.ts";
+import type { EndpointRecord, Sandbox as ModelSandbox } from "../network/cnm/index.ts";
+import type { PortBinding } from "../network/ports/index.ts";
 import { engineOf } from "./container-engine.ts";
 import type { ContainerRecord } from "./container-record.ts";
 

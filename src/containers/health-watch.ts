@@ -1,9 +1,9 @@
 import type { ContainerState } from "../api/index.ts";
 import type { Clock, Id } from "../core/index.ts";
-import type { Container, Launcher } from "../runtime/index.ts";
 import { checkRunner } from "./container-exec.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import { HealthChecker, resolveCheck } from "./health.ts";
+import type { Container, Launcher } from "./runtime/index.ts";
 
 type Status = NonNullable<ContainerState["Health"]>;
 

@@ -1,7 +1,7 @@
 import { resolve } from "node:path";
 import { type ContainerCreate, Mount } from "../api/index.ts";
 import { compact, hostArchitecture, WeftError } from "../core/index.ts";
-import type { ImageRecord } from "../images/index.ts";
+import type { ImageRecord } from "./images/index.ts";
 
 /**
  * Fills in a request's unset fields from the image, following Docker's rules

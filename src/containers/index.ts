@@ -1,10 +1,12 @@
 // Containers: named sandboxes, usually with a process, a restart policy and logs.
 // Start with container-manager.ts.
-// May import: images, volumes, api, runtime, cnm, ports, kernel, store, core.
+// May import: containers/images, containers/runtime, containers/volumes, api, network/cnm, network/ports,
+// linux/kernel, core, core/store.
 
-export type { ContainerRunner } from "./command-lifecycle.ts";
+export { configuredIps } from "./configured-ips.ts";
 export { isPodmanNetns } from "./container-engine.ts";
 export { checkRunner, execCall } from "./container-exec.ts";
+export type { ContainerRunner } from "./container-lifecycle.ts";
 export { ContainerManager } from "./container-manager.ts";
 export type { EngineMetadata } from "./container-networks.ts";
 export { containerProcesses } from "./container-process.ts";
@@ -20,9 +22,8 @@ export {
   statusOf,
   summaryView,
 } from "./container-view.ts";
-export { stopContainers } from "./end-commands.ts";
 export { type CheckTarget, HealthChecker, resolveCheck } from "./health.ts";
 export { HealthWatch } from "./health-watch.ts";
 export { listenerFor, listenersIn, listenProblem, whyNotListening } from "./listening.ts";
-export { configuredIps } from "./machines-in.ts";
 export type { HandoverOptions } from "./open-sandboxes.ts";
+export { stopContainers } from "./stop-containers.ts";

@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
-import type { Endpoint } from "../cnm/index.ts";
 import { addressPart, familyOf, type IpAddress, resolverAddress } from "../core/index.ts";
-import { isKernelError, type ListeningSocket, listListeners } from "../kernel/index.ts";
-import { formatSocketAddress, isUnspecified } from "../ports/index.ts";
+import { isKernelError, type ListeningSocket, listListeners } from "../linux/kernel/index.ts";
+import type { Endpoint } from "../network/cnm/index.ts";
+import { formatSocketAddress, isUnspecified } from "../network/ports/index.ts";
 
 /** Maximum number of ports or addresses to list in a message. */
 const maxListed = 5;

@@ -1,13 +1,13 @@
 import { hostname } from "node:os";
 import type { EndpointConfig } from "../api/index.ts";
+import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
 import type {
   Controller,
   EndpointOptions,
   JoinOptions,
   Sandbox as ModelSandbox,
   NewSandbox,
-} from "../cnm/index.ts";
-import { type Id, type IpAddress, isWeftError, shortId, WeftError } from "../core/index.ts";
+} from "../network/cnm/index.ts";
 import { type ContainerRecord, isOpen, labelsByOrigin } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";
 import { namespacesOf, parseNetworkMode } from "./container-request.ts";

@@ -1,5 +1,5 @@
 import type { KeyedLock } from "../core/index.ts";
-import type { ContainerLifecycle, ContainerRunner } from "./command-lifecycle.ts";
+import type { ContainerLifecycle, ContainerRunner } from "./container-lifecycle.ts";
 import type { ContainerNetworks } from "./container-networks.ts";
 import type { ContainerRecord } from "./container-record.ts";
 import type { ContainerRegistry } from "./container-registry.ts";

@@ -1,4 +1,4 @@
-import { type ErrorCode, type ErrorKind, errorCatalogue } from "./error-catalogue.ts";
+import { type ErrorCode, type ErrorKind, errorCatalogue } from "./error-catalog.ts";
 
 /** Optional fields of a {@link WeftError}. */
 export interface ErrorInit {

@@ -1,6 +1,6 @@
 // Shared primitives: IDs, addresses, errors, the clock, events and background jobs.
 // Start with errors.ts.
-// May import: no other folder.
+// May import: nothing.
 
 export * from "./address.ts";
 export * from "./address-selector.ts";
@@ -8,19 +8,20 @@ export * from "./architecture.ts";
 export * from "./clock.ts";
 export type { DaemonLog } from "./daemon-log.ts";
 export * from "./debugger.ts";
-export * from "./error-catalogue.ts";
+export * from "./dirs.ts";
+export * from "./error-catalog.ts";
 export * from "./errors.ts";
 export * from "./events.ts";
-export * from "./folders.ts";
+export { findBinary, findExecutable } from "./executables.ts";
 export { groupBy } from "./group-by.ts";
 export { Heap } from "./heap.ts";
 export * from "./ids.ts";
 export * from "./jobs.ts";
 export * from "./json.ts";
+export { serviceLabel, stackLabel, taskLabel } from "./labels.ts";
 export * from "./lock.ts";
 export * from "./mac.ts";
 export * from "./name-pattern.ts";
-export { serviceLabel, stackLabel, taskLabel } from "./own-labels.ts";
 export * from "./plain-data.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
@@ -33,4 +34,3 @@ export * from "./unnamed-file.ts";
 export * from "./version.ts";
 export * from "./well-known.ts";
 export * from "./worker-thread.ts";
-export { findBinary, findExecutable } from "./executables.ts";

@@ -1,5 +1,5 @@
 import { existsSync } from "node:fs";
-import { defaultDirs, socketPath } from "./folders.ts";
+import { defaultDirs, socketPath } from "./dirs.ts";
 
 /** Directories where administrators and packages install unit files (systemd.unit(5)). */
 const unitDirs = ["/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system"];

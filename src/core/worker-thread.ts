@@ -1,5 +1,5 @@
 import { Worker } from "node:worker_threads";
-import type { ErrorCode } from "./error-catalogue.ts";
+import type { ErrorCode } from "./error-catalog.ts";
 import { isWeftError, messageOf, WeftError } from "./errors.ts";
 
 /** A request to a worker thread. The response echoes the `call` ID. */

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { isAbsolute } from "node:path";
 import { z } from "zod";
-import type { ControllerOptions, EngineDirs, PredefinedNetworks } from "../cnm/index.ts";
 import { messageOf, parseAddress, parseInterfaceAddress, parsePrefix, WeftError } from "../core/index.ts";
+import type { ControllerOptions, EngineDirs, PredefinedNetworks } from "../network/cnm/index.ts";
 
 const address = z.string().refine(isAcceptedBy(parseAddress), "it should be an IPv4 or IPv6 address");
 const subnet = z

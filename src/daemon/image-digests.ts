@@ -1,6 +1,6 @@
+import { type Images, parseImageName } from "../containers/images/index.ts";
 import { WeftError } from "../core/index.ts";
 import { digestViaDocker, type HostEngines } from "../engines/index.ts";
-import { type Images, parseImageName } from "../images/index.ts";
 import type { DigestOf } from "../services/index.ts";
 
 /** How long a deployment waits for a registry to respond. */

@@ -1,6 +1,8 @@
 // The daemon: reads the config, wires up the components, and serves the API.
 // Start with run-daemon.ts.
-// May import: discovery, channels, services, secrets, explain, engines, networks, containers, images, volumes, cluster, api, runtime, cnm, drivers, ports, facts, kernel, core.
+// May import: diagnostics, services, services/docker-api, services/exec, services/secrets, engines,
+// containers, containers/images, containers/networking, containers/runtime, containers/volumes, policy,
+// cluster, api, network/cnm, network/drivers, network/ports, linux/facts, linux/kernel, core.
 
 export { networkLossWarnings } from "../engines/index.ts";
 export {

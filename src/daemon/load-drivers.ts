@@ -3,7 +3,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { z } from "zod";
 import { messageOf, WeftError } from "../core/index.ts";
-import { type Driver, type DriverKit, driverKit } from "../drivers/index.ts";
+import { type Driver, type DriverKit, driverKit } from "../network/drivers/index.ts";
 
 const isFunction = (value: unknown) => typeof value === "function";
 const DriverModule = z.object({ default: z.custom<(kit: DriverKit) => unknown>(isFunction) });

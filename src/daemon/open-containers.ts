@@ -1,12 +1,12 @@
-import type { Controller } from "../cnm/index.ts";
+import { Images } from "../containers/images/index.ts";
 import { ContainerManager, type ContainerRegistry, HealthWatch, volumesOf } from "../containers/index.ts";
+import { Launcher } from "../containers/runtime/index.ts";
+import { Volumes } from "../containers/volumes/index.ts";
 import type { Clock, DaemonLog, Jobs, Random } from "../core/index.ts";
-import type { DiscoverySocket } from "../discovery/index.ts";
+import type { EventLog } from "../diagnostics/index.ts";
 import type { DockerImages } from "../engines/index.ts";
-import type { EventLog } from "../explain/index.ts";
-import { Images } from "../images/index.ts";
-import { Launcher } from "../runtime/index.ts";
-import { Volumes } from "../volumes/index.ts";
+import type { Controller } from "../network/cnm/index.ts";
+import type { DiscoverySocket } from "../services/docker-api/index.ts";
 import type { DaemonConfig } from "./config.ts";
 
 interface ContainerDeps {

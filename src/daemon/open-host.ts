@@ -1,10 +1,10 @@
 import { closeSync, existsSync, mkdirSync, openSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
 import type { HostService } from "../api/index.ts";
-import { HostChannels } from "../channels/index.ts";
 import { type ClusterFeature, ClusterNode, usedByOthers } from "../cluster/index.ts";
-import { Controller, checkRecords, dockerPlugins, hasRecords, openDeps } from "../cnm/index.ts";
 import { type ContainerManager, ContainerRegistry, stopContainers } from "../containers/index.ts";
+import { HostDns, HostNetworks } from "../containers/networking/index.ts";
+import { Launcher } from "../containers/runtime/index.ts";
 import {
   type DaemonLog,
   type Dirs,
@@ -16,8 +16,6 @@ import {
   WeftError,
   weftVersion,
 } from "../core/index.ts";
-import { DiscoverySocket } from "../discovery/index.ts";
-import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
 import {
   checkTraffic,
   clusterHistory,
@@ -32,11 +30,13 @@ import {
   overlapWarnings,
   probeFeature,
   reportControllerEvent,
-} from "../explain/index.ts";
-import { LinuxFacts } from "../facts/index.ts";
-import { HostDns, HostNetworks, HostPolicies, PolicyFollower, policyFeature } from "../networks/index.ts";
-import { Launcher } from "../runtime/index.ts";
-import { HostSecrets, SecretFiles, secretFeature } from "../secrets/index.ts";
+} from "../diagnostics/index.ts";
+import { Attachments, DockerImages, HostEngines } from "../engines/index.ts";
+import { LinuxFacts } from "../linux/facts/index.ts";
+import { Controller, checkRecords, dockerPlugins, hasRecords, openDeps } from "../network/cnm/index.ts";
+import { HostPolicies, PolicyFollower, policyFeature } from "../policy/index.ts";
+import { DiscoverySocket } from "../services/docker-api/index.ts";
+import { HostChannels } from "../services/exec/index.ts";
 import {
   EngineExecutor,
   HostServices,
@@ -47,6 +47,7 @@ import {
   volumesOfTasks,
   whereTasksRun,
 } from "../services/index.ts";
+import { HostSecrets, SecretFiles, secretFeature } from "../services/secrets/index.ts";
 import {
   controllerOptions,
   type DaemonConfig,

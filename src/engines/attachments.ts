@@ -1,5 +1,4 @@
 import { type Attach, ContainerCreate, containerLabel } from "../api/index.ts";
-import type { Controller, Endpoint, EndpointRecord } from "../cnm/index.ts";
 import type {
   ContainerManager,
   ContainerRecord,
@@ -8,8 +7,9 @@ import type {
   HandoverOptions,
 } from "../containers/index.ts";
 import { isPodmanNetns } from "../containers/index.ts";
+import type { HostNetworks } from "../containers/networking/index.ts";
 import { isWeftError, KeyedLock, shortId, WeftError } from "../core/index.ts";
-import type { HostNetworks } from "../networks/index.ts";
+import type { Controller, Endpoint, EndpointRecord } from "../network/cnm/index.ts";
 
 export interface AttachmentsInit {
   readonly controller: Pick<Controller, "network">;

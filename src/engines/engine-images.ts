@@ -2,8 +2,8 @@
 
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
+import { findLogin, hub, parseImageName } from "../containers/images/index.ts";
 import { isWeftError, WeftError } from "../core/index.ts";
-import { findLogin, hub, parseImageName } from "../images/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 
 /** Pulls an image via the engine. `login` defaults to the daemon user's credentials. Throws ENGINE. */

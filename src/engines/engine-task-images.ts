@@ -1,7 +1,7 @@
 import { z } from "zod";
 import type { AuthConfig } from "../api/index.ts";
-import { canonicalName, type UnusedImage } from "../images/index.ts";
-import { arrayOf, recordOf, type Store, Table } from "../store/index.ts";
+import { canonicalName, type UnusedImage } from "../containers/images/index.ts";
+import { arrayOf, recordOf, type Store, Table } from "../core/store/index.ts";
 import type { EngineApi } from "./engine-api.ts";
 import { pullImage } from "./engine-images.ts";
 

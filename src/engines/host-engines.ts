@@ -11,11 +11,11 @@ import type {
   EngineOperations,
 } from "../api/index.ts";
 import { containerLabel } from "../api/index.ts";
-import type { EngineDirs } from "../cnm/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { endpointView, isPodmanNetns } from "../containers/index.ts";
 import { KeyedLock, messageOf, WeftError } from "../core/index.ts";
-import { recordOf, Table } from "../store/index.ts";
+import { recordOf, Table } from "../core/store/index.ts";
+import type { EngineDirs } from "../network/cnm/index.ts";
 import { DockerEngine, type DockerEngineInit } from "./docker/docker-engine.ts";
 import { EngineApi } from "./engine-api.ts";
 import { describePodmanContainer, findPodmanVersion, podmanSocket } from "./podman-engine.ts";

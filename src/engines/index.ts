@@ -1,6 +1,7 @@
 // Container engine adapters: the Docker plugin, and the CNI and netavark plugins for Podman and others.
 // Start with attachments.ts, where the containers of all engines join a network.
-// May import: networks, containers, images, api, runtime, cnm, ports, ipam, store, core.
+// May import: containers, containers/images, containers/networking, api, network/cnm, network/ipam,
+// network/ports, core, core/store.
 
 export { Attachments } from "./attachments.ts";
 export { DockerImages } from "./docker/docker-images.ts";

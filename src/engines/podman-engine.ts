@@ -1,9 +1,8 @@
-import { findBinary } from "../core/index.ts";
 import { existsSync } from "node:fs";
 import { z } from "zod";
 import type { Attach } from "../api/index.ts";
 import { configuredIps, type EngineMetadata, isPodmanNetns } from "../containers/index.ts";
-import { WeftError } from "../core/index.ts";
+import { findBinary, WeftError } from "../core/index.ts";
 import { EngineApi } from "./engine-api.ts";
 import { imageLabelsOf, LabeledConfig } from "./image-labels.ts";
 import { podmanVersion } from "./podman-version.ts";

@@ -11,7 +11,7 @@ import {
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import type { EngineChanges } from "../api/index.ts";
-import type { EngineDirs } from "../cnm/index.ts";
+import type { EngineDirs } from "../network/cnm/index.ts";
 
 /** Podman 4 uses CNI because its netavark may predate plugin support. Podman 5 dropped CNI. */
 export type PodmanBackend = "cni" | "netavark";
@@ -20,7 +20,7 @@ export function backendOf(version: string): PodmanBackend {
   return Number.parseInt(version, 10) < 5 ? "cni" : "netavark";
 }
 
-/** Podman's default network and plugin paths (containers.conf(5)). `script` is in scripts/package. */
+/** Podman's default network and plugin paths (containers.conf(5)). `script` is in packaging/plugins. */
 const paths = {
   cni: { networks: "etc/cni/net.d", plugin: "lib/cni/weft-cni", script: "weft-cni" },
   netavark: { networks: "etc/containers/networks", plugin: "lib/netavark/weft", script: "weft-netavark" },
@@ -70,7 +70,7 @@ export function writePodmanFiles(backend: PodmanBackend, root: string): EngineCh
 export function removePodmanFiles(root: string): readonly string[] {
   const links = Object.values(paths)
     .map(({ plugin, script }) => ({ link: join(root, "usr/local", plugin), script }))
-    .filter(({ link, script }) => targetOf(link)?.endsWith(`/scripts/package/${script}`))
+    .filter(({ link, script }) => targetOf(link)?.endsWith(`/packaging/plugins/${script}`))
     .map(({ link }) => link);
   const files = [...links, join(root, settingsFile)].filter(
     (file) => links.includes(file) || existsSync(file),
@@ -90,7 +90,7 @@ export function hasPodmanFiles(backend: PodmanBackend, root: string): boolean {
 function scriptPath(script: string): string {
   return join(
     dirname(createRequire(import.meta.url).resolve("weft/package.json")),
-    "scripts/package",
+    "packaging/plugins",
     script,
   );
 }

@@ -1,26 +1,14 @@
-// Network policy semantics and the nftables rules that enforce them.
-// Start with policy.ts, then decide.ts and plan.ts.
-// May import: kernel, store, core.
+// Backs `weft policy` and `weft flows`. The rules that enforce policies are in network/policy-rules.
+// Start with host-policies.ts.
+// May import: cluster, api, network/cnm, network/policy-rules, core, core/store.
 
-export { failedTests, type PolicyIssue, unmatchedSelectors } from "./check-tests.ts";
-export { decide, decisionText, type PolicyDecision, type PolicyEnd, type Port, portOf } from "./decide.ts";
-export { type NamedContainer, peerText } from "./examples.ts";
-export { allowedAddressesLabel, extraAddresses } from "./further-addresses.ts";
+export { checkChange, checkPolicySupport, networksOf, throwOnIssues } from "./check-change.ts";
 export {
-  digestsOf,
-  LabelDigests,
-  labelsOf,
-  type PolicyContainer,
-  selects,
-  truncateDigests,
-} from "./labels.ts";
-export { matrixOf } from "./matrix.ts";
-export { maxNetworks } from "./numbered-groups.ts";
-export { type PolicyPlan, planPolicies } from "./plan.ts";
-export { Policy, PolicyPeer, type PolicyTest, peersOf } from "./policy.ts";
-export { parseBlock, parsePorts, portsText } from "./ranges.ts";
-export { type Direction, directions, enforced, isolationOf, memoize, namesOf } from "./rules.ts";
-export type { PolicyEndpoint, PolicyInput, ProxiedPort } from "./scene.ts";
-export { denialSeconds, denialSets, learnedAddress } from "./tables.ts";
-export { planTracking } from "./tracking.ts";
-export { containerZone } from "./zones.ts";
+  clusterPolicies,
+  PolicyFollower,
+  policyFeature,
+  policyTable,
+  writePolicies,
+} from "./cluster-policies.ts";
+export { HostPolicies } from "./host-policies.ts";
+export type { PolicySurvey } from "./survey.ts";

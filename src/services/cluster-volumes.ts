@@ -1,4 +1,4 @@
-// Volume operations that query every node. See storage.ts for bindings and claims.
+// Volume operations that query every node. See model/storage.ts for bindings and claims.
 
 import type {
   ClusterVolume,
@@ -9,13 +9,13 @@ import type {
   VolumeRelease,
 } from "../api/index.ts";
 import { type ClusterNode, nodeTable } from "../cluster/index.ts";
+import { checkVolume, volumeFilter } from "../containers/volumes/index.ts";
 import { type Id, WeftError } from "../core/index.ts";
-import type { StoreReader } from "../store/index.ts";
-import { checkVolume, volumeFilter } from "../volumes/index.ts";
+import type { StoreReader } from "../core/store/index.ts";
 import { Services } from "./manager/services.ts";
 import { assertNodesChecked, checkVolumePlacement } from "./manager/volume-checks.ts";
-import { type NodeVolume, volumesRpc } from "./protocol.ts";
-import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./records.ts";
+import { type NodeVolume, volumesRpc } from "./model/protocol.ts";
+import { hasEnded, mayReturn, type ServiceRecord, taskKey, taskTable } from "./model/records.ts";
 import {
   type Binding,
   bindingKey,
@@ -27,7 +27,7 @@ import {
   localVolumes,
   putClaims,
   statefulSlots,
-} from "./storage.ts";
+} from "./model/storage.ts";
 
 const allNodes = { nodes: "all", silenceMs: 15_000 } as const;
 /** Stands in for the ID of a service that does not exist yet. */

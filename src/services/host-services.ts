@@ -17,7 +17,9 @@ import type {
 } from "../api/index.ts";
 import { enumFilter, filterBy, hasLabel, identityKeys, RegistryAccess } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
+import { parseImageName } from "../containers/images/index.ts";
 import { checkCapabilities, checkRequest, namespacesOf } from "../containers/index.ts";
+import { clusterRequest } from "../containers/networking/index.ts";
 import {
   type Clock,
   compact,
@@ -29,9 +31,7 @@ import {
   WeftError,
   withErrorContext,
 } from "../core/index.ts";
-import { parseImageName } from "../images/index.ts";
-import { clusterPolicies, clusterRequest, type HostPolicies, networksOf } from "../networks/index.ts";
-import { loginTable } from "../secrets/index.ts";
+import { clusterPolicies, type HostPolicies, networksOf } from "../policy/index.ts";
 import { containerRequest, noMeshWithNetAdmin } from "./agent/runtime-executor.ts";
 import { listVolumes, releaseVolume, surveyVolumes } from "./cluster-volumes.ts";
 import { checkServiceName } from "./manager/check-spec.ts";
@@ -41,11 +41,12 @@ import { serviceWarnings } from "./manager/service-warnings.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
 import { volumeNotices } from "./manager/volume-checks.ts";
-import { boundNodes } from "./manager/volume-placement.ts";
+import { exampleContainer } from "./model/placeholders.ts";
+import { type ServiceRecord, serviceTable } from "./model/records.ts";
 import { type DigestOf, pinImage } from "./pin-image.ts";
-import { exampleContainer } from "./placeholders.ts";
-import { type ServiceRecord, serviceTable } from "./records.ts";
 import { prunePolicies, removeStack } from "./remove-stack.ts";
+import { boundNodes } from "./scheduler/volume-placement.ts";
+import { loginTable } from "./secrets/index.ts";
 import { findTasks, SentTasks } from "./task-list.ts";
 import { matchTasks } from "./task-names.ts";
 

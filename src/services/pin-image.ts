@@ -1,6 +1,6 @@
 import type { AuthConfig, RegistryAccess, ServiceSpec } from "../api/index.ts";
+import { parseImageName } from "../containers/images/index.ts";
 import { messageOf } from "../core/index.ts";
-import { parseImageName } from "../images/index.ts";
 import { loginFor } from "./manager/service-secrets.ts";
 
 /** Resolves an image's digest from its registry. Throws on failure. */

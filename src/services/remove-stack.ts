@@ -1,14 +1,14 @@
 import type { StackChange } from "../api/index.ts";
 import { type ClusterNetwork, type ClusterNode, isResponsive } from "../cluster/index.ts";
 import { type Clock, type Id, isWeftError, stackLabel, WeftError } from "../core/index.ts";
-import { type HostPolicies, writePolicies } from "../networks/index.ts";
-import { deleteSecret, latestSecrets } from "../secrets/index.ts";
+import { type HostPolicies, writePolicies } from "../policy/index.ts";
 import { followChanges } from "./manager/follow-changes.ts";
 import { assertNoServices } from "./manager/put-service.ts";
 import { servicesWith } from "./manager/service-secrets.ts";
 import { Services } from "./manager/services.ts";
 import { otherPolicies } from "./manager/stack-policies.ts";
-import { serviceTable } from "./records.ts";
+import { serviceTable } from "./model/records.ts";
+import { deleteSecret, latestSecrets } from "./secrets/index.ts";
 
 /** Retry interval for removing a network. */
 const retryIntervalMs = 100;

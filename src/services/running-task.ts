@@ -1,7 +1,7 @@
 import { isResponsive, type ManagerDeps, statusOf } from "../cluster/index.ts";
 import { type Id, shortId, WeftError } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
-import { serviceNameOf, type TaskRecord } from "./records.ts";
+import { serviceNameOf, type TaskRecord } from "./model/records.ts";
 import { matchTasks } from "./task-names.ts";
 
 /**

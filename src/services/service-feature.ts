@@ -2,8 +2,8 @@ import type { ClusterFeature } from "../cluster/index.ts";
 import { checkBackends } from "./agent/backend-claims.ts";
 import { balancingJob } from "./agent/balancing-job.ts";
 import { assertNoServices } from "./manager/put-service.ts";
+import { fetchLogin, fetchSecret, isImageRetained, reportTasks } from "./manager/routes.ts";
 import { Services } from "./manager/services.ts";
-import { templateFor } from "./manager/task-index.ts";
 import {
   backendTable,
   closedPortTable,
@@ -12,9 +12,9 @@ import {
   taskTable,
   templateTable,
   virtualTable,
-} from "./records.ts";
-import { fetchLogin, fetchSecret, isImageRetained, reportTasks } from "./routes.ts";
-import { bindingTable, claimTable } from "./storage.ts";
+} from "./model/records.ts";
+import { bindingTable, claimTable } from "./model/storage.ts";
+import { templateFor } from "./scheduler/task-index.ts";
 
 /**
  * The cluster feature for services. The daemon starts the TaskAgent separately, because it also cleans up

@@ -11,8 +11,8 @@ import {
 import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/index.ts";
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
-import { templateFor } from "./manager/task-index.ts";
-import { hasEnded, hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate } from "./records.ts";
+import { hasEnded, hostPortsOf, serviceNameOf, type TaskRecord, type TaskTemplate } from "./model/records.ts";
+import { templateFor } from "./scheduler/task-index.ts";
 
 /**
  * Lists the tasks that match `filters`, sorted by service and slot, then newest first. Throws INVALID_OPTION,

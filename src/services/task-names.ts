@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../cluster/index.ts";
 import { shortId } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
-import { hasEnded, serviceNameOf, type TaskRecord, taskTable, virtualTable } from "./records.ts";
+import { hasEnded, serviceNameOf, type TaskRecord, taskTable, virtualTable } from "./model/records.ts";
 
 /** Maximum tasks listed in one message. */
 const maxListed = 3;

@@ -4,7 +4,7 @@ import { Socket } from "node:net";
 import { test } from "node:test";
 import { TLSSocket } from "node:tls";
 import { CertificateFilter, type RecordVerdict } from "../../src/api/certificate-filter.ts";
-import { createCa } from "../../src/cluster/identity/index.ts";
+import { createCa } from "../../src/cluster/certificates/index.ts";
 import { newId, systemClock, systemRandom } from "../../src/core/index.ts";
 
 const honest = new X509Certificate((await createCa(newId(systemRandom), systemClock)).certificate).raw;

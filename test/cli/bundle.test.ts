@@ -3,7 +3,7 @@ import { execFileSync, spawnSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
-import { repositoryDir } from "../fixture-file.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
 import { weftProgram } from "./weft-program.ts";
 
 for (const bundle of ["program.cjs", "plugins.cjs"])

@@ -8,8 +8,8 @@ import { CliContext } from "../../src/cli/context.ts";
 import { ForwardTarget } from "../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../src/core/index.ts";
 import { sampleTask } from "../api/fake-service.ts";
-import { channelTo, FakeProcess, serverFor } from "../channels/fake-target.ts";
 import { until } from "../e2e/until.ts";
+import { channelTo, FakeProcess, serverFor } from "../services/exec/fake-target.ts";
 import { type CliTestOptions, weft } from "./cli-fixture.ts";
 
 const throwing = (code: ErrorCode, message: string) => (): never => {

@@ -1,6 +1,6 @@
 import { cpSync, mkdirSync, readFileSync, symlinkSync } from "node:fs";
 import path from "node:path";
-import { repositoryDir } from "../fixture-file.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
 
 /** Installs weft without koffi and lmdb, like `npm install --omit=optional`. Returns the CLI path. */
 export function installClient(dir: string): string {

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { errorBody } from "../../src/api/http/answers.ts";
+import { errorBody } from "../../src/api/http/responses.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { sampleSummary } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";

@@ -4,7 +4,7 @@ import path from "node:path";
 import { test } from "node:test";
 import type { ContainerSummary, Network, Node } from "../../src/api/index.ts";
 import { type AllOperations, sampleNetwork, sampleNode, sampleSummary } from "../api/fake-service.ts";
-import { repositoryDir } from "../fixture-file.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
 import { weft } from "./cli-fixture.ts";
 
 const dir = path.join(repositoryDir(), "test/cli/golden");

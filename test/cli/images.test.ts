@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { type PullProgress, type RegistryAccess, ServiceSpec, type StackSpec } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { type Call, sampleImage, sampleTask, sampleWebService } from "../api/fake-service.ts";
-import { temporaryDir } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { type CliTestOptions, weft } from "./cli-fixture.ts";
 
 /** Environment for a user with no registry credentials. */

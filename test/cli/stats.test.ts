@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { clusterFindings } from "../../src/cli/commands/doctor.ts";
 import { withRates } from "../../src/cli/commands/stats.ts";
-import { linesText } from "../../src/cli/text/colour.ts";
+import { linesText } from "../../src/cli/text/color.ts";
 
 const sample = (Node: string, second: number, count: number) => ({
   ...{ Node, Name: "web", Read: new Date(1000 * second).toISOString() },

@@ -6,9 +6,9 @@ import { WeftError } from "../../src/core/index.ts";
 import { fakeService } from "../api/fake-service.ts";
 import { withServer } from "../api/http-fixture.ts";
 import { until } from "../e2e/until.ts";
-import { type RunningUi, startUi } from "../ui/running-ui.ts";
-import { daemonOf, sampleCluster } from "../ui/sample-cluster.ts";
 import { weft, weftAt } from "./cli-fixture.ts";
+import { type RunningUi, startUi } from "./ui/running-ui.ts";
+import { daemonOf, sampleCluster } from "./ui/sample-cluster.ts";
 
 /** Runs the bundled `weft ui` with a fake xdg-open that writes its URL to the file `opened`. */
 function withUi(

@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
 import path from "node:path";
 import { text } from "node:stream/consumers";
-import { repositoryDir } from "../fixture-file.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
 
 /** Path to the bundled CLI. */
 export const weftProgram = path.join(repositoryDir(), "dist/bundle/main.cjs");

@@ -1,7 +1,7 @@
 // The CONTRIBUTING.md example: nodes post notes, every node receives them, and the leader expires them.
 import { z } from "zod";
 import { type ClusterFeature, ClusterTable, nodeRoute } from "../../src/cluster/index.ts";
-import { recordOf } from "../../src/store/index.ts";
+import { recordOf } from "../../src/core/store/index.ts";
 
 const lifetimeMs = 60_000;
 

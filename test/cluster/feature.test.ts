@@ -3,14 +3,14 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { z } from "zod";
-import type { Audience } from "../../src/cluster/cluster-table.ts";
 import { type ClusterFeature, ClusterTable } from "../../src/cluster/index.ts";
 import { tablesWith } from "../../src/cluster/manager/tables.ts";
 import { RecordChanges } from "../../src/cluster/protocol.ts";
-import { repositoryDir } from "../fixture-file.ts";
+import type { Audience } from "../../src/cluster/records/cluster-table.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
 import { noteFeature, noteTable, postNote } from "./example-feature.ts";
-import { MemoryCluster } from "./node/memory-cluster.ts";
-import type { MemoryHost } from "./node/memory-host.ts";
+import { MemoryCluster } from "./simulation/memory-cluster.ts";
+import type { MemoryHost } from "./simulation/memory-host.ts";
 
 async function clusterWith(features: readonly ClusterFeature[]) {
   const cluster = new MemoryCluster("features", features);

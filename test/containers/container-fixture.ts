@@ -6,10 +6,10 @@ import { ContainerManager } from "../../src/containers/container-manager.ts";
 import type { ContainerRecord } from "../../src/containers/container-record.ts";
 import { ContainerRegistry } from "../../src/containers/container-registry.ts";
 import { defaultConfig } from "../../src/daemon/config.ts";
-import { seededRandom, TestClock } from "../cnm/deterministic.ts";
-import { type World, type WorldOptions, withFakeHost } from "../cnm/world.ts";
 import { testJobs } from "../core/job-fixture.ts";
-import { FakeRunner } from "./fake-commands.ts";
+import { seededRandom, TestClock } from "../network/cnm/deterministic.ts";
+import { type World, type WorldOptions, withFakeHost } from "../network/cnm/world.ts";
+import { FakeRunner } from "./fake-runner.ts";
 
 /** A container manager backed by an in-memory kernel and fake processes. */
 export class ContainerFixture {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { suite } from "node:test";
 import { statusOf } from "../../src/containers/container-view.ts";
-import { Fault, FaultyStore } from "../cnm/recovery/faults.ts";
+import { Fault, FaultyStore } from "../network/cnm/recovery/faults.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
 const forever = new AbortController().signal;

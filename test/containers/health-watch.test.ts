@@ -4,10 +4,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { ContainerRecord } from "../../src/containers/container-record.ts";
 import { HealthWatch } from "../../src/containers/health-watch.ts";
+import type { Container } from "../../src/containers/runtime/index.ts";
 import { newId, systemClock, systemRandom } from "../../src/core/index.ts";
-import type { Container } from "../../src/runtime/index.ts";
+import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { until } from "../e2e/until.ts";
-import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("tracks healthy and unhealthy transitions until the container exits", async (t) => {
   const failFile = join(temporaryDir(t), "sick");

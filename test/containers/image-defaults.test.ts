@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { ContainerCreate, type ContainerCreateInput } from "../../src/api/index.ts";
 import { checkRequest } from "../../src/containers/container-request.ts";
 import { imageWarnings, withImage } from "../../src/containers/image-defaults.ts";
+import { ImageConfiguration, type ImageRecord } from "../../src/containers/images/image-record.ts";
 import { hostArchitecture, type Id } from "../../src/core/index.ts";
-import { ImageConfiguration, type ImageRecord } from "../../src/images/image-record.ts";
 
 const id = "0".repeat(64) as Id; // hex digits
 const imageWith = (given: object): ImageRecord => {

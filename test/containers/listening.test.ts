@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
-import type { EndpointRecord } from "../../src/cnm/index.ts";
 import { listenersIn, listenProblem } from "../../src/containers/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
+import type { EndpointRecord } from "../../src/network/cnm/index.ts";
 
 /** Checks ports against listeners like `tcp 0.0.0.0 80`. A trailing `!` means IPv6-only. */
 function check(ports: string, listeners: readonly string[], addresses = ["fd00::2/64", "10.0.0.2/24"]) {

@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { suite } from "node:test";
 import type { ContainerCreateInput } from "../../src/api/index.ts";
 import { summaryView } from "../../src/containers/container-view.ts";
-import { bridgeOption } from "../../src/drivers/index.ts";
-import { portFindings } from "../../src/explain/doctor/port-findings.ts";
-import { FixedFacts } from "../facts/fixed-facts.ts";
+import { portFindings } from "../../src/diagnostics/doctor/port-findings.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { FixedFacts } from "../linux/facts/fixed-facts.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
 const routed4 = { [bridgeOption.gatewayModeIpv4]: "routed" };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DaemonLife } from "../cluster/node/daemon-life.ts";
-import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
+import { VirtualTime } from "../cluster/gossip/networkdb/virtual-time.ts";
+import { DaemonLife } from "../cluster/simulation/daemon-life.ts";
 import { testJobs } from "./job-fixture.ts";
 
 /** Sets up a job on a virtual clock. Every random byte is `randomByte`. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inSlices } from "../../src/core/index.ts";
-import { turnsDuring } from "../event-loop-turns.ts";
+import { turnsDuring } from "../support/event-loop-turns.ts";
 
 test("inSlices() preserves order and yields to the event loop only between slices", async () => {
   for (const [items, expected, turns] of [

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { loadDrivers } from "../../src/daemon/load-drivers.ts";
-import { NativeDriver } from "../../src/drivers/index.ts";
+import { NativeDriver } from "../../src/network/drivers/index.ts";
 
 const pathOf = (relative: string) => fileURLToPath(new URL(relative, import.meta.url));
 
@@ -15,7 +15,7 @@ test("a driver module builds its driver on the daemon's base classes", () => {
 test("reports a driver module that is missing or does not export a driver factory", () => {
   const message = "weft-drivers: /not/there.js: Cannot find module '/not/there.js'";
   assert.throws(() => loadDrivers(["/not/there.js"]), { code: "INVALID_CONFIG", message });
-  assert.throws(() => loadDrivers([pathOf("../networks/no-cluster.js")]), {
+  assert.throws(() => loadDrivers([pathOf("../containers/networking/no-cluster.js")]), {
     message: /its default export should be a function that returns a driver/,
   });
 });

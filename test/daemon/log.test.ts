@@ -4,7 +4,7 @@ import { appendFileSync, closeSync, openSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { rotateDaemonLog } from "../../src/daemon/log.ts";
-import { temporaryDir } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../core/store/temporary-dir.ts";
 
 test("captures library console output as single-line JSON log entries", () => {
   const program = `

@@ -6,9 +6,9 @@ import { networkLossWarnings } from "../../src/daemon/index.ts";
 import { removeTasks } from "../../src/daemon/purge.ts";
 import { disconnectUsers } from "../../src/engines/index.ts";
 import type { TaskContainer } from "../../src/services/agent/executor.ts";
+import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { type TestDaemon, withDaemon } from "../e2e/daemon/test-daemon.ts";
 import { FakeEngine } from "../engines/fake-engine.ts";
-import { temporaryDir } from "../store/temporary-folder.ts";
 
 test("purge keeps named volumes unless --volumes is passed", () =>
   withDaemon(async (daemon) => {

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import type { ControllerEvent } from "../../src/cnm/index.ts";
 import { addressPart } from "../../src/core/index.ts";
 import { Controller, type Network } from "../../src/index.ts";
-import { WireDriver } from "../cnm/wire-driver.ts";
-import type { TestNetns } from "../netns-fixture.ts";
-import { linkOf, RawLink } from "../packets/index.ts";
+import type { ControllerEvent } from "../../src/network/cnm/index.ts";
+import { WireDriver } from "../network/cnm/wire-driver.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
+import { linkOf, RawLink } from "../support/packets/index.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 import { hasLinkLocal } from "./uplink.ts";

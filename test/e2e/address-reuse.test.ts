@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
 import type { Network, NetworkOptions } from "../../src/index.ts";
-import { linkOf, RawLink, udp } from "../packets/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { linkOf, RawLink, udp } from "../support/packets/index.ts";
 import { attack, families, labeled, labelsIn, type Station } from "./attack.ts";
-import { quietPort } from "./attack-scene.ts";
+import { quietPort } from "./attack-fixture.ts";
 import {
   addressesOf,
   bridgeNameOf,

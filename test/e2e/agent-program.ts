@@ -14,7 +14,7 @@ import {
   agentPort,
   type ReachRequest,
 } from "./agent-protocol.ts";
-import { queryName } from "./name-query.ts";
+import { queryName } from "./dns-query.ts";
 
 type Answer<Call extends keyof AgentCalls> = AgentCalls[Call]["answer"];
 

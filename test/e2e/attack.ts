@@ -8,7 +8,7 @@ import {
   type RawLink,
   tcp,
   udp,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 
 export const families = ["ipv4", "ipv6"] as const;

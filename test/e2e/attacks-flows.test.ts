@@ -1,6 +1,14 @@
 import assert from "node:assert/strict";
-import { bridgeOption } from "../../src/drivers/index.ts";
-import { frame, type IpHeader, type IpPayload, packet, portUnreachable, tcp, udp } from "../packets/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import {
+  frame,
+  type IpHeader,
+  type IpPayload,
+  packet,
+  portUnreachable,
+  tcp,
+  udp,
+} from "../support/packets/index.ts";
 import { type Attack, attack, type FamilyName, families, labeled, type Station } from "./attack.ts";
 import {
   type AttackFixture,
@@ -9,7 +17,7 @@ import {
   quietPort,
   setBridgeNetfilter,
   targetPort,
-} from "./attack-scene.ts";
+} from "./attack-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
 

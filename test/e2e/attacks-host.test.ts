@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
-import { bridgeOption } from "../../src/drivers/index.ts";
-import { fragmentAt, frame, packet, udp } from "../packets/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { fragmentAt, frame, packet, udp } from "../support/packets/index.ts";
 import { type Attack, attack, attempts, families, labeled, type Target } from "./attack.ts";
 import {
   type AttackFixture,
@@ -9,7 +9,7 @@ import {
   publishedPort,
   quietPort,
   targetPort,
-} from "./attack-scene.ts";
+} from "./attack-fixture.ts";
 import { bridgeNameOf, linkLocalOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { farAddresses, hasLinkLocal, hostAddresses, outsideAddresses } from "./uplink.ts";

@@ -14,10 +14,10 @@ import {
   routerAdvertisement,
   solicitedNode,
   udp,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { type Attack, attack, labeled, type Station } from "./attack.ts";
-import { attacks, quietPort } from "./attack-scene.ts";
-import { neighboursOf } from "./host-neighbours.ts";
+import { attacks, quietPort } from "./attack-fixture.ts";
+import { neighboursOf } from "./host-neighbors.ts";
 import { bridgeNameOf, linkLocalOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hasLinkLocal, hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";

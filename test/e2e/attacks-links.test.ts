@@ -1,8 +1,17 @@
 import assert from "node:assert/strict";
-import { arp, arpReplySender, broadcastMac, frame, linkOf, packet, RawLink, udp } from "../packets/index.ts";
+import {
+  arp,
+  arpReplySender,
+  broadcastMac,
+  frame,
+  linkOf,
+  packet,
+  RawLink,
+  udp,
+} from "../support/packets/index.ts";
 import { type Attack, attack, attempts, families, labeled, type Target } from "./attack.ts";
-import { type AttackFixture, attacks, quietPort, targetPort } from "./attack-scene.ts";
-import { neighboursOf } from "./host-neighbours.ts";
+import { type AttackFixture, attacks, quietPort, targetPort } from "./attack-fixture.ts";
+import { neighboursOf } from "./host-neighbors.ts";
 import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hostAddresses, outsideAddresses } from "./uplink.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { MacAddress } from "../../src/core/index.ts";
-import { bridgeOption } from "../../src/drivers/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
 import {
   allNodes,
   arp,
@@ -11,9 +11,9 @@ import {
   packet,
   RawHost,
   udp,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { type Attack, attempts, everyMessage, families, labeled, labelsIn } from "./attack.ts";
-import { type AttackFixture, attacks, setBridgeNetfilter, targetPort } from "./attack-scene.ts";
+import { type AttackFixture, attacks, setBridgeNetfilter, targetPort } from "./attack-fixture.ts";
 import { until } from "./until.ts";
 import { hostAddresses } from "./uplink.ts";
 

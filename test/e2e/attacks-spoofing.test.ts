@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { attempts, type Target } from "./attack.ts";
-import { type AttackFixture, attacks, publishedPort, quietPort, targetPort } from "./attack-scene.ts";
+import { type AttackFixture, attacks, publishedPort, quietPort, targetPort } from "./attack-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { farAddresses, hostAddresses, outsideAddresses } from "./uplink.ts";
 

@@ -3,10 +3,10 @@ import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
 import { Controller } from "../../src/index.ts";
-import { unmountPrivateDir } from "../../src/kernel/index.ts";
-import { type TestNetns, withNetns } from "../netns-fixture.ts";
+import { unmountPrivateDir } from "../../src/linux/kernel/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
 import { setSysctl } from "./uplink.ts";
 
 const nic = "up2";

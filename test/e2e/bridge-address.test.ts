@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import { linkOf } from "../packets/index.ts";
+import { linkOf } from "../support/packets/index.ts";
 import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { withHost } from "./test-host.ts";
 

@@ -2,7 +2,7 @@
 // and end of each. Takes one JSON argument with the controller options and a seed.
 import { writeSync } from "node:fs";
 import { Controller, type ControllerOptions } from "../../src/index.ts";
-import { seededFraction } from "../seeded-random.ts";
+import { seededFraction } from "../support/seeded-random.ts";
 import { type ChurnLine, execute, laneCount, laneState, validOperations } from "./churn.ts";
 
 const { options, seed } = JSON.parse(process.argv[2] ?? "") as {

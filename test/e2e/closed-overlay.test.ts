@@ -1,23 +1,23 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { macFromIpv4, nodeMac, parseIpv4 } from "../../src/core/index.ts";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { broadcastMac, frame, linkOf, packet, RawHost, RawLink, udp } from "../packets/index.ts";
-import { runProgram } from "../peers/programs.ts";
-import { namedNetns } from "../place.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { namedNetns } from "../support/named-netns.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { broadcastMac, frame, linkOf, packet, RawHost, RawLink, udp } from "../support/packets/index.ts";
+import { runProgram } from "../support/peers/programs.ts";
 import { everyMessage, families, labeled, labelsIn } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
 import {
   neighbourAddresses,
   type OverlayFixture,
   sandboxOf,
   underlayOf,
   withOverlay,
-} from "./overlay-scene.ts";
+} from "./overlay-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
-import { ask } from "./services/conversation.ts";
-import { hostPort, publish } from "./services/mesh-scene.ts";
+import { ask } from "./services/flow-client.ts";
+import { hostPort, publish } from "./services/mesh-fixture.ts";
 import { taskOf, withTaskServers } from "./services/task-servers.ts";
 import { until } from "./until.ts";
 

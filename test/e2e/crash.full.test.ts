@@ -8,10 +8,10 @@ import { suite, test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { isDeepStrictEqual } from "node:util";
-import { schema } from "../../src/cnm/records/schema.ts";
+import { LmdbStore } from "../../src/core/store/index.ts";
 import type { SandboxRecord } from "../../src/index.ts";
-import { LmdbStore } from "../../src/store/index.ts";
-import { seededFraction } from "../seeded-random.ts";
+import { schema } from "../../src/network/cnm/records/schema.ts";
+import { seededFraction } from "../support/seeded-random.ts";
 import {
   type ChurnLine,
   type ChurnOperation,
@@ -129,7 +129,7 @@ suite("controller recovery after SIGKILL", () => {
       await host.controller.close();
       execFileSync("umount", [key]);
       const store = await LmdbStore.open({ path: join(host.root, "store"), schema });
-      const record = store.get(`sandboxes/${id}`) as SandboxRecord; // from src/cnm
+      const record = store.get(`sandboxes/${id}`) as SandboxRecord; // from src/network/cnm
       await store.transact((tx) => tx.put(`sandboxes/${id}`, { ...record, state: "deleting" }));
       await store.close();
       const controller = await host.open();

@@ -1,15 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { overlayOption, tunnelPorts } from "../../src/drivers/index.ts";
-import { encryptedMark, tunnelMark } from "../../src/kernel/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { RawLink, sendFrom, vxlanPort } from "../packets/index.ts";
+import { encryptedMark, tunnelMark } from "../../src/linux/kernel/index.ts";
+import { overlayOption, tunnelPorts } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { RawLink, sendFrom, vxlanPort } from "../support/packets/index.ts";
 import { families, labeled, labelsIn } from "./attack.ts";
 import { uplink } from "./lan.ts";
-import { sandboxOf, underlayOf } from "./overlay-scene.ts";
+import { sandboxOf, underlayOf } from "./overlay-fixture.ts";
+import { type AttackPath, attackPaths, socketVariants } from "./tunnel-attack-paths.ts";
 import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
-import { type TunnelFixture, withTunnelFixture } from "./tunnel-scene.ts";
-import { type AttackPath, attackPaths, socketVariants } from "./tunnel-ways.ts";
+import { type TunnelFixture, withTunnelFixture } from "./tunnel-fixture.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan", "ipvlan", "ESP");

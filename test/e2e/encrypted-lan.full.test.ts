@@ -1,5 +1,5 @@
-import { overlayOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
 import { lanOverlayTest } from "./lan-overlay-tests.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan", "ESP");

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { RawLink } from "../packets/index.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { RawLink } from "../support/packets/index.ts";
 import { families } from "./attack.ts";
 import { uplink } from "./lan.ts";
-import { reachAll, withOverlay } from "./overlay-scene.ts";
+import { reachAll, withOverlay } from "./overlay-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge", "ESP");
 

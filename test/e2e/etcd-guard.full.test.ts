@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isIpv4, parseAddress } from "../../src/core/index.ts";
-import { inNetnsAt, socketAddress, sys } from "../../src/kernel/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import type { TestNetns } from "../netns-fixture.ts";
+import { inNetnsAt, socketAddress, sys } from "../../src/linux/kernel/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import { families } from "./attack.ts";
-import { underlayOf } from "./overlay-scene.ts";
-import { withTunnelFixture } from "./tunnel-scene.ts";
+import { underlayOf } from "./overlay-fixture.ts";
+import { withTunnelFixture } from "./tunnel-fixture.ts";
 import { until } from "./until.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");

@@ -14,8 +14,8 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { repositoryDir } from "../fixture-file.ts";
-import { withNetns } from "../netns-fixture.ts";
+import { repositoryDir } from "../support/fixture-file.ts";
+import { withNetns } from "../support/netns-fixture.ts";
 import { lines, linksIn } from "./test-host.ts";
 
 function example(name: string): string {

@@ -4,8 +4,8 @@ import { symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { Controller, isWeftError } from "../../src/index.ts";
-import { createNetns, removeNetns, unmountPrivateDir } from "../../src/kernel/index.ts";
-import type { TestNetns } from "../netns-fixture.ts";
+import { createNetns, removeNetns, unmountPrivateDir } from "../../src/linux/kernel/index.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import { withHost } from "./test-host.ts";
 
 function linkNames(netns: TestNetns): readonly string[] {

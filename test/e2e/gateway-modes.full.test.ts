@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
 import type { Network } from "../../src/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
 import type { Agent } from "./agent.ts";
 import { agentPort, type Protocol } from "./agent-protocol.ts";
 import { families } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
 import { addressesOf, type PlainAddresses, subnetsOf } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { suite, test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
 import type { Network, Sandbox } from "../../src/index.ts";
-import type { TestNetns } from "../netns-fixture.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import type { Agent } from "./agent.ts";
 import type { Protocol } from "./agent-protocol.ts";
 import { addressesOf, gatewaysOf, type PlainAddresses, subnetsOf } from "./sandbox-addresses.ts";

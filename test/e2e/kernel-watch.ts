@@ -1,11 +1,11 @@
-import { inNetnsAt } from "../../src/kernel/index.ts";
+import { inNetnsAt } from "../../src/linux/kernel/index.ts";
 import {
   MulticastSocket,
   NETLINK_ROUTE,
   NetlinkSocket,
   nftables,
   rtnetlink,
-} from "../../src/kernel/netlink/index.ts";
+} from "../../src/linux/kernel/netlink/index.ts";
 
 const NETLINK_NETFILTER = 12;
 const groups = [

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MacAddress, macFromBytes, nodeMac, parseMac } from "../../src/core/index.ts";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
 import {
   allNodes,
   broadcastMac,
@@ -15,10 +15,10 @@ import {
   udp,
   vxlanPayload,
   vxlanPort,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { families, labeled } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
-import { withCapture } from "./ears.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
+import { withCapture } from "./capture.ts";
 import {
   gatewaysOf,
   neighbourAddresses,
@@ -30,8 +30,8 @@ import {
   underlayOf,
   vni,
   withOverlay,
-} from "./overlay-scene.ts";
-import { nextSourcePort, reservedMacs } from "./tunnel-ways.ts";
+} from "./overlay-fixture.ts";
+import { nextSourcePort, reservedMacs } from "./tunnel-attack-paths.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

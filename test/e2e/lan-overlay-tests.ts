@@ -1,21 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { floodFindings } from "../../src/explain/doctor/flood-findings.ts";
-import { LinuxFacts } from "../../src/facts/index.ts";
-import { broadcastMac, frame, packet, RawLink, sendFrom, udp } from "../packets/index.ts";
-import { runProgram } from "../peers/programs.ts";
+import { floodFindings } from "../../src/diagnostics/doctor/flood-findings.ts";
+import { LinuxFacts } from "../../src/linux/facts/index.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { broadcastMac, frame, packet, RawLink, sendFrom, udp } from "../support/packets/index.ts";
+import { runProgram } from "../support/peers/programs.ts";
 import type { Agent } from "./agent.ts";
 import { type FamilyName, families, labeled, labelsIn } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
-import { withCapture } from "./ears.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
+import { withCapture } from "./capture.ts";
 import {
   type OverlayFixture,
   type OverlayHost,
   sandboxOf,
   underlayOf,
   withOverlay,
-} from "./overlay-scene.ts";
+} from "./overlay-fixture.ts";
 import { until } from "./until.ts";
 
 const port = 5300;

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { vxlanPort } from "../packets/index.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { vxlanPort } from "../support/packets/index.ts";
 import { families } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
 import { lanOverlayTest } from "./lan-overlay-tests.ts";
+import { attackPaths } from "./tunnel-attack-paths.ts";
 import { openPaths } from "./tunnel-attacks.ts";
-import { withTunnelFixture } from "./tunnel-scene.ts";
-import { attackPaths } from "./tunnel-ways.ts";
+import { withTunnelFixture } from "./tunnel-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
 

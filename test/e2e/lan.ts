@@ -1,6 +1,6 @@
-import { bridgeOption } from "../../src/drivers/index.ts";
 import type { NetworkOptions } from "../../src/index.ts";
-import { type TestNetns, withNetns } from "../netns-fixture.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";

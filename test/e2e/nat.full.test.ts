@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { suite, test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
 import type { NetworkOptions } from "../../src/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
 import { advertiseRouter } from "./router-advertisement.ts";
 import { addressesOf, subnetsOf } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";

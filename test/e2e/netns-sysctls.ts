@@ -1,6 +1,6 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { TestNetns } from "../netns-fixture.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 
 /** The directories under /proc/sys/net that hold per-interface settings. */
 const linkDirs = ["ipv4/conf", "ipv6/conf"] as const;

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
-import { docker29Rules } from "../peers/docker-nftables.ts";
+import { docker29Rules } from "../support/peers/docker-nftables.ts";
 import type { Agent } from "./agent.ts";
 import { agentPort } from "./agent-protocol.ts";
 import { type TestHost, withHost } from "./test-host.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import type { Sandbox } from "../../src/index.ts";
-import { changedRules, foreignRules, loadFirewalld, loadUfw } from "../peers/firewalls.ts";
+import { changedRules, foreignRules, loadFirewalld, loadUfw } from "../support/peers/firewalls.ts";
 import type { Agent } from "./agent.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";

@@ -6,8 +6,8 @@ import {
   parseIpv4,
   runAll,
 } from "../../src/core/index.ts";
-import { isKernelError, openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
+import { isKernelError, openUdpTo, sendDatagram } from "../../src/linux/kernel/index.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
 import {
   frame,
   linkOf,
@@ -18,7 +18,7 @@ import {
   vxlan,
   vxlanPayload,
   vxlanPort,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { type FamilyName, families, labeled, labelsIn } from "./attack.ts";
 import { uplink } from "./lan.ts";
 import {
@@ -31,7 +31,7 @@ import {
   sandboxOf,
   underlayOf,
   vni,
-} from "./overlay-scene.ts";
+} from "./overlay-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 

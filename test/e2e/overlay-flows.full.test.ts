@@ -1,13 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MacAddress, nodeMac, parseAddress } from "../../src/core/index.ts";
-import { openUdpTo, sendDatagram } from "../../src/kernel/index.ts";
-import * as sys from "../../src/kernel/syscalls.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { broadcastMac, echoRequest, type IpPayload, linkOf, packet, tcp, udp } from "../packets/index.ts";
+import { openUdpTo, sendDatagram } from "../../src/linux/kernel/index.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import {
+  broadcastMac,
+  echoRequest,
+  type IpPayload,
+  linkOf,
+  packet,
+  tcp,
+  udp,
+} from "../support/packets/index.ts";
 import { type FamilyName, families, labeled } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
-import { withCapture } from "./ears.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
+import { withCapture } from "./capture.ts";
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
@@ -18,8 +26,8 @@ import {
   sandboxOf,
   underlayOf,
   withOverlay,
-} from "./overlay-scene.ts";
-import { sendRaw } from "./tunnel-ways.ts";
+} from "./overlay-fixture.ts";
+import { sendRaw } from "./tunnel-attack-paths.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
-import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
+import { conntrack, NETLINK_NETFILTER } from "../../src/linux/kernel/netlink/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
 import { families } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
 import { OverlayAttackers } from "./overlay-attacks.ts";
-import { gatewaysOf, type OverlayHost, reachAll, sandboxOf, withOverlay } from "./overlay-scene.ts";
+import { gatewaysOf, type OverlayHost, reachAll, sandboxOf, withOverlay } from "./overlay-fixture.ts";
 import { linksIn } from "./test-host.ts";
 
 needsKernel("vxlan", "nftables bridge");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { suite, test } from "node:test";
-import type { TestNetns } from "../netns-fixture.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import type { Agent } from "./agent.ts";
 import { addressesOf, gatewaysOf, type PlainAddresses, subnetsOf } from "./sandbox-addresses.ts";
 import { type TestHost, withHost } from "./test-host.ts";

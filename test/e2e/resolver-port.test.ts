@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseIpv4 } from "../../src/core/index.ts";
-import { closeFd, openUdpAndTcp } from "../../src/kernel/index.ts";
+import { closeFd, openUdpAndTcp } from "../../src/linux/kernel/index.ts";
 import { withHost } from "./test-host.ts";
 
 const resolverPort = 61053;

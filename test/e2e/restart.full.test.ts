@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { startTicksOf } from "./daemon/process-traces.ts";
+import { startTicksOf } from "./daemon/daemon-processes.ts";
 import { inventoryOf } from "./inventory.ts";
 import { KernelWatch } from "./kernel-watch.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
@@ -28,7 +28,7 @@ interface Killed extends ChildReport {
 /** Creates networks and sandboxes in a child process, kills it once idle, and returns its report. */
 async function populateAndKill(host: TestHost): Promise<Killed> {
   const output = join(host.dir, "output");
-  const program = fileURLToPath(new URL("./holder-program.js", import.meta.url));
+  const program = fileURLToPath(new URL("./controller-program.js", import.meta.url));
   const argument = JSON.stringify({ options: host.options, output });
   const child = host.netns.start(process.execPath, [program, argument], {
     stdio: ["ignore", "pipe", "inherit"],

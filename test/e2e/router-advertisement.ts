@@ -1,4 +1,4 @@
-import type { TestNetns } from "../netns-fixture.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import {
   allNodes,
   frame,
@@ -7,7 +7,7 @@ import {
   RawLink,
   type RouterAdvert,
   routerAdvertisement,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { linkLocalOf } from "./sandbox-addresses.ts";
 
 /** Advertises `netns` as a default router on interface `name`, with a 30-minute lifetime. */

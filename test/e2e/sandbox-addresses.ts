@@ -1,6 +1,6 @@
 import { shortId } from "../../src/core/index.ts";
 import type { Network, Sandbox } from "../../src/index.ts";
-import type { TestNetns } from "../netns-fixture.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 
 /** An endpoint's addresses without prefix lengths. A missing family is an empty string. */
 export interface PlainAddresses {

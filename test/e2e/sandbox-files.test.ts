@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { suite, test } from "node:test";
-import type { NewSandbox } from "../../src/cnm/index.ts";
+import type { NewSandbox } from "../../src/network/cnm/index.ts";
 import type { Agent } from "./agent.ts";
 import { addressesOf } from "./sandbox-addresses.ts";
 import { lines, withHost } from "./test-host.ts";

@@ -1,6 +1,6 @@
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import type { Sandbox } from "../../src/index.ts";
-import { inNetnsAt } from "../../src/kernel/index.ts";
+import { inNetnsAt } from "../../src/linux/kernel/index.ts";
 
 /** Bind-mounts the sandbox's files over the host's, then execs the command. */
 const script = `

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { schema } from "../../src/cnm/records/schema.ts";
+import { LmdbStore } from "../../src/core/store/index.ts";
 import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../../src/index.ts";
-import { LmdbStore } from "../../src/store/index.ts";
+import { schema } from "../../src/network/cnm/records/schema.ts";
 
 export interface StoreContents {
   readonly networks: readonly NetworkRecord[];
@@ -17,10 +17,10 @@ export interface StoreContents {
 export async function readStore(root: string): Promise<StoreContents> {
   const store = await LmdbStore.open({ path: join(root, "store"), schema });
   try {
-    const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/cnm
+    const below = <T>(dir: string) => [...store.range(dir)].map(({ value }) => value as T); // from src/network/cnm
     const leases = [...store.range("ipam/")].map(({ key, value }) => ({
       key,
-      owner: (value as { readonly owner: string }).owner, // see src/ipam/ledger.ts
+      owner: (value as { readonly owner: string }).owner, // see src/network/ipam/ledger.ts
     }));
     const known = ["networks/", "endpoints/", "sandboxes/", "ipam/"];
     const keys = [...store.range("")].map(({ key }) => key);

@@ -2,14 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../src/core/index.ts";
-import { overlayOption } from "../../src/drivers/index.ts";
-import { overlayFacts } from "../drivers/overlay/overlay-facts.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { type NamedNetns, namedNetns } from "../place.ts";
+import { overlayOption } from "../../src/network/drivers/index.ts";
+import { overlayFacts } from "../network/drivers/overlay/overlay-facts.ts";
+import { type NamedNetns, namedNetns } from "../support/named-netns.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
 import { uplink } from "./lan.ts";
-import { ask, taskPort } from "./services/conversation.ts";
+import { ask, taskPort } from "./services/flow-client.ts";
 import { taskOf, withTaskServers } from "./services/task-servers.ts";
-import { setWeight, vips, webOn } from "./services/vip-scene.ts";
+import { setWeight, vips, webOn } from "./services/vip-fixture.ts";
 import { type TestHost, withHost } from "./test-host.ts";
 import { until } from "./until.ts";
 

@@ -13,13 +13,13 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { openDeps } from "../../src/cnm/index.ts";
 import { runAll } from "../../src/core/index.ts";
-import { announcementType, type OverlayFacts } from "../../src/drivers/index.ts";
 import { Controller, type ControllerEvent, type ControllerOptions, type Sandbox } from "../../src/index.ts";
-import { unmountPrivateDir } from "../../src/kernel/index.ts";
-import { type HeldHandler, heldRanks } from "../../src/reconciler/index.ts";
-import { type TestNetns, withNetns } from "../netns-fixture.ts";
+import { unmountPrivateDir } from "../../src/linux/kernel/index.ts";
+import { type HeldHandler, heldRanks } from "../../src/linux/reconciler/index.ts";
+import { openDeps } from "../../src/network/cnm/index.ts";
+import { announcementType, type OverlayFacts } from "../../src/network/drivers/index.ts";
+import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "./agent.ts";
 import { startInSandbox } from "./sandbox-program.ts";
 

@@ -1,10 +1,10 @@
 import { macFromIpv4, parseIpv4 } from "../../src/core/index.ts";
-import { frame, packet, sendFrom, udp, vxlanPayload } from "../packets/index.ts";
+import { frame, packet, sendFrom, udp, vxlanPayload } from "../support/packets/index.ts";
 import { labeled } from "./attack.ts";
-import { type WaitForLabels, withCapture } from "./ears.ts";
-import { neighbourAddresses, sandboxOf, vni } from "./overlay-scene.ts";
-import type { TunnelFixture } from "./tunnel-scene.ts";
-import type { AttackPath } from "./tunnel-ways.ts";
+import { type WaitForLabels, withCapture } from "./capture.ts";
+import { neighbourAddresses, sandboxOf, vni } from "./overlay-fixture.ts";
+import type { AttackPath } from "./tunnel-attack-paths.ts";
+import type { TunnelFixture } from "./tunnel-fixture.ts";
 
 /** A port with no listener. Raw sockets still capture the packets sent to it. */
 export const quietPort = 9;

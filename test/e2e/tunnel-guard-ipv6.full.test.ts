@@ -1,4 +1,4 @@
-import { needsKernel } from "../needs-kernel.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
 import { tunnelGuardTests } from "./tunnel-guard-tests.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");

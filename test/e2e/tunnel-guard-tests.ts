@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type MacAddress, nodeMac, parseMac } from "../../src/core/index.ts";
-import { conntrack, NETLINK_NETFILTER } from "../../src/kernel/netlink/index.ts";
-import type { TestNetns } from "../netns-fixture.ts";
+import { conntrack, NETLINK_NETFILTER } from "../../src/linux/kernel/netlink/index.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import {
   fragmentAt,
   frame,
@@ -13,11 +13,11 @@ import {
   udp,
   vxlanPayload,
   vxlanPort,
-} from "../packets/index.ts";
+} from "../support/packets/index.ts";
 import { type families, labeled } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
-import { checksumAttacks, computeChecksums } from "./checksum-ways.ts";
-import { withCapture } from "./ears.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
+import { withCapture } from "./capture.ts";
+import { checksumAttacks, computeChecksums } from "./checksum-attacks.ts";
 import { uplink } from "./lan.ts";
 import {
   neighbourAddresses,
@@ -27,9 +27,7 @@ import {
   outsiderPort,
   sandboxOf,
   underlayOf,
-} from "./overlay-scene.ts";
-import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
-import { foreignBridge, type TunnelFixture, withTunnelFixture } from "./tunnel-scene.ts";
+} from "./overlay-fixture.ts";
 import {
   type AttackPath,
   attackPaths,
@@ -37,7 +35,9 @@ import {
   reservedMacs,
   sendRaw,
   viaSocket,
-} from "./tunnel-ways.ts";
+} from "./tunnel-attack-paths.ts";
+import { deleteTables, openPaths, quietPort, untilOpen, untilOthersReached } from "./tunnel-attacks.ts";
+import { foreignBridge, type TunnelFixture, withTunnelFixture } from "./tunnel-fixture.ts";
 import { until } from "./until.ts";
 
 /** Tunnel packets must bypass conntrack, or a sandbox's masqueraded flow could match and receive them. */

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { needsKernel } from "../needs-kernel.ts";
-import { sendFrom } from "../packets/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { sendFrom } from "../support/packets/index.ts";
 import { labeled } from "./attack.ts";
-import { ipv6HeaderAttacks } from "./checksum-ways.ts";
-import { withCapture } from "./ears.ts";
-import { sandboxOf } from "./overlay-scene.ts";
+import { withCapture } from "./capture.ts";
+import { ipv6HeaderAttacks } from "./checksum-attacks.ts";
+import { sandboxOf } from "./overlay-fixture.ts";
 import { openPaths, untilOpen } from "./tunnel-attacks.ts";
+import { withTunnelFixture } from "./tunnel-fixture.ts";
 import { tunnelGuardTests } from "./tunnel-guard-tests.ts";
-import { withTunnelFixture } from "./tunnel-scene.ts";
 
 needsKernel("vxlan", "nftables bridge", "macvlan");
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { MacAddress } from "../../src/core/index.ts";
-import { bridgeOption } from "../../src/drivers/index.ts";
-import { frame, linkOf, packet, RawHost, RawLink, udp } from "../packets/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { frame, linkOf, packet, RawHost, RawLink, udp } from "../support/packets/index.ts";
 import { families, labeled, labelsIn } from "./attack.ts";
-import { setBridgeNetfilter } from "./attack-scene.ts";
+import { setBridgeNetfilter } from "./attack-fixture.ts";
 import {
   internetAddresses,
   type Lan,

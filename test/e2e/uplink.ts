@@ -1,5 +1,5 @@
 import { readFileSync, writeFileSync } from "node:fs";
-import type { TestNetns } from "../netns-fixture.ts";
+import type { TestNetns } from "../support/netns-fixture.ts";
 import type { PlainAddresses } from "./sandbox-addresses.ts";
 import type { TestHost } from "./test-host.ts";
 import { until } from "./until.ts";

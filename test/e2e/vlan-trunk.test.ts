@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { bridgeOption } from "../../src/drivers/index.ts";
-import { needsKernel } from "../needs-kernel.ts";
-import { type TestNetns, withNetns } from "../netns-fixture.ts";
-import { broadcastMac, frame, packet, RawLink, udp } from "../packets/index.ts";
+import { bridgeOption } from "../../src/network/drivers/index.ts";
+import { needsKernel } from "../support/needs-kernel.ts";
+import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
+import { broadcastMac, frame, packet, RawLink, udp } from "../support/packets/index.ts";
 import type { Agent } from "./agent.ts";
 import { families, labeled, labelsIn } from "./attack.ts";
 import { type Lan, plug, uplink, withLan } from "./lan.ts";

@@ -5,13 +5,13 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { pino } from "pino";
 import { NetworkCreate, type NetworkCreateInput } from "../../src/api/index.ts";
+import { HostNetworks } from "../../src/containers/networking/host-networks.ts";
 import { Attachments } from "../../src/engines/attachments.ts";
 import { HostEngines } from "../../src/engines/host-engines.ts";
-import { HostNetworks } from "../../src/networks/host-networks.ts";
 import { type ContainerFixture, containerTest } from "../containers/container-fixture.ts";
+import { noCluster } from "../containers/networking/no-cluster.ts";
 import { testJobs } from "../core/job-fixture.ts";
-import { FixedFacts } from "../facts/fixed-facts.ts";
-import { noCluster } from "../networks/no-cluster.ts";
+import { FixedFacts } from "../linux/facts/fixed-facts.ts";
 import { FakeEngine } from "./fake-engine.ts";
 
 /** The daemon's engine integration, wired to an in-memory kernel and a fake engine API. */

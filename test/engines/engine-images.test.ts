@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { pullImage } from "../../src/engines/engine-images.ts";
 import { DockerImages, digestViaDocker, EngineApi } from "../../src/engines/index.ts";
-import { temporaryDir } from "../store/temporary-folder.ts";
+import { temporaryDir } from "../core/store/temporary-dir.ts";
 
 const { signal } = new AbortController();
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import type { z } from "zod";
+import { MemoryStore } from "../../src/core/store/index.ts";
 import { EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
-import { MemoryStore } from "../../src/store/index.ts";
 
 const name = "example.org/app:1";
 const image = { Id: "sha256:a1", RepoTags: [name], ParentId: "" };

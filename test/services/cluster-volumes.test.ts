@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { HostServices } from "../../src/services/index.ts";
-import { ServiceFixture } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 import { nfs, specWith, volume } from "./manager/stateful-world.ts";
 
 async function threeHosts() {

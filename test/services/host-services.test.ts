@@ -6,7 +6,7 @@ import { HostCluster } from "../../src/daemon/operations/host-cluster.ts";
 import { checkContainer } from "../../src/services/host-services.ts";
 import { Services } from "../../src/services/index.ts";
 import { findTasks } from "../../src/services/task-list.ts";
-import { ServiceFixture } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 
 function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: string): readonly string[] {
   const Ports = [{ Published: 8080, Target: 80, Mode }];

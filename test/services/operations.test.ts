@@ -9,7 +9,7 @@ import {
   StackSpec,
 } from "../../src/api/index.ts";
 import { HostServices, whereTasksRun } from "../../src/services/index.ts";
-import { ServiceFixture } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 
 const { signal } = new AbortController();
 const digest = `sha256:${"5d".repeat(32)}`;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runningTask, Services } from "../../src/services/index.ts";
-import { ServiceFixture } from "../cluster/node/service-scene.ts";
+import { ServiceFixture } from "../cluster/simulation/service-fixture.ts";
 
 test("resolves a service name to its lowest-slot running task on a reachable node", async () => {
   const fixture = await ServiceFixture.create(3);

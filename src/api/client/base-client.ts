@@ -1,8 +1,8 @@
 import { WeftError } from "../../core/index.ts";
+import { type Call, requestOf } from "./build-request.ts";
 import { Channel } from "./channel.ts";
 import { ApiConnection, type ApiRequest, type DaemonAddress } from "./connection.ts";
 import { checkLength, linesOf } from "./lines.ts";
-import { type Call, requestOf } from "./request-of.ts";
 
 export type ClientOptions = DaemonAddress & {
   /** Reuse connections for GET requests. Off by default, since a CLI command sends one request and exits. */

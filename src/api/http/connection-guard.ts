@@ -1,9 +1,9 @@
 import { type IncomingMessage, type Server, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
 import { WeftError } from "../../core/index.ts";
-import { errorBody, statusOf } from "./answers.ts";
-import { hasBody } from "./checked-request.ts";
 import type { HttpLimits, HttpLog } from "./http-options.ts";
+import { hasBody } from "./request-validation.ts";
+import { errorBody, statusOf } from "./responses.ts";
 
 /** How many over-limit connections get an error response at a time. The rest are dropped to save fds. */
 const maxPendingRejections = 64;

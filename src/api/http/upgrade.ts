@@ -3,7 +3,7 @@ import { type IncomingMessage, ServerResponse } from "node:http";
 import { WeftError } from "../../core/index.ts";
 import { peerHeader, upgradeProtocol } from "../channel-protocol.ts";
 import type { UpgradeHandler } from "../host-service.ts";
-import { type HttpExchange, hasBody } from "./checked-request.ts";
+import { type HttpExchange, hasBody } from "./request-validation.ts";
 import type { ResponseShape } from "./route.ts";
 import { expectStream } from "./tls-handshake.ts";
 

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { Policy } from "../../policy/index.ts";
+import { Policy } from "../../network/policy-rules/index.ts";
 import { Flow } from "./flow.ts";
 
 /** The body of POST /v1/policies. */

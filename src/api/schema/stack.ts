@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { Policy } from "../../policy/index.ts";
+import { Policy } from "../../network/policy-rules/index.ts";
 import { RegistryAccess } from "./image.ts";
 import { NetworkCreate } from "./network.ts";
 import { SecretCreate } from "./secret.ts";

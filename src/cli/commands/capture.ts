@@ -4,7 +4,7 @@ import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
-import { withContainerOrTask } from "./own-task.ts";
+import { withContainerOrTask } from "./resolve-task.ts";
 
 const help = `
 The format is pcapng. The capture ends with Ctrl-C, or with the container.

@@ -4,7 +4,7 @@ import { checkOf } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
-import type { OutputLine } from "../text/colour.ts";
+import type { OutputLine } from "../text/color.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";

@@ -49,7 +49,7 @@ interface RunningDaemon {
 async function runningDaemon(context: CliContext): Promise<RunningDaemon | undefined> {
   try {
     const { Pid, RootDir, RunDir } = await context.client.info();
-    const { lockHolder } = await import("../../kernel/index.ts");
+    const { lockHolder } = await import("../../linux/kernel/index.ts");
     if (lockHolder(join(RootDir, "lock")) !== Pid)
       throw new ExitError(
         1,

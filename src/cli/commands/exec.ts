@@ -8,7 +8,7 @@ import { followProcess } from "../foreground/follow-process.ts";
 import { SignalForwarder } from "../foreground/signal-forwarder.ts";
 import { processOptions } from "../options/container-options.ts";
 import { addFieldOptions, type FieldsOf } from "../weft-command.ts";
-import { withContainerOrAnyTask } from "./own-task.ts";
+import { withContainerOrAnyTask } from "./resolve-task.ts";
 
 export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)

@@ -33,7 +33,7 @@ export function graphCommand(command: Command, context: CliContext): void {
     .addHelpText("after", help)
     .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
       await context.client.ping();
-      const { FabricWatch, graphText } = await import("../../ui/index.ts"); // lazy, to keep CLI startup fast
+      const { FabricWatch, graphText } = await import("../ui/index.ts"); // lazy, to keep CLI startup fast
       const done = new AbortController();
       const watch = new FabricWatch(
         { daemon: () => context.clientOptions, clock: systemClock, random: systemRandom },

@@ -1,10 +1,9 @@
 // The first argument of `weft run` and `weft service create` is always an image, or an executable if --rootfs
 // is set.
 
-import { findExecutable } from "../../core/index.ts";
 import { delimiter, resolve } from "node:path";
 import type { Command } from "commander";
-import { messageOf } from "../../core/index.ts";
+import { findExecutable, messageOf } from "../../core/index.ts";
 import type { CliEnvironment } from "../context.ts";
 import { shellQuote } from "../options/shell-words.ts";
 import { commandPath } from "../weft-command.ts";
@@ -16,10 +15,7 @@ export function imageAndCommand(args: readonly string[], rootfs: string | undefi
 }
 
 /** Resolves a name to a host executable. Returns undefined if not found or if the daemon is remote. */
-export async function hostExecutable(
-  arg: string,
-  { env, cwd, isRemote }: CliEnvironment,
-): Promise<string | undefined> {
+export function hostExecutable(arg: string, { env, cwd, isRemote }: CliEnvironment): string | undefined {
   if (isRemote) return undefined;
   return arg.includes("/")
     ? findExecutable(resolve(cwd(), arg), ["/"])
@@ -27,14 +23,14 @@ export async function hostExecutable(
 }
 
 /** Formats an image error, suggesting `--rootfs /` if the image name matches a host executable. */
-export async function withRootfsHint(
+export function withRootfsHint(
   problem: unknown,
   command: Command,
   args: readonly string[],
   environment: CliEnvironment,
-): Promise<string> {
+): string {
   const [name = ""] = args;
-  if ((await hostExecutable(name, environment)) === undefined) return messageOf(problem);
+  if (hostExecutable(name, environment) === undefined) return messageOf(problem);
   const options = (command.parent?.args ?? []).slice(1, -args.length).filter((arg) => arg !== "--");
   const line = [...options, "--rootfs", "/", ...args].map(shellQuote);
   return `${messageOf(problem)}; to run this host's ${name} instead: ${commandPath(command)} ${line.join(" ")}`;

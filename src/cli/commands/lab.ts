@@ -1,14 +1,14 @@
 import { resolve } from "node:path";
 import { type Command, InvalidArgumentError } from "commander";
 import type { ExecCreateInput } from "../../api/index.ts";
+import type { ExecInit } from "../../containers/runtime/index.ts";
 import { compact, defaultLabDir } from "../../core/index.ts";
-import type { Lab, LabNode, LabNodeState } from "../../lab/index.ts";
-import type { ExecInit } from "../../runtime/index.ts";
 import type { CliContext } from "../context.ts";
 import { requireLinux } from "../contexts/local-only.ts";
 import { localHost } from "../contexts/selected-daemon.ts";
 import { UsageError } from "../failures.ts";
 import { requireRoot } from "../foreground/attach.ts";
+import type { Lab, LabNode, LabNodeState } from "../lab/index.ts";
 import { processOptions } from "../options/container-options.ts";
 import {
   addColumnFilter,
@@ -91,7 +91,7 @@ function dirOf({ environment }: CliContext): string {
 }
 
 async function openLab(context: CliContext): Promise<Lab> {
-  const { Lab } = await import("../../lab/index.ts"); // lazy, to keep CLI startup fast
+  const { Lab } = await import("../lab/index.ts"); // lazy, to keep CLI startup fast
   return new Lab(dirOf(context));
 }
 
@@ -110,7 +110,7 @@ function upCommand(command: Command, context: CliContext): void {
         readonly managers: number;
         readonly cluster: boolean;
       }) => {
-        const { createLab, maxNodes } = await import("../../lab/index.ts");
+        const { createLab, maxNodes } = await import("../lab/index.ts");
         if (nodes < 1 || nodes > maxNodes)
           throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${maxNodes}`);
         if (managers < 1 || managers > nodes)

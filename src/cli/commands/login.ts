@@ -1,6 +1,12 @@
 import { text } from "node:stream/consumers";
 import type { Command } from "commander";
-import { findLogin, hub, registryOf, removeLogin, saveLogin } from "../../images/registry/index.ts";
+import {
+  findLogin,
+  hub,
+  registryOf,
+  removeLogin,
+  saveLogin,
+} from "../../containers/images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 import { UsageError } from "../failures.ts";
 

@@ -6,7 +6,7 @@ import { UsageError } from "../failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { count } from "../weft-command.ts";
 import { timeFormats } from "./events.ts";
-import { withContainerOrAnyTask } from "./own-task.ts";
+import { withContainerOrAnyTask } from "./resolve-task.ts";
 
 /** Options shared by the `logs` commands. */
 export interface LogsOptions {

@@ -14,7 +14,7 @@ import {
   type ListingOptions,
   listingRenderer,
 } from "../text/listing.ts";
-import { failWithLocations, withLocation } from "../text/places.ts";
+import { failWithLocations, withLocation } from "../text/locations.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 import { collect } from "../weft-command.ts";

@@ -62,9 +62,9 @@ function defineCreation(command: Command, context: CliContext, { start }: { read
       };
       if (Image !== undefined && options.pull !== "never" && !context.isPlanning)
         await pull(context, Image, { IfMissing: options.pull !== "always", quiet: options.quiet }).catch(
-          async (cause: unknown) => {
+          (cause: unknown) => {
             if (isWeftError(cause) && cause.code.startsWith("DAEMON_")) throw cause;
-            throw new ExitError(start ? 125 : 1, await withRootfsHint(cause, command, args, environment), {
+            throw new ExitError(start ? 125 : 1, withRootfsHint(cause, command, args, environment), {
               cause,
             });
           },
@@ -99,7 +99,7 @@ async function withPathHint(
   program: string,
   environment: CliEnvironment,
 ): Promise<WeftError> {
-  const path = program.includes("/") ? undefined : await hostExecutable(program, environment);
+  const path = program.includes("/") ? undefined : hostExecutable(program, environment);
   if (path === undefined) return error;
   // Containers have their own /tmp and /run.
   const hint = /^\/(tmp|run)\//.test(path)

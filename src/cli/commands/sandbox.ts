@@ -6,7 +6,7 @@ import { UsageError } from "../failures.ts";
 import { addContainerOptions, type ContainerValues, containerRequest } from "../options/container-options.ts";
 import { count, markPlannable } from "../weft-command.ts";
 import { containerInspectCommand } from "./inspect.ts";
-import { rmCommand } from "./life.ts";
+import { rmCommand } from "./lifecycle.ts";
 import { sandboxListCommand } from "./ps.ts";
 
 export function sandboxCommand(command: Command, context: CliContext): void {

@@ -82,7 +82,7 @@ function createCommand(command: Command, context: CliContext): void {
         const created =
           given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
         const last = isUnresolved(created?.Spec.Container.Command.Image) ? Warnings.pop() : undefined;
-        await context.printCreated({ Id, Warnings: last ? [...Warnings, await explain(last)] : Warnings });
+        await context.printCreated({ Id, Warnings: last ? [...Warnings, explain(last)] : Warnings });
         await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
         if (!(cause instanceof ExitError) && !isWeftError(cause, "INVALID_NAME")) throw cause;
@@ -91,7 +91,7 @@ function createCommand(command: Command, context: CliContext): void {
           : (await context.client.tasks(Name).catch(() => [])).some(
               (task) => task.State === "rejected" && isUnresolved(task.Image),
             );
-        throw new ExitError(1, isAboutImage ? await explain(cause) : messageOf(cause), { cause });
+        throw new ExitError(1, isAboutImage ? explain(cause) : messageOf(cause), { cause });
       }
     });
 }

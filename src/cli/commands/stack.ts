@@ -14,7 +14,7 @@ import {
   listingRenderer,
   withFilter,
 } from "../text/listing.ts";
-import { failWithLocations, withLocation } from "../text/places.ts";
+import { failWithLocations, withLocation } from "../text/locations.ts";
 import { collect } from "../weft-command.ts";
 import { serviceListing } from "./service.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";

@@ -4,7 +4,7 @@ import { isClusterCheck } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
-import type { OutputLine } from "../text/colour.ts";
+import type { OutputLine } from "../text/color.ts";
 import { alignColumns } from "../text/listing.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";

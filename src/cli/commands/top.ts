@@ -3,7 +3,7 @@ import type { ContainerProcess } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
-import { withContainerOrTask } from "./own-task.ts";
+import { withContainerOrTask } from "./resolve-task.ts";
 
 const listing: Listing<ContainerProcess> = {
   columns: [

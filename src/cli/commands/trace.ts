@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError } from "commander";
 import type { Trace, TraceHop, TraceRequest } from "../../api/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError, UsageError } from "../failures.ts";
-import type { OutputLine } from "../text/colour.ts";
+import type { OutputLine } from "../text/color.ts";
 import { printable } from "../text/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
 

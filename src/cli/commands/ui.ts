@@ -46,7 +46,7 @@ export async function showUi(
   { listen, open }: UiOptions,
 ): Promise<void> {
   await new WeftClient(daemon()).ping();
-  const { servePage } = await import("../../ui/index.ts"); // lazy, to keep CLI startup fast
+  const { servePage } = await import("../ui/index.ts"); // lazy, to keep CLI startup fast
   const { listener, path, ticketPath } = servePage({ daemon, clock: systemClock, random: systemRandom });
   const server = process.getBuiltinModule("node:http").createServer(listener);
   const origin = `http://${hostPortOf(await listenOn(server, listen?.host ?? "127.0.0.1", listen?.port ?? 0))}`;

@@ -1,7 +1,7 @@
 // Parses network policies from standalone files or from `x-weft-policies` in a Compose file.
 
 import type { z } from "zod";
-import { Policy } from "../../policy/index.ts";
+import { Policy } from "../../network/policy-rules/index.ts";
 import { type Diagnostic, formatDiagnostics, formatLocation, parseDocuments } from "./compose-node.ts";
 import { ComposeValue } from "./compose-value.ts";
 

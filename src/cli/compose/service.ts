@@ -1,6 +1,6 @@
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
+import { parseImageName } from "../../containers/images/registry/index.ts";
 import { compact } from "../../core/index.ts";
-import { parseImageName } from "../../images/registry/index.ts";
 import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
 import type { ComposeValue } from "./compose-value.ts";
 import type { Declarations } from "./declarations.ts";

@@ -24,7 +24,7 @@ export class ServiceManager {
     const address = env[socketVariable];
     delete env[socketVariable];
     if (address === undefined || address === "") return new ServiceManager(undefined, onError);
-    const { sendUnixDatagram } = await import("../../kernel/index.ts");
+    const { sendUnixDatagram } = await import("../../linux/kernel/index.ts");
     return new ServiceManager((text) => sendUnixDatagram(address, Buffer.from(text)), onError);
   }
 

@@ -13,7 +13,7 @@ export async function spawnWeft(
   const [, program = ""] = process.argv;
   const start = () => spawn(process.execPath, ["--", program, ...args], options); // see main.ts
   if (netns === undefined) return start();
-  const { inNetnsAt } = await import("../../kernel/index.ts");
+  const { inNetnsAt } = await import("../../linux/kernel/index.ts");
   return inNetnsAt(netns, start);
 }
 

@@ -123,7 +123,7 @@ async function localConnector(
   start: boolean,
 ): Promise<(size: TerminalSize) => AttachedProcess> {
   // Loaded lazily, because it pulls in a native library that other commands don't need.
-  const { ContainerStreams, resizeTerminal } = await import("../../runtime/command-streams.ts");
+  const { ContainerStreams, resizeTerminal } = await import("../../containers/runtime/container-streams.ts");
   const { Id, Tty, Socket, Control } = containerConsole;
   const resize = ({ columns, rows }: TerminalSize) => resizeTerminal(Control, columns, rows);
   return (size) => {

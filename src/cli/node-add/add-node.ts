@@ -13,7 +13,7 @@ import {
   startDaemon,
   step,
 } from "./install-weft.ts";
-import { publicAddress } from "./reached-address.ts";
+import { publicAddress } from "./public-address.ts";
 import { RootShell } from "./root-shell.ts";
 
 /** Options for `weft node add`. */

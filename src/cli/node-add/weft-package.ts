@@ -3,7 +3,7 @@ import { basename } from "node:path";
 import { hostArchitecture, messageOf, WeftError, weftVersion } from "../../core/index.ts";
 import { UsageError } from "../failures.ts";
 
-/** Install directory and entry point of the packages built by scripts/package.mjs. */
+/** Install directory and entry point of the packages built by packaging/build.mjs. */
 export const installDir = "/usr/lib/weft";
 export const entryPoint = `${installDir}/dist/bundle/main.cjs`;
 

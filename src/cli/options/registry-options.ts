@@ -1,7 +1,7 @@
 import { type Command, Option } from "commander";
 import type { RegistryAccess } from "../../api/index.ts";
+import { findLogin, type ImageName, parseImageName } from "../../containers/images/registry/index.ts";
 import { isWeftError } from "../../core/index.ts";
-import { findLogin, type ImageName, parseImageName } from "../../images/registry/index.ts";
 import type { CliContext } from "../context.ts";
 
 /** Registry options for commands that deploy services. */

@@ -1,7 +1,7 @@
 // `weft policy suggest` generates least-privilege policies from observed flows.
 
 import type { Flow, FlowEnd } from "../../api/index.ts";
-import { type PolicyPeer, peerText } from "../../policy/index.ts";
+import { type PolicyPeer, peerText } from "../../network/policy-rules/index.ts";
 
 /** The network to generate policies for. */
 export interface SuggestedNetwork {

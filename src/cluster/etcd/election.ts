@@ -1,5 +1,5 @@
 import type { Clock, Jobs } from "../../core/index.ts";
-import { type EtcdClient, toEtcd } from "../../store/index.ts";
+import { type EtcdClient, toEtcd } from "../../core/store/index.ts";
 
 /** A manager's view of the leader election. Only the leader runs leader jobs. */
 export type Leadership = "leader" | "follower" | "no quorum";

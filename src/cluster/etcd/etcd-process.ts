@@ -1,13 +1,12 @@
-import { findBinary } from "../../core/index.ts";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { type Clock, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
-import { lockHolder } from "../../kernel/index.ts";
-import { EtcdClient } from "../../store/index.ts";
-import { etcdName, type NodeCredentials } from "../identity/index.ts";
+import { type Clock, findBinary, type Id, type Jobs, messageOf, WeftError } from "../../core/index.ts";
+import { EtcdClient } from "../../core/store/index.ts";
+import { lockHolder } from "../../linux/kernel/index.ts";
+import { etcdName, type NodeCredentials } from "../certificates/index.ts";
 
 /** Configuration of the local etcd member. */
 export interface EtcdConfig {

@@ -10,18 +10,18 @@ import {
   type StoreReader,
   type Transaction,
   writeBatched,
-} from "../../store/index.ts";
-import type { AnyTable } from "../cluster-table.ts";
-import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../wireguard/relays.ts";
-import { skipAhead } from "./addresses.ts";
-import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "./cluster-records.ts";
-import { resetKeyring } from "./keyring.ts";
+} from "../../core/store/index.ts";
+import { singleUseTokenTable } from "../ca/single-use-tokens.ts";
+import { openKeys } from "../membership/node-keys.ts";
+import { nodeOf, removeNode } from "../membership/nodes.ts";
+import { topologyIn, whyRelayIsNeeded, withRelayBlock } from "../membership/relays.ts";
+import { skipAhead } from "../records/addresses.ts";
+import { clusterTable, fabricIn, fabricTable, newSecret, settingsKey } from "../records/cluster-records.ts";
+import type { AnyTable } from "../records/cluster-table.ts";
+import { resetKeyring } from "../records/keyring.ts";
+import { awaitingReconnect, livenessTable, statusOf, statusTables } from "../records/node-status.ts";
+import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "../records/records.ts";
 import type { Manager } from "./manager.ts";
-import { openKeys } from "./node-keys.ts";
-import { awaitingReconnect, livenessTable, statusOf, statusTables } from "./node-status.ts";
-import { nodeOf, removeNode } from "./nodes.ts";
-import { type NodeRecord, networkTable, nodeTable, removedManagerTable } from "./records.ts";
-import { singleUseTokenTable } from "./single-use-tokens.ts";
 
 /**
  * A backup is in JSON Lines format: this header, followed by chunks of entries. Each line is a separate gzip

@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import type { Clock } from "../../core/index.ts";
-import { Quota } from "./quota.ts";
+import { Quota } from "../rpc/quota.ts";
 
 /** The most connections of a pool on which no node was admitted yet. A joining node needs two, for some ms each. */
 const maxWaiting = 256;

@@ -1,6 +1,6 @@
 import type { Server } from "node:net";
 import { type IpAddress, isIpv4, minMtu, WeftError } from "../../core/index.ts";
-import { isKernelError, socketAddress, sys } from "../../kernel/index.ts";
+import { isKernelError, socketAddress, sys } from "../../linux/kernel/index.ts";
 
 /** Node's default, which server.listen() reapplies. Clients would time out in a longer queue. */
 const backlog = 511;

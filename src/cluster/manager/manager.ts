@@ -8,12 +8,20 @@ import {
   type Random,
   WeftError,
 } from "../../core/index.ts";
-import { type AddressPoolConfig, parseAddressPools } from "../../ipam/index.ts";
-import type { Store } from "../../store/index.ts";
-import type { AnyTable } from "../cluster-table.ts";
+import type { Store } from "../../core/store/index.ts";
+import { type AddressPoolConfig, parseAddressPools } from "../../network/ipam/index.ts";
+import { Authority } from "../ca/authority.ts";
+import { certificatesOf, newTokens, Rotation, sanitizeHeartbeat } from "../ca/rotation.ts";
+import { caLifetime, createCa, defaultLifetime } from "../certificates/index.ts";
 import type { ClusterFeature, ManagerDeps } from "../feature.ts";
-import { caLifetime, createCa, defaultLifetime } from "../identity/index.ts";
-import { untilAllocated } from "../plugins/orders.ts";
+import { AddressReports } from "../ipam/address-reports.ts";
+import { type AllocationRequest, allocateAddresses } from "../ipam/allocate-addresses.ts";
+import { untilAllocated } from "../ipam/orders.ts";
+import { addNetwork, type ClusterNetworkRequest } from "../ipam/subnets.ts";
+import { LivenessMonitor } from "../liveness/liveness-monitor.ts";
+import { checkLatestKey } from "../membership/node-keys.ts";
+import { type NodeChange, nodeOf, removeNode, updateNode, updateNodeInfo } from "../membership/nodes.ts";
+import { releaseRetired, removeNetwork } from "../membership/remove-network.ts";
 import type {
   AddressesRequest,
   AddressesResponse,
@@ -21,11 +29,7 @@ import type {
   NodeInfo,
   ShutdownNotice,
 } from "../protocol.ts";
-import { DialBacks } from "../questions/dial-backs.ts";
-import type { Inbox } from "../questions/inbox.ts";
-import { AddressReports } from "./address-reports.ts";
-import { holdsAddresses, subscribe } from "./addresses.ts";
-import { Authority } from "./authority.ts";
+import { holdsAddresses, subscribe } from "../records/addresses.ts";
 import {
   type ClusterRecord,
   clusterIn,
@@ -35,10 +39,9 @@ import {
   fabricTable,
   newSecret,
   settingsKey,
-} from "./cluster-records.ts";
-import { type AllocationRequest, allocateAddresses } from "./give-addresses.ts";
-import { newKeyring } from "./keyring.ts";
-import { checkLatestKey } from "./node-keys.ts";
+} from "../records/cluster-records.ts";
+import type { AnyTable } from "../records/cluster-table.ts";
+import { newKeyring } from "../records/keyring.ts";
 import {
   changesStatus,
   defaultTimes,
@@ -47,14 +50,17 @@ import {
   recordHeartbeat,
   shutdownNoticeTable,
   statusOf,
-} from "./node-status.ts";
-import { LivenessMonitor } from "./node-watch.ts";
-import { type NodeChange, nodeOf, removeNode, updateNode, updateNodeInfo } from "./nodes.ts";
+} from "../records/node-status.ts";
+import {
+  type ClusterNetwork,
+  type NodeRecord,
+  networkIn,
+  networkTable,
+  nodeTable,
+} from "../records/records.ts";
+import { DialBacks } from "../rpc/dial-backs.ts";
+import type { Inbox } from "../rpc/inbox.ts";
 import { RecordStreams } from "./record-stream.ts";
-import { type ClusterNetwork, type NodeRecord, networkIn, networkTable, nodeTable } from "./records.ts";
-import { releaseRetired, removeNetwork } from "./remove-network.ts";
-import { certificatesOf, newTokens, Rotation, sanitizeHeartbeat } from "./rotation.ts";
-import { addNetwork, type ClusterNetworkRequest } from "./subnets.ts";
 import { tablesWith } from "./tables.ts";
 
 const hour = 3_600_000;

@@ -1,9 +1,11 @@
-import { heavyTokens } from "./quota.ts";
 import type { RequestHead, UpgradeHandler } from "../../api/index.ts";
 import { type Clock, type Id, isId, isWeftError, shortId, WeftError } from "../../core/index.ts";
-import { markCaughtUp } from "../etcd/members.ts";
+import type { TlsPeer } from "../certificates/index.ts";
 import type { NodeRequest } from "../feature.ts";
-import type { TlsPeer } from "../identity/index.ts";
+import { type DaemonInstance, isNewInstance, recordInstance, rejectClone } from "../membership/clones.ts";
+import { markCaughtUp } from "../membership/etcd-members.ts";
+import { checkKey, holderAt, homesOf, sourceOfKey } from "../membership/node-keys.ts";
+import { nodeOf } from "../membership/nodes.ts";
 import type {
   AddressesRequest,
   AddressesResponse,
@@ -17,16 +19,13 @@ import type {
   RenewResponse,
   ShutdownNotice,
 } from "../protocol.ts";
-import type { AnswerBatch, AnswerReceipt } from "../questions/question.ts";
-import { type DaemonInstance, isNewInstance, recordInstance, rejectClone } from "./clones.ts";
-import { fabricIn } from "./cluster-records.ts";
+import { fabricIn } from "../records/cluster-records.ts";
+import { nodeTable } from "../records/records.ts";
+import type { AnswerBatch, AnswerReceipt } from "../rpc/question.ts";
+import { heavyTokens, Quota } from "../rpc/quota.ts";
+import { Turns } from "../rpc/turns.ts";
 import type { Manager } from "./manager.ts";
-import { checkKey, holderAt, homesOf, sourceOfKey } from "./node-keys.ts";
-import { nodeOf } from "./nodes.ts";
-import { Quota } from "./quota.ts";
-import { nodeTable } from "./records.ts";
-import { RejectionLog, type WarningLog } from "./refusal-log.ts";
-import { Turns } from "./turns.ts";
+import { RejectionLog, type WarningLog } from "./rejection-log.ts";
 
 /** The connection a request arrived on. */
 export interface NodeConnection {

@@ -1,6 +1,6 @@
 import type { Id } from "../../core/index.ts";
-import type { StoreEntry, StoreKey, StoreReader } from "../../store/index.ts";
-import type { AnyTable, Audience } from "../cluster-table.ts";
+import type { StoreEntry, StoreKey, StoreReader } from "../../core/store/index.ts";
+import type { AnyTable, Audience } from "../records/cluster-table.ts";
 
 /** A record's recipients: its table's audience, plus a node or topic ID where applicable. */
 export type RecordScope = `${Audience} ${string}`;

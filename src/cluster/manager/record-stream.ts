@@ -1,11 +1,11 @@
 import type { Clock, Id, Unsubscribe } from "../../core/index.ts";
-import type { Store, StoreKey } from "../../store/index.ts";
-import type { AnyTable } from "../cluster-table.ts";
-import { firstMessage } from "../known-records.ts";
+import type { Store, StoreKey } from "../../core/store/index.ts";
 import type { RecordChanges } from "../protocol.ts";
+import type { AnyTable } from "../records/cluster-table.ts";
+import { firstMessage } from "../records/known-records.ts";
+import { Quota } from "../rpc/quota.ts";
 import { NodeView, type RecordScope, scopeOf } from "./node-view.ts";
-import { Quota } from "./quota.ts";
-import { TickBudget } from "./turn-budget.ts";
+import { TickBudget } from "./tick-budget.ts";
 
 /** Records sent per event-loop iteration (about 20 ms), and per-message overhead in records. */
 const recordsPerTick = 4000;

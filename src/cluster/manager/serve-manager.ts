@@ -1,10 +1,9 @@
-import { heavyTokens } from "./quota.ts";
 import type { TLSSocket } from "node:tls";
 import { type AnyRoute, Application, type HttpLog, serveTls, type TlsServer } from "../../api/index.ts";
 import { type Clock, compact, isWeftError, parseAddress, systemClock } from "../../core/index.ts";
+import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../certificates/index.ts";
 import type { ClusterFeature } from "../feature.ts";
-import { handshakeLimits, type NodeCredentials, peerOf, serverTls } from "../identity/index.ts";
-import type { ManagerRoute } from "../manager-route.ts";
+import { holderAt, homesOf } from "../membership/node-keys.ts";
 import {
   digestLength,
   maxKnown,
@@ -12,13 +11,14 @@ import {
   RecordChanges,
   RecordsRequest,
 } from "../protocol.ts";
+import type { ManagerRoute } from "../rpc/manager-route.ts";
+import { heavyTokens } from "../rpc/quota.ts";
+import { dialBackPath, managerRoutes, recordsPath } from "../rpc/routes.ts";
 import { ConnectionLimits, sourceOf } from "./connection-limits.ts";
 import { listenForNodes } from "./listener.ts";
 import type { Manager } from "./manager.ts";
-import { holderAt, homesOf } from "./node-keys.ts";
 import { createSessionDeps, NodeSession } from "./node-session.ts";
-import type { WarningLog } from "./refusal-log.ts";
-import { dialBackPath, managerRoutes, recordsPath } from "./routes.ts";
+import type { WarningLog } from "./rejection-log.ts";
 
 /** Returns the manager's built-in routes plus those added by features. */
 export function serverRoutes(features: readonly ClusterFeature[]): readonly AnyRoute<NodeSession>[] {

@@ -1,15 +1,15 @@
 import { WeftError } from "../../core/index.ts";
-import type { AnyTable } from "../cluster-table.ts";
-import { pluginTables } from "../plugins/records.ts";
-import { broadcastTable, questionTable } from "../questions/question.ts";
-import { seenTable } from "../wireguard/seen-table.ts";
-import { addressTables } from "./addresses.ts";
-import { instanceTable } from "./clones.ts";
-import { clusterTable, fabricTable, leaderTable } from "./cluster-records.ts";
-import { nodeKeysTable } from "./node-keys.ts";
-import { statusTables } from "./node-status.ts";
-import { networkTable, nodeTable, removedManagerTable, retiredTable } from "./records.ts";
-import { singleUseTokenTable } from "./single-use-tokens.ts";
+import { singleUseTokenTable } from "../ca/single-use-tokens.ts";
+import { instanceTable } from "../membership/clones.ts";
+import { nodeKeysTable } from "../membership/node-keys.ts";
+import { addressTables } from "../records/addresses.ts";
+import { clusterTable, fabricTable, leaderTable } from "../records/cluster-records.ts";
+import type { AnyTable } from "../records/cluster-table.ts";
+import { statusTables } from "../records/node-status.ts";
+import { pluginTables } from "../records/plugin-records.ts";
+import { networkTable, nodeTable, removedManagerTable, retiredTable } from "../records/records.ts";
+import { seenTable } from "../records/seen-table.ts";
+import { broadcastTable, questionTable } from "../rpc/question.ts";
 
 const builtinTables: readonly AnyTable[] = [
   ...[clusterTable, fabricTable, leaderTable, singleUseTokenTable],

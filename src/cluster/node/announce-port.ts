@@ -1,9 +1,9 @@
 import { type Id, isWeftError, messageOf, WeftError } from "../../core/index.ts";
-import { managerRoutes } from "../manager/routes.ts";
+import { mayRelay, whyRelayIsNeeded } from "../membership/relays.ts";
 import type { NodeInfo } from "../protocol.ts";
-import { mayRelay, whyRelayIsNeeded } from "../wireguard/relays.ts";
-import { seenTable } from "../wireguard/seen-table.ts";
-import { isManagerUnavailable } from "./managers.ts";
+import { seenTable } from "../records/seen-table.ts";
+import { isManagerUnavailable } from "../rpc/managers.ts";
+import { managerRoutes } from "../rpc/routes.ts";
 import type { QuorumDeps } from "./quorum.ts";
 
 /** Time allowed for a record to propagate from a manager to all nodes. */

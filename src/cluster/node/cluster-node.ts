@@ -1,5 +1,4 @@
 import { join } from "node:path";
-import type { Controller, ControllerEvent } from "../../cnm/index.ts";
 import {
   type Clock,
   compact,
@@ -10,39 +9,40 @@ import {
   WeftError,
   within,
 } from "../../core/index.ts";
-import { hostParts } from "../../drivers/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import { DirStore, deleteBatched, type Store, writeBatched } from "../../store/index.ts";
+import { DirStore, deleteBatched, type Store, writeBatched } from "../../core/store/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Controller, ControllerEvent } from "../../network/cnm/index.ts";
+import { hostParts } from "../../network/drivers/index.ts";
+import type { Role } from "../certificates/index.ts";
+import { DroppedEntries } from "../endpoints/dropped-entries.ts";
+import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
-import type { Role } from "../identity/index.ts";
 import { type ClusterOptions, Manager } from "../manager/manager.ts";
-import { votersAmong } from "../manager/records.ts";
-import { managerRoutes } from "../manager/routes.ts";
 import { tablesWith } from "../manager/tables.ts";
+import type { NodeLog } from "../node-log.ts";
+import { ClusterNetworks } from "../overlay/cluster-networks.ts";
+import { assertCanLeave, deleteClusterNetworks, notifyPlugins } from "../overlay/leaving.ts";
+import { NodeOverlay } from "../overlay/node-overlay.ts";
 import type { ShutdownNotice } from "../protocol.ts";
-import { Questions } from "../questions/questions.ts";
+import type { MemberRecord } from "../records/member-record.ts";
+import { inCluster, NodeRecords, notInCluster } from "../records/node-records.ts";
+import { votersAmong } from "../records/records.ts";
+import { Managers } from "../rpc/managers.ts";
+import { Questions } from "../rpc/questions.ts";
+import { managerRoutes } from "../rpc/routes.ts";
+import { checkGossipPort } from "../tunnel-ports.ts";
 import { WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import { ClusterNetworks } from "./cluster-networks.ts";
-import { DroppedEntries } from "./dropped-entries.ts";
-import type { EndpointGossip } from "./endpoint-gossip.ts";
 import { firstManager, type HostAddresses, prepareRestore } from "./first-manager.ts";
-import { assertCanLeave, deleteClusterNetworks, notifyPlugins } from "./leaving.ts";
-import { Managers } from "./managers.ts";
-import type { MemberRecord } from "./member-record.ts";
-import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
+import { eraseLocalStores, localStores } from "./local-stores.ts";
 import { healthOf, type NodeHealth } from "./node-health.ts";
-import type { NodeLog } from "./node-log.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { type NodeNetwork, socketNetwork } from "./node-network.ts";
-import { NodeOverlay } from "./node-overlay.ts";
-import { inCluster, NodeRecords, notInCluster } from "./node-records.ts";
-import { eraseLocalStores, localStores } from "./own-stores.ts";
 import type { NodePath } from "./paths.ts";
 import { prepareHost } from "./prepare-host.ts";
 import { changeRole, noManagerError, type Quorum, type QuorumDeps, quorumOf, waitForRole } from "./quorum.ts";
 import { type JoinOptions, rejoin } from "./rejoin.ts";
 import { Session } from "./session.ts";
-import { checkGossipPort } from "./tunnel-ports.ts";
 
 export interface ClusterNodeInit {
   /** The controller's store. */

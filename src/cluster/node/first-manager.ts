@@ -1,16 +1,16 @@
 import { isIpv4, parseAddress, WeftError } from "../../core/index.ts";
-import type { StoreEntry } from "../../store/index.ts";
-import { createSigningRequest, type Role } from "../identity/index.ts";
+import type { StoreEntry } from "../../core/store/index.ts";
+import { createSigningRequest, type Role } from "../certificates/index.ts";
 import { readBackup, removeNodesAt, takeOver } from "../manager/backup.ts";
 import { Manager } from "../manager/manager.ts";
-import { advertisedAddressOf, nodeTable } from "../manager/records.ts";
 import { tablesWith } from "../manager/tables.ts";
 import type { RecordChanges } from "../protocol.ts";
-import { localAddressFor } from "./managers.ts";
-import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
-import type { NodeRecords } from "./node-records.ts";
-import { usesSecondDir } from "./own-stores.ts";
+import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { advertisedAddressOf, nodeTable } from "../records/records.ts";
+import { localAddressFor } from "../rpc/managers.ts";
+import { usesSecondDir } from "./local-stores.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import { prepareHost } from "./prepare-host.ts";
 
 /** The default manager TCP port, the same as Docker Swarm's. */

@@ -1,17 +1,17 @@
-import type { Controller } from "../../cnm/index.ts";
 import type { Id, Jobs } from "../../core/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import { removeExpiredTokens } from "../ca/single-use-tokens.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
-import { reconcileMembers } from "../etcd/members.ts";
 import type { LeaderJob } from "../feature.ts";
-import { leaderOf, leaderTable, settingsKey } from "../manager/cluster-records.ts";
 import type { Manager } from "../manager/manager.ts";
-import { removeExpiredTokens } from "../manager/single-use-tokens.ts";
+import { reconcileMembers } from "../membership/etcd-members.ts";
+import type { NodeLog } from "../node-log.ts";
 import { pluginJob } from "../plugins/plugin-jobs.ts";
+import { leaderOf, leaderTable, settingsKey } from "../records/cluster-records.ts";
+import { etcdOf } from "../records/member-record.ts";
+import type { NodeRecords } from "../records/node-records.ts";
 import { endpointJobs } from "../wireguard/seen-endpoints.ts";
 import type { WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import { etcdOf } from "./member-record.ts";
-import type { NodeLog } from "./node-log.ts";
-import type { NodeRecords } from "./node-records.ts";
 
 /** Dependencies of the built-in leader jobs. */
 export interface LeaderDeps {

@@ -1,19 +1,19 @@
 import { isIP } from "node:net";
 import { newId, parseAddress } from "../../core/index.ts";
-import type { EtcdPeers } from "../../drivers/index.ts";
-import { deleteBatched } from "../../store/index.ts";
+import { deleteBatched } from "../../core/store/index.ts";
+import type { EtcdPeers } from "../../network/drivers/index.ts";
+import { createSigningRequest, isSignedBy } from "../certificates/certificates.ts";
 import type { Leadership } from "../etcd/election.ts";
 import type { EtcdConfig } from "../etcd/etcd-process.ts";
-import { etcdPort, peerUrl } from "../etcd/members.ts";
-import { createSigningRequest, isSignedBy } from "../identity/certificates.ts";
 import type { Manager } from "../manager/manager.ts";
-import { advertisedAddressOf, etcdMemberOf, type NodeRecord } from "../manager/records.ts";
-import { managerRoutes } from "../manager/routes.ts";
+import { etcdPort, peerUrl } from "../membership/etcd-members.ts";
 import type { ShutdownNotice } from "../protocol.ts";
+import { type EtcdRecord, etcdOf, type ManagerAddress } from "../records/member-record.ts";
+import { notInCluster } from "../records/node-records.ts";
+import { advertisedAddressOf, etcdMemberOf, type NodeRecord } from "../records/records.ts";
+import { managerRoutes } from "../rpc/routes.ts";
 import { anyAddress } from "./first-manager.ts";
 import { ManagerTerm, type ManagerTermInit } from "./manager-term.ts";
-import { type EtcdRecord, etcdOf, type ManagerAddress } from "./member-record.ts";
-import { notInCluster } from "./node-records.ts";
 import { nextStep } from "./role-state.ts";
 
 /** How long a stopping leader lingers so that nodes receive its final updates. */

@@ -1,19 +1,19 @@
 import { type Clock, type Jobs, type Random, WeftError } from "../../core/index.ts";
-import { CachedStore, deleteBatched, EtcdStore, MovableStore, type Store } from "../../store/index.ts";
+import { CachedStore, deleteBatched, EtcdStore, MovableStore, type Store } from "../../core/store/index.ts";
+import type { NodeCredentials } from "../certificates/certificates.ts";
+import { serverTls } from "../certificates/tls.ts";
 import { campaign, type Leadership } from "../etcd/election.ts";
 import type { EtcdProcess } from "../etcd/etcd-process.ts";
 import type { ClusterFeature } from "../feature.ts";
-import type { HostProbes } from "../host-probes.ts";
-import type { NodeCredentials } from "../identity/certificates.ts";
-import { serverTls } from "../identity/tls.ts";
+import type { HostProbes } from "../liveness/host-probes.ts";
+import { livenessIntervalMs } from "../liveness/liveness-monitor.ts";
 import { Manager } from "../manager/manager.ts";
-import { livenessIntervalMs } from "../manager/node-watch.ts";
-import { managerRoutes } from "../manager/routes.ts";
+import { etcdOf } from "../records/member-record.ts";
+import type { Managers } from "../rpc/managers.ts";
+import { managerRoutes } from "../rpc/routes.ts";
 import { type LeaderDeps, runLeaderJobs } from "./leader-jobs.ts";
-import type { Managers } from "./managers.ts";
-import { etcdOf } from "./member-record.ts";
+import type { localStores } from "./local-stores.ts";
 import type { NodeNetwork } from "./node-network.ts";
-import type { localStores } from "./own-stores.ts";
 
 export interface ManagerTermInit extends LeaderDeps {
   /** `used` holds the cluster records until a second manager is added. */

@@ -1,11 +1,11 @@
 import { type Id, overlaps, type Prefix } from "../../core/index.ts";
-import type { UsedPrefixes } from "../../facts/index.ts";
-import { usedBy } from "../manager/beside-nodes.ts";
-import type { NodeStatus } from "../manager/node-status.ts";
-import type { AwaitedNode } from "../manager/rotation.ts";
+import type { UsedPrefixes } from "../../linux/facts/index.ts";
+import type { AwaitedNode } from "../ca/rotation.ts";
+import { usedBy } from "../ipam/node-prefixes.ts";
+import type { AbsentNetwork, ClusterNetworks } from "../overlay/cluster-networks.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import type { NodeStatus } from "../records/node-status.ts";
 import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
-import type { AbsentNetwork, ClusterNetworks } from "./cluster-networks.ts";
-import type { NodeRecords } from "./node-records.ts";
 import type { NodePath } from "./paths.ts";
 import { type Quorum, type QuorumDeps, quorumOf } from "./quorum.ts";
 

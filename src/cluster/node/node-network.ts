@@ -2,6 +2,8 @@ import { once } from "node:events";
 import { createServer, type Server } from "node:net";
 import { hostname } from "node:os";
 import { type Clock, type Id, type Jobs, systemClock, systemRandom } from "../../core/index.ts";
+import { findPathMtu, type ProbePath } from "../../linux/kernel/index.ts";
+import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
 import {
   openSocketTransport,
   processSockets,
@@ -9,16 +11,14 @@ import {
   systemTimers,
   type Timers,
   type Transport,
-} from "../../gossip/index.ts";
-import { findPathMtu, type ProbePath } from "../../kernel/index.ts";
-import { EtcdProcess, hasEtcd } from "../etcd/etcd-process.ts";
-import { type ProbeResult, probeHost } from "../host-probes.ts";
+} from "../gossip/index.ts";
+import { type ProbeResult, probeHost } from "../liveness/host-probes.ts";
 import { listeningSocket } from "../manager/listener.ts";
 import { type ManagerServerOptions, serveManager } from "../manager/serve-manager.ts";
 import { idleTimeoutMs, type NodeInfo } from "../protocol.ts";
+import type { Admission, ManagerAddress, MemberRecord } from "../records/member-record.ts";
+import { type ClientSettings, joinCluster, ManagerClient } from "../rpc/manager-client.ts";
 import { type WireguardNetwork, wireguardNetwork } from "../wireguard/wireguard-network.ts";
-import { type ClientSettings, joinCluster, ManagerClient } from "./manager-client.ts";
-import type { Admission, ManagerAddress, MemberRecord } from "./member-record.ts";
 
 /** The public interface of {@link ManagerClient}. */
 export type ManagerConnection = Pick<ManagerClient, keyof ManagerClient>;

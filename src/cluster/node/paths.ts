@@ -1,10 +1,10 @@
-import { linkMtuOf } from "./link-mtu.ts";
 import { type Clock, ConcurrencyLimit, KeyedLock } from "../../core/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import type { ProbePath } from "../../kernel/index.ts";
-import type { NodeRecord } from "../manager/records.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { ProbePath } from "../../linux/kernel/index.ts";
+import { linkMtuOf } from "../link-mtu.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import type { NodeRecord } from "../records/records.ts";
 import type { NodeNetwork } from "./node-network.ts";
-import type { NodeRecords } from "./node-records.ts";
 
 /** The network path from this node to another. */
 export interface NodePath extends ProbePath {

@@ -1,10 +1,10 @@
 import { type Random, WeftError } from "../../core/index.ts";
-import { probePort } from "../../drivers/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import { parseJoinToken } from "../identity/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import { probePort } from "../../network/drivers/index.ts";
+import { parseJoinToken } from "../certificates/index.ts";
+import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
+import { checkTunnelPorts, checkWireguardPort } from "../tunnel-ports.ts";
 import { newPrivateKey } from "../wireguard/keys.ts";
-import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { checkTunnelPorts, checkWireguardPort } from "./tunnel-ports.ts";
 
 const defaultWireguardPort = 51_820;
 

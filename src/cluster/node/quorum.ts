@@ -1,11 +1,11 @@
 import { type Clock, type Id, type Jobs, messageOf, WeftError, waitUntil } from "../../core/index.ts";
-import { batchesOf, type StoreReader } from "../../store/index.ts";
+import { batchesOf, type StoreReader } from "../../core/store/index.ts";
+import type { Role } from "../certificates/index.ts";
 import type { Leadership } from "../etcd/election.ts";
-import type { Role } from "../identity/index.ts";
 import type { Manager } from "../manager/manager.ts";
-import { isResponsive } from "../manager/node-status.ts";
-import { votersAmong } from "../manager/records.ts";
-import type { NodeRecords } from "./node-records.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { isResponsive } from "../records/node-status.ts";
+import { votersAmong } from "../records/records.ts";
 import type { Session } from "./session.ts";
 
 /** Manager quorum as seen from one node. Writes require a majority of voters. */

@@ -1,10 +1,10 @@
-import type { Controller } from "../../cnm/index.ts";
 import { type Clock, isWeftError, type Job, type Jobs, type WeftError, waitUntil } from "../../core/index.ts";
-import { defaultTimes } from "../manager/node-status.ts";
-import { clusterMtu } from "../manager/records.ts";
+import type { Controller } from "../../network/cnm/index.ts";
 import type { RecordChanges } from "../protocol.ts";
-import type { Managers } from "./managers.ts";
-import type { NodeRecords } from "./node-records.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { defaultTimes } from "../records/node-status.ts";
+import { clusterMtu } from "../records/records.ts";
+import type { Managers } from "../rpc/managers.ts";
 
 /** Summary of one message from the record stream. */
 export interface RecordUpdate {

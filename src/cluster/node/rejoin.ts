@@ -1,13 +1,13 @@
 import { compact, isWeftError, WeftError } from "../../core/index.ts";
-import { validateNodeInfo } from "../manager/checked-facts.ts";
-import { votersAmong } from "../manager/records.ts";
+import { validateNodeInfo } from "../membership/validate-node-info.ts";
+import type { ManagerAddress, MemberRecord } from "../records/member-record.ts";
+import { inCluster } from "../records/node-records.ts";
+import { votersAmong } from "../records/records.ts";
+import { isManagerUnavailable } from "../rpc/managers.ts";
+import { checkWireguardPort } from "../tunnel-ports.ts";
 import { announcePort } from "./announce-port.ts";
-import { isManagerUnavailable } from "./managers.ts";
-import type { ManagerAddress, MemberRecord } from "./member-record.ts";
-import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-facts.ts";
-import { inCluster } from "./node-records.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
 import type { QuorumDeps } from "./quorum.ts";
-import { checkWireguardPort } from "./tunnel-ports.ts";
 
 /** User options for joining a cluster. */
 export interface JoinOptions {

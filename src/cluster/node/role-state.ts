@@ -1,7 +1,8 @@
 // The node role state machine. The managers' node record is the desired state, and the local MemberRecord is
 // the actual state. See the diagram in docs/architecture.md.
-import { etcdMemberOf, type NodeRecord } from "../manager/records.ts";
-import type { MemberRecord } from "./member-record.ts";
+
+import type { MemberRecord } from "../records/member-record.ts";
+import { etcdMemberOf, type NodeRecord } from "../records/records.ts";
 
 /**
  * - `worker`: has no manager store.

@@ -10,6 +10,7 @@ import {
   randomMac,
   WeftError,
 } from "../../core/index.ts";
+import type { Table } from "../../core/store/index.ts";
 import {
   type AddressRequest,
   gatewayOption,
@@ -18,19 +19,18 @@ import {
   type PoolLease,
   type PoolRequest,
   requestAddress,
-} from "../../ipam/index.ts";
-import type { Table } from "../../store/index.ts";
+} from "../../network/ipam/index.ts";
 import type { ManagerDeps } from "../feature.ts";
-import type { NodeLog } from "../node/node-log.ts";
-import { ignoreRejection, isUnanswered } from "./plugin-parts.ts";
+import type { NodeLog } from "../node-log.ts";
 import {
   type AddressRecord,
   addressLeaseTable,
   leasesOf,
   type PoolRecord,
   poolLeaseTable,
-} from "./records.ts";
-import type { RetryLimit } from "./repetitions.ts";
+} from "../records/plugin-records.ts";
+import { ignoreRejection, isUnanswered } from "./plugin-deps.ts";
+import type { RetryLimit } from "./retry-limit.ts";
 
 /**
  * The option that carries an idempotency key. Docker's plugin protocol cannot query the outcome of a request

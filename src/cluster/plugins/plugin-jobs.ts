@@ -1,10 +1,10 @@
 import type { Job, Jobs } from "../../core/index.ts";
 import type { LeaderJob } from "../feature.ts";
-import { networkTable, retiredTable } from "../manager/records.ts";
-import { DriverSync } from "./driver-work.ts";
-import { IpamSync } from "./ipam-work.ts";
-import type { PluginDeps } from "./plugin-parts.ts";
-import { allocationTable, draftTable, orderTable, poolLeaseTable } from "./records.ts";
+import { allocationTable, draftTable, orderTable, poolLeaseTable } from "../records/plugin-records.ts";
+import { networkTable, retiredTable } from "../records/records.ts";
+import { DriverSync } from "./driver-sync.ts";
+import { IpamSync } from "./ipam-sync.ts";
+import type { PluginDeps } from "./plugin-deps.ts";
 
 /** How often the leader checks for leases to release. */
 const releaseIntervalMs = 2000;

@@ -1,8 +1,7 @@
 import type { Id } from "../../core/index.ts";
-import type { StoreReader, Table } from "../../store/index.ts";
+import type { StoreReader, Table } from "../../core/store/index.ts";
 import type { ManagerDeps } from "../feature.ts";
-import { isAllocated } from "../manager/addresses.ts";
-import { networkTable, retiredTable } from "../manager/records.ts";
+import { isAllocated } from "../records/addresses.ts";
 import {
   type AddressRecord,
   addressLeaseTable,
@@ -10,7 +9,8 @@ import {
   leasesOf,
   type PoolRecord,
   poolLeaseTable,
-} from "./records.ts";
+} from "../records/plugin-records.ts";
+import { networkTable, retiredTable } from "../records/records.ts";
 
 /** How long an unassigned address stays leased. Long enough for its requester to assign it. */
 const idleMs = 10_000;

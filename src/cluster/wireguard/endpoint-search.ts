@@ -1,7 +1,7 @@
 import { contains, deepEqual, familyOf, type IpAddress } from "../../core/index.ts";
-import type { WireguardPeerObject } from "../../kernel/index.ts";
-import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
-import type { NodeRecord } from "../manager/records.ts";
+import type { WireguardPeerObject } from "../../linux/kernel/index.ts";
+import type { WireguardEndpoint, WireguardPeer } from "../../linux/kernel/netlink/index.ts";
+import type { NodeRecord } from "../records/records.ts";
 
 // Timeouts are based on WireGuard's timers: https://www.wireguard.com/papers/wireguard.pdf, §6.
 /** A peer's kernel replies within 10 s even without its daemon, so longer silence means it moved. */

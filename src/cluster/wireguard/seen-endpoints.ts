@@ -1,11 +1,11 @@
 import { deepEqual } from "../../core/index.ts";
-import type { WireguardEndpoint } from "../../kernel/netlink/index.ts";
-import type { Store, StoreReader } from "../../store/index.ts";
+import type { Store, StoreReader } from "../../core/store/index.ts";
+import type { WireguardEndpoint } from "../../linux/kernel/netlink/index.ts";
 import type { LeaderJob } from "../feature.ts";
-import { isRoutable } from "../manager/checked-facts.ts";
-import { fabricTable, settingsKey } from "../manager/cluster-records.ts";
-import { type NodeRecord, nodeTable } from "../manager/records.ts";
-import { seenTable } from "./seen-table.ts";
+import { isRoutable } from "../membership/validate-node-info.ts";
+import { fabricTable, settingsKey } from "../records/cluster-records.ts";
+import { type NodeRecord, nodeTable } from "../records/records.ts";
+import { seenTable } from "../records/seen-table.ts";
 import type { WireguardPeers } from "./wireguard-peers.ts";
 
 /** Polling interval. Also caps the update rate for a node whose port keeps changing. */

@@ -1,14 +1,14 @@
 import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import type { IpAddress } from "../../core/index.ts";
-import { probePort } from "../../drivers/index.ts";
-import { wireguardLink } from "../../kernel/index.ts";
+import { wireguardLink } from "../../linux/kernel/index.ts";
 import {
   getWireguard,
   NETLINK_GENERIC,
   NetlinkSocket,
   type WireguardPeer,
-} from "../../kernel/netlink/index.ts";
+} from "../../linux/kernel/netlink/index.ts";
+import { probePort } from "../../network/drivers/index.ts";
 
 /** A UDP socket that exchanges probes with the same port on other nodes. */
 export interface ProbeSocket {

@@ -1,14 +1,14 @@
-import { wireguardMtuOf } from "../node/link-mtu.ts";
 import { createSecretKey, type KeyObject } from "node:crypto";
 import { type Clock, type Id, prefixOf, waitUntil } from "../../core/index.ts";
-import { directPath, type PeerPath, type Relay, type WireguardConfig } from "../../drivers/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import type { WireguardEndpoint, WireguardPeer } from "../../kernel/netlink/index.ts";
-import { hostAddressOf, type NodeRecord, nodeTable } from "../manager/records.ts";
-import type { NodeRecords } from "../node/node-records.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { WireguardEndpoint, WireguardPeer } from "../../linux/kernel/netlink/index.ts";
+import { directPath, type PeerPath, type Relay, type WireguardConfig } from "../../network/drivers/index.ts";
+import { wireguardMtuOf } from "../link-mtu.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { hostAddressOf, type NodeRecord, nodeTable } from "../records/records.ts";
+import { seenTable } from "../records/seen-table.ts";
 import { EndpointSearch, endpointsOf } from "./endpoint-search.ts";
-import { seenTable } from "./seen-table.ts";
-import { PathSelector } from "./ways.ts";
+import { PathSelector } from "./path-selector.ts";
 import type { WireguardNetwork } from "./wireguard-network.ts";
 
 export interface WireguardPeersInit {

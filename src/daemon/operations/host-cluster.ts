@@ -40,8 +40,8 @@ import {
   quorumFinding,
   twoAddressesFinding,
   wireguardFindings,
-} from "../../explain/index.ts";
-import { formatSocketAddress } from "../../ports/index.ts";
+} from "../../diagnostics/index.ts";
+import { formatSocketAddress } from "../../network/ports/index.ts";
 import { assertNoWriters } from "../../services/index.ts";
 
 /** Implements the cluster API. As in Docker Swarm, most operations require a manager. */

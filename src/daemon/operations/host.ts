@@ -30,7 +30,6 @@ import {
   parsePorts,
 } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
-import type { Controller, HostDrift } from "../../cnm/index.ts";
 import type { ContainerManager, ContainerRegistry, HealthWatch } from "../../containers/index.ts";
 import {
   type ContainerDetails,
@@ -41,6 +40,7 @@ import {
   statusOf,
   summaryView,
 } from "../../containers/index.ts";
+import { type Launcher, readLog } from "../../containers/runtime/index.ts";
 import {
   type Clock,
   type Dirs,
@@ -53,10 +53,10 @@ import {
   timeText,
   WeftError,
 } from "../../core/index.ts";
-import { diagnose } from "../../explain/index.ts";
-import type { HostFacts } from "../../facts/index.ts";
-import { type PortBinding, parseExposed } from "../../ports/index.ts";
-import { type Launcher, readLog } from "../../runtime/index.ts";
+import { diagnose } from "../../diagnostics/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Controller, HostDrift } from "../../network/cnm/index.ts";
+import { type PortBinding, parseExposed } from "../../network/ports/index.ts";
 import type { DaemonConfig } from "../config.ts";
 
 export interface HostInit {

@@ -11,12 +11,12 @@ import {
 } from "node:fs";
 import { join } from "node:path";
 import { checkOf, type Finding } from "../../api/index.ts";
-import { checkRecords, restoreRecords } from "../../cnm/index.ts";
+import { removeTree } from "../../containers/runtime/index.ts";
 import { type Dirs, howToStart, isWeftError, WeftError } from "../../core/index.ts";
-import { diagnose } from "../../explain/index.ts";
-import { LinuxFacts } from "../../facts/index.ts";
-import { isMountPoint } from "../../kernel/index.ts";
-import { removeTree } from "../../runtime/index.ts";
+import { diagnose } from "../../diagnostics/index.ts";
+import { LinuxFacts } from "../../linux/facts/index.ts";
+import { isMountPoint } from "../../linux/kernel/index.ts";
+import { checkRecords, restoreRecords } from "../../network/cnm/index.ts";
 import { readConfig } from "../config.ts";
 
 /** The result of a store integrity check. */

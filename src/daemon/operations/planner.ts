@@ -1,17 +1,17 @@
 import { hostApplication, type Plan, type PlanRequest } from "../../api/index.ts";
-import type { Controller } from "../../cnm/index.ts";
+import type { Images } from "../../containers/images/index.ts";
 import type { ContainerRunner } from "../../containers/index.ts";
 import { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
-import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
-import type { Images } from "../../images/index.ts";
-import { HostNetworks, type HostNetworksInit } from "../../networks/index.ts";
+import { HostNetworks, type HostNetworksInit } from "../../containers/networking/index.ts";
 import {
   type Container,
   type ContainerInit,
   type FoundContainer,
   type ProcessIdentity,
   parseSignal,
-} from "../../runtime/index.ts";
+} from "../../containers/runtime/index.ts";
+import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
 import { Host, type HostInit } from "./host.ts";
 
 /** The real host's components that a dry run needs. */

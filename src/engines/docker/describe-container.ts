@@ -1,8 +1,8 @@
 import { z } from "zod";
-import { isName } from "../../cnm/index.ts";
 import { configuredIps } from "../../containers/index.ts";
 import { parseAddress } from "../../core/index.ts";
-import { type PortBinding, parseExposedRange } from "../../ports/index.ts";
+import { isName } from "../../network/cnm/index.ts";
+import { type PortBinding, parseExposedRange } from "../../network/ports/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { EngineApi } from "../engine-api.ts";
 import { imageLabelsOf, LabeledConfig } from "../image-labels.ts";

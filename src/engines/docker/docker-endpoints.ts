@@ -1,6 +1,5 @@
 import { basename } from "node:path";
 import { Attach, type EndpointConfig } from "../../api/index.ts";
-import type { Controller, Network, Sandbox } from "../../cnm/index.ts";
 import {
   type Clock,
   compact,
@@ -13,10 +12,11 @@ import {
   parseAddress,
   WeftError,
 } from "../../core/index.ts";
+import type { Controller, Network, Sandbox } from "../../network/cnm/index.ts";
 import type { Attachments } from "../attachments.ts";
 import type { DockerIpam } from "./docker-ipam.ts";
 import type { DockerNetworks } from "./docker-networks.ts";
-import { checkOnePublisher, joinResponse, prefixFor, publisherOf } from "./join-answer.ts";
+import { checkOnePublisher, joinResponse, prefixFor, publisherOf } from "./join-response.ts";
 import { type EndpointRequest, formatPort, type JoinRequest, withoutLength } from "./messages.ts";
 
 /** Poll interval for a container's interfaces. Docker 27 and earlier don't signal when they're ready. */

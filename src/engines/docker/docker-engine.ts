@@ -1,4 +1,4 @@
-import type { AppRecords, Controller } from "../../cnm/index.ts";
+import type { HostNetworks } from "../../containers/networking/index.ts";
 import type { DaemonLog } from "../../core/index.ts";
 import {
   type Clock,
@@ -9,7 +9,7 @@ import {
   KeyedLock,
   WeftError,
 } from "../../core/index.ts";
-import type { HostNetworks } from "../../networks/index.ts";
+import type { AppRecords, Controller } from "../../network/cnm/index.ts";
 import type { Attachments } from "../attachments.ts";
 import { EngineApi, type EngineEvent } from "../engine-api.ts";
 import { describeContainer } from "./describe-container.ts";

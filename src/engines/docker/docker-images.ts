@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import type { Readable } from "node:stream";
 import { z } from "zod";
+import type { LocalDocker } from "../../containers/images/index.ts";
 import { WeftError } from "../../core/index.ts";
-import type { LocalDocker } from "../../images/index.ts";
 import { EngineApi } from "../engine-api.ts";
 
 const InspectedImage = z.object({ Id: z.string(), RepoDigests: z.array(z.string()).nullish() });

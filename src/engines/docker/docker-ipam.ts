@@ -1,4 +1,3 @@
-import type { Controller, Network, Reservation } from "../../cnm/index.ts";
 import {
   addressPart,
   addToAddress,
@@ -16,7 +15,8 @@ import {
   parsePrefix,
   WeftError,
 } from "../../core/index.ts";
-import { isSizeOnly } from "../../ipam/index.ts";
+import type { Controller, Network, Reservation } from "../../network/cnm/index.ts";
+import { isSizeOnly } from "../../network/ipam/index.ts";
 import { type DockerNetworks, networkOption } from "./docker-networks.ts";
 import type { AddressRequest, PoolId, PoolRequest } from "./messages.ts";
 

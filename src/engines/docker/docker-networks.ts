@@ -1,9 +1,9 @@
 import { z } from "zod";
 import { IpamConfig, NetworkCreate } from "../../api/index.ts";
-import type { AppRecords, Controller, Network } from "../../cnm/index.ts";
+import { type HostNetworks, networkOptions } from "../../containers/networking/index.ts";
 import { type Clock, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
-import { type HostNetworks, networkOptions } from "../../networks/index.ts";
-import { recordOf, Table } from "../../store/index.ts";
+import { recordOf, Table } from "../../core/store/index.ts";
+import type { AppRecords, Controller, Network } from "../../network/cnm/index.ts";
 import { type NetworkRequest, withoutLength } from "./messages.ts";
 
 /** Key of the driver option, IPAM option and label that hold the weft network ID. */

@@ -23,7 +23,7 @@ const access = { mode: 0o600, group: "", groupFile: "/dev/null" } as const;
 const backlog = 511;
 /** SD_LISTEN_FDS_START from systemd/sd-daemon.h. */
 const listenFdsStart = 3;
-/** The name of the socket in systemd/weft-docker.socket. */
+/** The name of the socket in packaging/systemd/weft-docker.socket. */
 const socketName = "docker";
 const mediaType = "application/vnd.docker.plugins.v1.2+json";
 

@@ -1,6 +1,6 @@
 import { z } from "zod";
-import type { Controller, Network } from "../../cnm/index.ts";
 import { addressPart, isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import type { Controller, Network } from "../../network/cnm/index.ts";
 import type { EngineApi } from "../engine-api.ts";
 import { type DockerNetworks, EngineNetwork, networkOption } from "./docker-networks.ts";
 

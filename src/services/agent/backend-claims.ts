@@ -1,8 +1,8 @@
-import type { Backend } from "../../balancer/index.ts";
 import { type EndpointClaims, weightOf } from "../../cluster/index.ts";
-import type { RemoteRecord } from "../../cnm/index.ts";
 import type { Id } from "../../core/index.ts";
-import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../records.ts";
+import type { RemoteRecord } from "../../network/cnm/index.ts";
+import type { Backend } from "../../network/load-balancer/index.ts";
+import { backendKey, backendTable, type TaskCounts, virtualIdOf } from "../model/records.ts";
 
 /**
  * Validates a remote node's backend claims against the managers' records. An endpoint that falsely claims to

@@ -1,9 +1,9 @@
-import type { VirtualService } from "../../balancer/index.ts";
 import { maxMessageLength, type NodeDeps, type NodeJob } from "../../cluster/index.ts";
 import { deepEqual, messageOf } from "../../core/index.ts";
-import { type ClosedPort, maxReports } from "../protocol.ts";
-import { nodesWithTasks, virtualTable } from "../records.ts";
-import { reportTasks } from "../routes.ts";
+import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { reportTasks } from "../manager/routes.ts";
+import { type ClosedPort, maxReports } from "../model/protocol.ts";
+import { nodesWithTasks, virtualTable } from "../model/records.ts";
 
 /** Returns the job that syncs load balancing to this host and reports ports it could not publish. */
 export function balancingJob({ records, controller, managers, networkError }: NodeDeps): NodeJob {

@@ -1,9 +1,9 @@
 import { type Duplex, Writable } from "node:stream";
 import { z } from "zod";
 import type { ExecCreate } from "../../api/index.ts";
+import { type ExecProcess, hangUp } from "../../containers/runtime/index.ts";
 import { type Clock, type OutputChunk, systemClock, type TerminalSize, waitUntil } from "../../core/index.ts";
 import type { EngineApi } from "../../engines/index.ts";
-import { type ExecProcess, hangUp } from "../../runtime/index.ts";
 import { outputPieces } from "./engine-messages.ts";
 
 const Created = z.object({ Id: z.string() });

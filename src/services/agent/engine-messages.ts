@@ -4,7 +4,7 @@
 import { z } from "zod";
 import type { Mount, TaskContainer } from "../../api/index.ts";
 import type { OutputChunk } from "../../core/index.ts";
-import type { FilledTask } from "../placeholders.ts";
+import type { FilledTask } from "../model/placeholders.ts";
 import type { OutputLine } from "./executor.ts";
 
 /** Builds the POST /containers/create body. Sets only the first network, a limit up to Docker 24. */

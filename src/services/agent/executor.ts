@@ -1,12 +1,12 @@
 import type { AuthConfig, ExecCreate, HealthCheck, VolumeCreate } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
-import type { Endpoint } from "../../cnm/index.ts";
+import type { UnusedImage } from "../../containers/images/index.ts";
 import type { CheckTarget } from "../../containers/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
-import type { UnusedImage } from "../../images/index.ts";
-import type { FilledTask } from "../placeholders.ts";
-import type { LogLine, LogRequest, NodeVolume } from "../protocol.ts";
-import { localTasks } from "./own-tasks.ts";
+import type { Endpoint } from "../../network/cnm/index.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import type { LogLine, LogRequest, NodeVolume } from "../model/protocol.ts";
+import { localTasks } from "./local-tasks.ts";
 
 /** Runs task containers. Each is labeled with its task ID, so executors need no state of their own. */
 export interface Executor {

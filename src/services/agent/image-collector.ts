@@ -1,9 +1,9 @@
 import { isManagerUnavailable } from "../../cluster/index.ts";
+import { canonicalName, type UnusedImage } from "../../containers/images/index.ts";
 import { type JobSchedule, runAll } from "../../core/index.ts";
-import { canonicalName, type UnusedImage } from "../../images/index.ts";
-import { isImageRetained } from "../routes.ts";
-import { localTasks } from "./own-tasks.ts";
-import type { TaskContext } from "./task-life.ts";
+import { isImageRetained } from "../manager/routes.ts";
+import { localTasks } from "./local-tasks.ts";
+import type { TaskContext } from "./task-runner.ts";
 
 /** The image garbage collection interval, and the maximum retry delay after a failure. */
 export const collectionPace: JobSchedule = { delayMs: 300_000, maxDelayMs: 30_000 };

@@ -5,8 +5,8 @@ import {
   logLinesOf,
   type VolumeCreate,
 } from "../../api/index.ts";
-import { hasMeshPorts } from "../../balancer/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
+import type { Images, UnusedImage } from "../../containers/images/index.ts";
 import type { ContainerManager, ContainerRegistry } from "../../containers/index.ts";
 import {
   type ContainerRecord,
@@ -16,12 +16,12 @@ import {
   requireProcess,
   volumesOf,
 } from "../../containers/index.ts";
+import { execAttached, type Launcher } from "../../containers/runtime/index.ts";
+import type { Volumes } from "../../containers/volumes/index.ts";
 import { compact, selectorPrefix, taskLabel, WeftError } from "../../core/index.ts";
-import type { Images, UnusedImage } from "../../images/index.ts";
-import { execAttached, type Launcher } from "../../runtime/index.ts";
-import type { Volumes } from "../../volumes/index.ts";
-import type { FilledTask } from "../placeholders.ts";
-import { virtualIdOf, virtualTable } from "../records.ts";
+import { hasMeshPorts } from "../../network/load-balancer/index.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import { virtualIdOf, virtualTable } from "../model/records.ts";
 import type { Executor, StoredVolume, TaskContainer } from "./executor.ts";
 
 export interface RuntimeExecutorInit {

@@ -12,8 +12,8 @@ import {
   messageOf,
   waitUntil,
 } from "../../core/index.ts";
-import type { SecretFiles } from "../../secrets/index.ts";
-import { logsRpc, maxReports, type TaskReport, volumesRpc } from "../protocol.ts";
+import { reportTasks } from "../manager/routes.ts";
+import { logsRpc, maxReports, type TaskReport, volumesRpc } from "../model/protocol.ts";
 import {
   confirmsEnd,
   hasEnded,
@@ -22,13 +22,13 @@ import {
   isWriter,
   mayBeRunning,
   mayReturn,
-} from "../records.ts";
-import { reportTasks } from "../routes.ts";
+} from "../model/records.ts";
+import type { SecretFiles } from "../secrets/index.ts";
 import { type Executor, type Executors, executorFor } from "./executor.ts";
 import { collectionPace, ImageCollector } from "./image-collector.ts";
-import { localTask, localTasks } from "./own-tasks.ts";
-import { runTask, type TaskContext } from "./task-life.ts";
+import { localTask, localTasks } from "./local-tasks.ts";
 import { taskLogs } from "./task-logs.ts";
+import { runTask, type TaskContext } from "./task-runner.ts";
 import { nodeVolumes } from "./task-storage.ts";
 
 export interface TaskAgentInit {
@@ -53,7 +53,7 @@ const recoveredMs = 20_000;
 /** Host shutdown timeouts: for stateful tasks to stop, then for a manager to receive their status. */
 const shutdownMs = { stop: 60_000, report: 3000 } as const;
 
-/** Runs this node's service tasks (see task-life.ts). Queues status reports while managers are down. */
+/** Runs this node's service tasks (see task-runner.ts). Queues status reports while managers are down. */
 export class TaskAgent {
   readonly #init: TaskAgentInit;
   readonly #closing = new AbortController();

@@ -1,11 +1,11 @@
 import { setMaxListeners } from "node:events";
 import type { Answerer, NodeRecords } from "../../cluster/index.ts";
 import { type Clock, messageOf, unlessAborted } from "../../core/index.ts";
-import type { FilledTask } from "../placeholders.ts";
-import { type LogLine, type LogRequest, maxLineLength } from "../protocol.ts";
-import { isBeingPrepared } from "../records.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import { type LogLine, type LogRequest, maxLineLength } from "../model/protocol.ts";
+import { isBeingPrepared } from "../model/records.ts";
 import { type Executors, executorFor } from "./executor.ts";
-import { localTasks } from "./own-tasks.ts";
+import { localTasks } from "./local-tasks.ts";
 
 export interface TaskLogsDeps {
   readonly records: NodeRecords;

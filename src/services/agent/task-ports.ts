@@ -1,5 +1,5 @@
 import { type IpAddress, WeftError } from "../../core/index.ts";
-import type { FilledTask } from "../placeholders.ts";
+import type { FilledTask } from "../model/placeholders.ts";
 
 /** Returns the current host addresses that match a port's `HostAddress` selector. */
 export type AddressesOf = (selector: string) => readonly IpAddress[];

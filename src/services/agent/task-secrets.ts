@@ -1,7 +1,7 @@
 import type { ClusterNode } from "../../cluster/index.ts";
-import type { SecretFiles } from "../../secrets/index.ts";
-import type { FilledTask } from "../placeholders.ts";
-import { fetchSecret } from "../routes.ts";
+import { fetchSecret } from "../manager/routes.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import type { SecretFiles } from "../secrets/index.ts";
 
 /** Fetches a task's secrets and configs from a manager and adds them as mounts. Propagates RPC errors. */
 export async function withSecrets(

@@ -6,9 +6,9 @@ import { resolve } from "node:path";
 import type { Mount } from "../../api/index.ts";
 import { maxMessageLength } from "../../cluster/index.ts";
 import { messageOf, WeftError } from "../../core/index.ts";
-import type { FilledTask } from "../placeholders.ts";
-import type { NodeVolume, StorageKind } from "../protocol.ts";
-import { mayPersistWrites, volumeKind } from "../storage.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import type { NodeVolume, StorageKind } from "../model/protocol.ts";
+import { mayPersistWrites, volumeKind } from "../model/storage.ts";
 import type { Executor, Executors, StoredVolume } from "./executor.ts";
 
 /**

@@ -1,11 +1,11 @@
 import type { ServiceSpec } from "../../api/index.ts";
-import { checkHostname, checkName } from "../../cnm/index.ts";
+import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, familyOf, parseAddress, WeftError } from "../../core/index.ts";
-import { parseImageName } from "../../images/index.ts";
-import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
-import { maxMounts } from "../protocol.ts";
-import { portsOverlap, publishedText, withCanonicalAddress } from "./allocate-ports.ts";
-import { parseConstraint } from "./constraints.ts";
+import { checkHostname, checkName } from "../../network/cnm/index.ts";
+import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { maxMounts } from "../model/protocol.ts";
+import { portsOverlap, publishedText, withCanonicalAddress } from "../scheduler/allocate-ports.ts";
+import { parseConstraint } from "../scheduler/constraints.ts";
 
 /** Service names must be usable as DNS labels (RFC 1035 §2.3.1). */
 const serviceName = /^[a-z0-9]([a-z0-9_-]{0,61}[a-z0-9])?$/i;

@@ -1,5 +1,5 @@
 import { type ManagerDeps, nodeTable, statusTables } from "../../cluster/index.ts";
-import { closedPortTable, serviceTable, taskTable, virtualTable } from "../records.ts";
+import { closedPortTable, serviceTable, taskTable, virtualTable } from "../model/records.ts";
 
 /** The pause between iterations is `pauseFactor` times the last one's duration, or at least this. */
 const minPauseMs = 20;

@@ -1,10 +1,10 @@
 import { setImmediate } from "node:timers/promises";
 import { KeyedLock } from "../../core/index.ts";
-import type { Store } from "../../store/index.ts";
-import { type BatchLimits, defaultBatchLimits, WorkQueue } from "./agenda.ts";
-import { orchestrate } from "./orchestrate.ts";
+import type { Store } from "../../core/store/index.ts";
+import { orchestrate } from "../scheduler/orchestrate.ts";
+import { type DueSlots, TaskBoard } from "../scheduler/task-board.ts";
+import { type BatchLimits, defaultBatchLimits, WorkQueue } from "../scheduler/work-queue.ts";
 import type { ServiceDeps } from "./put-service.ts";
-import { type DueSlots, TaskBoard } from "./task-board.ts";
 import { writeBoard } from "./write-board.ts";
 
 /** Runs orchestration on the leader, from its election until {@link close}. */

@@ -1,5 +1,4 @@
 import type { ServiceSpec, TaskContainer } from "../../api/index.ts";
-import type { VirtualService } from "../../balancer/index.ts";
 import {
   type ClusterNetwork,
   type ClusterNetworkRequest,
@@ -9,24 +8,25 @@ import {
   nodeTable,
 } from "../../cluster/index.ts";
 import { type Clock, compact, deepEqual, type IpAddress, stackLabel, WeftError } from "../../core/index.ts";
-import { overlayOption } from "../../drivers/index.ts";
-import { loginTable, type SecretDeps } from "../../secrets/index.ts";
-import type { StoreReader, Transaction } from "../../store/index.ts";
-import { gatewayNetworkOf, hasDefaultRoute } from "../gateway-network.ts";
-import { checkTaskHostname } from "../placeholders.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { overlayOption } from "../../network/drivers/index.ts";
+import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { gatewayNetworkOf, hasDefaultRoute } from "../model/gateway-network.ts";
+import { checkTaskHostname } from "../model/placeholders.ts";
 import {
   type ServiceRecord,
   serviceTable,
   type UpdateProgress,
   virtualIdOf,
   virtualTable,
-} from "../records.ts";
-import { allocatePorts, meshPortFields } from "./allocate-ports.ts";
+} from "../model/records.ts";
+import { allocatePorts, meshPortFields } from "../scheduler/allocate-ports.ts";
+import type { TaskIndex } from "../scheduler/task-index.ts";
+import { taskSettings } from "../scheduler/task-template.ts";
+import { loginTable, type SecretDeps } from "../secrets/index.ts";
 import { checkSpec } from "./check-spec.ts";
 import { assignServiceAddresses, checkVips, releaseStaticIps } from "./service-addresses.ts";
 import { withSecretVersions } from "./service-secrets.ts";
-import type { TaskIndex } from "./task-index.ts";
-import { taskSettings } from "./task-template.ts";
 import { type UsedNetwork, usedNetworks } from "./used-networks.ts";
 
 /** Dependencies for creating or updating a service. */

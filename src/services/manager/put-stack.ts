@@ -1,12 +1,12 @@
 import type { AuthConfig, SecretCreate, ServiceSpec, StackChange } from "../../api/index.ts";
 import { type ClusterNetwork, type ClusterNetworkRequest, networkTable } from "../../cluster/index.ts";
-import { checkName } from "../../cnm/index.ts";
 import { deepEqual, lengthOf, stackLabel, WeftError, withErrorContext } from "../../core/index.ts";
-import { isSizeOnly, parseNetworkConfig } from "../../ipam/index.ts";
-import { putSecret } from "../../secrets/index.ts";
-import type { StoreReader, Transaction } from "../../store/index.ts";
-import { dockerStackLabel } from "../placeholders.ts";
-import { type ServiceRecord, serviceTable } from "../records.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { checkName } from "../../network/cnm/index.ts";
+import { isSizeOnly, parseNetworkConfig } from "../../network/ipam/index.ts";
+import { dockerStackLabel } from "../model/placeholders.ts";
+import { type ServiceRecord, serviceTable } from "../model/records.ts";
+import { putSecret } from "../secrets/index.ts";
 import { deleteService, putService, type ServiceDeps } from "./put-service.ts";
 import { releaseStaticIps } from "./service-addresses.ts";
 import { shareLogin } from "./service-secrets.ts";

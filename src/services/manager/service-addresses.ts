@@ -9,9 +9,9 @@ import {
   unpinAddresses,
 } from "../../cluster/index.ts";
 import { contains, type Id, type IpAddress, WeftError } from "../../core/index.ts";
-import type { Transaction } from "../../store/index.ts";
-import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
-import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { type ServiceRecord, serviceTable, virtualTable } from "../model/records.ts";
 
 /** A VIP exists only in clients' NAT rules, so hosts on a physical network could not reach it. */
 function supportsVips({ driver }: ClusterNetwork): boolean {

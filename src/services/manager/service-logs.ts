@@ -1,7 +1,7 @@
 import type { TaskOutput } from "../../api/index.ts";
 import type { ManagerDeps, Questions } from "../../cluster/index.ts";
-import { type LogRequest, logsRpc } from "../protocol.ts";
-import { type TaskRecord, taskKey, taskTable } from "../records.ts";
+import { type LogRequest, logsRpc } from "../model/protocol.ts";
+import { type TaskRecord, taskKey, taskTable } from "../model/records.ts";
 
 /** How long to wait for an unresponsive node when not following the logs. */
 const waitForNodeMs = 10_000;

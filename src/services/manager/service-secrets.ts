@@ -2,16 +2,9 @@
 
 import { resolve } from "node:path";
 import type { AuthConfig, ServiceSpec } from "../../api/index.ts";
+import { parseImageName } from "../../containers/images/index.ts";
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
-import { parseImageName } from "../../images/index.ts";
-import {
-  dataTable,
-  loginTable,
-  pruneOldVersions,
-  resolveReferences,
-  type SecretKind,
-} from "../../secrets/index.ts";
-import type { StoreReader, Transaction } from "../../store/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import {
   hasEnded,
   type ServiceRecord,
@@ -19,8 +12,15 @@ import {
   type TaskTemplate,
   taskKey,
   taskTable,
-} from "../records.ts";
-import { type TaskIndex, templateFor } from "./task-index.ts";
+} from "../model/records.ts";
+import { type TaskIndex, templateFor } from "../scheduler/task-index.ts";
+import {
+  dataTable,
+  loginTable,
+  pruneOldVersions,
+  resolveReferences,
+  type SecretKind,
+} from "../secrets/index.ts";
 
 /** Resolves secret and config versions and targets. Throws SECRET_NOT_FOUND or INVALID_REQUEST. */
 export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): ServiceSpec {

@@ -1,9 +1,9 @@
 import type { PortProblem } from "../../api/index.ts";
-import type { VirtualService } from "../../balancer/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
-import type { StoreReader } from "../../store/index.ts";
-import type { ClosedPort } from "../protocol.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import type { VirtualService } from "../../network/load-balancer/index.ts";
+import type { ClosedPort } from "../model/protocol.ts";
 import {
   awaitsCheck,
   closedPortTable,
@@ -18,13 +18,13 @@ import {
   type SlotKey,
   type TaskRecord,
   virtualTable,
-} from "../records.ts";
-import { statefulSlots } from "../storage.ts";
-import { acceptsTasks, mayRunOn } from "./constraints.ts";
-import { unmetRequirement } from "./node-filters.ts";
-import { isWanted } from "./slot.ts";
-import { byAge, type TaskIndex } from "./task-index.ts";
-import { isUpdating } from "./update.ts";
+} from "../model/records.ts";
+import { statefulSlots } from "../model/storage.ts";
+import { acceptsTasks, mayRunOn } from "../scheduler/constraints.ts";
+import { unmetRequirement } from "../scheduler/node-filters.ts";
+import { isWanted } from "../scheduler/slot.ts";
+import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
+import { isUpdating } from "../scheduler/update.ts";
 
 /** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {

@@ -7,10 +7,10 @@ import {
   isDockerSocket,
   stackLabel,
 } from "../../core/index.ts";
-import type { StoreReader } from "../../store/index.ts";
-import { type ServiceRecord, virtualTable } from "../records.ts";
-import { mayPersistWrites } from "../storage.ts";
-import { mayRunOn } from "./constraints.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { type ServiceRecord, virtualTable } from "../model/records.ts";
+import { mayPersistWrites } from "../model/storage.ts";
+import { mayRunOn } from "../scheduler/constraints.ts";
 
 /** Returns user-facing configuration warnings for a stored service. */
 export function serviceWarnings(reader: StoreReader, service: ServiceRecord): string[] {

@@ -17,10 +17,10 @@ import {
   WeftError,
   waitUntil,
 } from "../../core/index.ts";
-import type { Store, StoreReader, Transaction } from "../../store/index.ts";
-import { fixedVips, taskAddresses } from "../fixed-addresses.ts";
-import { type FilledTask, fillTask } from "../placeholders.ts";
-import type { TaskReports } from "../protocol.ts";
+import type { Store, StoreReader, Transaction } from "../../core/store/index.ts";
+import { fixedVips, taskAddresses } from "../model/fixed-addresses.ts";
+import { type FilledTask, fillTask } from "../model/placeholders.ts";
+import type { TaskReports } from "../model/protocol.ts";
 import {
   closedPortTable,
   isBeingPrepared,
@@ -28,14 +28,14 @@ import {
   serviceTable,
   type TaskRecord,
   taskTable,
-} from "../records.ts";
-import { bindingTable, type Claims, claimTable, putClaims } from "../storage.ts";
+} from "../model/records.ts";
+import { bindingTable, type Claims, claimTable, putClaims } from "../model/storage.ts";
+import { TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { Orchestrator } from "./orchestrator.ts";
 import { deleteService, putService, rollbackService, type ServiceDeps } from "./put-service.ts";
 import { putStack, type StackRequest } from "./put-stack.ts";
 import { pruneUnusedVersions, shareLogin } from "./service-secrets.ts";
 import { type ServiceStatus, statusOfServices } from "./service-status.ts";
-import { TaskIndex, templateFor } from "./task-index.ts";
 import { recordReport } from "./task-reports.ts";
 import { checkVolumePlacement } from "./volume-checks.ts";
 

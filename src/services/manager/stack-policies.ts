@@ -1,5 +1,7 @@
 import type { ServiceSpec, StackChange } from "../../api/index.ts";
 import { networkTable } from "../../cluster/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { digestsOf, type Policy, selects } from "../../network/policy-rules/index.ts";
 import {
   checkChange,
   checkPolicySupport,
@@ -8,9 +10,7 @@ import {
   policyTable,
   throwOnIssues,
   writePolicies,
-} from "../../networks/index.ts";
-import { digestsOf, type Policy, selects } from "../../policy/index.ts";
-import type { StoreReader, Transaction } from "../../store/index.ts";
+} from "../../policy/index.ts";
 
 /** A stack's desired policies, and the node survey to validate them against. */
 export interface StackPolicies {

@@ -1,7 +1,7 @@
 import { TaskState } from "../../api/index.ts";
 import type { Id } from "../../core/index.ts";
-import type { Transaction } from "../../store/index.ts";
-import type { TaskReport } from "../protocol.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import type { TaskReport } from "../model/protocol.ts";
 import {
   confirmsEnd,
   hasEnded,
@@ -13,8 +13,8 @@ import {
   type TaskStatus,
   taskKey,
   taskTable,
-} from "../records.ts";
-import { bindingKey, bindingTable } from "../storage.ts";
+} from "../model/records.ts";
+import { bindingKey, bindingTable } from "../model/storage.ts";
 
 /** Records a node's status report for one of its tasks. `now` is in Unix ms. */
 export function recordReport(transaction: Transaction, node: Id, report: TaskReport, now: number): void {

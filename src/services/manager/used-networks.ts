@@ -1,11 +1,11 @@
 import type { TaskContainer } from "../../api/index.ts";
-import { hasMeshPorts } from "../../balancer/index.ts";
 import { type ClusterNetwork, freeAll, networkTable } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
-import type { Transaction } from "../../store/index.ts";
-import { gatewayNetworkOf } from "../gateway-network.ts";
-import { type ServiceRecord, serviceTable, virtualTable } from "../records.ts";
-import type { TaskIndex } from "./task-index.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import { hasMeshPorts } from "../../network/load-balancer/index.ts";
+import { gatewayNetworkOf } from "../model/gateway-network.ts";
+import { type ServiceRecord, serviceTable, virtualTable } from "../model/records.ts";
+import type { TaskIndex } from "../scheduler/task-index.ts";
 
 /** A network on which a service has DNS names and VIPs. */
 export interface UsedNetwork {

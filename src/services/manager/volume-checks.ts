@@ -3,8 +3,8 @@
 import type { ServiceSpec } from "../../api/index.ts";
 import { nodeTable } from "../../cluster/index.ts";
 import { WeftError } from "../../core/index.ts";
-import type { StoreReader } from "../../store/index.ts";
-import { type ServiceRecord, serviceTable } from "../records.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import {
   bindingTable,
   claimants,
@@ -12,9 +12,15 @@ import {
   localVolumes,
   mayPersistWrites,
   statefulSlots,
-} from "../storage.ts";
-import { matches, mayRunOn } from "./constraints.ts";
-import { isOn, isRequired, locateVolumes, nodeNames, type VolumeLocation } from "./volume-placement.ts";
+} from "../model/storage.ts";
+import { matches, mayRunOn } from "../scheduler/constraints.ts";
+import {
+  isOn,
+  isRequired,
+  locateVolumes,
+  nodeNames,
+  type VolumeLocation,
+} from "../scheduler/volume-placement.ts";
 
 /** Throws VOLUME_CONFLICT if a slot cannot run where its data is, or the right copy is ambiguous. */
 export function checkVolumePlacement(reader: StoreReader, service: ServiceRecord): void {

@@ -1,5 +1,5 @@
 import { deepEqual, type Id, WeftError } from "../../core/index.ts";
-import type { Transaction } from "../../store/index.ts";
+import type { Transaction } from "../../core/store/index.ts";
 import {
   backendKey,
   backendTable,
@@ -9,11 +9,11 @@ import {
   taskTable,
   templateTable,
   type UpdateProgress,
-} from "../records.ts";
-import { bindingKey, bindingTable } from "../storage.ts";
+} from "../model/records.ts";
+import { bindingKey, bindingTable } from "../model/storage.ts";
+import type { Slot } from "../scheduler/slot.ts";
+import type { TaskBoard } from "../scheduler/task-board.ts";
 import { rollbackService, type ServiceDeps } from "./put-service.ts";
-import type { Slot } from "./slot.ts";
-import type { TaskBoard } from "./task-board.ts";
 import { leaveUnusedNetworks } from "./used-networks.ts";
 
 /**

@@ -5,12 +5,12 @@ import { chmodSync, existsSync, readFileSync } from "node:fs";
 import net from "node:net";
 import path from "node:path";
 import { describe, it } from "node:test";
+import { requestOf } from "../../../src/api/client/build-request.ts";
 import { ApiConnection } from "../../../src/api/client/connection.ts";
 import { PlanningClient, WeftClient } from "../../../src/api/client/index.ts";
 import { linesOf } from "../../../src/api/client/lines.ts";
-import { requestOf } from "../../../src/api/client/request-of.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { repositoryDir } from "../../fixture-file.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
 import { collectAll, fakeService, toAsync } from "../fake-service.ts";
 import { withDir, withServer } from "../http-fixture.ts";
 

@@ -5,9 +5,9 @@ import { buffer } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { createServer, type TLSSocket } from "node:tls";
 import { connectTls } from "../../../src/api/index.ts";
-import { clientTls, createCa, serverTls } from "../../../src/cluster/identity/index.ts";
+import { clientTls, createCa, serverTls } from "../../../src/cluster/certificates/index.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
-import { newNode } from "../../cluster/identity/cluster-fixture.ts";
+import { newNode } from "../../cluster/certificates/cluster-fixture.ts";
 
 const ca = await createCa(newId(systemRandom), systemClock);
 const manager = await newNode(ca, "manager");

@@ -11,9 +11,9 @@ import {
   expectStream,
   type HandshakeLimits,
 } from "../../../src/api/http/tls-handshake.ts";
-import { clientTls, createCa, handshakeLimits, serverTls } from "../../../src/cluster/identity/index.ts";
+import { clientTls, createCa, handshakeLimits, serverTls } from "../../../src/cluster/certificates/index.ts";
 import { newId, systemClock, systemRandom } from "../../../src/core/index.ts";
-import { newNode } from "../../cluster/identity/cluster-fixture.ts";
+import { newNode } from "../../cluster/certificates/cluster-fixture.ts";
 
 const ca = await createCa(newId(systemRandom), systemClock);
 const context = createSecureContext(serverTls(await newNode(ca, "manager")));

@@ -3,9 +3,9 @@ import { execFileSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { schema } from "../../../src/cnm/records/schema.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { LmdbStore } from "../../../src/store/index.ts";
+import { LmdbStore } from "../../../src/core/store/index.ts";
+import { schema } from "../../../src/network/cnm/records/schema.ts";
 import { weft } from "../cli-fixture.ts";
 import { assertRejected, assertRestores, data, service, setUp } from "./backup-fixture.ts";
 

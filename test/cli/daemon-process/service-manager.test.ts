@@ -3,7 +3,7 @@ import path from "node:path";
 import { test } from "node:test";
 import { ServiceManager } from "../../../src/cli/daemon-process/service-manager.ts";
 import { withDir } from "../../api/http-fixture.ts";
-import { NotifySocket } from "../../notify-socket.ts";
+import { NotifySocket } from "../../support/notify-socket.ts";
 
 for (const kind of ["path", "abstract name"]) {
   test(`sends sd_notify messages to NOTIFY_SOCKET (${kind})`, () =>

@@ -7,7 +7,7 @@ import { ForwardTarget } from "../../../src/cli/foreground/forward-target.ts";
 import { type ErrorCode, WeftError } from "../../../src/core/index.ts";
 import { type AllOperations, fakeService, sampleContainer } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
-import { channelTo, serverFor } from "../../channels/fake-target.ts";
+import { channelTo, serverFor } from "../../services/exec/fake-target.ts";
 
 const throwing = (code: ErrorCode) => (): never => {
   throw new WeftError(code, code);

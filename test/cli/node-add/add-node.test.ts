@@ -1,4 +1,4 @@
-// Tests `weft node add` against a mocked host. test/package/laptop.full.test.ts runs the real scripts.
+// Tests `weft node add` against a mocked host. test/packaging/laptop.full.test.ts runs the real scripts.
 
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";

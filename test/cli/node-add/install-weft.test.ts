@@ -8,7 +8,7 @@ import { CliContext, processEnvironment } from "../../../src/cli/context.ts";
 import { type InspectedHost, takeInstallLock } from "../../../src/cli/node-add/inspect-host.ts";
 import { installDependencies, installWeft, startDaemon } from "../../../src/cli/node-add/install-weft.ts";
 import type { WeftPackage } from "../../../src/cli/node-add/weft-package.ts";
-import { ownNetns, runProgram } from "../../peers/programs.ts";
+import { ownNetns, runProgram } from "../../support/peers/programs.ts";
 
 const stderr = new Writable({ write: (_chunk, _encoding, done) => done() });
 const context = new CliContext(Object.create(processEnvironment, { stderr: { value: stderr } }));

@@ -6,27 +6,27 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { z } from "zod";
-import { check } from "../../../src/api/http/checked-request.ts";
+import { check } from "../../../src/api/http/request-validation.ts";
 import { ApiConnection } from "../../../src/api/index.ts";
 import {
   clientTls,
   createSigningRequest,
   keyFingerprint,
   signRequest,
-} from "../../../src/cluster/identity/index.ts";
-import { holdersOf } from "../../../src/cluster/manager/addresses.ts";
+} from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { createSessionDeps, NodeSession } from "../../../src/cluster/manager/node-session.ts";
-import { RejectionLog } from "../../../src/cluster/manager/refusal-log.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { RejectionLog } from "../../../src/cluster/manager/rejection-log.ts";
 import { serverRoutes } from "../../../src/cluster/manager/serve-manager.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import { holdersOf } from "../../../src/cluster/records/addresses.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { parseAddress, systemClock, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { parseConstraint } from "../../../src/services/manager/constraints.ts";
-import { TaskReports } from "../../../src/services/protocol.ts";
-import { reportTasks } from "../../../src/services/routes.ts";
-import { TestClock } from "../../cnm/deterministic.ts";
+import { reportTasks } from "../../../src/services/manager/routes.ts";
+import { TaskReports } from "../../../src/services/model/protocol.ts";
+import { parseConstraint } from "../../../src/services/scheduler/constraints.ts";
+import { TestClock } from "../../network/cnm/deterministic.ts";
 import { front, heartbeat, isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 function requestRecords(socket: Socket): Socket {

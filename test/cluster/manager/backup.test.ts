@@ -4,11 +4,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createBackup } from "../../../src/cluster/index.ts";
 import { readBackup } from "../../../src/cluster/manager/backup.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { MemoryStore, type Store, writeBatched } from "../../../src/core/store/index.ts";
 import { taskTable } from "../../../src/services/index.ts";
-import { MemoryStore, type Store, writeBatched } from "../../../src/store/index.ts";
-import { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
-import { ServiceFixture } from "../node/service-scene.ts";
+import { MemoryCluster, MemoryHost } from "../simulation/memory-cluster.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 /** Backs up a store without validating its records. */
 async function rawBackup(store: Store): Promise<Buffer> {

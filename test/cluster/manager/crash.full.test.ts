@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
-import type { Admission, ManagerAddress } from "../../../src/cluster/node/member-record.ts";
+import type { Admission, ManagerAddress } from "../../../src/cluster/records/member-record.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { isWeftError, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { LmdbStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { LmdbStore } from "../../../src/store/index.ts";
-import { TestProcess } from "../../store/child-process.ts";
-import { temporaryDir } from "../../store/temporary-folder.ts";
+import { TestProcess } from "../../core/store/child-process.ts";
+import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { isRemoved, nodeInfo } from "./manager-fixture.ts";
 
 const nodes = 10;

@@ -1,15 +1,15 @@
 import type { TlsServer } from "../../../src/api/index.ts";
-import type { CertificateAuthority } from "../../../src/cluster/identity/index.ts";
-import { clusterIn } from "../../../src/cluster/manager/cluster-records.ts";
+import type { CertificateAuthority } from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { type ManagerServerOptions, serveManager } from "../../../src/cluster/manager/serve-manager.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
-import type { ManagerAddress } from "../../../src/cluster/node/member-record.ts";
+import { clusterIn } from "../../../src/cluster/records/cluster-records.ts";
+import type { ManagerAddress } from "../../../src/cluster/records/member-record.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
 import { type Id, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { MemoryStore } from "../../../src/store/index.ts";
-import type { TestNetns } from "../../netns-fixture.ts";
-import { newNode } from "../identity/cluster-fixture.ts";
+import type { TestNetns } from "../../support/netns-fixture.ts";
+import { newNode } from "../certificates/cluster-fixture.ts";
 
 /** A manager and its running server. */
 export interface TestManager {

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { test } from "node:test";
-import { createSigningRequest, serverTls } from "../../../src/cluster/identity/index.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { joinCluster, ManagerClient } from "../../../src/cluster/node/manager-client.ts";
+import { createSigningRequest, serverTls } from "../../../src/cluster/certificates/index.ts";
 import type { NodeInfo, RecordChanges } from "../../../src/cluster/protocol.ts";
+import { joinCluster, ManagerClient } from "../../../src/cluster/rpc/manager-client.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { type Id, newId, systemRandom } from "../../../src/core/index.ts";
-import { newNode } from "../identity/cluster-fixture.ts";
+import { newNode } from "../certificates/cluster-fixture.ts";
 import { front, heartbeat, isRemoved, join, nodeInfo, withManager } from "./manager-fixture.ts";
 
 const hour = 3_600_000;

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { z } from "zod";
 import { ClusterTable } from "../../../src/cluster/index.ts";
-import { digestOf, withKnown } from "../../../src/cluster/known-records.ts";
 import { RecordStreams } from "../../../src/cluster/manager/record-stream.ts";
 import { RecordChanges } from "../../../src/cluster/protocol.ts";
+import { digestOf, withKnown } from "../../../src/cluster/records/known-records.ts";
 import type { Id } from "../../../src/core/index.ts";
 import {
   IdText,
@@ -13,9 +13,9 @@ import {
   type StoreEntry,
   type StoreWrite,
   writeBatched,
-} from "../../../src/store/index.ts";
-import { VirtualTime } from "../../gossip/networkdb/virtual-time.ts";
-import { DaemonLife } from "../node/daemon-life.ts";
+} from "../../../src/core/store/index.ts";
+import { VirtualTime } from "../gossip/networkdb/virtual-time.ts";
+import { DaemonLife } from "../simulation/daemon-life.ts";
 
 const schema = z.object({ n: z.number() });
 const tables = [

@@ -1,13 +1,13 @@
 // Manager process for the crash test. Stores its state in the given directory and prints its port.
 
 import { writeSync } from "node:fs";
-import { clusterIn } from "../../../src/cluster/manager/cluster-records.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { serveManager } from "../../../src/cluster/manager/serve-manager.ts";
+import { clusterIn } from "../../../src/cluster/records/cluster-records.ts";
 import { systemClock, systemRandom } from "../../../src/core/index.ts";
+import { LmdbStore } from "../../../src/core/store/index.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { LmdbStore } from "../../../src/store/index.ts";
-import { newNode } from "../identity/cluster-fixture.ts";
+import { newNode } from "../certificates/cluster-fixture.ts";
 import { front } from "./manager-fixture.ts";
 
 const store = await LmdbStore.open({ path: process.argv[2] ?? "", schema: { version: 1, migrations: [] } });

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { addressForProxy } from "../../../src/balancer/index.ts";
 import { publishedPorts } from "../../../src/cli/options/service-options.ts";
 import { parseAddress, parseInterfaceAddress } from "../../../src/core/index.ts";
-import { meshProxyTarget, meshServicesAt } from "../../../src/explain/trace/node/trace-parts.ts";
-import type { Sender } from "../../../src/explain/trace/questions.ts";
+import { meshProxyTarget, meshServicesAt } from "../../../src/diagnostics/trace/node/trace-deps.ts";
+import type { Sender } from "../../../src/diagnostics/trace/rpcs.ts";
+import { addressForProxy } from "../../../src/network/load-balancer/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { ServiceFixture } from "./service-scene.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 function serve(fixture: ServiceFixture, name: string, ...ports: readonly string[]): Promise<void> {
   return fixture.serve(name, {

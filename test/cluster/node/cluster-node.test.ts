@@ -1,11 +1,11 @@
-// Fixed scenarios for an in-memory cluster. See `schedules.test.ts` for randomized ones.
+// Fixed scenarios for an in-memory cluster. See `simulation/schedules.test.ts` for randomized ones.
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { isSignedBy } from "../../../src/cluster/identity/index.ts";
-import { isSettled } from "../../../src/cluster/manager/keyring.ts";
-import { Network } from "../../../src/cnm/networks/network.ts";
+import { isSignedBy } from "../../../src/cluster/certificates/index.ts";
+import { isSettled } from "../../../src/cluster/records/keyring.ts";
 import { type Id, WeftError } from "../../../src/core/index.ts";
-import { MemoryCluster, type MemoryHost, pairOf } from "./memory-cluster.ts";
+import { Network } from "../../../src/network/cnm/networks/network.ts";
+import { MemoryCluster, type MemoryHost, pairOf } from "../simulation/memory-cluster.ts";
 
 const front = { name: "front", ipv6: false, internal: false, subnets: [], options: {}, labels: {} };
 

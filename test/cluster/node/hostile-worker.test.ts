@@ -3,21 +3,21 @@
 import assert from "node:assert/strict";
 import { hkdfSync } from "node:crypto";
 import { test } from "node:test";
-import { createSigningRequest } from "../../../src/cluster/identity/index.ts";
+import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
+import { databaseOptions, membershipProfile } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
+import { Keyring, Membership, NetworkDb } from "../../../src/cluster/gossip/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
-import { assignedTo, freeAll } from "../../../src/cluster/manager/addresses.ts";
-import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/manager/cluster-records.ts";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
-import { databaseOptions, membershipProfile } from "../../../src/cluster/node/endpoint-gossip.ts";
+import { assignedTo, freeAll } from "../../../src/cluster/records/addresses.ts";
+import { fabricIn, fabricTable, settingsKey } from "../../../src/cluster/records/cluster-records.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
 import { isWeftError, parseAddress } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
-import { Keyring, Membership, NetworkDb } from "../../../src/gossip/index.ts";
-import { virtualTable } from "../../../src/services/records.ts";
+import { virtualTable } from "../../../src/services/model/records.ts";
 import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
-import { DaemonLife } from "./daemon-life.ts";
-import { MemoryHost } from "./memory-cluster.ts";
-import { memoryConnection } from "./memory-connection.ts";
-import { ServiceFixture } from "./service-scene.ts";
+import { DaemonLife } from "../simulation/daemon-life.ts";
+import { MemoryHost } from "../simulation/memory-cluster.ts";
+import { memoryConnection } from "../simulation/memory-connection.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 const key = (digit: number) => digit.toString(16).padStart(64, "0");
 

@@ -4,8 +4,8 @@ import { RecordFollower, type RecordFollowerInit } from "../../../src/cluster/no
 import { Events, newId, parseAddress, systemRandom, WeftError } from "../../../src/core/index.ts";
 import { testJobs } from "../../core/job-fixture.ts";
 import { nodeRecord } from "../manager/node-fixture.ts";
-import { ClusterTime } from "./cluster-time.ts";
-import { DaemonLife } from "./daemon-life.ts";
+import { ClusterTime } from "../simulation/cluster-time.ts";
+import { DaemonLife } from "../simulation/daemon-life.ts";
 
 type Node = ReturnType<typeof nodeRecord>;
 /** A stream event: this node's record, a stream error, or a switch to another manager ("turn"). */

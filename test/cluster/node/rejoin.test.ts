@@ -1,9 +1,9 @@
 // A node that has lost its managers can rejoin at a new address, keeping its identity and containers.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { replaceEntries } from "../../store/replace-entries.ts";
-import { MemoryHost } from "./memory-cluster.ts";
-import { ServiceFixture } from "./service-scene.ts";
+import { replaceEntries } from "../../core/store/replace-entries.ts";
+import { MemoryHost } from "../simulation/memory-cluster.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 /** Creates a cluster with a powered-off manager, plus a standalone host. */
 async function withoutManager() {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Services } from "../../../src/services/index.ts";
-import { ServiceFixture } from "./service-scene.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
 
 test("nodes stay in the routing mesh until a removed service's last task exits", async (t) => {
   const fixture = await ServiceFixture.create();

@@ -2,11 +2,11 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { managerRoutes } from "../../../src/cluster/manager/routes.ts";
 import { roleTimeoutWith } from "../../../src/cluster/node/quorum.ts";
-import { MemoryStore, writeBatched } from "../../../src/store/index.ts";
-import { EtcdHistory } from "./etcd-history.ts";
-import { MemoryCluster, type MemoryHost } from "./memory-cluster.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { MemoryStore, writeBatched } from "../../../src/core/store/index.ts";
+import { EtcdHistory } from "../simulation/etcd-history.ts";
+import { MemoryCluster, type MemoryHost } from "../simulation/memory-cluster.ts";
 
 /** Creates a cluster with three managers and a worker. The first manager is the leader. */
 async function threeManagers(seed = "several managers") {

@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { subscriptionTable } from "../../../src/cluster/manager/addresses.ts";
 import { RecordChanges } from "../../../src/cluster/protocol.ts";
+import { subscriptionTable } from "../../../src/cluster/records/addresses.ts";
 import { Services } from "../../../src/services/index.ts";
-import { front, ServiceFixture } from "./service-scene.ts";
+import { front, ServiceFixture } from "../simulation/service-fixture.ts";
 
 const tablesOn = (fixture: ServiceFixture, number: number) =>
   new Set(

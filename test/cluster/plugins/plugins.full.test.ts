@@ -2,11 +2,16 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { join, resolve } from "node:path";
+import {
+  type ClusterFixture,
+  clusterTests,
+  type TestContainer,
+  type TestNode,
+} from "../../e2e/cluster/test-cluster.ts";
+import { killManager, leaderFirst } from "../../e2e/cluster/test-managers.ts";
+import { settled, untilReached, webServer } from "../../e2e/cluster/test-services.ts";
 import { until } from "../../e2e/until.ts";
-import { needsKernel } from "../../needs-kernel.ts";
-import { type ClusterFixture, clusterTests, type TestContainer, type TestNode } from "../test-cluster.ts";
-import { killManager, leaderFirst } from "../test-managers.ts";
-import { settled, untilReached, webServer } from "../test-services.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
+import { clusterTests, type TestNode } from "../../e2e/cluster/test-cluster.ts";
+import { httpGet, settled, webServer } from "../../e2e/cluster/test-services.ts";
 import { until } from "../../e2e/until.ts";
-import { needsKernel } from "../../needs-kernel.ts";
-import { clusterTests, type TestNode } from "../test-cluster.ts";
-import { httpGet, settled, webServer } from "../test-services.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 
 needsKernel("vxlan", "nftables bridge", "WireGuard", "ESP");
 

@@ -1,9 +1,9 @@
 import type { WireguardNetwork } from "../../../src/cluster/wireguard/wireguard-network.ts";
 import { addressPart, contains, type IpAddress, lengthOf, parseAddress } from "../../../src/core/index.ts";
-import { type KernelObject, wireguardLink } from "../../../src/kernel/index.ts";
-import type { WireguardEndpoint } from "../../../src/kernel/netlink/index.ts";
-import type { DaemonLife } from "../node/daemon-life.ts";
-import type { MemoryCluster, MemoryHost } from "../node/memory-cluster.ts";
+import { type KernelObject, wireguardLink } from "../../../src/linux/kernel/index.ts";
+import type { WireguardEndpoint } from "../../../src/linux/kernel/netlink/index.ts";
+import type { DaemonLife } from "../simulation/daemon-life.ts";
+import type { MemoryCluster, MemoryHost } from "../simulation/memory-cluster.ts";
 
 /**
  * A symmetric NAT: each flow gets its own port, and only replies are let in. Unsolicited traffic goes to

@@ -1,7 +1,7 @@
 import { join } from "node:path";
-import { createNetns, removeNetns } from "../../../src/kernel/netlink/index.ts";
-import type { TestLab } from "../../lab/test-lab.ts";
-import { LabNetns, type TestNode } from "../test-cluster.ts";
+import { createNetns, removeNetns } from "../../../src/linux/kernel/netlink/index.ts";
+import type { TestLab } from "../../cli/lab/test-lab.ts";
+import { LabNetns, type TestNode } from "../../e2e/cluster/test-cluster.ts";
 
 /**
  * A home NAT router with one address on the lab switch. It accepts only replies from the WAN, and its LAN is

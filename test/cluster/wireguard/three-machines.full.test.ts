@@ -1,15 +1,15 @@
 // Follows docs/guides/three-machines.md with real SSH, systemd and WireGuard, using busybox instead of Docker
 // Hub images. weft is preinstalled, because each install takes ten minutes in a VM.
-// test/package/laptop.full.test.ts covers installation.
+// test/packaging/laptop.full.test.ts covers installation.
 
 import assert from "node:assert/strict";
 import { appendFileSync, writeFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
 import { until } from "../../e2e/until.ts";
-import { needsKernel } from "../../needs-kernel.ts";
-import { type Laptop, withLaptop } from "../../package/laptop.ts";
-import { busyboxImage } from "../../peers/busybox-image.ts";
+import { type Laptop, withLaptop } from "../../packaging/laptop.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { busyboxImage } from "../../support/peers/busybox-image.ts";
 
 needsKernel("WireGuard");
 

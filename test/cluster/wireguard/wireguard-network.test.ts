@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { probePort } from "../../../src/drivers/index.ts";
-import { withNetns } from "../../netns-fixture.ts";
+import { probePort } from "../../../src/network/drivers/index.ts";
+import { withNetns } from "../../support/netns-fixture.ts";
 
 /** Runs in a child process: Node binds asynchronously, which would escape the test's namespace. */
 const program = `

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ClusterInit, type ClusterInitInput } from "../../../src/api/index.ts";
-import { createSigningRequest, keyFingerprint } from "../../../src/cluster/identity/index.ts";
+import { createSigningRequest, keyFingerprint } from "../../../src/cluster/certificates/index.ts";
 import { Manager } from "../../../src/cluster/manager/manager.ts";
 import { parseInterfaceAddress, systemClock } from "../../../src/core/index.ts";
 import { HostCluster } from "../../../src/daemon/operations/host-cluster.ts";
-import { caFindings } from "../../../src/explain/doctor/ca-findings.ts";
+import { caFindings } from "../../../src/diagnostics/doctor/ca-findings.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { MemoryCluster, MemoryHost } from "../../cluster/node/memory-cluster.ts";
-import { front, ServiceFixture } from "../../cluster/node/service-scene.ts";
+import { MemoryCluster, MemoryHost } from "../../cluster/simulation/memory-cluster.ts";
+import { front, ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 
 test("exactly one of two concurrent cluster inits succeeds, even after a crash mid-init", async () => {
   const cluster = new MemoryCluster("two clients");

@@ -1,9 +1,8 @@
 import assert from "node:assert/strict";
 import { statusOf } from "../../../src/containers/container-view.ts";
+import { Launcher } from "../../../src/containers/runtime/index.ts";
 import { defaultConfig } from "../../../src/daemon/config.ts";
 import { type PlannerInit, planRequest } from "../../../src/daemon/operations/planner.ts";
-import { Launcher } from "../../../src/runtime/index.ts";
-import { seededRandom, TestClock } from "../../cnm/deterministic.ts";
 import {
   type ContainerFixture,
   containerTest,
@@ -11,6 +10,7 @@ import {
   withCommand,
 } from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
+import { seededRandom, TestClock } from "../../network/cnm/deterministic.ts";
 
 /** A clock whose sleeps return immediately. */
 class InstantClock extends TestClock {

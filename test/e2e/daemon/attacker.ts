@@ -3,8 +3,8 @@ import { spawnSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import type { ProcessResult } from "../../cli/weft-program.ts";
-import { findProgram } from "../../peers/programs.ts";
-import { makeBusyboxRoot } from "../../runtime/busybox-root.ts";
+import { makeBusyboxRoot } from "../../containers/runtime/busybox-root.ts";
+import { findProgram } from "../../support/peers/programs.ts";
 import { until } from "../until.ts";
 import type { TestDaemon } from "./test-daemon.ts";
 

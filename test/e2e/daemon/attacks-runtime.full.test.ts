@@ -3,7 +3,7 @@ import { execFileSync, spawn } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { suite, test } from "node:test";
-import { findProgram } from "../../peers/programs.ts";
+import { findProgram } from "../../support/peers/programs.ts";
 import { type Attacker, addLibraries, createAttacker, readShared } from "./attacker.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { WeftProcess } from "../../cli/weft-program.ts";
-import type { TestNetns } from "../../netns-fixture.ts";
+import type { TestNetns } from "../../support/netns-fixture.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Invokes the CNI plugin for eth0 of container `c1`, as a runtime would. Returns the parsed result. */

@@ -4,13 +4,13 @@ import { chmodSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSyn
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { sys } from "../../../src/kernel/index.ts";
-import { repositoryDir } from "../../fixture-file.ts";
-import { FakeRegistry } from "../../images/fake-registry.ts";
-import { archiveOf, busyboxLayer, imageOf } from "../../images/hand-made-image.ts";
-import { debianImage } from "../../peers/debian-images.ts";
-import { newestDockerClient } from "../../peers/docker-releases.ts";
-import { withDockerd } from "../../peers/dockerd.ts";
+import { sys } from "../../../src/linux/kernel/index.ts";
+import { archiveOf, busyboxLayer, imageOf } from "../../containers/images/crafted-image.ts";
+import { FakeRegistry } from "../../containers/images/fake-registry.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
+import { debianImage } from "../../support/peers/debian-images.ts";
+import { newestDockerClient } from "../../support/peers/docker-releases.ts";
+import { withDockerd } from "../../support/peers/dockerd.ts";
 import { withDaemon } from "./test-daemon.ts";
 
 /** Run options for both engines, with expected permissions as a sanity check on the probe. */

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { suite, test } from "node:test";
 import { WeftProcess, weftProgram } from "../../cli/weft-program.ts";
 import { until } from "../until.ts";
-import { commandLine } from "./process-traces.ts";
+import { commandLine } from "./daemon-processes.ts";
 import { Terminal } from "./terminal.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
-import { repositoryDir } from "../../fixture-file.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost, outsideAddresses, setSysctl } from "../uplink.ts";
-import { EchoClient, echoServer } from "./conversation.ts";
+import { EchoClient, echoServer } from "./echo-client.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** Starts an echo server with a published port and waits until it is listening. */

@@ -5,8 +5,8 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from "node:path";
 import { test } from "node:test";
 import { WeftProcess } from "../../cli/weft-program.ts";
-import { FakeRegistry } from "../../images/fake-registry.ts";
-import { busyboxLayer, imageOf, tarOf } from "../../images/hand-made-image.ts";
+import { busyboxLayer, imageOf, tarOf } from "../../containers/images/crafted-image.ts";
+import { FakeRegistry } from "../../containers/images/fake-registry.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

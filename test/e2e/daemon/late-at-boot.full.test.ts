@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { cpSync, mkdirSync, renameSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { findProgram } from "../../peers/programs.ts";
+import { findProgram } from "../../support/peers/programs.ts";
 import { until } from "../until.ts";
 import { withDaemon } from "./test-daemon.ts";
 

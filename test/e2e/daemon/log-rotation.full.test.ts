@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { appendFileSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { logGenerations } from "../../../src/runtime/log-rotation.ts";
+import { logGenerations } from "../../../src/containers/runtime/log-rotation.ts";
 import { until } from "../until.ts";
 import { withDaemon } from "./test-daemon.ts";
 

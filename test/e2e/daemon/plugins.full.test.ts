@@ -4,7 +4,7 @@ import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { TestPlugin } from "../../peers/plugin.ts";
+import { TestPlugin } from "../../support/peers/plugin.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

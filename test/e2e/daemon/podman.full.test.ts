@@ -3,11 +3,11 @@ import { chmodSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:f
 import { basename, dirname, join } from "node:path";
 import { test } from "node:test";
 import { weftProgram } from "../../cli/weft-program.ts";
-import { repositoryDir } from "../../fixture-file.ts";
-import { busyboxImage } from "../../peers/busybox-image.ts";
-import { removeCgroupsNamed } from "../../peers/cgroups.ts";
-import { podman5 } from "../../peers/conda.ts";
-import { findProgram, runProgram } from "../../peers/programs.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
+import { busyboxImage } from "../../support/peers/busybox-image.ts";
+import { removeCgroupsNamed } from "../../support/peers/cgroups.ts";
+import { podman5 } from "../../support/peers/conda.ts";
+import { findProgram, runProgram } from "../../support/peers/programs.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
@@ -22,7 +22,7 @@ interface Version {
   readonly program: () => string;
   /** The daemon config key for Podman's network config directory. */
   readonly key: string;
-  /** The plugin's file name in scripts/package, and its name once installed. */
+  /** The plugin's file name in packaging/plugins, and its name once installed. */
   readonly plugin: readonly [string, string];
   /** Extra lines for the `network` and `engine` sections of containers.conf. */
   readonly network: (plugins: string) => string;
@@ -94,7 +94,7 @@ function setUpPodman({ dir, netns, socketPath }: TestDaemon, version: Version, n
   const [plugin, name] = version.plugin;
   script(
     join(plugins, name),
-    `PATH=${bin}:$PATH exec ${join(repositoryDir(), "scripts/package", plugin)} "$@"`,
+    `PATH=${bin}:$PATH exec ${join(repositoryDir(), "packaging/plugins", plugin)} "$@"`,
   );
 
   const configuration = join(dir, "containers.conf");

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, readdirSync, rmSync, statSync, symlinkSync, writ
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { WeftProcess } from "../../cli/weft-program.ts";
-import { withHost } from "../../readme/typing-host.ts";
+import { withHost } from "../../docs/docs-host.ts";
 import { withDaemon } from "./test-daemon.ts";
 
 suite("weft down --purge safeguards", () => {

@@ -4,9 +4,9 @@ import { once } from "node:events";
 import { suite, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { WeftProcess } from "../../cli/weft-program.ts";
-import { checkTerminal } from "../../cluster/channel-steps.ts";
+import { checkTerminal } from "../cluster/channel-steps.ts";
 import { until } from "../until.ts";
-import { commandLine } from "./process-traces.ts";
+import { commandLine } from "./daemon-processes.ts";
 import { Terminal } from "./terminal.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

@@ -5,8 +5,8 @@ import type { Event } from "../../../src/api/index.ts";
 import { isWeftError } from "../../../src/core/index.ts";
 import { until } from "../until.ts";
 import { hostAddresses, joinToHost } from "../uplink.ts";
-import { EchoClient, echoServer } from "./conversation.ts";
-import { startTicksOf } from "./process-traces.ts";
+import { startTicksOf } from "./daemon-processes.ts";
+import { EchoClient, echoServer } from "./echo-client.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 
 /** The state that must survive a restart. */

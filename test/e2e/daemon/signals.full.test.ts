@@ -5,7 +5,7 @@ import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { suite, test } from "node:test";
 import { weftProgram } from "../../cli/weft-program.ts";
-import { NotifySocket } from "../../notify-socket.ts";
+import { NotifySocket } from "../../support/notify-socket.ts";
 import { until } from "../until.ts";
 import { type TestDaemon, withDaemon } from "./test-daemon.ts";
 

@@ -17,12 +17,12 @@ import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { WeftClient } from "../../../src/api/client/index.ts";
 import { type ProcessResult, WeftProcess, weftProgram } from "../../cli/weft-program.ts";
-import { type TestNetns, withNetns } from "../../netns-fixture.ts";
-import { cgroupsOf } from "../../runtime/cgroups-of.ts";
+import { cgroupsOf } from "../../containers/runtime/cgroups-of.ts";
+import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { netnsSysctls } from "../netns-sysctls.ts";
 import { lines, linksIn } from "../test-host.ts";
 import { until } from "../until.ts";
-import { type RelatedProcess, relatedProcesses } from "./process-traces.ts";
+import { type RelatedProcess, relatedProcesses } from "./daemon-processes.ts";
 
 /** A real weft daemon process, running in a network namespace that stands in for the host. */
 export interface TestDaemon {

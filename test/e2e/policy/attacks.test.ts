@@ -1,5 +1,5 @@
 import { test } from "node:test";
-import { needsKernel } from "../../needs-kernel.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { gatewaysOf } from "../sandbox-addresses.ts";
 import { withHost } from "../test-host.ts";
 import { joinToHost, outsideAddresses } from "../uplink.ts";

@@ -1,6 +1,6 @@
 import { test } from "node:test";
-import { overlayOption } from "../../../src/drivers/index.ts";
-import { needsKernel } from "../../needs-kernel.ts";
+import { overlayOption } from "../../../src/network/drivers/index.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { attackOverlay } from "./overlay-attacks.ts";
 
 needsKernel("vxlan", "nftables bridge", "br_netfilter", "ESP");

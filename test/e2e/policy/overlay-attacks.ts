@@ -1,7 +1,7 @@
 import type { Id } from "../../../src/core/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import type { NetworkOptions } from "../../../src/index.ts";
-import { gatewaysOf, neighbourAddresses, underlayOf, withOverlay } from "../overlay-scene.ts";
+import { gatewaysOf, neighbourAddresses, underlayOf, withOverlay } from "../overlay-fixture.ts";
 import { attackPolicies } from "./policy-attacks.ts";
 
 /** Runs the policy attacks on an overlay. The victims are on another host unless `isLocal` is set. */

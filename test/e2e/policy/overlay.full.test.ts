@@ -1,5 +1,5 @@
 import { test } from "node:test";
-import { needsKernel } from "../../needs-kernel.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { attackOverlay } from "./overlay-attacks.ts";
 
 needsKernel("vxlan", "nftables bridge", "br_netfilter");

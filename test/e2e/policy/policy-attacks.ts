@@ -2,10 +2,10 @@
 // everything.
 
 import assert from "node:assert/strict";
-import type { ContainerLabels } from "../../../src/cnm/index.ts";
 import { macFromBytes, nodeMac } from "../../../src/core/index.ts";
 import type { Network, Sandbox } from "../../../src/index.ts";
-import type { Policy } from "../../../src/policy/index.ts";
+import type { ContainerLabels } from "../../../src/network/cnm/index.ts";
+import type { Policy } from "../../../src/network/policy-rules/index.ts";
 import {
   allNodes,
   arp,
@@ -24,7 +24,7 @@ import {
   tcp,
   udp,
   withRoutingHeader,
-} from "../../packets/index.ts";
+} from "../../support/packets/index.ts";
 import { everyMessage, type FamilyName, families, labeled, labelsIn } from "../attack.ts";
 import { addressesOf, type PlainAddresses } from "../sandbox-addresses.ts";
 import type { TestHost } from "../test-host.ts";

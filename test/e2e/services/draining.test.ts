@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { needsKernel } from "../../needs-kernel.ts";
-import { runProgram } from "../../peers/programs.ts";
-import { namedNetns } from "../../place.ts";
-import { sandboxOf, underlayOf, withOverlay } from "../overlay-scene.ts";
-import { ask, withFlow } from "./conversation.ts";
-import { hostPort, publish } from "./mesh-scene.ts";
+import { namedNetns } from "../../support/named-netns.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { runProgram } from "../../support/peers/programs.ts";
+import { sandboxOf, underlayOf, withOverlay } from "../overlay-fixture.ts";
+import { ask, withFlow } from "./flow-client.ts";
+import { hostPort, publish } from "./mesh-fixture.ts";
 import { taskOf, withTaskServers } from "./task-servers.ts";
-import { vips } from "./vip-scene.ts";
+import { vips } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

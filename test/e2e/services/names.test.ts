@@ -8,11 +8,11 @@ import {
   parseIpv4,
   systemRandom,
 } from "../../../src/core/index.ts";
-import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { needsKernel } from "../../needs-kernel.ts";
-import { runProgram } from "../../peers/programs.ts";
+import { overlayFacts } from "../../network/drivers/overlay/overlay-facts.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { runProgram } from "../../support/peers/programs.ts";
 import { withHost } from "../test-host.ts";
-import { overlayOn, vips, webOn } from "./vip-scene.ts";
+import { overlayOn, vips, webOn } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { LinuxKernel, meshTableName, serviceTableName } from "../../../src/kernel/index.ts";
-import { overlayFacts } from "../../drivers/overlay/overlay-facts.ts";
-import { needsKernel } from "../../needs-kernel.ts";
+import { LinuxKernel, meshTableName, serviceTableName } from "../../../src/linux/kernel/index.ts";
+import { overlayFacts } from "../../network/drivers/overlay/overlay-facts.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { withHost } from "../test-host.ts";
-import { overlayOn, setWeight, vips, webOn } from "./vip-scene.ts";
+import { overlayOn, setWeight, vips, webOn } from "./vip-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge");
 

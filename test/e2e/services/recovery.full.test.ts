@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runProgram } from "../../peers/programs.ts";
-import type { NamedNetns } from "../../place.ts";
-import { withFlow } from "./conversation.ts";
-import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-scene.ts";
+import type { NamedNetns } from "../../support/named-netns.ts";
+import { runProgram } from "../../support/peers/programs.ts";
+import { withFlow } from "./flow-client.ts";
+import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-fixture.ts";
 
 /** Lists the ruleset with handles, which change whenever a table is rewritten. */
 const rulesOf = ({ path }: NamedNetns) =>

@@ -1,7 +1,7 @@
 import { test } from "node:test";
-import { needsKernel } from "../../needs-kernel.ts";
-import { testBoundPorts } from "./bound-scene.ts";
-import { testMesh } from "./mesh-scene.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { testBoundPorts } from "./bound-fixture.ts";
+import { testMesh } from "./mesh-fixture.ts";
 
 needsKernel("vxlan", "nftables bridge", "SCTP");
 

@@ -1,12 +1,12 @@
 import { createServer, type Socket } from "node:net";
 import { parseAddress } from "../../../src/core/index.ts";
-import { socketAddress } from "../../../src/kernel/index.ts";
-import * as sys from "../../../src/kernel/syscalls.ts";
-import type { PortProtocol } from "../../../src/ports/index.ts";
-import type { NamedNetns } from "../../place.ts";
-import { bindUdp, closed } from "../../ports/netns-sockets.ts";
+import { socketAddress } from "../../../src/linux/kernel/index.ts";
+import * as sys from "../../../src/linux/kernel/syscalls.ts";
+import type { PortProtocol } from "../../../src/network/ports/index.ts";
+import { bindUdp, closed } from "../../network/ports/netns-sockets.ts";
+import type { NamedNetns } from "../../support/named-netns.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
-import { openSocket, taskPort } from "./conversation.ts";
+import { openSocket, taskPort } from "./flow-client.ts";
 
 /** Starts servers in a namespace that reply to each message with `<name> <client address>`. */
 export type Serve = (place: NamedNetns, addresses: PlainAddresses) => Promise<void>;

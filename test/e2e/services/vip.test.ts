@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { runProgram } from "../../peers/programs.ts";
-import { namedNetns } from "../../place.ts";
+import { namedNetns } from "../../support/named-netns.ts";
+import { runProgram } from "../../support/peers/programs.ts";
 import { families } from "../attack.ts";
-import { ask, withFlow } from "./conversation.ts";
+import { ask, withFlow } from "./flow-client.ts";
 import { taskOf } from "./task-servers.ts";
-import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-scene.ts";
+import { flowsPerTask, setWeight, vips, webOn, withVip } from "./vip-fixture.ts";
 
 const calls = families.flatMap((family) =>
   (["tcp", "udp"] as const).map((protocol) => ({ family, protocol, address: vips[family] })),

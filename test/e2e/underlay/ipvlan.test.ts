@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import type { Network, NetworkOptions } from "../../../src/index.ts";
-import { needsKernel } from "../../needs-kernel.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { addressesOf } from "../sandbox-addresses.ts";
 import { lines, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
-import { mismatches, type ReachCase } from "./reached.ts";
-import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only } from "./scenes.ts";
+import { mismatches, type ReachCase } from "./reachability.ts";
+import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only } from "./scenarios.ts";
 import {
   hostAddresses,
   joinToSwitch,

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
 import { suite, test } from "node:test";
 import type { EndpointOptions, Network, Sandbox } from "../../../src/index.ts";
-import { needsKernel } from "../../needs-kernel.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { advertiseRouter } from "../router-advertisement.ts";
 import { addressesOf } from "../sandbox-addresses.ts";
 import { lines, type TestHost, withHost } from "../test-host.ts";
 import { until } from "../until.ts";
 import { setSysctl } from "../uplink.ts";
-import { mismatches, type ReachCase } from "./reached.ts";
-import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only, routesIn } from "./scenes.ts";
+import { mismatches, type ReachCase } from "./reachability.ts";
+import { checkAddressConflicts, checkAdvertisedRoute, checkIpv6Only, routesIn } from "./scenarios.ts";
 import {
   hostAddresses,
   joinToSwitch,

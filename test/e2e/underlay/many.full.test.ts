@@ -1,4 +1,4 @@
-import { needsKernel } from "../../needs-kernel.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
 import { manyEndpoints } from "./many.ts";
 import { uplink } from "./wire.ts";
 

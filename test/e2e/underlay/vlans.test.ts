@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { suite, test } from "node:test";
 import { runAll } from "../../../src/core/index.ts";
 import { Controller, type Sandbox } from "../../../src/index.ts";
-import { closeFd, inNetns, openNetns } from "../../../src/kernel/index.ts";
-import { needsKernel } from "../../needs-kernel.ts";
-import { type TestNetns, withNetns } from "../../netns-fixture.ts";
+import { closeFd, inNetns, openNetns } from "../../../src/linux/kernel/index.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
 import { Agent, agentCommand, agentProcessOf } from "../agent.ts";
 import { addressesOf } from "../sandbox-addresses.ts";
 import { linksIn } from "../test-host.ts";
-import { mismatches, type ProbeParty } from "./reached.ts";
+import { mismatches, type ProbeParty } from "./reachability.ts";
 import { bringUp, linkState } from "./wire.ts";
 
 needsKernel("802.1Q", "ipvlan");

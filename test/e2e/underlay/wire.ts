@@ -1,5 +1,5 @@
-import type { SubnetConfig } from "../../../src/ipam/index.ts";
-import type { TestNetns } from "../../netns-fixture.ts";
+import type { SubnetConfig } from "../../../src/network/ipam/index.ts";
+import type { TestNetns } from "../../support/netns-fixture.ts";
 import type { PlainAddresses } from "../sandbox-addresses.ts";
 import type { TestHost } from "../test-host.ts";
 import { until } from "../until.ts";

@@ -18,7 +18,7 @@ import {
   sampleSummary,
 } from "../../api/fake-service.ts";
 import { weft } from "../../cli/cli-fixture.ts";
-import { repositoryDir } from "../../fixture-file.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
 
 const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
@@ -237,7 +237,7 @@ test("returns error code 6 for a config that is not valid JSON", async () => {
 });
 
 test("weft-cni VERSION lists the supported spec versions", async () => {
-  const program = path.join(repositoryDir(), "scripts/package/weft-cni");
+  const program = path.join(repositoryDir(), "packaging/plugins/weft-cni");
   const { supportedVersions } = JSON.parse(
     execFileSync(program, { env: { CNI_COMMAND: "VERSION" }, encoding: "utf8" }),
   );

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Network } from "../../../src/cnm/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import { DockerIpam, type DockerIpamInit } from "../../../src/engines/docker/docker-ipam.ts";
-import { ClusterTime } from "../../cluster/node/cluster-time.ts";
-import { DaemonLife } from "../../cluster/node/daemon-life.ts";
+import type { Network } from "../../../src/network/cnm/index.ts";
+import { ClusterTime } from "../../cluster/simulation/cluster-time.ts";
+import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
 
 test("a reservation expires after a full minute, even if the address was reserved before", async () => {
   const time = new ClusterTime();

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { until } from "../../e2e/until.ts";
-import { findProgram, ownNetns, spawnIn } from "../../peers/programs.ts";
+import { findProgram, ownNetns, spawnIn } from "../../support/peers/programs.ts";
 import { call } from "./plugin-call.ts";
 
 const program = fileURLToPath(new URL("./plugin-program.js", import.meta.url));

@@ -7,7 +7,7 @@ import { runPlugin } from "../../../src/cli/plugins.ts";
 import { WeftError, weftVersion } from "../../../src/core/index.ts";
 import { type AllOperations, sampleNetwork } from "../../api/fake-service.ts";
 import { weft } from "../../cli/cli-fixture.ts";
-import { repositoryDir } from "../../fixture-file.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
 
 const container = "ad42".repeat(16);
 const netns = "/run/netns/netns-6b0b";
@@ -179,7 +179,7 @@ test("returns a JSON error for an unknown command", async () => {
 });
 
 test("weft-netavark info reports the version", () => {
-  const program = path.join(repositoryDir(), "scripts/package/weft-netavark");
+  const program = path.join(repositoryDir(), "packaging/plugins/weft-netavark");
   const answer = JSON.parse(execFileSync(program, ["info"], { encoding: "utf8" }));
   assert.deepEqual(answer, { version: weftVersion, api_version: "1.0.0" });
 });

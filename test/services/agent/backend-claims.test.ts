@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeRecord, NodeRecords } from "../../../src/cluster/index.ts";
 import { tablesWith } from "../../../src/cluster/manager/tables.ts";
-import type { RemoteRecord } from "../../../src/cnm/index.ts";
 import { type Id, parseAddress, parseMac } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+import type { RemoteRecord } from "../../../src/network/cnm/index.ts";
 import { checkBackends } from "../../../src/services/agent/backend-claims.ts";
 import { serviceFeature } from "../../../src/services/index.ts";
-import { backendKey, backendTable, virtualIdOf } from "../../../src/services/records.ts";
-import { MemoryStore } from "../../../src/store/index.ts";
+import { backendKey, backendTable, virtualIdOf } from "../../../src/services/model/records.ts";
 
 const id = (number: number) => number.toString(16).padEnd(64, "0") as Id; // 64 hexadecimal digits
 const [nodeId, network, webId] = [id(1), id(2), id(3)];

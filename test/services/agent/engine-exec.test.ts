@@ -10,8 +10,8 @@ import { ExecCreate } from "../../../src/api/index.ts";
 import { EngineApi } from "../../../src/engines/index.ts";
 import { engineExec } from "../../../src/services/agent/engine-exec.ts";
 import { collectAll } from "../../api/fake-service.ts";
+import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { until } from "../../e2e/until.ts";
-import { temporaryDir } from "../../store/temporary-folder.ts";
 
 const execConfig = ExecCreate.parse({ Args: ["sh"], Env: ["A=b"], User: "7" });
 const frame = (stream: number, text: string) =>

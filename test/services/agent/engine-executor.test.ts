@@ -4,7 +4,7 @@ import { newId, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
 import { EngineExecutor } from "../../../src/services/agent/engine-executor.ts";
 import { RuntimeExecutor, type RuntimeExecutorInit } from "../../../src/services/agent/runtime-executor.ts";
-import type { FilledTask } from "../../../src/services/placeholders.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import { dockerTest } from "../../engines/docker/docker-fixture.ts";
 import { engineTest } from "../../engines/engine-fixture.ts";
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import type { z } from "zod";
 import type { CommandConfig, ServiceSpecInput } from "../../../src/api/index.ts";
 import { containerConfig, outputLines } from "../../../src/services/agent/engine-messages.ts";
-import { taskRecord } from "./agent-scene.ts";
+import { taskRecord } from "./agent-fixture.ts";
 
 function configOf(spec: Partial<ServiceSpecInput>) {
   return JSON.parse(JSON.stringify(containerConfig(taskRecord({}, spec))));

@@ -5,13 +5,13 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
-import type { Controller } from "../../../src/cnm/index.ts";
 import { shortId, taskLabel } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
 import type { HostEngines } from "../../../src/engines/index.ts";
+import type { Controller } from "../../../src/network/cnm/index.ts";
 import { EngineExecutor } from "../../../src/services/index.ts";
-import { MemoryStore } from "../../../src/store/index.ts";
-import { temporaryDir } from "../../store/temporary-folder.ts";
-import { taskRecord } from "./agent-scene.ts";
+import { temporaryDir } from "../../core/store/temporary-dir.ts";
+import { taskRecord } from "./agent-fixture.ts";
 
 const { signal } = new AbortController();
 const withImage = (Image: string) => ({

@@ -3,9 +3,9 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { Services } from "../../../src/services/index.ts";
-import { isImageRetained } from "../../../src/services/routes.ts";
-import { ServiceFixture } from "../../cluster/node/service-scene.ts";
-import { AgentFixture, taskRecord } from "./agent-scene.ts";
+import { isImageRetained } from "../../../src/services/manager/routes.ts";
+import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
+import { AgentFixture, taskRecord } from "./agent-fixture.ts";
 
 const minute = 60_000;
 const names = ["docker.io/library/app:1"];

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseAddress } from "../../../src/core/index.ts";
-import { AgentFixture, type TaskFields, taskRecord } from "./agent-scene.ts";
+import { AgentFixture, type TaskFields, taskRecord } from "./agent-fixture.ts";
 
 const listening = (address: string) => [
   { address: parseAddress(address), port: 80, isIpv6Only: false, isFull: false },

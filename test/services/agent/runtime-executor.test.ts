@@ -1,11 +1,11 @@
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import type { LogQuery } from "../../../src/api/index.ts";
+import { Launcher } from "../../../src/containers/runtime/index.ts";
 import { taskLabel } from "../../../src/core/index.ts";
-import { Launcher } from "../../../src/runtime/index.ts";
 import { RuntimeExecutor } from "../../../src/services/index.ts";
 import { containerTest, noImage, withCommand } from "../../containers/container-fixture.ts";
-import { taskRecord } from "./agent-scene.ts";
+import { taskRecord } from "./agent-fixture.ts";
 
 const { signal } = new AbortController();
 

@@ -3,11 +3,11 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { nodeTable } from "../../../src/cluster/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
-import { ttlSeconds } from "../../../src/dns/index.ts";
+import { ttlSeconds } from "../../../src/network/dns/index.ts";
 import { executorFor, volumesOfTasks } from "../../../src/services/agent/executor.ts";
-import type { FilledTask } from "../../../src/services/placeholders.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
 import { nodeRecord } from "../../cluster/manager/node-fixture.ts";
-import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-scene.ts";
+import { AgentFixture, ids, type TaskFields, taskRecord } from "./agent-fixture.ts";
 
 const unreachable = new WeftError("MANAGER_UNREACHABLE", "no manager answers");
 const Health = { Args: ["check"], Interval: 2, Retries: 2 };

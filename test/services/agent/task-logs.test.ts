@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { newId, systemRandom } from "../../../src/core/index.ts";
-import { type LogRequest, logsRpc, maxLineLength } from "../../../src/services/protocol.ts";
-import { AgentFixture, ids, taskRecord } from "./agent-scene.ts";
+import { type LogRequest, logsRpc, maxLineLength } from "../../../src/services/model/protocol.ts";
+import { AgentFixture, ids, taskRecord } from "./agent-fixture.ts";
 
 /** Returns a fixture whose running task has logged `lines`, and a function to request its logs. */
 async function withOutput(lines: readonly string[]) {

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import type { Executor, StoredVolume } from "../../../src/services/agent/executor.ts";
 import { nodeVolumes, prepareMounts, unmountedVolumes } from "../../../src/services/agent/task-storage.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
-import { AgentFixture, taskRecord } from "./agent-scene.ts";
+import { AgentFixture, taskRecord } from "./agent-fixture.ts";
 
 const taskWith = (...mounts: object[]) => taskRecord({}, specWith("web", mounts));
 const bind = (Source: string, more = {}) => ({ Type: "bind", Source, Target: "/data", ...more });

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import { front, ServiceFixture } from "../../cluster/node/service-scene.ts";
+import { front, ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 
 function specOf(Name: string, Network: string): ServiceSpec {
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network }] };

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { networkTable } from "../../../src/cluster/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
-import { virtualTable } from "../../../src/services/records.ts";
+import { virtualTable } from "../../../src/services/model/records.ts";
 import { ServiceWorld } from "./service-world.ts";
 
 const Command = { Args: ["httpd"] };

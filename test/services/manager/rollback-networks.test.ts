@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hasEnded, taskTable, templateTable, virtualTable } from "../../../src/services/records.ts";
+import { hasEnded, taskTable, templateTable, virtualTable } from "../../../src/services/model/records.ts";
 import { worldOf } from "./service-world.ts";
 
 test("every live task keeps its VIP during an automatic rollback to another network", async () => {

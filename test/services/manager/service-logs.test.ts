@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import type { Questions } from "../../../src/cluster/index.ts";
 import { serviceLogs } from "../../../src/services/manager/service-logs.ts";
-import type { TaskRecord } from "../../../src/services/records.ts";
+import type { TaskRecord } from "../../../src/services/model/records.ts";
 import { worldOf } from "./service-world.ts";
 
 test("accepts a node's logs only for its own tasks of the service, and reports unresponsive nodes", async () => {

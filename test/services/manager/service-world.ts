@@ -2,20 +2,20 @@
 
 import { ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
 import { nodeTable } from "../../../src/cluster/index.ts";
-import { AddressReports } from "../../../src/cluster/manager/address-reports.ts";
-import { livenessTable, type NodeStatus } from "../../../src/cluster/manager/node-status.ts";
-import type { NodeRecord } from "../../../src/cluster/manager/records.ts";
-import { createNetwork } from "../../../src/cluster/manager/subnets.ts";
+import { AddressReports } from "../../../src/cluster/ipam/address-reports.ts";
+import { createNetwork } from "../../../src/cluster/ipam/subnets.ts";
+import { livenessTable, type NodeStatus } from "../../../src/cluster/records/node-status.ts";
+import type { NodeRecord } from "../../../src/cluster/records/records.ts";
 import { deepEqual, type Id, KeyedLock, newId, parseAddress } from "../../../src/core/index.ts";
-import { type BatchLimits, defaultBatchLimits } from "../../../src/services/manager/agenda.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import type { FilledTask } from "../../../src/services/placeholders.ts";
-import { digestOf, hasEnded, mayReturn } from "../../../src/services/records.ts";
-import { mayPersistWrites, volumeKind } from "../../../src/services/storage.ts";
-import { MemoryStore } from "../../../src/store/index.ts";
-import { seededRandom } from "../../cnm/deterministic.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import { digestOf, hasEnded, mayReturn } from "../../../src/services/model/records.ts";
+import { mayPersistWrites, volumeKind } from "../../../src/services/model/storage.ts";
+import { type BatchLimits, defaultBatchLimits } from "../../../src/services/scheduler/work-queue.ts";
+import { seededRandom } from "../../network/cnm/deterministic.ts";
 
 /** Virtual time between reconciliation passes. */
 const stepMs = 500;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServiceSpecInput } from "../../../src/api/index.ts";
-import { digestOf } from "../../../src/services/records.ts";
+import { digestOf } from "../../../src/services/model/records.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 
 const why = "it listens on 3000, not on 80";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { volumeNotices } from "../../../src/services/manager/volume-checks.ts";
-import type { Claim } from "../../../src/services/storage.ts";
+import type { Claim } from "../../../src/services/model/storage.ts";
 import { worldOf } from "./service-world.ts";
 import { nfs, nodeAt, specWith, volume } from "./stateful-world.ts";
 

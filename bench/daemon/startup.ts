@@ -1,0 +1,97 @@
+import { EchoClient, echoServer } from "../../test/e2e/daemon/echo-client.ts";
+import { assertHostMatches, inventoryOf } from "../../test/e2e/daemon/host-inventory.ts";
+import { createLoad, type LoadOptions } from "../../test/e2e/daemon/load.ts";
+import { type TestDaemon, withDaemon } from "../../test/e2e/daemon/test-daemon.ts";
+import { until } from "../../test/e2e/until.ts";
+import { hostAddresses, joinToHost } from "../../test/e2e/uplink.ts";
+import { quantile } from "../measure.ts";
+import type { DaemonFigure } from "./figures.ts";
+
+const connections = 10;
+const firstEchoPort = 7000;
+
+/** Returns the time from spawning the daemon until it reports ready, in ms. */
+async function startTime(daemon: TestDaemon): Promise<number> {
+  const start = performance.now();
+  await daemon.start();
+  return performance.now() - start;
+}
+
+/** Measures daemon startup time with no existing state. */
+export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure[]> {
+  const samples: number[] = [];
+  for (let round = 0; round < rounds; round++)
+    await withDaemon(
+      async (daemon) => {
+        samples.push(await startTime(daemon));
+      },
+      { started: false },
+    );
+  return [{ what: "ready without a store", unit: "ms", figure: quantile(samples, 0.5), target: 500 }];
+}
+
+/** Measures restart time with many endpoints and published ports, and checks that connections survive. */
+export async function fullStarts(endpoints: number, rounds: number): Promise<readonly DaemonFigure[]> {
+  const load: LoadOptions = {
+    clients: 50,
+    sandboxes: endpoints - connections,
+    networks: Math.ceil(endpoints / 500),
+    firstPort: 10_000,
+  };
+  const [stops, kills]: [number[], number[]] = [[], []];
+  await withDaemon(
+    async (daemon) => {
+      await createLoad(daemon, load);
+      const open = await openConnections(daemon);
+      for (let round = 0; round < rounds; round++)
+        for (const [samples, signal] of [
+          [stops, "SIGTERM"],
+          [kills, "SIGKILL"],
+        ] as const) {
+          await daemon.kill(signal);
+          await assertAlive(open);
+          samples.push(await startTime(daemon));
+          await assertAlive(open);
+        }
+      for (const one of open) one.end();
+      await assertHostMatches(daemon, await inventoryOf(daemon));
+    },
+    { prepare: joinToHost },
+  );
+  const what = `ready with ${endpoints} endpoints and published ports,`;
+  return [
+    { what: `${what} after SIGTERM`, unit: "ms", figure: quantile(stops, 0.5), target: 3000 },
+    { what: `${what} after kill -9`, unit: "ms", figure: quantile(kills, 0.5), target: 3000 },
+  ];
+}
+
+/** Opens connections from an external host, each through a different published port. */
+async function openConnections(daemon: TestDaemon): Promise<readonly EchoClient[]> {
+  const open: EchoClient[] = [];
+  for (let i = 0; i < connections; i++) {
+    const port = firstEchoPort + i;
+    const command = ["busybox", "nc", "-w", "2", "127.0.0.1", String(port)];
+    await daemon.ok(
+      "run",
+      "-d",
+      "--name",
+      `echo${i}`,
+      "-p",
+      `${port}:${port}`,
+      "--rootfs",
+      "/",
+      ...echoServer(port),
+    );
+    await until(
+      "the echo server is listening",
+      async () => (await daemon.weft("exec", `echo${i}`, ...command)).status === 0,
+    );
+    open.push(new EchoClient(daemon.outside, hostAddresses.ipv4, port));
+  }
+  await assertAlive(open);
+  return open;
+}
+
+async function assertAlive(open: readonly EchoClient[]): Promise<void> {
+  await Promise.all(open.map((one) => one.roundTrip()));
+}

@@ -1,0 +1,180 @@
+// Simulates thousands of nodes in one process. Each has its own address, key and connections and speaks the
+// real protocol over TLS, but its tasks don't actually run. The benchmark sends commands over IPC and gets a
+// reply when each one completes.
+
+import { setTimeout } from "node:timers/promises";
+import type { RecordChanges } from "../../src/cluster/protocol.ts";
+import { fabricTable, settingsKey } from "../../src/cluster/records/cluster-records.ts";
+import { digestOf } from "../../src/cluster/records/known-records.ts";
+import type { Admission } from "../../src/cluster/records/member-record.ts";
+import { heartbeatsPerTimeout } from "../../src/cluster/records/node-status.ts";
+import { joinCluster, ManagerClient } from "../../src/cluster/rpc/manager-client.ts";
+import { managerRoutes } from "../../src/cluster/rpc/routes.ts";
+import { ConcurrencyLimit, newId, systemClock, systemRandom } from "../../src/core/index.ts";
+import type { StoreEntry } from "../../src/core/store/index.ts";
+import { hasEnded, taskTable, templateTable, virtualTable } from "../../src/services/index.ts";
+import { reportTasks } from "../../src/services/manager/routes.ts";
+import { maxReports, type TaskReport } from "../../src/services/model/protocol.ts";
+import { addressOf, type FakeNodesCommand, heartbeatTimeout, managerAddressFor } from "./fake-nodes.ts";
+
+const never = new AbortController().signal;
+/** Cluster-wide records, shared between nodes because a copy per node would take gigabytes. */
+const common = new Map<string, StoreEntry>();
+const nodes: FakeNode[] = [];
+/** Limits concurrent reports. The nodes share one thread and would otherwise starve and time out. */
+const reporters = new ConcurrencyLimit(64);
+let managerCount = 1;
+let receivedRecords = 0;
+
+class FakeNode {
+  readonly #number: number;
+  readonly #admission: Admission;
+  readonly #daemon = newId(systemRandom);
+  readonly #own = new Map<string, StoreEntry>();
+  readonly #unsent = new Map<string, TaskReport>();
+  readonly #clients = new Map<number, ManagerClient>();
+  #manager: number;
+  #isReporting = false;
+  /** Name of the most recent service this node received. */
+  lastService = "";
+  isFollowing = false;
+
+  constructor(number: number, admission: Admission) {
+    this.#number = number;
+    this.#admission = admission;
+    this.#manager = number % managerCount;
+    void this.#follow();
+  }
+
+  get #client(): ManagerClient {
+    const address = managerAddressFor(this.#manager, this.#number);
+    const client =
+      this.#clients.get(this.#manager) ??
+      new ManagerClient(address, this.#admission.credentials, () => false, systemClock, {
+        daemon: this.#daemon,
+        heartbeatTimeout,
+      });
+    this.#clients.set(this.#manager, client);
+    return client;
+  }
+
+  async #follow(): Promise<never> {
+    // Use the same exponential backoff as the daemon's jobs.
+    const backoffMs = (failures: number) => Math.min(4000, 500 * 2 ** failures) * (1 - Math.random() / 2);
+    for (let [isFirst, failures] = [true, 0]; ; await setTimeout(backoffMs(++failures))) {
+      const known = isFirst ? [] : [...common.values(), ...this.#own.values()];
+      try {
+        for await (const message of this.#client.records(never, known.map(digestOf).join(""))) {
+          for (const at of message.Gone ?? []) this.#own.delete(known[at]?.key ?? "");
+          known.length = 0;
+          this.#apply(message);
+          if (isFirst) void this.#heartbeat();
+          [isFirst, failures, this.isFollowing] = [false, 0, true];
+        }
+      } catch {
+        // Try the next manager.
+      }
+      this.isFollowing = false;
+      this.#manager = (this.#manager + 1) % managerCount;
+    }
+  }
+
+  #apply({ Records }: RecordChanges): void {
+    for (const [key, value] of Object.entries(Records)) {
+      receivedRecords++;
+      const isTask = key.startsWith(taskTable.keyPrefix);
+      const records = isTask || key.startsWith(templateTable.keyPrefix) ? this.#own : common;
+      if (value === null) records.delete(key);
+      else records.set(key, { key, value });
+      if (value === null) continue;
+      if (key.startsWith(virtualTable.keyPrefix)) this.lastService = virtualTable.read(key, value).name;
+      if (!isTask) continue;
+      const task = taskTable.read(key, value);
+      const State = task.spec.desiredState === "running" ? "running" : "shutdown";
+      if (task.status.state !== State && !hasEnded(task))
+        this.#unsent.set(task.id, { Task: task.id, State, Message: "" });
+    }
+    if (!this.#isReporting) void this.#report();
+  }
+
+  async #report(): Promise<void> {
+    this.#isReporting = true;
+    while (this.#unsent.size > 0) {
+      try {
+        const Tasks = await reporters.run(async () => {
+          const Tasks = [...this.#unsent.values()].slice(0, maxReports);
+          await this.#client.call(reportTasks, { Tasks });
+          return Tasks;
+        });
+        for (const report of Tasks)
+          if (this.#unsent.get(report.Task) === report) this.#unsent.delete(report.Task);
+      } catch {
+        await setTimeout(1000);
+      }
+    }
+    this.#isReporting = false;
+  }
+
+  async #heartbeat(): Promise<never> {
+    for (;;) {
+      const { keyring, cas, times } = fabricTable.read(
+        settingsKey,
+        common.get(fabricTable.keyPrefix + settingsKey)?.value,
+      );
+      const status = {
+        KeysRevision: keyring.revision,
+        CasRevision: cas.revision,
+        Released: [],
+        NotReadyReason: "",
+      };
+      const pause = setTimeout(times.heartbeatTimeout / heartbeatsPerTimeout);
+      await this.#client.call(managerRoutes.heartbeat, { Run: this.#daemon, ...status }).catch(() => {}); // #follow() handles failover
+      await pause;
+    }
+  }
+}
+
+async function join(number: number, token: string): Promise<void> {
+  const Address = addressOf(number);
+  const Machine = { architecture: "amd64", memory: 2 ** 36, cpus: 16 };
+  const info = {
+    Hostname: `n${number}`,
+    Version: "1",
+    Address,
+    DataAddress: Address,
+    Subnets: [],
+    Mtu: 1500,
+    HasEtcd: false,
+    Machine,
+  };
+  for (let attempt = 1; ; attempt++) {
+    try {
+      const admission = await joinCluster(managerAddressFor(number % managerCount, number), token, info);
+      return void nodes.push(new FakeNode(number, admission));
+    } catch (error) {
+      if (attempt === 20) throw error;
+      await setTimeout(500); // managers limit unauthenticated handshakes
+    }
+  }
+}
+
+async function untilAll(predicate: (node: FakeNode) => boolean): Promise<void> {
+  while (!nodes.every(predicate)) await setTimeout(10);
+}
+
+async function execute(command: FakeNodesCommand): Promise<void> {
+  if (command.to === "hear") return untilAll(({ lastService }) => lastService === command.service);
+  if (command.to === "use") managerCount = command.managers;
+  if (command.to === "join") {
+    const limit = new ConcurrencyLimit(16);
+    await Promise.all(
+      Array.from({ length: command.count }, (_, at) => limit.run(() => join(at + 1, command.token))),
+    );
+  }
+  await untilAll(({ isFollowing }) => isFollowing);
+}
+
+process.on(
+  "message",
+  (command: FakeNodesCommand) => void execute(command).then(() => process.send?.(receivedRecords)),
+);

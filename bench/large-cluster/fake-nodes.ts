@@ -1,0 +1,70 @@
+import type { ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { fileURLToPath } from "node:url";
+import { managerPort } from "../../src/cluster/index.ts";
+import type { TestNode } from "../../test/e2e/cluster/test-cluster.ts";
+
+/**
+ * A command for the simulated nodes in `fake-nodes-program.ts`. Every command except "hear" also waits until all
+ * nodes are connected to a manager.
+ */
+export type FakeNodesCommand =
+  | { readonly to: "use"; readonly managers: number }
+  | { readonly to: "join"; readonly count: number; readonly token: string }
+  | { readonly to: "hear"; readonly service: string }
+  | { readonly to: "follow" };
+
+/** In ms. All processes share one machine, and at the default 8 s, heartbeats would use two cores. */
+export const heartbeatTimeout = 60_000;
+
+/** Returns the address of a simulated node. */
+export function addressOf(number: number): string {
+  return `100.64.${number >> 8}.${number & 255}`;
+}
+
+/**
+ * Returns the manager address for a simulated node to dial. Each node uses a different one, because the route
+ * to that address selects the node's source address.
+ */
+export function managerAddressFor(manager: number, number: number) {
+  return { host: `100.${65 + manager}.${number >> 8}.${number & 255}`, port: managerPort };
+}
+
+/** Controls the simulated nodes, which all run on one lab host. */
+export class FakeNodes {
+  readonly #child: ChildProcess;
+
+  private constructor(program: ChildProcess) {
+    this.#child = program;
+  }
+
+  /**
+   * Adds routes between `host` and the potential managers, then starts the simulator. It is stopped along
+   * with the host's other processes.
+   */
+  static async start(host: TestNode, managers: readonly TestNode[], count: number): Promise<FakeNodes> {
+    const routes = ["route add local 100.64.0.0/16 dev lo"];
+    for (const [at, manager] of managers.entries()) {
+      await manager.exec("ip", "route", "add", "local", `100.${65 + at}.0.0/16`, "dev", "lo");
+      await manager.exec("ip", "route", "add", "100.64.0.0/16", "via", host.ipv4);
+      for (let number = 1; number <= count; number++)
+        routes.push(
+          `route add ${managerAddressFor(at, number).host} via ${manager.ipv4} src ${addressOf(number)}`,
+        );
+    }
+    const ip = host.start("ip", ["-batch", "-"], { stdio: ["pipe", "inherit", "inherit"] });
+    ip.stdin?.end(`${routes.join("\n")}\n`);
+    await once(ip, "exit");
+    const program = fileURLToPath(new URL("fake-nodes-program.js", import.meta.url));
+    return new FakeNodes(
+      host.start(process.execPath, [program], { stdio: ["ignore", "inherit", "inherit", "ipc"] }),
+    );
+  }
+
+  /** Runs a command and returns the total records received by all nodes so far. Times out in 30 min. */
+  async run(command: FakeNodesCommand): Promise<number> {
+    this.#child.send(command);
+    const [records] = await once(this.#child, "message", { signal: AbortSignal.timeout(1_800_000) });
+    return Number(records);
+  }
+}

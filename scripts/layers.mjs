@@ -1,0 +1,45 @@
+/**
+ * The import order inside each large directory, highest layer first. "." stands for the files directly in that
+ * directory. docs/architecture.md describes the layers.
+ */
+export const layers = {
+  src: [
+    ".",
+    "cli",
+    "daemon",
+    "diagnostics",
+    "services",
+    "engines",
+    "containers",
+    "policy",
+    "cluster",
+    "api",
+    "network",
+    "linux",
+    "core",
+  ],
+  "src/cli/ui": ["page", "server", "watch", "map", "."],
+  "src/services": ["docker-api", "exec", ".", "agent", "manager", "scheduler", "model", "secrets"],
+  "src/containers": ["networking", ".", "images", "volumes", "runtime"],
+  "src/cluster": [
+    "node",
+    "overlay",
+    "endpoints",
+    "manager",
+    "wireguard",
+    "plugins",
+    "ipam",
+    "ca",
+    "liveness",
+    "membership",
+    "rpc",
+    "etcd",
+    "records",
+    "certificates",
+    "gossip",
+    ".",
+  ],
+  "src/network": ["cnm", "drivers", "policy-rules", "load-balancer", "ports", "dns", "ipam", "plugin-client"],
+  "src/linux": ["facts", "reconciler", "kernel"],
+  "src/core": ["store", "."],
+};

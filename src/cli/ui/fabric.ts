@@ -1,0 +1,93 @@
+// The data model for the network map. This is all that the browser receives, so it never sees a container's
+// environment variables or command.
+
+import type { Event, Finding, Flow, NodePing } from "../../api/index.ts";
+
+/** A node, network, service, container or external host. */
+export interface Item {
+  /** See {@link itemId}. */
+  readonly id: string;
+  readonly kind: "node" | "network" | "service" | "container" | "external";
+  readonly name: string;
+  /** A short status, such as `2/3 tasks`. */
+  readonly state: string;
+  /** The name of the node that hosts the item. For a node, its own name. */
+  readonly node?: string | undefined;
+  /** For a task, the item ID of its service. */
+  readonly service?: string | undefined;
+  readonly engine?: string | undefined;
+  /** Set for a container that should be running but is not. */
+  readonly isWaiting?: boolean | undefined;
+  /** Item IDs of the attached networks. */
+  readonly networks: readonly string[];
+  readonly addresses: readonly string[];
+  /** Additional details to display, as title-value pairs. */
+  readonly details: readonly (readonly [title: string, text: string])[];
+  /** The item's `weft trace` source and target arguments. For a network, the target is its gateway. */
+  readonly traceFrom?: string | undefined;
+  readonly traceTo?: string | undefined;
+}
+
+/** Builds an item ID. Containers and local networks need `node`, as names are only unique per node. */
+export function itemId(kind: Item["kind"], name: string, node?: string): string {
+  return node === undefined ? `${kind}:${name}` : `${kind}:${name}@${node}`;
+}
+
+/** ID of the item that represents all external clients. The space prevents hostname collisions. */
+export const outsideClients = itemId("external", "outside clients");
+
+/** Aggregated flows from one item to a single port on another. */
+export interface Traffic {
+  /** Source and destination item IDs. Either may refer to a container that has since exited. */
+  readonly from: string;
+  readonly to: string;
+  readonly fromName: string;
+  readonly toName: string;
+  /** For example, `5432/tcp` or `icmp`. */
+  readonly port: string;
+  readonly verdict: Flow["Verdict"];
+  readonly reason: string;
+  /** Number of connections, or of packets if the traffic was denied. */
+  readonly count: number;
+  readonly bytesPerSecond: number;
+}
+
+/** A warning or problem in the `weft doctor` format. */
+export interface Problem extends Finding {
+  /** IDs of the affected items. */
+  readonly about: readonly string[];
+  /** Set if there is packet loss between the two nodes in `about`. */
+  readonly isLoss?: true;
+}
+
+/** A snapshot of everything shown on the map. */
+export interface Fabric {
+  /** The daemon's hostname. */
+  readonly host: string;
+  readonly items: readonly Item[];
+  readonly traffic: readonly Traffic[];
+  /** Most severe first. */
+  readonly problems: readonly Problem[];
+  readonly pings: readonly NodePing[];
+  /** Newest first. */
+  readonly events: readonly Event[];
+  /** Policy names for each network that has any. */
+  readonly policies: readonly { readonly network: string; readonly names: readonly string[] }[];
+  /** Messages explaining any data that is missing from the map. */
+  readonly gaps: readonly string[];
+  /** Why the daemon is unreachable, or empty if it is up. If set, the other fields are stale. */
+  readonly outage: string;
+}
+
+/** The initial state, before the daemon's first response. */
+export const emptyFabric: Fabric = {
+  host: "",
+  items: [],
+  traffic: [],
+  problems: [],
+  pings: [],
+  events: [],
+  policies: [],
+  gaps: [],
+  outage: "",
+};

@@ -1,0 +1,91 @@
+import { graphlib, layout } from "@dagrejs/dagre";
+import { groupBy } from "../../../core/index.ts";
+import { mainLines } from "./fold.ts";
+import type { Card, Graph } from "./graph.ts";
+import type { Group } from "./groups.ts";
+
+/** The order in which groups and cards are laid out. */
+export interface FlowOrder {
+  /** Runs of groups that should be placed side by side, such as a stack's networks. */
+  readonly chains: readonly (readonly Group[])[];
+  readonly cards: readonly Card[];
+}
+
+/** A card's position in the dagre layout, and the connected component it belongs to. */
+interface Position {
+  readonly component: number;
+  readonly x: number;
+  readonly y: number;
+}
+
+const kinds: readonly Group["kind"][] = ["nodes", "clients", "network", "node", "servers"];
+const last = Number.MAX_SAFE_INTEGER;
+
+/**
+ * Orders networks and cards using dagre, which puts clients before servers and minimizes edge crossings.
+ * Items without traffic come last. Only the order is used, because with dagre's coordinates one new card
+ * would move all the others.
+ */
+export function inFlowOrder(graph: Graph): FlowOrder {
+  const positions = positionsOf(graph);
+  const positionOf = ({ id, item }: Card): Position => {
+    if (item?.kind === "node") return { component: -1, x: 0, y: 0 };
+    return item === undefined
+      ? { component: last, x: last, y: last }
+      : (positions.get(id) ?? { component: last, x: last, y: 0 });
+  };
+  const cards = graph.cards.toSorted((one, other) => {
+    const [a, b] = [positionOf(one), positionOf(other)];
+    return a.component - b.component || a.x - b.x || a.y - b.y;
+  });
+  const members = groupBy(cards, ({ group }) => group);
+  const middleOf = ({ id, kind }: Group) => {
+    const xs =
+      kind === "network" ? (members.get(id) ?? []).flatMap((card) => positions.get(card.id)?.x ?? []) : [];
+    return xs.length === 0 ? last : xs.reduce((sum, x) => sum + x) / xs.length;
+  };
+  const groups = graph.groups.toSorted(
+    (a, b) => kinds.indexOf(a.kind) - kinds.indexOf(b.kind) || middleOf(a) - middleOf(b),
+  );
+  return { cards, chains: chainsOf({ ...graph, groups }) };
+}
+
+/** Lays out only the most important edges, because dagre scales poorly with the edge count. */
+function positionsOf({ lines }: Graph): ReadonlyMap<string, Position> {
+  const drawing = new graphlib.Graph().setGraph({ rankdir: "LR" });
+  const passing = lines.filter(({ kind }) => kind === "allowed" || kind === "audited");
+  for (const { from, to } of mainLines(passing, new Set())) {
+    for (const id of [from, to]) drawing.setNode(id, { width: 1, height: 1 });
+    drawing.setEdge(from, to, {});
+  }
+  layout(drawing);
+  const components: readonly (readonly string[])[] = graphlib.alg.components(drawing);
+  return new Map(
+    components.flatMap((ids, component) => ids.map((id) => [id, { component, ...drawing.node(id) }])),
+  );
+}
+
+/** Networks shared by more groups than this, like a common proxy network, do not make groups related. */
+const maxSharingGroups = 3;
+
+/** Chains each group to one that it sends traffic to or, failing that, shares a network with. */
+function chainsOf({ groups, cards, lines }: Graph): FlowOrder["chains"] {
+  const groupOf = new Map(cards.map(({ id, group }) => [id, group]));
+  const talks = new Set(lines.map(({ from, to }) => `${groupOf.get(from)} ${groupOf.get(to)}`));
+  const uses = groupBy(
+    groups.flatMap(({ items }) => items),
+    (id) => id,
+  );
+  const waiting = new Set(groups);
+  const chainFrom = (group: Group): readonly Group[] => {
+    waiting.delete(group);
+    if (group.kind !== "network" && group.kind !== "clients") return [group];
+    const networks = group.items.filter((id) => (uses.get(id)?.length ?? 0) <= maxSharingGroups);
+    const others = [...waiting].filter(({ kind }) => kind === "network");
+    const next =
+      others.find(({ id }) => talks.has(`${group.id} ${id}`)) ??
+      others.find(({ items }) => items.some((id) => networks.includes(id)));
+    return next === undefined ? [group] : [group, ...chainFrom(next)];
+  };
+  return groups.flatMap((group) => (waiting.has(group) ? [chainFrom(group)] : []));
+}

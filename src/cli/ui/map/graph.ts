@@ -1,0 +1,178 @@
+// The map's view model: groups of cards, and the lines that connect the cards.
+
+import { groupBy } from "../../../core/index.ts";
+import type { Fabric, Item, Problem, Traffic } from "../fabric.ts";
+import { type Group, grouping } from "./groups.ts";
+
+/** A box on the map. */
+export interface Card {
+  readonly id: string;
+  readonly group: string;
+  /** Unset on the overflow card of a collapsed group. */
+  readonly item?: Item;
+  readonly title: string;
+  readonly subtitle: string;
+  /** The engines running the card's containers, such as `docker, weft`. */
+  readonly engines: string;
+  /** The items collapsed into the card, such as a service's tasks. */
+  readonly members: readonly Item[];
+  readonly problems: readonly Problem[];
+}
+
+/** An edge between two cards: aggregated traffic with one verdict, packet loss, or a trace hop. */
+export interface Line {
+  readonly from: string;
+  readonly to: string;
+  readonly kind: Traffic["verdict"] | "lost" | "trace";
+  readonly label: string;
+  readonly bytesPerSecond: number;
+}
+
+/** Groups and cards are sorted by name. */
+export interface Graph {
+  readonly groups: readonly Group[];
+  readonly cards: readonly Card[];
+  readonly lines: readonly Line[];
+  /** Maps each item ID to the ID of the card that shows it. */
+  readonly cardOf: ReadonlyMap<string, string>;
+}
+
+/** Display options for the map. */
+export interface View {
+  readonly groupBy: "network" | "node";
+  /** IDs of expanded services, whose tasks get their own cards. */
+  readonly unfolded: ReadonlySet<string>;
+  /** IDs of the items to draw. Default: all. */
+  readonly only?: ReadonlySet<string> | undefined;
+  /** Collapses cards to reduce the size of a large map. */
+  readonly fold?: (cards: readonly Card[]) => readonly Card[];
+}
+
+/** Compares names in natural order, so `web.2` comes before `web.10`. */
+export const byName = new Intl.Collator("en", { numeric: true }).compare;
+
+/** Maximum number of network groups when collapsing is enabled. */
+const maxNetworkGroups = 100;
+
+/** Every host has these networks. They are drawn only when they are in use. */
+const predefined = ["bridge", "host", "none", "ingress"];
+
+/** An item, the group it is drawn in, and the item whose card it appears on. */
+interface Placement {
+  readonly item: Item;
+  readonly owner: Item;
+  readonly group: Group;
+}
+
+/** Builds the groups, cards and lines to draw for a snapshot. */
+export function graphOf(fabric: Fabric, view: View): Graph {
+  const items = new Map(fabric.items.map((item) => [item.id, item]));
+  const drawn = fabric.items
+    .filter(({ id }) => view.only?.has(id) ?? true)
+    .sort((a, b) => Number(b.kind === "node") - Number(a.kind === "node") || byName(a.name, b.name));
+  const isByNetwork = view.groupBy === "network";
+  const maxGroups = view.fold === undefined ? Number.POSITIVE_INFINITY : maxNetworkGroups;
+  const groupOf = grouping(items, view.groupBy, maxGroups);
+
+  // When grouping by node, a service gets a card on each node that runs its tasks instead of a single card.
+  const withTasks = new Set(drawn.map(({ service }) => service));
+  const hasPlace = ({ kind, id }: Item) => kind !== "network" && (isByNetwork || !withTasks.has(id));
+  const places = drawn.filter(hasPlace).map((item): Placement => {
+    const service = items.get(item.service ?? "");
+    const owner = service === undefined || view.unfolded.has(service.id) ? item : service;
+    return { item, owner, group: groupOf(isByNetwork ? (service ?? item) : item) };
+  });
+
+  const empty = isByNetwork ? unusedNetworks(drawn).map(groupOf) : [];
+  const groups = new Map([...places.map(({ group }) => group), ...empty].map((one) => [one.id, one]));
+  const all = cardsOf(places, fabric, view);
+  const cards = view.fold?.(all) ?? all;
+  const cardOf = new Map<string, string>();
+  for (const card of cards) for (const { id } of itemsOn(card).filter(hasPlace)) cardOf.set(id, card.id);
+  return {
+    groups: [...groups.values()].sort((a, b) => byName(a.title, b.title)),
+    cards,
+    lines: linesOf(fabric, cardOf),
+    cardOf,
+  };
+}
+
+function unusedNetworks(items: readonly Item[]): readonly Item[] {
+  const used = new Set(items.flatMap(({ networks }) => networks));
+  return items.filter(
+    ({ kind, id, name }) => kind === "network" && !used.has(id) && !predefined.includes(name),
+  );
+}
+
+function cardsOf(places: readonly Placement[], fabric: Fabric, view: View): readonly Card[] {
+  const withWaitingTasks = new Set(places.flatMap(({ item }) => (item.isWaiting ? item.service : [])));
+  const byCard = groupBy(places, ({ group, owner }) => `${group.id} ${owner.id}`);
+  return Array.from(byCard, ([id, same]): Card => {
+    const [{ owner, group }] = same;
+    const own = same.map(({ item }) => item);
+    // If a service has waiting tasks, show its problems only on the cards that contain them.
+    const problems = problemsAbout(fabric, withWaitingTasks.has(owner.id) ? own : [owner, ...own]);
+    return { id, group: group.id, problems, ...contentOf(owner, own, view) };
+  });
+}
+
+/** Returns a card's own item and the items collapsed into it. */
+export function itemsOn({ item, members }: Card): readonly Item[] {
+  return item === undefined ? members : [item, ...members];
+}
+
+/** Whether a card has a finding more severe than a warning. */
+export function isFailing({ problems: [worst] }: Card): boolean {
+  return worst?.Level === "problem";
+}
+
+/** Returns the problems affecting the given items. A waiting task inherits its service's problems. */
+export function problemsAbout({ problems }: Fabric, items: readonly Item[]): readonly Problem[] {
+  const ids = new Set(items.flatMap(({ id, service, isWaiting }) => (isWaiting ? [id, service] : id)));
+  return problems.filter(({ about }) => about.some((id) => ids.has(id)));
+}
+
+/** Builds the content of the card for `item`. `own` lists all items shown on the card. */
+function contentOf(item: Item, own: readonly Item[], view: View): Omit<Card, "id" | "group" | "problems"> {
+  const members = own.filter((one) => one !== item);
+  const running = members.filter(({ isWaiting }) => !isWaiting);
+  const countsOwn = members.length > 0 && (view.groupBy === "node" || item.state === "");
+  return {
+    item,
+    title: item.name,
+    subtitle: countsOwn ? `${running.length}/${members.length} here` : item.state,
+    engines: [...new Set(own.flatMap(({ engine }) => engine ?? []))].sort().join(", "),
+    members,
+  };
+}
+
+function linesOf({ traffic, problems }: Fabric, cardOf: Graph["cardOf"]): readonly Line[] {
+  const between = (client: string, server: string, line: Omit<Line, "from" | "to">): Line[] => {
+    const [from, to] = [cardOf.get(client), cardOf.get(server)];
+    return from === undefined || to === undefined ? [] : [{ from, to, ...line }];
+  };
+  const single = [
+    ...problems.flatMap(({ isLoss, about: [one = "", other = ""], Found }) =>
+      isLoss ? between(one, other, { kind: "lost", label: Found, bytesPerSecond: 0 }) : [],
+    ),
+    ...traffic.flatMap(({ from, to, verdict, port, bytesPerSecond }) =>
+      between(from, to, { kind: verdict, label: port, bytesPerSecond }),
+    ),
+  ];
+  return Array.from(groupBy(single, lineId).values(), (same) => {
+    const labels = [...new Set(same.map(({ label }) => label))].sort(byName);
+    return {
+      ...same[0],
+      label:
+        labels.length > 4
+          ? `${labels.slice(0, 3).join(", ")} and ${labels.length - 3} more`
+          : labels.join(", "),
+      bytesPerSecond: same.reduce((sum, { bytesPerSecond }) => sum + bytesPerSecond, 0),
+    };
+  }).sort((a, b) => byName(lineId(a), lineId(b)));
+}
+
+/** Returns an ID for a line that is unique within the graph. */
+export function lineId({ from, to, kind }: Line): string {
+  return `${from} ${to} ${kind}`;
+}

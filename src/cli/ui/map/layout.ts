@@ -1,0 +1,142 @@
+// Assigns each card its own grid cell. The layout is stable: a card keeps its cell for as long as it exists.
+
+import { groupBy } from "../../../core/index.ts";
+import { inFlowOrder } from "./flow-order.ts";
+import type { Graph } from "./graph.ts";
+import type { Group } from "./groups.ts";
+
+/** A zero-based grid position. */
+export interface Cell {
+  readonly column: number;
+  readonly row: number;
+}
+
+/** A rectangle of cells owned by one group. A group gets another frame when it has no space to grow. */
+export interface Frame extends Cell {
+  readonly group: string;
+  readonly columns: number;
+  readonly rows: number;
+}
+
+/** The positions of a graph's group frames and cards. `cells` is keyed by card ID. */
+export interface Layout {
+  readonly frames: readonly Frame[];
+  readonly cells: ReadonlyMap<string, Cell>;
+}
+
+/** Target number of cards per column when sizing a new frame. */
+const cardsPerColumn = 4;
+
+/** Lays out a graph on a grid, preserving positions from `before`, the previous layout on that grid. */
+export function layoutOf(graph: Graph, columns: number, before?: Layout): Layout {
+  const cells = new Map<string, Cell>();
+  for (const { id } of graph.cards) {
+    const cell = before?.cells.get(id);
+    if (cell !== undefined) cells.set(id, cell);
+  }
+  const frames = keptFrames(before?.frames ?? [], graph, [...cells.values()]);
+  const hasFrame = ({ id }: Group) => frames.some(({ group }) => group === id);
+  if (cells.size === graph.cards.length && graph.groups.every(hasFrame)) return { frames, cells };
+
+  const { chains, cards } = inFlowOrder(graph);
+  const unplaced = groupBy(
+    cards.filter(({ id }) => !cells.has(id)),
+    ({ group }) => group,
+  );
+  const taken = new Set(Array.from(cells.values(), keyOf));
+  const freeCells = (id: string) =>
+    frames
+      .filter(({ group }) => group === id)
+      .flatMap(cellsOf)
+      .filter((cell) => !taken.has(keyOf(cell)));
+  for (const chain of chains) {
+    const wanted = chain.flatMap((group) => {
+      const needed = (unplaced.get(group.id)?.length ?? 0) - freeCells(group.id).length;
+      const hasRoom = hasFrame(group) && (needed <= 0 || growFrame(frames, group.id, needed));
+      return hasRoom ? [] : newFrame(group, Math.max(1, needed), columns, graph.groups.length);
+    });
+    addSideBySide(frames, wanted, columns);
+  }
+  for (const [group, waiting] of unplaced)
+    for (const [at, cell] of freeCells(group).entries())
+      if (waiting[at] !== undefined) cells.set(waiting[at].id, cell);
+  return { frames, cells };
+}
+
+/** Trims empty trailing rows and drops empty frames, keeping at least one frame per group. */
+function keptFrames(frames: readonly Frame[], { groups }: Graph, cells: readonly Cell[]): Frame[] {
+  return groups.flatMap(({ id }) => {
+    const groupFrames = frames.filter(({ group }) => group === id);
+    const used = groupFrames.flatMap((frame) => {
+      const rows = cells.filter((cell) => hasCell(frame, cell)).map(({ row }) => row);
+      return rows.length === 0 ? [] : { ...frame, rows: Math.max(...rows) - frame.row + 1 };
+    });
+    return used.length > 0 ? used : groupFrames.slice(0, 1).map((frame) => ({ ...frame, rows: 1 }));
+  });
+}
+
+/** Extends one of the group's frames downward by `count` cells. Returns false if none can grow. */
+function growFrame(frames: Frame[], group: string, count: number): boolean {
+  for (const [at, frame] of frames.entries()) {
+    const moreRows = Math.ceil(count / frame.columns);
+    const grown = { ...frame, rows: frame.rows + moreRows };
+    if (
+      frame.group !== group ||
+      moreRows > cardsPerColumn ||
+      frames.some((other) => other !== frame && overlap(other, grown))
+    )
+      continue;
+    frames[at] = grown;
+    return true;
+  }
+  return false;
+}
+
+/** Sizes a frame for `count` cards. Node frames split the width, so they can be compared side by side. */
+function newFrame({ id, kind }: Group, count: number, gridColumns: number, groupCount: number): Frame {
+  const widest =
+    kind === "node" && count <= 4 * cardsPerColumn
+      ? Math.max(1, Math.floor(gridColumns / groupCount))
+      : gridColumns;
+  const columns = kind === "nodes" ? gridColumns : Math.min(widest, Math.ceil(count / cardsPerColumn));
+  return { group: id, column: 0, row: 0, columns, rows: Math.ceil(count / columns) };
+}
+
+/** Places frames side by side in the first free spot, wrapping those that don't fit the grid width. */
+function addSideBySide(frames: Frame[], wanted: readonly Frame[], gridColumns: number, firstRow = 0): void {
+  const widthOf = (count: number) => wanted.slice(0, count).reduce((sum, { columns }) => sum + columns, 0);
+  const fitting = wanted.filter((_, at) => widthOf(at + 1) <= gridColumns);
+  for (let row = firstRow; fitting.length > 0; row++)
+    for (let column = 0; column + widthOf(fitting.length) <= gridColumns; column++) {
+      const placed = fitting.map((frame, at) => ({ ...frame, column: column + widthOf(at), row }));
+      if (placed.some((frame) => frames.some((other) => overlap(frame, other)))) continue;
+      frames.push(...placed);
+      addSideBySide(frames, wanted.slice(fitting.length), gridColumns, row);
+      return;
+    }
+}
+
+/** Whether a cell lies within a frame. */
+export function hasCell(frame: Frame, cell: Cell): boolean {
+  return overlap(frame, { ...cell, columns: 1, rows: 1 });
+}
+
+function cellsOf({ column, row, columns, rows }: Frame): readonly Cell[] {
+  return Array.from({ length: columns * rows }, (_, at) => ({
+    column: column + (at % columns),
+    row: row + Math.floor(at / columns),
+  }));
+}
+
+function overlap(a: Omit<Frame, "group">, b: Omit<Frame, "group">): boolean {
+  return (
+    a.column < b.column + b.columns &&
+    b.column < a.column + a.columns &&
+    a.row < b.row + b.rows &&
+    b.row < a.row + a.rows
+  );
+}
+
+function keyOf({ column, row }: Cell): string {
+  return `${column} ${row}`;
+}

@@ -1,0 +1,142 @@
+import type { Trace } from "../../../api/index.ts";
+import type { Item } from "../fabric.ts";
+import type { Card, Graph } from "../map/graph.ts";
+import type { Box, Grid } from "../map/grid.ts";
+import type { Layout } from "../map/layout.ts";
+import type { TracePath } from "../map/trace-path.ts";
+import { Icon } from "./icon.tsx";
+import type { Choose } from "./settings.ts";
+
+/** The badge shown on a card that is on a traced path. */
+interface TraceMark {
+  readonly text: string;
+  readonly look: "passed" | "last" | "last failed";
+}
+
+/** Numbers the cards along a traced path. Once `result` is known, the last one shows the outcome. */
+export function traceMarkOf({ id }: Card, path: TracePath, result: Trace | undefined): TraceMark | undefined {
+  const number = path.cards.indexOf(id) + 1;
+  if (number === 0) return undefined;
+  if (id !== path.last) return { text: `${number}`, look: "passed" };
+  if (result === undefined) return { text: `${number}`, look: "last" };
+  return result.Reachable
+    ? { text: `${number} · reachable`, look: "last" }
+    : { text: `${number} · ends here`, look: "last failed" };
+}
+
+interface CardProps {
+  readonly card: Card;
+  readonly box: Box;
+  readonly isSelected: boolean;
+  /** True if the card is shown for context and doesn't match the filter itself. */
+  readonly isPeer: boolean;
+  readonly isTabStop: boolean;
+  readonly traceMark: TraceMark | undefined;
+  readonly onFocus: () => void;
+  readonly onClick: () => void;
+}
+
+/** A single card on the map. */
+export function CardButton({
+  card,
+  box,
+  isSelected,
+  isPeer,
+  isTabStop,
+  traceMark,
+  onFocus,
+  onClick,
+}: CardProps) {
+  const {
+    item,
+    title,
+    subtitle,
+    members,
+    problems: [worst],
+  } = card;
+  return (
+    <button
+      type="button"
+      class={["card", worst?.Level, isPeer && "peer", traceMark?.look].filter(Boolean).join(" ")}
+      style={styleOf(box)}
+      title={[title, subtitle, worst?.Found].filter(Boolean).join("\n")}
+      aria-pressed={isSelected}
+      tabIndex={isTabStop ? 0 : -1}
+      onFocus={onFocus}
+      onClick={onClick}
+    >
+      <span class="row">
+        <Icon name={item?.kind ?? "more"} />
+        <strong class={title.length > limits.largeName ? "long" : ""}>{shortened(title, limits.name)}</strong>
+        {worst !== undefined && <Icon name={worst.Level === "problem" ? "problem" : "warning"} />}
+      </span>
+      <span class="row">
+        <small>{subtitle}</small>
+        {item?.kind === "service" && <TaskDots tasks={members} />}
+      </span>
+      {card.engines !== "" && <small>run by {card.engines}</small>}
+      {traceMark !== undefined && <mark>{traceMark.text}</mark>}
+    </button>
+  );
+}
+
+/** Limits on label length and task dots. Long labels switch to a smaller font before being truncated. */
+const limits = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5 } as const;
+
+/** Truncates in the middle, since long names often differ only in their suffix. */
+function shortened(name: string, length: number): string {
+  return name.length <= length ? name : `${name.slice(0, length / 2)}…${name.slice(2 - length / 2)}`;
+}
+
+/** Draws one dot per task. Tasks that aren't running are hollow and listed first. */
+function TaskDots({ tasks }: { readonly tasks: readonly Item[] }) {
+  const shown = tasks.toSorted((a, b) => Number(b.isWaiting) - Number(a.isWaiting)).slice(0, limits.dots);
+  return (
+    <span class="dots" aria-hidden="true">
+      {shown.map(({ id, isWaiting }) => (
+        <i key={id} class={isWaiting ? "waiting" : ""} />
+      ))}
+      {tasks.length > shown.length && "+"}
+    </span>
+  );
+}
+
+/** Draws the group frames. Clicking a frame's title selects its networks. */
+export function Frames({
+  graph,
+  layout,
+  grid,
+  onChoose,
+}: {
+  readonly graph: Graph;
+  readonly layout: Layout;
+  readonly grid: Grid;
+  readonly onChoose: Choose;
+}) {
+  return graph.groups.flatMap(({ id, kind, title, items }) =>
+    layout.frames
+      .filter(({ group }) => group === id)
+      .map((frame) => (
+        <div
+          key={`${id} ${frame.column} ${frame.row}`}
+          class={`frame of-${kind}`}
+          style={styleOf(grid.frame(frame))}
+        >
+          <h2 title={title} class={title.length > limits.largeTitle ? "long" : ""}>
+            {kind === "network" && items.length > 0 ? (
+              <button type="button" tabIndex={-1} onClick={() => onChoose(...items)}>
+                {shortened(title, limits.title)}
+              </button>
+            ) : (
+              <span>{shortened(title, limits.title)}</span>
+            )}
+          </h2>
+          {!graph.cards.some(({ group }) => group === id) && <small>no containers</small>}
+        </div>
+      )),
+  );
+}
+
+function styleOf({ left, top, width, height }: Box) {
+  return { left: `${left}px`, top: `${top}px`, width: `${width}px`, height: `${height}px` };
+}

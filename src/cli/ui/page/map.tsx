@@ -1,0 +1,121 @@
+import { useEffect, useRef, useState } from "preact/hooks";
+import type { Fabric, Item } from "../fabric.ts";
+import { mainLines } from "../map/fold.ts";
+import { type Card, itemsOn } from "../map/graph.ts";
+import { columnsIn, Grid } from "../map/grid.ts";
+import { routesOf } from "../map/routes.ts";
+import { itemsAt, tracePathOf } from "../map/trace-path.ts";
+import { useArrangement, useWidth } from "./arrangement.ts";
+import { CardButton, Frames, traceMarkOf } from "./cards.tsx";
+import { focusByArrow } from "./keyboard.ts";
+import { Legend, Lines } from "./lines.tsx";
+import type { Choose, Settings } from "./settings.ts";
+import type { Tracer } from "./tracer.ts";
+
+interface MapProps {
+  readonly fabric: Fabric;
+  readonly settings: Settings;
+  /** IDs of the items that match the filter, or undefined if there is no filter. */
+  readonly matches: ReadonlySet<string> | undefined;
+  readonly tracer: Tracer;
+  readonly onChoose: Choose;
+  readonly onUnfold: (group: string) => void;
+}
+
+/** The network map. Cards are native buttons, so they work with keyboards, screen readers and zoom. */
+export function FabricMap({ fabric, settings, matches, tracer, onChoose, onUnfold }: MapProps) {
+  const view = useRef<HTMLElement>(null);
+  const width = useWidth(view);
+  const grid = new Grid(width);
+  const chosen = [...settings.selected, ...tracer.chosen];
+  const pinned = [...chosen, ...tracer.hops.flatMap(itemsAt)];
+  const { graph, layout } = useArrangement({ fabric, settings, matches, pinned, columns: columnsIn(width) });
+  const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
+  const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
+  // For a successful probe, omit the return path so that the highlight ends at the target.
+  const path = tracePathOf(
+    tracer.hops.filter(({ Direction }) => Direction === "forward" || !tracer.result?.Reachable),
+    graph,
+  );
+  const lines = mainLines(graph.lines, selected);
+  const height = grid.height(layout);
+
+  // Roving tabindex: the map is a single tab stop, and arrow keys move within it.
+  const [focused, setFocused] = useState("");
+  const tabStop = layout.cells.has(focused) ? focused : graph.cards[0]?.id;
+  useEffect(() => scrollToSelection(view.current), [chosen.join(), path.last, settings.groupBy]);
+
+  return (
+    <div class="map">
+      <section aria-label="Map" ref={view} onKeyDown={focusByArrow}>
+        <div class="sheet" style={{ height: `${height}px` }}>
+          <Frames graph={graph} layout={layout} grid={grid} onChoose={onChoose} />
+          <Lines
+            routes={routesOf([...lines, ...path.lines], layout, grid)}
+            graph={graph}
+            selected={selected}
+            isTracing={path.last !== undefined}
+          />
+          {graph.cards.map((card) => (
+            <CardButton
+              key={card.id}
+              card={card}
+              box={grid.card(layout.cells.get(card.id) ?? { column: 0, row: 0 })}
+              isSelected={selected.has(card.id)}
+              isPeer={matches !== undefined && !itemsOn(card).some(({ id }) => matches.has(id))}
+              isTabStop={card.id === tabStop}
+              traceMark={traceMarkOf(card, path, tracer.result)}
+              onFocus={() => setFocused(card.id)}
+              onClick={() =>
+                card.item === undefined
+                  ? onUnfold(card.group)
+                  : onChoose(clickedItemId(card, settings, tracer))
+              }
+            />
+          ))}
+        </div>
+        <Hint fabric={fabric} hasNoMatch={matches !== undefined && graph.groups.length === 0} />
+      </section>
+      <Legend drawn={lines.length} all={graph.lines.length} />
+    </div>
+  );
+}
+
+/** Picks the item for a clicked card. When tracing by node, a service means its task on that node. */
+function clickedItemId({ item, members }: Card, { groupBy }: Settings, { isOpen }: Tracer): string {
+  const task = isOpen && groupBy === "node" ? members.find(({ isWaiting }) => !isWaiting) : undefined;
+  return (task ?? item)?.id ?? "";
+}
+
+function scrollToSelection(view: HTMLElement | null): void {
+  const card = [".card.last", ".card[aria-pressed=true]:focus", ".card[aria-pressed=true]"]
+    .map((selector) => view?.querySelector(selector))
+    .find(Boolean);
+  card?.scrollIntoView({ block: "nearest" });
+}
+
+function Hint({
+  fabric: { host, outage, items },
+  hasNoMatch,
+}: {
+  readonly fabric: Fabric;
+  readonly hasNoMatch: boolean;
+}) {
+  if (host === "") return <p class="hint">{outage === "" && "Asking the daemon…"}</p>;
+  if (hasNoMatch) return <p class="hint">Nothing matches. Change the search or the filter.</p>;
+  if (items.some(({ kind }) => kind === "container" || kind === "service")) return null;
+  return (
+    <div class="hint">
+      <h2>Nothing runs here yet</h2>
+      <p>Start a server and a client on {host}. They appear here at once.</p>
+      <pre>weft network create app</pre>
+      <pre>weft run -d --name web --network app nginx</pre>
+      <pre>weft run -d --name client --network app busybox watch wget -qO- web</pre>
+      <p>
+        For the containers of Docker or Podman, run <code>weft engine add docker</code> or{" "}
+        <code>weft engine add podman</code> first. Without the Internet, as in a lab, <code>--rootfs /</code>{" "}
+        runs a program of the host.
+      </p>
+    </div>
+  );
+}

@@ -1,0 +1,95 @@
+import type { Trace, TraceHop } from "../../../api/index.ts";
+import { shortTaskName } from "../../../api/status/index.ts";
+import { Icon } from "./icon.tsx";
+import { awaitsTarget, type Tracer } from "./tracer.ts";
+
+const fields = [
+  ["from", "From", "container, service or node"],
+  ["to", "To", "name or address"],
+  ["port", "Port", "80 or 53/udp"],
+] as const;
+
+/** Side panel with the trace form, verdict and hops. */
+export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
+  const { form, hops } = tracer;
+  const submit = (event: Event) => {
+    event.preventDefault();
+    tracer.send();
+  };
+  return (
+    <section>
+      <div class="title">
+        <h2>Trace</h2>
+        <button type="button" onClick={tracer.close}>
+          Close
+        </button>
+      </div>
+      <form onSubmit={submit}>
+        {fields.map(([name, label, example]) => (
+          <label key={name} class={name}>
+            <span>{label}</span>
+            <input
+              value={form[name]}
+              placeholder={example}
+              spellcheck={false}
+              onInput={({ currentTarget }) => tracer.edit({ [name]: currentTarget.value })}
+            />
+          </label>
+        ))}
+        <button type="submit">Send a probe</button>
+      </form>
+      <div role="status">
+        <Progress tracer={tracer} />
+      </div>
+      <Hops title="The probe" hops={hops.filter(({ Direction }) => Direction === "forward")} />
+      <Hops title="The answer" hops={hops.filter(({ Direction }) => Direction === "return")} />
+    </section>
+  );
+}
+
+function Progress({ tracer: { form, answer, result } }: { readonly tracer: Tracer }) {
+  if (result !== undefined) return <Verdict trace={result} />;
+  if (answer?.state === "failed") return <p class="finding warning">{answer.reason}</p>;
+  if (answer !== undefined) return <p>The probe is on its way…</p>;
+  if (form.from === "") return <p>Choose the start on the map.</p>;
+  return (
+    <p>
+      {awaitsTarget(form)
+        ? "Now choose the target. It gets a real connection."
+        : "Send the probe. Without a port, it is a ping."}
+    </p>
+  );
+}
+
+function Verdict({ trace: { Reachable, Verdict, Advice, OtherFindings } }: { readonly trace: Trace }) {
+  const level = Reachable ? "ok" : "problem";
+  return (
+    <article class={`finding ${level}`}>
+      <h3>
+        <Icon name={level} /> {Verdict}
+      </h3>
+      {Advice !== "" && <p>{Advice}</p>}
+      {OtherFindings.map((text) => (
+        <p key={text}>Also found: {text}</p>
+      ))}
+    </article>
+  );
+}
+
+function Hops({ title, hops }: { readonly title: string; readonly hops: readonly TraceHop[] }) {
+  return hops.length === 0 ? null : (
+    <>
+      <h3>{title}</h3>
+      <ol class="hops">
+        {hops.map(({ Node, Namespace, Step, Text }, at) => (
+          <li key={at} class={["dropped", "lost", "not seen"].includes(Step) ? "failed" : ""}>
+            <strong>
+              {Namespace === Node ? Namespace : shortTaskName(Namespace)}: {Step}
+            </strong>{" "}
+            {Text}
+          </li>
+        ))}
+      </ol>
+    </>
+  );
+}

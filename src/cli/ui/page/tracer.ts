@@ -1,0 +1,111 @@
+import { useEffect, useState } from "preact/hooks";
+import type { Trace, TraceHop } from "../../../api/index.ts";
+import type { Fabric, Item } from "../fabric.ts";
+import { likelyPort, type TraceForm, targetOf, traceRequestOf } from "../map/trace-form.ts";
+import { type RequestState, request } from "./requests.ts";
+
+interface TraceState {
+  readonly isOpen: boolean;
+  readonly form: TraceForm;
+  /** A manually entered port is kept for the next trace. */
+  readonly isPortTyped: boolean;
+  /** IDs of the items selected as source and target. */
+  readonly chosen: readonly string[];
+  readonly answer: RequestState<Trace> | undefined;
+}
+
+/** State and actions for the trace panel. */
+export interface Tracer extends TraceState {
+  /** The hops that the animation has revealed so far. */
+  readonly hops: readonly TraceHop[];
+  /** Set once the animation has revealed all hops. */
+  readonly result: Trace | undefined;
+  readonly open: (start: Item | undefined) => void;
+  readonly close: () => void;
+  /** The first call sets the source, the second sets the target and probes, and a third starts over. */
+  readonly choose: (item: Item) => void;
+  readonly edit: (fields: Partial<TraceForm>) => void;
+  readonly send: () => void;
+}
+
+const closed: TraceState = {
+  isOpen: false,
+  form: { from: "", to: "", port: "" },
+  isPortTyped: false,
+  chosen: [],
+  answer: undefined,
+};
+
+/** Hook that manages the trace panel's state. */
+export function useTracer(fabric: Fabric): Tracer {
+  const [state, setState] = useState(closed);
+  const { form, isPortTyped, chosen, answer } = state;
+  const trace = answer?.state === "done" ? answer.value : undefined;
+  const hops = useHopByHop(trace);
+  const fail = (reason: string) => setState({ ...state, answer: { state: "failed", reason } });
+
+  const send = async (next: TraceState) => {
+    const body = traceRequestOf(next.form);
+    if (typeof body === "string") return setState({ ...next, answer: { state: "failed", reason: body } });
+    const waiting = { state: "waiting" } as const;
+    setState({ ...next, answer: waiting });
+    const answer = await request<Trace>("trace", body);
+    setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // ignore stale responses
+  };
+  const chooseStart = ({ id, name, traceFrom: from }: Item) => {
+    if (from === undefined)
+      return fail(`No probe can start at ${name}. Choose a container, a service or a node.`);
+    setState({
+      isOpen: true,
+      isPortTyped,
+      form: { from, to: "", port: isPortTyped ? form.port : "" },
+      chosen: [id],
+      answer: undefined,
+    });
+  };
+  const chooseTarget = (item: Item) => {
+    const start = fabric.items.find(({ id }) => id === chosen[0]);
+    const target = targetOf(fabric, start, item);
+    if ("reason" in target) return fail(target.reason);
+    const port = isPortTyped ? form.port : likelyPort(fabric, start, item);
+    void send({ ...state, form: { ...form, to: target.to, port }, chosen: [...chosen, item.id] });
+  };
+  return {
+    ...state,
+    hops,
+    result: hops.length === trace?.Hops.length ? trace : undefined,
+    open: (start) =>
+      start?.traceFrom === undefined ? setState({ ...closed, isOpen: true }) : chooseStart(start),
+    close: () => setState(closed),
+    choose: awaitsTarget(form) ? chooseTarget : chooseStart,
+    edit: (fields) =>
+      setState({
+        ...state,
+        form: { ...form, ...fields },
+        answer: undefined,
+        ...("port" in fields ? { isPortTyped: true } : { chosen: [] }),
+      }),
+    send: () => void send(state),
+  };
+}
+
+/** Whether the next selected item will be the target. */
+export function awaitsTarget({ from, to }: TraceForm): boolean {
+  return from !== "" && to === "";
+}
+
+/** Animation delay between hops. */
+const hopMs = 180;
+
+/** Reveals hops one at a time, or all at once if the user prefers reduced motion. */
+function useHopByHop(trace: Trace | undefined): readonly TraceHop[] {
+  const [revealed, setRevealed] = useState({ trace, count: 0 });
+  const all = trace?.Hops ?? [];
+  const count = revealed.trace === trace ? revealed.count : 1;
+  useEffect(() => {
+    const timer =
+      count < all.length ? setTimeout(() => setRevealed({ trace, count: count + 1 }), hopMs) : undefined;
+    return () => clearTimeout(timer);
+  }, [trace, count]);
+  return matchMedia("(prefers-reduced-motion: reduce)").matches ? all : all.slice(0, count);
+}

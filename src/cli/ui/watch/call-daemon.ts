@@ -1,0 +1,35 @@
+import { setMaxListeners } from "node:events";
+import { type ClientOptions, WeftClient } from "../../../api/client/index.ts";
+import { type Clock, type Random, WeftError, within } from "../../../core/index.ts";
+
+/** Dependencies that the CLI provides to the web UI. */
+export interface UiDeps {
+  /** Returns the daemon's address. Called per request, since a lab node's socket moves on restart. */
+  readonly daemon: () => ClientOptions;
+  readonly clock: Clock;
+  readonly random: Random;
+}
+
+/** Runs API calls that abort when `signal` fires. Throws client errors, or RESPONSE_LOST on timeout. */
+export async function callDaemon<T extends object>(
+  { daemon, clock }: UiDeps,
+  { timeoutMs, signal }: { readonly timeoutMs: number; readonly signal: AbortSignal },
+  call: (client: WeftClient) => Promise<T>,
+): Promise<T> {
+  signal.throwIfAborted();
+  const done = new AbortController();
+  setMaxListeners(0, done.signal); // one listener per request
+  const abort = () => done.abort();
+  signal.addEventListener("abort", abort);
+  try {
+    const result = await within(clock, timeoutMs, call(new WeftClient({ ...daemon(), signal: done.signal })));
+    if (result !== undefined) return result;
+    throw new WeftError(
+      "RESPONSE_LOST",
+      `the daemon has not answered for ${timeoutMs / 1000} s: see its log`,
+    );
+  } finally {
+    signal.removeEventListener("abort", abort);
+    abort();
+  }
+}

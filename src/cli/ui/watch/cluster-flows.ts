@@ -1,0 +1,67 @@
+import type { FlowReport } from "../../../api/index.ts";
+import type { Clock } from "../../../core/index.ts";
+import { type CountedFlow, FlowTable } from "./flow-table.ts";
+
+/** The flows reported by one node. */
+interface NodeFlows {
+  readonly table: FlowTable;
+  /** The latest reason for missing flows, with a monotonic timestamp in ms. */
+  gap?: { readonly text: string; readonly at: number } | undefined;
+}
+
+/** Aggregates flows from all nodes, combining the live stream with periodic full listings. */
+export class ClusterFlows {
+  readonly #clock: Pick<Clock, "monotonic">;
+  readonly #nodes = new Map<string, NodeFlows>();
+
+  constructor(clock: Pick<Clock, "monotonic">) {
+    this.#clock = clock;
+  }
+
+  /** Consumes the live stream. Each node sends a snapshot first, followed by deltas. */
+  async follow(reports: AsyncIterable<FlowReport>): Promise<void> {
+    const complete = new Set<string>();
+    for await (const report of reports) {
+      if (report.Type === "complete") complete.add(report.Node);
+      const { table } = this.#add(report, complete.has(report.Node) ? "delta" : "total");
+      // A restarted node resends its byte totals before reporting the gap, so discard the inflated rates.
+      if (report.Type === "missing") table.resetRates();
+    }
+  }
+
+  /** Resyncs from a full listing, since the stream doesn't distinguish closed flows from idle ones. */
+  async resync(reports: AsyncIterable<FlowReport>): Promise<void> {
+    const startedAt = this.#clock.monotonic();
+    const prune = (node: NodeFlows) => {
+      node.table.evictBefore(startedAt);
+      if (node.gap !== undefined && node.gap.at < startedAt) node.gap = undefined;
+    };
+    for await (const report of reports) {
+      const node = this.#add(report, "total");
+      if (report.Type === "complete") prune(node); // don't wait for nodes that may hang
+    }
+    for (const node of this.#nodes.values()) prune(node);
+  }
+
+  list(): readonly CountedFlow[] {
+    return [...this.#nodes.values()].flatMap(({ table }) => table.list());
+  }
+
+  /** Returns a message for each node whose flows are incomplete. */
+  gaps(): readonly string[] {
+    return [...this.#nodes].flatMap(([name, { gap }]) =>
+      gap === undefined ? [] : `flows of ${name} are missing: ${gap.text}`,
+    );
+  }
+
+  #add(report: FlowReport, mode: "delta" | "total"): NodeFlows {
+    const node = this.#nodes.get(report.Node) ?? { table: new FlowTable(this.#clock) };
+    const at = this.#clock.monotonic();
+    this.#nodes.set(report.Node, node);
+    if (report.Type === "missing") node.gap = { text: report.Reason, at };
+    if (report.Type === "lost") node.gap = { text: `${report.Source} has too many`, at };
+    if (report.Type === "flow" && !node.table.add(report, mode))
+      node.gap = { text: "they are too many for the map", at };
+    return node;
+  }
+}

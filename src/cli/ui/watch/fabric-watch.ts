@@ -1,0 +1,108 @@
+import { Events, groupBy, type Job, Jobs, messageOf, unlessAborted, within } from "../../../core/index.ts";
+import { emptyFabric, type Fabric } from "../fabric.ts";
+import { callDaemon, type UiDeps } from "./call-daemon.ts";
+import { itemsOf, nodeName } from "./items.ts";
+import { NodeReports } from "./node-reports.ts";
+import { problemsOf } from "./problems.ts";
+import { type DaemonRecords, readRecords } from "./records.ts";
+import { trafficOf } from "./traffic.ts";
+
+/** Polling intervals (idle, after an event, after a failure) and the request timeout. */
+const pollMs = { idle: 5000, min: 200, failed: 1000, timeout: 15_000 } as const;
+/** Snapshots are also taken periodically, because flow rates change without any event. */
+const snapshotEveryMs = 1000;
+
+/** Job failures are shown on the map, so they aren't logged. */
+const log = { info: () => {}, warn: () => {} };
+
+/** Maintains a live, read-only view of a daemon through its API, across daemon restarts. */
+export class FabricWatch {
+  readonly #deps: UiDeps;
+  readonly #jobs: Jobs;
+  readonly #pollJob: Job;
+  readonly #changes = new Events<void>();
+  #reports: NodeReports | undefined;
+
+  /** Watches until `signal` fires. */
+  constructor(deps: UiDeps, signal: AbortSignal) {
+    this.#deps = deps;
+    this.#jobs = new Jobs({ ...deps, log }).group(signal);
+    this.#pollJob = this.#jobs.add("records");
+    signal.addEventListener("abort", () => this.#reports?.close());
+    void this.#pollJob.repeat({ delayMs: pollMs.idle, maxDelayMs: pollMs.failed }, async () => {
+      await this.#read();
+      this.#pollJob.succeed();
+      this.#changes.emit();
+      await deps.clock.sleep(pollMs.min, signal);
+    });
+  }
+
+  /** Returns the current state of the map. */
+  snapshot(): Fabric {
+    const outage = this.#pollJob.failure === undefined ? "" : messageOf(this.#pollJob.failure);
+    const reports = this.#reports;
+    if (reports === undefined) return { ...emptyFabric, outage };
+    const { records } = reports;
+    const { containers, flows, pings, checks, events } = reports.latest;
+    const { items, traffic, gaps } = trafficOf(
+      flows.list(),
+      itemsOf(records, containers),
+      records.scope !== "node",
+    );
+    const policies = groupBy(
+      records.policies.filter(({ HasNetwork }) => HasNetwork),
+      ({ Spec }) => Spec.network,
+    );
+    return {
+      host: records.info.Name,
+      items,
+      traffic,
+      problems: problemsOf(records, pings, checks, containers),
+      pings,
+      events: events.toSorted((a, b) => Date.parse(b.Time) - Date.parse(a.Time)),
+      policies: Array.from(policies, ([network, all]) => ({ network, names: all.map(({ Name }) => Name) })),
+      gaps: outage === "" ? [...reports.gaps(), ...gaps] : [],
+      outage,
+    };
+  }
+
+  /** Resolves once every initial request has completed or failed. Rejects if the watch is stopped. */
+  async untilComplete(): Promise<void> {
+    while (this.#pollJob.failure === undefined && this.#reports?.isComplete !== true)
+      await this.untilChanged();
+  }
+
+  /** Resolves when the snapshot may have changed. Rejects if the watch is stopped. */
+  async untilChanged(): Promise<void> {
+    let unsubscribe = () => {};
+    const changed = new Promise<void>((resolve) => {
+      unsubscribe = this.#changes.subscribe(resolve);
+    });
+    await unlessAborted(this.#jobs.signal, within(this.#deps.clock, snapshotEveryMs, changed)).finally(
+      unsubscribe,
+    );
+  }
+
+  async #read(): Promise<void> {
+    const { signal } = this.#jobs;
+    const records = await callDaemon(this.#deps, { timeoutMs: pollMs.timeout, signal }, readRecords);
+    signal.throwIfAborted();
+    const before = this.#reports;
+    if (before !== undefined && sessionOf(before.records) === sessionOf(records)) {
+      before.records = records;
+      return;
+    }
+    before?.close();
+    this.#reports = new NodeReports(this.#deps, this.#jobs, {
+      records,
+      earlier: before?.latest,
+      onChange: () => this.#changes.emit(),
+      onEvent: () => this.#pollJob.wake(),
+    });
+  }
+}
+
+/** Streams are reopened when this key changes, since their node set and names are fixed at the start. */
+function sessionOf({ scope, info, nodes }: DaemonRecords): string {
+  return [scope, info.Name, info.StartedAt, ...nodes.map(nodeName)].join(" ");
+}

@@ -1,0 +1,137 @@
+import type { ContainerSummary, Finding, NodeList, NodePing } from "../../../api/index.ts";
+import { checkOf, nodeFinding, serviceFindings } from "../../../api/status/index.ts";
+import { groupBy } from "../../../core/index.ts";
+import { itemId, type Problem } from "../fabric.ts";
+import { nodeName } from "./items.ts";
+import type { DaemonRecords } from "./records.ts";
+
+/**
+ * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
+ * status come from the records instead, and packet loss between nodes from the pings.
+ */
+export function problemsOf(
+  { info, nodes, services }: DaemonRecords,
+  pings: readonly NodePing[],
+  checks: readonly NodeList<Finding>[],
+  containers: readonly NodeList<ContainerSummary>[] = [],
+): readonly Problem[] {
+  const nodeProblems = nodes
+    .filter(({ Status }) => Status !== "ready")
+    .map((node) => ({
+      ...nodeFinding(node.Hostname, node.Status, node.Message),
+      about: [itemId("node", nodeName(node))],
+    }));
+  const serviceProblems = services.flatMap((service) =>
+    serviceFindings(service).map((finding) => ({
+      ...finding,
+      about: [itemId("service", service.Spec.Name)],
+    })),
+  );
+  // Take advice for packet loss only from the connected daemon, since other nodes are untrusted.
+  const pairProblems = lossesIn(
+    pings,
+    nodeProblems,
+    checks.find(({ Node }) => Node === info.Name)?.Items ?? [],
+  );
+  const hostProblems = checks.flatMap(({ Node, Items }) =>
+    Items.filter((finding) => isIssue(finding) && !isRedundant(finding)).map((finding) => ({
+      ...finding,
+      about: [subjectOf(finding, Node)],
+    })),
+  );
+  const same = groupBy(
+    [
+      ...nodeProblems,
+      ...pairProblems,
+      ...serviceProblems,
+      ...containers.flatMap(unhealthyContainers),
+      ...hostProblems,
+    ],
+    ({ Check, Found, Advice }) => JSON.stringify([Check, Found, Advice]),
+  );
+  return Array.from(same.values(), (all) => ({
+    ...all[0],
+    about: [...new Set(all.flatMap(({ about }) => about))],
+  })).sort((a, b) => urgencyOf(b, info.Name) - urgencyOf(a, info.Name));
+}
+
+/** Ranks quorum loss first, since it blocks other fixes, but only if the connected daemon reports it. */
+function urgencyOf({ Level, Code, about }: Problem, host: string): number {
+  return Level === "problem"
+    ? 1 + Number(Code === "cluster-quorum" && about.includes(itemId("node", host)))
+    : 0;
+}
+
+function unhealthyContainers({ Node, Items, Failure }: NodeList<ContainerSummary>): readonly Problem[] {
+  return Items.filter(
+    ({ State, Health }) => Failure === undefined && (State === "restarting" || Health === "unhealthy"),
+  ).map(({ Name, State }) => ({
+    ...checkOf("container", Name),
+    Level: "problem",
+    Found: State === "restarting" ? "it has ended, and waits for its restart" : "its health check fails",
+    Advice: `on ${Node}, see its output by weft logs, and its state by weft inspect`,
+    about: [itemId("container", Name, Node)],
+  }));
+}
+
+/** Returns one problem per pair of nodes with failing probes. */
+function lossesIn(
+  pings: readonly NodePing[],
+  nodeProblems: readonly Problem[],
+  findings: readonly Finding[],
+): readonly Problem[] {
+  const unready = new Set(nodeProblems.flatMap(({ about }) => about));
+  const reached = new Set(pings.filter(({ RoundTripMs }) => RoundTripMs !== undefined).map(({ To }) => To));
+  const messagesOf = ({ From, To, RoundTripMs, Problems }: NodePing): readonly string[] => {
+    if (Problems[0]?.Code === "not-probed") return [];
+    if (!unready.has(itemId("node", To)) || Problems.some(({ Code }) => Code === "packet-loss"))
+      return Problems.map(({ Message }) => Message);
+    // Report a fully unreachable node once, not per pair. A node marked down that others still reach
+    // indicates a partition.
+    return RoundTripMs === undefined && reached.has(To)
+      ? [`${To} does not answer ${From}, although it answers other nodes`]
+      : [];
+  };
+  const pairs = groupBy(
+    pings.filter((ping) => messagesOf(ping).length > 0),
+    ({ From, To }) => [From, To].sort().join(" and "),
+  );
+  return Array.from(pairs, ([names, both]): Problem => {
+    const messages = [...new Set(both.flatMap(messagesOf))];
+    const channels = both.flatMap(({ Problems }) => Problems.map(({ Channel }) => Channel));
+    const known = findings.find(
+      ({ Code, Subject }) => Code === "cluster-probes" && channels.includes(Subject),
+    );
+    return {
+      ...checkOf("node-connection", names),
+      Level: "problem",
+      Found: messages.join("\n"),
+      Advice: known?.Advice ?? partitionAdvice,
+      about: [both[0].From, both[0].To].sort().map((name) => itemId("node", name)),
+      isLoss: true,
+    };
+  });
+}
+
+const partitionAdvice =
+  "see whether the two hosts reach each other, and whether their firewalls let the cluster's ports through; a trace between two of their containers says where the packets end";
+
+function isIssue({ Level }: Finding): boolean {
+  return Level === "problem" || Level === "warning";
+}
+
+/** Whether a doctor finding duplicates one that the records or pings provide sooner. */
+function isRedundant({ Code }: Finding): boolean {
+  const codes: Finding["Code"][] = [
+    "cluster-node-state",
+    "cluster-reachability",
+    "cluster-probes",
+    "service",
+  ];
+  return codes.includes(Code);
+}
+
+/** Nodes are untrusted, so a finding can only flag the reporting node or its own containers. */
+function subjectOf({ Code, Subject }: Finding, node: string): string {
+  return Code === "container" ? itemId("container", Subject, node) : itemId("node", node);
+}

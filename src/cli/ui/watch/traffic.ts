@@ -1,0 +1,127 @@
+import type { Flow, FlowEnd } from "../../../api/index.ts";
+import { groupBy } from "../../../core/index.ts";
+import { type Fabric, type Item, itemId, outsideClients, type Traffic } from "../fabric.ts";
+import type { CountedFlow } from "./flow-table.ts";
+import { plainItem } from "./items.ts";
+
+/** Maximum number of traffic rows sent to the browser per update. */
+const maxRows = 2000;
+
+/** Aggregates flows into traffic between map items, adding items that appear only in flows. */
+export function trafficOf(
+  flows: readonly CountedFlow[],
+  known: readonly Item[],
+  seesAll: boolean,
+): Pick<Fabric, "traffic" | "items" | "gaps"> {
+  const items = new Map(known.map((item) => [item.id, item]));
+  const containers = groupBy(
+    known.filter(({ kind }) => kind === "container"),
+    ({ traceTo }) => traceTo,
+  );
+  const noisy = noisyNodes(flows);
+  const discovered = new Map<string, Item>();
+
+  const itemAt = (end: FlowEnd, flow: Flow): Item => {
+    const container =
+      end.Kind === "container" ? findContainer(containers.get(end.Name) ?? [], end, flow.Node) : undefined;
+    if (container !== undefined && !(noisy.has(flow.Node) && end.Service !== undefined)) return container;
+    const item = end === flow.From && end.Kind === "external" ? clientsItem : itemNamedBy(end);
+    // If the daemon sees all containers, an unknown one must have exited, so don't add it.
+    if (!items.has(item.id) && (end.Kind === "external" || (!seesAll && end.Name !== end.Address)))
+      discovered.set(item.id, item);
+    return item;
+  };
+  const nameOf = ({ name, node, kind }: Item) =>
+    kind === "container" && node !== undefined && containers.get(name)?.[1] !== undefined
+      ? `${name}@${node}`
+      : name;
+  const rows = flows.map(({ flow, count, bytesPerSecond }): Row => {
+    const [from, to] = [itemAt(flow.From, flow), itemAt(flow.To, flow)];
+    const port = flow.Port === undefined ? flow.Protocol : `${flow.Port}/${flow.Protocol}`;
+    return {
+      reporter: flow.Node,
+      from: from.id,
+      to: to.id,
+      fromName: from === clientsItem ? `outside, last ${flow.From.Name}` : nameOf(from),
+      toName: nameOf(to),
+      port,
+      verdict: flow.Verdict,
+      reason: flow.Reason,
+      count,
+      bytesPerSecond,
+    };
+  });
+
+  const sums = Array.from(
+    groupBy(rows, ({ from, to, port, verdict }) => `${from} ${to} ${port} ${verdict}`).values(),
+    sumOf,
+  );
+  const traffic = topRows(sums);
+  const ends = new Set(traffic.flatMap(({ from, to }) => [from, to]));
+  return {
+    traffic,
+    items: [...known, ...[...discovered.values()].filter(({ id }) => ends.has(id))],
+    gaps: [
+      ...(noisy.size > 0
+        ? [
+            `there are over ${maxRows} flows, so those of many tasks are summed up by service, and have lines only by network`,
+          ]
+        : []),
+      ...(sums.length > maxRows ? ["the flows with the least traffic are left out: see weft flows"] : []),
+    ],
+  };
+}
+
+/** When there are too many flows, returns the nodes that exceed their fair share. */
+function noisyNodes(flows: readonly CountedFlow[]): ReadonlySet<string> {
+  const nodes = groupBy(flows.length > maxRows ? flows : [], ({ flow }) => flow.Node);
+  return new Set([...nodes].flatMap(([node, { length }]) => (length > maxRows / nodes.size ? node : [])));
+}
+
+/** A traffic row tagged with the node that reported it. */
+type Row = Traffic & { readonly reporter: string };
+
+/** Selects rows round-robin across nodes for fairness, taking denied flows first, then the busiest. */
+function topRows(rows: readonly Row[]): readonly Traffic[] {
+  const sorted = rows.toSorted(
+    (a, b) =>
+      Number(a.verdict === "allowed") - Number(b.verdict === "allowed") ||
+      b.bytesPerSecond - a.bytesPerSecond,
+  );
+  return [...groupBy(sorted, ({ reporter }) => reporter).values()]
+    .flatMap((nodeRows) => nodeRows.map(({ reporter: _, ...traffic }, rank) => ({ traffic, turn: rank })))
+    .sort((a, b) => a.turn - b.turn)
+    .slice(0, maxRows)
+    .map(({ traffic }) => traffic);
+}
+
+const clientsItem: Item = {
+  ...plainItem("external", "outside clients"),
+  id: outsideClients,
+  details: [["Addresses", "The table of flows names the last client of each port. weft flows lists all."]],
+};
+
+/** Disambiguates same-named containers, which can even share an IP on different nodes' local networks. */
+function findContainer(
+  candidates: readonly Item[],
+  { Address, Network = "" }: FlowEnd,
+  reporter: string,
+): Item | undefined {
+  const networks = [itemId("network", Network), itemId("network", Network, reporter)];
+  const members = candidates.filter((item) => item.networks.some((id) => networks.includes(id)));
+  const exact = members.filter(({ addresses }) => addresses.includes(Address));
+  return exact.find(({ node }) => node === reporter) ?? exact[0] ?? members[0];
+}
+
+function itemNamedBy({ Kind, Name, Service, Network, Address }: FlowEnd): Item {
+  const networks = Network === undefined ? [] : [itemId("network", Network)];
+  if (Service !== undefined) return { ...plainItem("service", Service), networks, traceTo: Service };
+  const addresses = Address === "" ? [] : [Address];
+  if (Kind === "node") return { ...plainItem(Kind, Name), node: Name, addresses, traceTo: Address };
+  return { ...plainItem(Kind, Name), networks, addresses, traceTo: Name };
+}
+
+function sumOf(rows: readonly [Row, ...Row[]]): Row {
+  const sum = (counter: "count" | "bytesPerSecond") => rows.reduce((total, row) => total + row[counter], 0);
+  return { ...rows[0], count: sum("count"), bytesPerSecond: sum("bytesPerSecond") };
+}

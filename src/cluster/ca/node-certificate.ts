@@ -1,0 +1,88 @@
+import { type Clock, deepEqual, isWeftError, type Job } from "../../core/index.ts";
+import {
+  createSigningRequest,
+  isSignedBy,
+  type NodeCredentials,
+  renewalTime,
+  roleIn,
+} from "../certificates/index.ts";
+import type { ManagerRole } from "../node/manager-role.ts";
+import { etcdOf } from "../records/member-record.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import type { Managers } from "../rpc/managers.ts";
+import { managerRoutes } from "../rpc/routes.ts";
+
+export interface NodeCertificateInit {
+  readonly records: NodeRecords;
+  readonly managers: Managers;
+  readonly role: ManagerRole;
+  /** Fails with CERTIFICATE_REPLACED if someone else has renewed this node's certificate. */
+  readonly heartbeats: Job;
+  readonly clock: Clock;
+}
+
+/** Keeps this node's certificate current. */
+export class NodeCertificate {
+  readonly #init: NodeCertificateInit;
+  /** The latest CA revision for which this node has a certificate. */
+  casRevision = 0;
+  /** When renewal is due, in Unix ms. */
+  #renewAt = 0;
+  /** The inputs to the last certificate check. */
+  #inputs: object | undefined;
+
+  constructor(init: NodeCertificateInit) {
+    this.#init = init;
+  }
+
+  /**
+   * Updates the trusted CAs, and renews the certificate if it is due, has an outdated CA or role, or was
+   * superseded using a stolen key. Propagates store and manager errors.
+   */
+  async reconcile(): Promise<void> {
+    const { clock, records, heartbeats, managers, role } = this.#init;
+    const { own, fabric, joined: member } = records;
+    const cas = fabric?.cas;
+    const inputs = {
+      cas: cas?.revision,
+      role: own?.role,
+      address: own?.address,
+      etcd: etcdOf(member)?.member,
+    };
+    const isReplaced =
+      member.renewal !== undefined || isWeftError(heartbeats.failure, "CERTIFICATE_REPLACED");
+    if (deepEqual(inputs, this.#inputs) && clock.now() < this.#renewAt && !isReplaced) return;
+    const ca = cas?.keys.join("\n") ?? member.credentials.ca;
+    const { certificate } = member.credentials;
+    const isCurrent =
+      !isReplaced &&
+      clock.now() < renewalTime(certificate) &&
+      (own === undefined || (isSignedBy(certificate, ca) && roleIn(certificate) === own.role));
+    // Update the CAs first. Forged heartbeats may have advanced the rotation, in which case managers already
+    // present certificates from the new CA.
+    if (ca !== member.credentials.ca)
+      await records.putMember({ ...records.joined, credentials: { ...member.credentials, ca } });
+    const credentials = { ...(isCurrent ? member.credentials : await this.#renew()), ca };
+    if (!isCurrent) await records.putMember({ ...records.joined, credentials, renewal: undefined });
+    await role.renew();
+    if (!isCurrent) {
+      heartbeats.succeed();
+      managers.reconnect(); // the record stream still uses the old key
+    }
+    this.#inputs = inputs;
+    this.casRevision = cas?.revision ?? 0;
+    this.#renewAt = renewalTime(credentials.certificate);
+  }
+
+  async #renew(): Promise<Omit<NodeCredentials, "ca">> {
+    const { records, role, managers } = this.#init;
+    const renewal = records.joined.renewal ?? (await createSigningRequest());
+    if (records.joined.renewal === undefined) await records.putMember({ ...records.joined, renewal });
+    // A manager signs its own, since it could not connect if the certificate expired while it was off.
+    const { Certificate } = await (role.manager?.authority.renew(
+      { id: records.joined.node },
+      renewal.request,
+    ) ?? managers.call(managerRoutes.renew, { SigningRequest: renewal.request }));
+    return { certificate: Certificate, key: renewal.key };
+  }
+}

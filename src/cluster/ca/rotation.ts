@@ -1,0 +1,210 @@
+import { type Clock, type Id, type Random, WeftError } from "../../core/index.ts";
+import type { Store, StoreReader } from "../../core/store/index.ts";
+import {
+  type CertificateAuthority,
+  createCa,
+  createJoinToken,
+  keyFingerprint,
+} from "../certificates/index.ts";
+import {
+  hasOtherIssuer,
+  homesOf,
+  issuerOfKey,
+  type TwoAddresses,
+  twoAddressesOf,
+} from "../membership/node-keys.ts";
+import type { Heartbeat } from "../protocol.ts";
+import {
+  type ClusterRecord,
+  clusterIn,
+  clusterTable,
+  type FabricRecord,
+  fabricIn,
+  fabricTable,
+  newSecret,
+  settingsKey,
+} from "../records/cluster-records.ts";
+import { dropsNext, isSettled, type Keyring, rotated } from "../records/keyring.ts";
+import { reportedBy } from "../records/node-status.ts";
+import { type NodeRecord, nodeTable } from "../records/records.ts";
+
+/** Interval between automatic key rotations, in ms. */
+const keyLifetime = 12 * 3_600_000;
+/** Minimum delay between rotation steps, in ms, so that in-flight packets are still accepted. */
+const minStepDelay = 3000;
+/** How long to wait for a live node to apply a rotation step, in ms. */
+const keyTimeout = 3_600_000;
+/** The shorter wait used when the keys may be known outside the cluster, in ms. */
+const urgentKeyTimeout = 20_000;
+
+/** A node blocking CA rotation. If `addresses` is unset, it has yet to apply the last step. */
+export interface AwaitedNode {
+  readonly node: NodeRecord;
+  readonly addresses: TwoAddresses | undefined;
+}
+
+/** Rotates the cluster keys and CA one step at a time, so that nodes can always communicate. */
+export class Rotation {
+  readonly #store: Store;
+  readonly #clock: Clock;
+  readonly #random: Random;
+
+  constructor(store: Store, clock: Clock, random: Random) {
+    this.#store = store;
+    this.#clock = clock;
+    this.#random = random;
+  }
+
+  /** Returns the cluster keyring and the nodes that have not applied its latest revision. */
+  keys(): { readonly keyring: Keyring<string>; readonly lagging: readonly NodeRecord[] } {
+    const { keyring } = fabricIn(this.#store);
+    return {
+      keyring,
+      lagging: nodeTable
+        .list(this.#store)
+        .filter(({ id }) => reportedBy(this.#store, id).KeysRevision !== keyring.revision),
+    };
+  }
+
+  /**
+   * Advances key rotation once all live nodes have applied the previous step. Starts a rotation if the keys
+   * are old, a removed node knows them, or `isManual` is set. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
+   * is set while a rotation is in progress.
+   */
+  async advanceKeys(isAlive: (node: Id) => boolean, isManual = false): Promise<void> {
+    const { keyring, lagging } = this.keys();
+    const now = this.#clock.now();
+    const age = Math.abs(now - keyring.changed); // the clock may have been set back
+    const settled = isSettled(keyring);
+    if (isManual && !settled)
+      throw new WeftError(
+        "KEY_ROTATION_IN_PROGRESS",
+        "the keys are being replaced now: see weft cluster keys ls",
+      );
+    const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
+    const timeout = areKeysKnown || replacesKnownKeys ? urgentKeyTimeout : keyTimeout;
+    const isDue = settled
+      ? isManual || areKeysKnown || age >= keyLifetime
+      : age >= (lagging.some(({ id }) => isAlive(id)) ? timeout : minStepDelay);
+    if (!isDue) return;
+    await this.#store.transact((transaction) => {
+      const fabric = fabricIn(transaction);
+      if (fabric.keyring.revision !== keyring.revision) return; // another manager won
+      fabricTable.put(transaction, settingsKey, {
+        ...fabric,
+        keyring: rotated(keyring, newSecret(this.#random), now),
+      });
+      const cluster = clusterIn(transaction);
+      if (settled)
+        clusterTable.put(transaction, settingsKey, {
+          ...cluster,
+          areKeysKnown: false,
+          replacesKnownKeys: cluster.areKeysKnown,
+        });
+    });
+  }
+
+  /** During CA rotation, returns nodes that don't yet trust or have a certificate from the new CA. */
+  nodesWithOldCa(reader: StoreReader = this.#store): readonly NodeRecord[] {
+    const { cas } = clusterIn(reader);
+    if (isSettled(cas)) return [];
+    const issuer = keyFingerprint(cas.keys[0].certificate);
+    // Heartbeats can be forged with a stolen key, so also check the recorded certificate issuer.
+    return nodeTable
+      .list(reader)
+      .filter(
+        ({ id }) =>
+          reportedBy(reader, id).CasRevision !== cas.revision ||
+          (dropsNext(cas) && hasOtherIssuer(reader, id, issuer)),
+      );
+  }
+
+  /** Returns a node's two conflicting addresses if CA rotation needs a user to confirm one. */
+  addressesToConfirm(node: Id, reader: StoreReader = this.#store): TwoAddresses | undefined {
+    const { cas } = clusterIn(reader);
+    if (isSettled(cas)) return undefined;
+    // If an attacker renewed the certificate, the real node won't learn of the new CA and can only reclaim
+    // its identity while managers still use the old one. In other cases block only the last step, so that the
+    // node's new certificate supersedes the stolen one immediately.
+    return dropsNext(cas) || homesOf(reader, node).length > 1 ? twoAddressesOf(reader, node) : undefined;
+  }
+
+  /** Returns the nodes blocking the next CA rotation step, or undefined if none is in progress. */
+  awaitedNodes(reader: StoreReader = this.#store): readonly AwaitedNode[] | undefined {
+    if (isSettled(clusterIn(reader).cas)) return undefined;
+    const behind = new Set(this.nodesWithOldCa(reader).map(({ id }) => id));
+    return nodeTable
+      .list(reader)
+      .map((node) => ({ node, addresses: this.addressesToConfirm(node.id, reader) }))
+      .filter(({ node, addresses }) => behind.has(node.id) || addresses !== undefined);
+  }
+
+  /**
+   * Advances CA rotation once all nodes have applied the previous step, or starts one if `isManual`. Join
+   * tokens rotate with the CA, and the cluster keys afterward. Throws KEY_ROTATION_IN_PROGRESS if `isManual`
+   * is set while a rotation is in progress.
+   */
+  async advanceCa(isManual = false): Promise<void> {
+    const { id, cas } = clusterIn(this.#store);
+    const settled = isSettled(cas);
+    if (isManual && !settled) {
+      const names = this.awaitedNodes()
+        ?.map(({ node }) => node.hostname)
+        .join(", ");
+      throw new WeftError(
+        "KEY_ROTATION_IN_PROGRESS",
+        `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
+      );
+    }
+    if (settled ? !isManual : this.awaitedNodes()?.length) return;
+    const added = settled ? await createCa(id, this.#clock) : cas.keys[0];
+    await this.#store.transact((transaction) => {
+      const cluster = clusterIn(transaction);
+      if (cluster.cas.revision !== cas.revision) return; // another manager won
+      if (this.awaitedNodes(transaction)?.length) return; // raced with a renewal
+      const next = rotated(cas, added, this.#clock.now());
+      const isNew = next.keys[0] !== cas.keys[0];
+      const fabric = fabricIn(transaction);
+      clusterTable.put(transaction, settingsKey, {
+        ...cluster,
+        cas: next,
+        areKeysKnown: cluster.areKeysKnown || isSettled(next),
+        ...(isNew ? { tokens: newTokens(next, fabric, this.#random) } : {}),
+      });
+      fabricTable.put(transaction, settingsKey, { ...fabric, cas: certificatesOf(next) });
+    });
+  }
+}
+
+/**
+ * Caps a heartbeat's CA revision unless `key` was certified by the new CA, since only such a key may approve
+ * dropping the old one. Nodes resend their addresses before approving, so nothing written with a stolen key
+ * outlives the old CA.
+ */
+export function sanitizeHeartbeat(
+  reader: StoreReader,
+  node: Id,
+  heartbeat: Heartbeat,
+  key?: string,
+): Heartbeat {
+  const { cas } = clusterIn(reader);
+  if (key === undefined || !dropsNext(cas)) return heartbeat;
+  if (issuerOfKey(reader, node, key) === keyFingerprint(cas.keys[0].certificate)) return heartbeat;
+  return { ...heartbeat, CasRevision: Math.min(heartbeat.CasRevision, cas.revision - 1) };
+}
+
+/** Creates a join token per role. A token pins the signing CA and carries the join settings. */
+export function newTokens(
+  { keys: [ca] }: Keyring<CertificateAuthority>,
+  { dataPort, wireguardSubnet }: Pick<FabricRecord, "dataPort" | "wireguardSubnet">,
+  random: Random,
+): ClusterRecord["tokens"] {
+  const token = () => createJoinToken(ca.certificate, dataPort, random, wireguardSubnet !== undefined);
+  return { manager: token(), worker: token() };
+}
+
+/** Strips the private keys from the CA keyring so that it can be shared with all nodes. */
+export function certificatesOf(cas: Keyring<CertificateAuthority>): Keyring<string> {
+  const [first, ...others] = cas.keys;
+  return { ...cas, keys: [first.certificate, ...others.map(({ certificate }) => certificate)] };
+}

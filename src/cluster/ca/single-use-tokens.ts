@@ -1,0 +1,42 @@
+// A single-use join token is stored under an HMAC keyed with the reusable token of its role. The store
+// therefore holds no usable copy, and rotating the reusable token, directly or with the CA, revokes the
+// role's single-use tokens too.
+
+import { createHmac } from "node:crypto";
+import { z } from "zod";
+import { WeftError } from "../../core/index.ts";
+import { recordOf, type Store, type StoreReader } from "../../core/store/index.ts";
+import { Role } from "../certificates/index.ts";
+import { clusterIn } from "../records/cluster-records.ts";
+import { ClusterTable } from "../records/cluster-table.ts";
+
+/** Unused tokens, keyed by {@link tokenKey}. `expires` is in Unix ms. */
+export const singleUseTokenTable = new ClusterTable({
+  name: "single-use-tokens",
+  schema: recordOf({ expires: z.number() }),
+  audience: "managers",
+});
+
+/** Returns the store key for a token. */
+export function tokenKey(reader: StoreReader, role: Role, token: string): string {
+  return createHmac("sha256", clusterIn(reader).tokens[role]).update(token).digest("hex");
+}
+
+/** Looks up an unexpired token. Throws JOIN_TOKEN_REJECTED. */
+export function findToken(reader: StoreReader, token: string, now: number) {
+  for (const role of Role.options) {
+    const key = tokenKey(reader, role, token);
+    const record = singleUseTokenTable.get(reader, key);
+    if (record !== undefined && now < record.expires) return { key, role };
+  }
+  throw new WeftError(
+    "JOIN_TOKEN_REJECTED",
+    "the join token has already been used, has expired or was revoked: get a new one from a manager with `weft cluster join-token --single-use ROLE`",
+  );
+}
+
+/** Deletes expired tokens. Starts no transaction if there are none. */
+export async function removeExpiredTokens(store: Store, now: number): Promise<void> {
+  for (const [key, { expires }] of singleUseTokenTable.entries(store))
+    if (expires <= now) await store.transact((transaction) => singleUseTokenTable.delete(transaction, key));
+}

@@ -1,0 +1,110 @@
+import { hkdfSync } from "node:crypto";
+import { deepEqual, type IpAddress, isId, type Random, within } from "../../core/index.ts";
+import type { NodeNetwork } from "../node/node-network.ts";
+import type { NodeLog } from "../node-log.ts";
+import type { NodeRecord } from "../records/records.ts";
+import { EndpointGossip } from "./endpoint-gossip.ts";
+import type { RemoteEndpoints, RemoteEndpointsInit } from "./remote-endpoints.ts";
+
+export interface GossipControllerInit
+  extends Pick<RemoteEndpointsInit, "records" | "controller" | "overlay" | "dropped" | "clock"> {
+  readonly remotes: Pick<RemoteEndpoints, "handleChange" | "syncPeers">;
+  readonly network: NodeNetwork;
+  readonly random: Random;
+  readonly log: NodeLog;
+}
+
+/** Maximum number of unreachable nodes to contact per round. */
+const maxContacts = 3;
+/** How long startup waits for the first contact, since a host that is off never responds. */
+const firstContactMs = 1500;
+
+/** Maintains this node's gossip membership and applies the cluster keys to gossip and IPsec. */
+export class GossipController {
+  readonly #init: GossipControllerInit;
+  /** Undefined until the first records have arrived. */
+  gossip: EndpointGossip | undefined;
+  /** The last cluster keyring revision this node has applied. */
+  keysRevision = 0;
+  /** The inputs to the last encryption plan. */
+  #encryption: { readonly peers: number; readonly keyring: number; readonly vtep: IpAddress } | undefined;
+  /** Round-robin cursor over the unreachable nodes. */
+  #contacts = 0;
+
+  constructor(init: GossipControllerInit) {
+    this.#init = init;
+  }
+
+  /** Reconciles gossip and IPsec with the records. Throws PORT_IN_USE or kernel errors. */
+  async reconcile(): Promise<void> {
+    const { own, fabric } = this.#init.records;
+    if (fabric === undefined || own === undefined) return;
+    const keys = fabric.keyring.keys.map(gossipKeyOf);
+    if (this.gossip?.isAt(own) === false) await this.close();
+    const isNew = this.gossip === undefined;
+    this.gossip?.useKeys(keys);
+    const gossip = this.gossip ?? (await this.#open(own, fabric.gossipPort, keys));
+    await this.#syncEncryption(gossip, fabric.keyring.revision, own.vtep);
+    const contacted = this.#contactSilent(gossip, fabric.gossipPort);
+    if (isNew) await within(this.#init.clock, firstContactMs, contacted);
+  }
+
+  /** Stops gossip. Peers keep this node's endpoints for a grace period unless `leaves` is set. */
+  async close({ leaves = false } = {}): Promise<void> {
+    await (leaves ? this.gossip?.leave() : this.gossip?.close());
+    this.gossip = undefined;
+  }
+
+  async #open(own: NodeRecord, port: number, keys: readonly Uint8Array[]): Promise<EndpointGossip> {
+    const { records, random, log, overlay, network, clock, remotes, dropped } = this.#init;
+    const gossip = new EndpointGossip({
+      node: own.id,
+      vtep: own.vtep,
+      epoch: () => overlay.peers.epoch,
+      transport: await network.openTransport({ address: own.address, port }),
+      environment: { timers: network.timers, random, log: gossipLog(log), wallClock: () => clock.now() },
+      keys,
+      isNode: (name) => isId(name) && records.node(name) !== undefined,
+      nodeAt: (source) => records.nodes.find(({ address }) => address === source)?.id,
+      onChange: (...change) => remotes.handleChange(...change),
+      onInvalid: (node, why) => dropped.add(node, why),
+    });
+    gossip.start();
+    for (const one of overlay.published.values()) gossip.publish(one);
+    this.gossip = gossip;
+    return gossip;
+  }
+
+  /** Tries to join a few of the nodes that gossip cannot reach, round-robin. Never rejects. */
+  async #contactSilent(gossip: EndpointGossip, port: number): Promise<void> {
+    const silent = this.#init.records.nodes.filter(({ id }) => !gossip.isAlive(id));
+    if (silent.length === 0) return;
+    this.#contacts += maxContacts;
+    const first = this.#contacts % silent.length;
+    const targets = [...silent.slice(first), ...silent.slice(0, first)].slice(0, maxContacts);
+    await gossip.join(targets.map(({ address }) => ({ address, port }))).catch(() => {}); // offline nodes don't respond
+  }
+
+  /** Updates IPsec to use the current cluster keys and host epochs. */
+  async #syncEncryption(gossip: EndpointGossip, keyring: number, vtep: IpAddress): Promise<void> {
+    const { controller, overlay, remotes } = this.#init;
+    remotes.syncPeers();
+    for (const one of overlay.published.values()) gossip.publish(one); // republish after an epoch change or an overwrite
+    const encryption = { peers: overlay.peers.revision, keyring, vtep };
+    if (!deepEqual(encryption, this.#encryption)) await controller.planHost("encryption");
+    this.#encryption = encryption;
+    this.keysRevision = keyring;
+  }
+}
+
+/** Derives the gossip key from a cluster secret. */
+function gossipKeyOf(secret: string): Uint8Array {
+  return new Uint8Array(hkdfSync("sha256", Buffer.from(secret, "base64"), "", "weft gossip", 32));
+}
+
+function gossipLog(log: NodeLog) {
+  return {
+    warn: (message: string, details: Readonly<Record<string, unknown>>) => log.warn(details, message),
+    info: (message: string, details: Readonly<Record<string, unknown>>) => log.debug(details, message),
+  };
+}

@@ -1,0 +1,52 @@
+import type { Id, IpAddress } from "../../core/index.ts";
+import type { Transaction } from "../../core/store/index.ts";
+import {
+  assertAssignable,
+  fixedForOther,
+  inUse,
+  type NameOf,
+  subnetWith,
+} from "../records/address-errors.ts";
+import { assertLeased, fixedTable, takenTable } from "../records/addresses.ts";
+import type { ClusterNetwork } from "../records/records.ts";
+
+/**
+ * Reserves fixed addresses for `owner`. A node gets one only if it requests it and a feature allows it. Each
+ * address must be free or have been released by a previous owner. Throws ADDRESS_OUT_OF_RANGE or
+ * ADDRESS_IN_USE; see withFreeAddresses() for NO_AVAILABLE_ADDRESSES.
+ */
+export function pinAddresses(
+  transaction: Transaction,
+  network: ClusterNetwork,
+  owner: Id,
+  addresses: readonly IpAddress[],
+  nameOf?: NameOf,
+): void {
+  for (const address of addresses) {
+    const key = `${network.id}/${address}`;
+    const [previous, holder] = [fixedTable.get(transaction, key), takenTable.get(transaction, key)];
+    if (previous === owner) continue;
+    if (previous !== undefined && previous !== network.id)
+      throw fixedForOther(network, address, previous, nameOf);
+    const subnet = subnetWith(network, address);
+    assertAssignable(network, subnet, address);
+    if (previous === undefined && holder !== undefined)
+      throw inUse(transaction, network, address, holder, nameOf);
+    assertLeased(transaction, network, subnet.subnet, [address]);
+    fixedTable.put(transaction, key, owner);
+  }
+}
+
+/** Releases `owner`'s fixed addresses in a network, except those in `kept`. */
+export function unpinAddresses(
+  transaction: Transaction,
+  network: Id,
+  owner: Id,
+  kept: readonly IpAddress[],
+): void {
+  for (const [key, other] of fixedTable.entries(transaction, `${network}/`)) {
+    if (other !== owner || kept.some((address) => key === `${network}/${address}`)) continue;
+    if (takenTable.has(transaction, key)) fixedTable.put(transaction, key, network);
+    else fixedTable.delete(transaction, key);
+  }
+}

@@ -1,0 +1,88 @@
+// Clone detection. A copy of a node's disk carries the node's identity, so each daemon sends a random
+// instance ID with its requests and managers record which instance is sending heartbeats. This only guards
+// against accidents: an attacker can omit the ID. See node-keys.ts for stolen keys.
+
+import { z } from "zod";
+import { type Id, WeftError } from "../../core/index.ts";
+import { recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
+import type { TlsPeer } from "../certificates/index.ts";
+import { ClusterTable } from "../records/cluster-table.ts";
+import { shutdownNoticeTable } from "../records/node-status.ts";
+import { loopback, sourceOfKey } from "./node-keys.ts";
+import { nodeOf } from "./nodes.ts";
+
+/** A running daemon that uses a node's identity. */
+const DaemonInstance = recordOf({
+  /** Regenerated on every daemon start. Empty if the daemon sent none. */
+  id: z.string(),
+  /** The source address of the daemon's requests. */
+  source: z.string(),
+});
+export type DaemonInstance = z.infer<typeof DaemonInstance>;
+
+/** `replaced` is the ID of the previous daemon instance, and `copy` the ID of a detected clone. */
+const InstanceRecord = recordOf({
+  ...DaemonInstance.unwrap().shape,
+  replaced: z.string().optional(),
+  copy: z.string().optional(),
+});
+
+/** The daemon instance that sent each node's last heartbeat. */
+export const instanceTable = new ClusterTable({
+  name: "speakers",
+  schema: InstanceRecord,
+  audience: "managers",
+  deleteWithNode: true,
+});
+
+/** Whether the daemon's ID or source address differs from the recorded one. */
+export function isNewInstance(reader: StoreReader, node: Id, instance: DaemonInstance): boolean {
+  const known = instanceTable.get(reader, node);
+  return instance.id !== "" && (instance.id !== known?.id || instance.source !== known.source);
+}
+
+/**
+ * Records which daemon sent a heartbeat. Behind a shared NAT, a clone looks like a restarted daemon, except
+ * that the previous daemon still responds. A heartbeat alone does not prove that it is alive, because the
+ * kernel retransmits data queued during a partition. The previous daemon therefore gets DAEMON_REPLACED until
+ * it replies with `stillRuns`. Also throws NODE_REMOVED.
+ */
+export function recordInstance(
+  transaction: Transaction,
+  node: Id,
+  instance: DaemonInstance,
+  stillRuns: boolean,
+): void {
+  const known = instanceTable.get(transaction, node);
+  if (instance.id === known?.replaced && !stillRuns)
+    throw new WeftError("DAEMON_REPLACED", "a newer daemon speaks for this node");
+  const history =
+    instance.id === known?.id
+      ? known
+      : instance.id === known?.replaced
+        ? { copy: known.id }
+        : { replaced: known?.id };
+  instanceTable.put(transaction, nodeOf(transaction, node).id, { ...history, ...instance });
+}
+
+/**
+ * Throws NODE_CLONED if another daemon uses the node's identity from a different address, or used it first.
+ * Only call this for a node with recent heartbeats. The address the key was issued to is always allowed,
+ * because a clone may have taken over while the original host was off.
+ */
+export function rejectClone(reader: StoreReader, peer: TlsPeer, { id, source }: DaemonInstance): void {
+  const known = instanceTable.get(reader, peer.id);
+  if (id === "" || known === undefined || known.id === id || shutdownNoticeTable.has(reader, peer.id)) return;
+  const { hostname, address } = nodeOf(reader, peer.id);
+  const original = loopback.includes(known.source) ? address : known.source;
+  const isElsewhere = ![original, sourceOfKey(reader, peer), ...loopback].includes(source);
+  if (isElsewhere || id === known.copy) throw clonedError(hostname, original);
+}
+
+/** Returns the error for a clone of the node running at `address`. */
+export function clonedError(hostname: string, address: string): WeftError {
+  return new WeftError(
+    "NODE_CLONED",
+    `this host is a copy of node ${hostname}, which runs at ${address}: to make it a new node, run weft cluster leave --force here, and join again`,
+  );
+}

@@ -1,0 +1,280 @@
+import {
+  type Clock,
+  deepEqual,
+  type Id,
+  type IpAddress,
+  shortId,
+  unprintable,
+  WeftError,
+} from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { relayBlocks } from "../../network/drivers/index.ts";
+import type { NodeIdentity, Role } from "../certificates/index.ts";
+import { etcdMissing } from "../etcd/etcd-process.ts";
+import type { NodeInfo } from "../protocol.ts";
+import { freeAll } from "../records/addresses.ts";
+import { fabricTable, settingsKey } from "../records/cluster-records.ts";
+import type { AnyTable } from "../records/cluster-table.ts";
+import { statusOf } from "../records/node-status.ts";
+import {
+  type Availability,
+  type NodeRecord,
+  networkTable,
+  nodeTable,
+  removedManagerTable,
+  retiredTable,
+  votersAmong,
+  weightOf,
+} from "../records/records.ts";
+import { confirmAddress, homesOf } from "./node-keys.ts";
+import { mayRelay, topologyIn, whyRelayIsNeeded, withRelayBlock } from "./relays.ts";
+import { releaseRetired } from "./remove-network.ts";
+import { invalidNodeInfo, validateNodeInfo } from "./validate-node-info.ts";
+
+/** A user's update to a node. Omitted fields are left unchanged. */
+export interface NodeChange {
+  readonly role?: Role;
+  readonly hostname?: string;
+  readonly availability?: Availability;
+  /** Whether the node relays traffic for other nodes, even as a worker. */
+  readonly isRelay?: boolean;
+  /** Disables relaying even if other nodes may depend on it. */
+  readonly force?: boolean;
+  /** Labels to add or replace. */
+  readonly labels?: Readonly<Record<string, string>>;
+  /** The keys of labels to remove. */
+  readonly removedLabels?: readonly string[];
+  /** The address the user confirms as the genuine node's; see confirmAddress(). */
+  readonly confirmedAddress?: IpAddress;
+}
+
+const maxNodes = 65_535;
+/** Node limit per source address, since each node gets its own quotas and adds load on the rest. */
+const maxNodesPerAddress = 16;
+
+/** Adds a node record. Throws CLUSTER_FULL or any error from {@link updateNodeInfo}. */
+export function addNode(
+  transaction: Transaction,
+  { id, role }: NodeIdentity,
+  info: NodeInfo,
+  source: string,
+  clock: Clock,
+): void {
+  const others = nodeTable.list(transaction);
+  if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= maxNodesPerAddress)
+    throw new WeftError(
+      "CLUSTER_FULL",
+      `${maxNodesPerAddress} nodes have joined from ${source}, which is the limit: remove those that are gone by weft node rm`,
+    );
+  const numbers = new Set(others.map((node) => node.number));
+  let number = 1;
+  while (numbers.has(number)) number++;
+  if (number > maxNodes)
+    throw new WeftError("CLUSTER_FULL", `the cluster has ${maxNodes} nodes, which is the limit`);
+  const isFirstManager = others.length === 0 && role === "manager";
+  const node: NodeRecord = {
+    id,
+    number,
+    ...nameFields(info.Hostname, others),
+    role: isFirstManager ? "manager" : "worker",
+    ...(isFirstManager && { membership: { state: "sole" } }),
+    availability: "active",
+    labels: {},
+    joined: clock.now(),
+    ...validateNodeInfo(info, {
+      node: { number },
+      others,
+      fabric: fabricTable.get(transaction, settingsKey),
+    }),
+  };
+  assertUnused(
+    [node.address, node.vtep],
+    others,
+    (other) => other.address === source || statusOf(transaction, other.id).state === "down",
+  );
+  nodeTable.put(transaction, id, withRelayBlock(node, others));
+  if (role !== node.role) updateNode(transaction, id, { role });
+}
+
+/**
+ * Stores updated node info, except the hostname. Skips the write if nothing changed, since it would fan out
+ * to every node. A node can take over another node's address only if the request comes from that address
+ * (`source`). Throws NODE_REMOVED, INVALID_ADDRESS, INVALID_PREFIX, or INVALID_REQUEST for an unroutable or
+ * conflicting address.
+ */
+export function updateNodeInfo(transaction: Transaction, id: Id, info: NodeInfo, source: string): void {
+  const node = nodeOf(transaction, id);
+  const others = nodeTable.list(transaction).filter((other) => other.id !== id);
+  const fabric = fabricTable.get(transaction, settingsKey);
+  const changed = { ...node, ...validateNodeInfo(info, { node, others, fabric }) };
+  const added = [changed.address, changed.vtep].filter((one) => one !== node.address && one !== node.vtep);
+  assertUnused(added, others, (other) => other.address === source);
+  if (!deepEqual(changed, node)) nodeTable.put(transaction, id, changed);
+}
+
+/** Throws INVALID_REQUEST if another node has one of `addresses`, unless that node `isGone`. */
+function assertUnused(
+  addresses: readonly IpAddress[],
+  others: readonly NodeRecord[],
+  isGone: (other: NodeRecord) => boolean,
+): void {
+  for (const address of addresses) {
+    const holder = others.find((other) => [other.address, other.vtep].includes(address) && !isGone(other));
+    if (holder !== undefined)
+      throw invalidNodeInfo(
+        `node ${holder.hostname} has its address ${address}: choose another address, or remove that node`,
+      );
+  }
+}
+
+/**
+ * Validates a hostname and flags a name collision. The flag persists after the other node is removed, because
+ * this one may be an impostor.
+ */
+function nameFields(
+  hostname: string,
+  others: readonly NodeRecord[],
+): Pick<NodeRecord, "hostname" | "hasNameCollision"> {
+  const hasNameCollision = others.some((other) => other.hostname === hostname) || undefined;
+  return { hostname: validateHostname(hostname), hasNameCollision };
+}
+
+/**
+ * Applies a user's changes to a node. Throws NODE_REMOVED; INVALID_REQUEST for an unknown label or address or
+ * an invalid relay change; FEATURE_MISSING for a promotion without etcd; or NODE_IN_USE for the last manager
+ * or a required relay.
+ */
+export function updateNode(transaction: Transaction, id: Id, change: NodeChange): void {
+  const node = nodeOf(transaction, id);
+  const { availability = node.availability, removedLabels = [] } = change;
+  const labels = new Map(Object.entries({ ...node.labels, ...change.labels }));
+  for (const key of removedLabels)
+    if (!labels.delete(key))
+      throw new WeftError("INVALID_REQUEST", `key ${key} doesn't exist in node's labels`); // matches Docker
+  if (change.confirmedAddress !== undefined) confirmAddress(transaction, id, change.confirmedAddress);
+  const changed = {
+    ...withRelayFlag(withRole(transaction, node, change.role), change.isRelay),
+    ...(change.hostname !== undefined &&
+      nameFields(
+        change.hostname,
+        nodeTable.list(transaction).filter((other) => other.id !== id && !other.hasNameCollision), // a rename resolves the collision
+      )),
+    availability,
+    labels: Object.fromEntries(labels),
+  };
+  const weight = weightOf(changed);
+  if (!Number.isInteger(weight) || weight < 1 || weight > 100)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      "invalid label weft.weight: it should be a whole number from 1 to 100",
+    );
+  if (mayRelay(changed) && !mayRelay(node)) checkRelayLimit(transaction);
+  if (!mayRelay(changed) && !change.force) checkRelayRemoval(transaction, node);
+  nodeTable.put(transaction, id, withRelayBlock(changed, nodeTable.list(transaction)));
+}
+
+function withRelayFlag(node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
+  if (isRelay === undefined) return node;
+  const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
+  if (node.wireguard === undefined)
+    throw invalid("only a cluster that was created with --wireguard has relays");
+  if (!isRelay && node.role === "manager")
+    throw invalid(
+      `node ${node.hostname} is a manager, and so a relay: run weft node demote ${node.hostname} first`,
+    );
+  const { isRelay: _, ...unmarked } = node;
+  return isRelay ? { ...node, isRelay } : unmarked;
+}
+
+function withRole(transaction: Transaction, node: NodeRecord, role = node.role): NodeRecord {
+  if (role === node.role) return node;
+  const others = votersAmong(nodeTable.list(transaction)).filter(({ id }) => id !== node.id);
+  if (role === "worker") {
+    if (others.length === 0)
+      throw new WeftError(
+        "NODE_IN_USE",
+        `node ${node.hostname} is the last manager: promote another node first`,
+      );
+    removedManagerTable.put(transaction, node.id, true);
+  } else {
+    const withoutEtcd = [node, ...others].find(({ hasEtcd }) => hasEtcd !== true);
+    if (withoutEtcd !== undefined) throw etcdMissing(`node ${withoutEtcd.hostname}`);
+    removedManagerTable.delete(transaction, node.id);
+  }
+  return { ...node, role };
+}
+
+function checkRelayLimit(reader: StoreReader): void {
+  if (nodeTable.list(reader).filter(mayRelay).length < relayBlocks.length) return;
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `the cluster has ${relayBlocks.length} relays with its managers, which is the limit: run weft node update --no-relay for one of them`,
+  );
+}
+
+function checkRelayRemoval(reader: StoreReader, node: NodeRecord): void {
+  if (!mayRelay(node)) return;
+  const reason = whyRelayIsNeeded(node, topologyIn(reader));
+  if (reason === undefined) return;
+  const advice =
+    node.role === "manager"
+      ? `keep it as a relay by weft node update --relay ${node.hostname} first`
+      : "first mark a node with a public address by weft node update --relay NODE, and start or remove the silent nodes";
+  throw new WeftError(
+    "NODE_IN_USE",
+    `${reason}: ${advice}; --force is for a lost or stolen node, and can cut nodes off and end the quorum`,
+  );
+}
+
+/**
+ * Removes a node from `tables` and frees its addresses. Throws NODE_REMOVED, or NODE_IN_USE if the node is
+ * one of several managers or (without `force`) a required relay.
+ */
+export function removeNode(
+  transaction: Transaction,
+  tables: readonly AnyTable[],
+  id: Id,
+  { force }: { readonly force: boolean },
+): void {
+  const node = nodeOf(transaction, id);
+  const { role, membership, hostname } = node;
+  if (
+    membership?.state === "voter" &&
+    votersAmong(nodeTable.list(transaction)).some((voter) => voter.id !== id)
+  )
+    throw new WeftError(
+      "NODE_IN_USE",
+      `node ${hostname} is a manager: run weft node demote ${hostname} first`,
+    );
+  if (!force) checkRelayRemoval(transaction, node); // even if down: its kernel may still relay
+  for (const table of tables) if (table.deleteWithNode) table.deleteAll(transaction, id);
+  releaseRetired(
+    transaction,
+    id,
+    retiredTable.list(transaction).map((network) => network.id),
+  );
+  if (role === "manager") removedManagerTable.put(transaction, id, true);
+  for (const network of networkTable.list(transaction)) freeAll(transaction, network.id, id);
+}
+
+/** Looks up a node. Throws NODE_REMOVED. */
+export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
+  const node = nodeTable.get(reader, id);
+  if (node === undefined)
+    throw new WeftError(
+      "NODE_REMOVED",
+      `node ${shortId(id)} was removed from the cluster: run weft cluster leave --force there`,
+    );
+  return node;
+}
+
+/** The kernel's hostname limit in bytes: __NEW_UTS_LEN in include/uapi/linux/utsname.h. */
+const maxHostname = 64;
+
+function validateHostname(name: string): string {
+  if (name !== "" && Buffer.byteLength(name) <= maxHostname && !unprintable.test(name)) return name;
+  throw new WeftError(
+    "INVALID_REQUEST",
+    `invalid host name ${JSON.stringify(name)}: it should be 1 to ${maxHostname} bytes of printable characters`,
+  );
+}

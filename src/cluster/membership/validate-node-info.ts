@@ -1,0 +1,156 @@
+import {
+  contains,
+  familyOf,
+  type IpAddress,
+  lengthOf,
+  overlaps,
+  type Prefix,
+  parseAddress,
+  parsePrefix,
+  unprintable,
+  WeftError,
+} from "../../core/index.ts";
+import {
+  maxWireguardNodes,
+  nodeBlock,
+  probePort,
+  tunnelAddress,
+  tunnelPorts,
+} from "../../network/drivers/index.ts";
+import type { NodeInfo } from "../protocol.ts";
+import type { FabricRecord } from "../records/cluster-records.ts";
+import type { NodeRecord } from "../records/records.ts";
+
+/** Ranges that are not reachable from other hosts (RFC 6890, RFC 4291 §2.4). */
+const unreachable = [
+  "0.0.0.0/8",
+  "127.0.0.0/8",
+  "224.0.0.0/3",
+  "::/127",
+  "::ffff:0:0/96",
+  "fe80::/10",
+  "ff00::/8",
+].map(parsePrefix);
+
+/** The cluster state that node info is validated against. */
+export interface NodeInfoContext {
+  /** The node's number and its currently recorded WireGuard settings. */
+  readonly node: Pick<NodeRecord, "number" | "wireguard">;
+  readonly others: readonly NodeRecord[];
+  readonly fabric: Pick<FabricRecord, "wireguardSubnet" | "dataPort" | "gossipPort"> | undefined;
+}
+
+type NodeAddresses = Pick<NodeRecord, "address" | "vtep" | "wireguard">;
+
+/** Validates node info and converts it to record fields. Throws INVALID_REQUEST or CLUSTER_FULL. */
+export function validateNodeInfo(
+  info: NodeInfo,
+  context: NodeInfoContext,
+): NodeAddresses & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
+  const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = info;
+  const { fabric, others } = context;
+  if (unprintable.test(Version)) throw invalidNodeInfo("its version has unprintable characters");
+  if (fabric?.wireguardSubnet !== undefined) checkPortConflicts(info.Wireguard?.Port, fabric);
+  return {
+    version: Version,
+    ...(fabric?.wireguardSubnet === undefined
+      ? plainAddresses(info, others)
+      : wireguardAddresses(info, fabric.wireguardSubnet, context)),
+    subnets: Subnets.map(parsePrefix),
+    ...(Used && { used: { taken: Used.taken.map(parsePrefix), routed: Used.routed.map(parsePrefix) } }),
+    mtu: Mtu,
+    hasEtcd: HasEtcd,
+    ...(Machine && { machine: Machine }),
+  };
+}
+
+/** Returns the error for node info that is incompatible with the cluster. */
+export function invalidNodeInfo(why: string): WeftError {
+  return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
+}
+
+/** Whether the address can be used to reach another host. */
+export function isRoutable(address: IpAddress): boolean {
+  return !unreachable.some((prefix) => contains(prefix, address));
+}
+
+/** Parses the subnet for WireGuard tunnel addresses. Throws INVALID_PREFIX or INVALID_OPTION. */
+export function parseWireguardSubnet(text: string): Prefix {
+  const subnet = parsePrefix(text);
+  if (familyOf(subnet) === 4 && lengthOf(subnet) === 16 && !unreachable.some((one) => overlaps(one, subnet)))
+    return subnet;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid --wireguard-subnet ${text}: it should be an IPv4 subnet of /16 that no host uses, such as 10.250.0.0/16`,
+  );
+}
+
+/** Throws INVALID_REQUEST if the WireGuard or probe port conflicts with another cluster port. */
+function checkPortConflicts(
+  wireguardPort: number | undefined,
+  { dataPort, gossipPort }: Pick<FabricRecord, "dataPort" | "gossipPort">,
+): void {
+  const clusterPorts = [gossipPort, ...Object.values(tunnelPorts(dataPort))];
+  if (clusterPorts.includes(probePort))
+    throw invalidNodeInfo(
+      `the probes of WireGuard need the UDP port ${probePort}: choose another --gossip-port or --data-path-port`,
+    );
+  if ([probePort, ...clusterPorts].some((port) => port === wireguardPort))
+    throw invalidNodeInfo(
+      `weft needs the UDP port ${wireguardPort} for itself: choose another --wireguard-port`,
+    );
+}
+
+function routable(text: string): IpAddress {
+  const address = parseAddress(text);
+  if (isRoutable(address)) return address;
+  throw invalidNodeInfo(`other nodes cannot reach its address ${address}: choose another one`);
+}
+
+function plainAddresses({ Address, DataAddress }: NodeInfo, [other]: readonly NodeRecord[]): NodeAddresses {
+  const addresses = { address: routable(Address), vtep: routable(DataAddress) };
+  // All remotes of a VXLAN link must share an address family (drivers/net/vxlan/vxlan_core.c, vxlan_fdb_add).
+  // The same goes for gossip peers.
+  for (const kind of ["address", "vtep"] as const)
+    if (other !== undefined && familyOf(addresses[kind]) !== familyOf(other[kind]))
+      throw invalidNodeInfo(
+        `its address ${addresses[kind]} should be an IPv${familyOf(other[kind])} address, as those of the other nodes are`,
+      );
+  return addresses;
+}
+
+function wireguardAddresses(
+  { Address, Wireguard, Subnets, Used }: NodeInfo,
+  subnet: Prefix,
+  { node, others }: NodeInfoContext,
+): NodeAddresses {
+  if (Wireguard === undefined)
+    throw invalidNodeInfo(
+      "the cluster uses WireGuard, and its join tokens end with -wg: copy the whole token",
+    );
+  if (node.number > maxWireguardNodes)
+    throw new WeftError(
+      "CLUSTER_FULL",
+      `the cluster has ${maxWireguardNodes} nodes, which is the limit with WireGuard`,
+    );
+  const { Key: key, Port: port, Addresses } = Wireguard;
+  // WireGuard identifies peers by key, so claiming another node's key would disconnect that node.
+  if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
+    throw invalidNodeInfo(
+      "its key of WireGuard is not its own: run weft cluster leave --force, and join again",
+    );
+  // Overlap only matters on join: once its WireGuard link exists, the node reports this subnet too.
+  const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
+  const used = [...[...Subnets, ...(Used?.taken ?? [])].map(parsePrefix), ...parts];
+  const overlap = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));
+  if (overlap)
+    throw invalidNodeInfo(
+      `its subnet ${overlap} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,
+    );
+  const [address, addresses] = [routable(Address), Addresses.map(routable)];
+  const inner = [address, ...addresses].find((one) => contains(subnet, one));
+  if (inner !== undefined)
+    throw invalidNodeInfo(`its address ${inner} is inside WireGuard: choose one outside`);
+  const own = tunnelAddress(subnet, nodeBlock, node.number);
+  return { address: own, vtep: own, wireguard: { key, port, address, addresses } };
+}

@@ -1,0 +1,24 @@
+import { DirStore, deleteBatched, type Store } from "../../core/store/index.ts";
+import type { MemberRecord } from "../records/member-record.ts";
+
+/** Whether the second of the two local manager stores is the active one. */
+export function usesSecondDir(member: MemberRecord | undefined): boolean {
+  return member?.management?.store === "own" && member.management.isInSecondDir === true;
+}
+
+/**
+ * Returns a sole manager's active and spare stores. A restore fills the spare in batches and then flips the
+ * member record, so a crash leaves either the old or the new records active.
+ */
+export function localStores(
+  store: Store,
+  member: MemberRecord | undefined,
+): Readonly<Record<"used" | "spare", Store>> {
+  const [first, second] = [new DirStore(store, "manager/"), new DirStore(store, "manager-2/")];
+  return usesSecondDir(member) ? { used: second, spare: first } : { used: first, spare: second };
+}
+
+/** Erases both manager stores. Propagates store errors. */
+export async function eraseLocalStores(store: Store): Promise<void> {
+  for (const dir of Object.values(localStores(store, undefined))) await deleteBatched(dir);
+}

@@ -1,0 +1,110 @@
+import { type Clock, deepEqual, isWeftError, WeftError } from "../../core/index.ts";
+import type { NodeCertificate } from "../ca/node-certificate.ts";
+import { clonedError } from "../membership/clones.ts";
+import type { NodeInfo } from "../protocol.ts";
+import { dropsNext } from "../records/keyring.ts";
+import type { MemberRecord } from "../records/member-record.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { hostAddressOf, type NodeRecord } from "../records/records.ts";
+import type { Managers } from "../rpc/managers.ts";
+import { managerRoutes } from "../rpc/routes.ts";
+import { collectNodeInfo, type NodeInfoSources, withChoice } from "./node-info.ts";
+import type { Paths } from "./paths.ts";
+
+export interface NodeInfoControllerInit extends NodeInfoSources {
+  readonly records: NodeRecords;
+  readonly managers: Managers;
+  readonly paths: Pick<Paths, "mtu">;
+  readonly certificate: Pick<NodeCertificate, "casRevision">;
+  readonly clock: Clock;
+  /** Called if this host is a clone of the sole manager. */
+  readonly onCloned: (error: WeftError) => void;
+}
+
+/** How long collected node info is cached, since many records can change in one second. */
+const cacheTtlMs = 1000;
+
+/** Keeps this node's info up to date on the managers. */
+export class NodeInfoController {
+  readonly #init: NodeInfoControllerInit;
+  /** The latest CA revision for which this node has a certificate and has confirmed its info. */
+  casRevision = 0;
+  #cached: { readonly time: number; readonly member: MemberRecord; readonly facts: NodeInfo } | undefined;
+
+  constructor(init: NodeInfoControllerInit) {
+    this.#init = init;
+  }
+
+  /**
+   * Sends node info to the managers when it changes. Also resends it before the old CA is dropped, in case
+   * the record was just altered with a stolen key. Propagates manager errors.
+   */
+  async reconcile(): Promise<void> {
+    const { records, managers, paths, certificate } = this.#init;
+    const { own, fabric } = records;
+    if (own === undefined || fabric === undefined) return;
+    const { casRevision } = certificate;
+    const mustResend = casRevision !== this.casRevision && dropsNext(fabric.cas);
+    if (await this.#isClonedManager(own))
+      return this.#init.onCloned(clonedError(own.hostname, hostAddressOf(own)));
+    const found = await this.#collect();
+    const current = { ...found, Hostname: own.hostname, Mtu: paths.mtu(found.Mtu, own.mtu) };
+    if (mustResend || !deepEqual(current, recordedInfo(own)))
+      await managers.call(managerRoutes.update, current);
+    this.casRevision = casRevision;
+    // Responses can no longer reach the old address.
+    if (current.Address !== hostAddressOf(own)) managers.reconnect();
+    const chosen = withChoice(records.joined.chosen ?? [], current);
+    if (!deepEqual(chosen, records.joined.chosen)) await records.putMember({ ...records.joined, chosen });
+  }
+
+  /** Like {@link reconcile}, but bypasses the node info cache. */
+  reconcileNow(): Promise<void> {
+    this.#cached = undefined;
+    return this.reconcile();
+  }
+
+  /**
+   * Detects a clone of the sole manager, which no other manager could reject: the recorded address is not
+   * local, yet a manager responds there.
+   */
+  async #isClonedManager(own: NodeRecord): Promise<boolean> {
+    const { facts, managers } = this.#init;
+    if (own.membership?.state !== "sole") return false;
+    const address = hostAddressOf(own);
+    return !facts.hostAddresses().some((one) => one.address === address) && managers.respondsAt(address);
+  }
+
+  async #collect(): Promise<NodeInfo> {
+    const time = this.#init.clock.monotonic();
+    const member = this.#init.records.joined;
+    if (this.#cached?.member === member && time - this.#cached.time <= cacheTtlMs) return this.#cached.facts;
+    try {
+      this.#cached = { time, member, facts: await collectNodeInfo(this.#init, member) };
+      return this.#cached.facts;
+    } catch (cause) {
+      if (!isWeftError(cause, "INVALID_OPTION")) throw cause;
+      const advice =
+        "to give this node another address, run weft cluster join --advertise-addr ADDRESS MANAGER";
+      throw new WeftError("INVALID_OPTION", `${cause.message}; ${advice}`, { cause });
+    }
+  }
+}
+
+function recordedInfo(record: NodeRecord) {
+  const { hostname, version, address, vtep, wireguard, subnets, used, mtu, hasEtcd, machine } = record;
+  return {
+    Hostname: hostname,
+    Version: version,
+    Address: wireguard?.address ?? address,
+    DataAddress: wireguard?.address ?? vtep,
+    ...(wireguard && {
+      Wireguard: { Key: wireguard.key, Port: wireguard.port, Addresses: wireguard.addresses },
+    }),
+    Subnets: subnets,
+    Used: used,
+    Mtu: mtu,
+    HasEtcd: hasEtcd,
+    Machine: machine,
+  };
+}

@@ -1,0 +1,294 @@
+import { createHash } from "node:crypto";
+import {
+  type Clock,
+  type Id,
+  type InterfaceAddress,
+  messageOf,
+  newId,
+  type Random,
+  WeftError,
+  waitUntil,
+} from "../../core/index.ts";
+import { DirStore, type Store, Table } from "../../core/store/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../linux/reconciler/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import {
+  type Announcement,
+  announcementType,
+  type DriverNetwork,
+  type EncryptionConfig,
+  type EtcdPeers,
+  type OverlayFacts,
+  type OverlayNode,
+  type TunnelEnds,
+  type WireguardConfig,
+} from "../../network/drivers/index.ts";
+import { leasesOf } from "../../network/ipam/index.ts";
+import { checkAnnouncement } from "../endpoints/endpoint-entry.ts";
+import type { EndpointGossip } from "../endpoints/endpoint-gossip.ts";
+import { HeldAddresses, NodeIpam, type NodeIpamDeps, poolIdOf } from "../ipam/node-ipam.ts";
+import { etcdPort } from "../membership/etcd-members.ts";
+import { fixedTable } from "../records/addresses.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { notInCluster } from "../records/node-records.ts";
+import { type ClusterNetwork, clusterMtu } from "../records/records.ts";
+import { isManagerUnavailable } from "../rpc/managers.ts";
+import { IpsecPeers } from "./ipsec-peers.ts";
+
+/** This node's addresses, keyed by pool ID. */
+const heldTable = new Table("held-addresses", HeldAddresses);
+
+/** How long to wait for a network's records after subscribing. */
+const subscribeTimeoutMs = 2000;
+
+export interface NodeOverlayInit extends Pick<NodeIpamDeps, "ask"> {
+  /** The controller's store. */
+  readonly store: Store;
+  readonly records: NodeRecords;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Called when a reachable manager fails to provide spare addresses. */
+  readonly onIpamError: (error: unknown) => void;
+  /** Resolves once the locally stored addresses are safe to use. */
+  readonly untilUsable: () => Promise<void> | undefined;
+  /** Subscribes to a network's records. Propagates manager errors. */
+  readonly subscribe: (network: Id) => Promise<void>;
+  /** These return undefined while this host is not in a cluster. */
+  readonly gossip: () => EndpointGossip | undefined;
+  readonly controller: () => Controller | undefined;
+  readonly etcdPeers: () => EtcdPeers | undefined;
+  readonly wireguard: () => WireguardConfig | undefined;
+  /** Returns the manager's error if this host was removed from the cluster. */
+  readonly removal: () => unknown;
+  /** Returns why a cluster network could not be created on this host. */
+  readonly failureOf: (network: Id) => unknown;
+  /** Called when this host joins a network's gossip. */
+  readonly onJoin: (network: Id) => void;
+  /** Called when this host may have left its last encrypted network, or has a new epoch. */
+  readonly onEncryptionChange: () => void;
+}
+
+/** Gives the controller what cluster networks need: overlay facts, IPAM and endpoint publishing. */
+export class NodeOverlay implements OverlayFacts {
+  readonly #init: NodeOverlayInit;
+  /** The IPAM driver for overlay networks. */
+  readonly ipam: NodeIpam;
+  readonly peers: IpsecPeers;
+  readonly #published = new Map<Id, Announcement>();
+  /** Network subscriptions, keyed by the endpoint or {@link withSubscription} call that holds them. */
+  readonly #subscriptions = new Map<Id, Id>();
+
+  constructor(init: NodeOverlayInit) {
+    const { store, clock, random, ask, onIpamError, untilUsable } = init;
+    this.#init = init;
+    this.peers = new IpsecPeers(new DirStore(store, "ipsec/"), clock, random, init.onEncryptionChange);
+    const records = [...heldTable.entries(store)];
+    this.ipam = new NodeIpam(
+      {
+        ask,
+        untilUsable,
+        isFixed: (network, address) => init.records.all(fixedTable).has(`${network}/${address}`),
+        isExposed: (network) =>
+          init
+            .controller()
+            ?.networks()
+            .some((one) => one.id === network && one.info().exposed) === true,
+        save: (pool, record) =>
+          store.transact((transaction) => {
+            if (record === undefined) heldTable.delete(transaction, pool);
+            else heldTable.put(transaction, pool, record);
+          }),
+        onError: (error) => {
+          if (!isManagerUnavailable(error)) onIpamError(error);
+        },
+      },
+      records,
+    );
+    for (const [pool] of records)
+      for (const { address } of leasesOf(store, this.ipam.name, pool)) this.ipam.restore(pool, address);
+  }
+
+  /** The local endpoints published to other nodes. */
+  get published(): ReadonlyMap<Id, Announcement> {
+    return this.#published;
+  }
+
+  /** The handler that publishes local endpoints to other nodes. */
+  get announcer(): HeldHandler {
+    const publish = async ({ spec }: HeldObject) => {
+      const announcement = this.#withNodeKey(spec as Announcement); // always created by announced()
+      checkAnnouncement(announcement);
+      this.#published.set(announcement.id, announcement);
+      this.#init.gossip()?.publish(announcement);
+    };
+    return {
+      type: announcementType,
+      rank: heldRanks.name,
+      acquire: publish,
+      change: publish,
+      release: async ({ spec }) => {
+        const { id, network } = this.#withNodeKey(spec as Announcement); // as above
+        this.#published.delete(id);
+        this.#init.gossip()?.retract({ id, network });
+      },
+    };
+  }
+
+  /** Throws NOT_IN_CLUSTER. */
+  node(): OverlayNode {
+    const { own, fabric, nodes } = this.#init.records;
+    if (own === undefined || fabric === undefined) throw notInCluster();
+    return { vtep: own.vtep, port: fabric.dataPort, number: own.number, mtu: clusterMtu(nodes) };
+  }
+
+  tunnelEnds(): TunnelEnds | undefined {
+    const { own, fabric, nodes, member } = this.#init.records;
+    if (own === undefined || fabric === undefined) return undefined;
+    const addresses = nodes.flatMap(({ address, wireguard }) => [address, ...(wireguard?.addresses ?? [])]);
+    const managerPorts = member === undefined ? [] : [member.manager.port, etcdPort(member.manager.port)];
+    return {
+      port: fabric.dataPort,
+      own: own.vtep,
+      all: nodes.map(({ vtep }) => vtep),
+      etcd: this.#init.etcdPeers(),
+      control: { ports: [...managerPorts, fabric.gossipPort], addresses },
+    };
+  }
+
+  encryption(): EncryptionConfig | undefined {
+    const { own, fabric } = this.#init.records;
+    if (own === undefined || fabric === undefined) return undefined;
+    const { epoch, all: peers } = this.peers;
+    return { own: { vtep: own.vtep, epoch }, port: fabric.dataPort, secrets: fabric.keyring.keys, peers };
+  }
+
+  wireguard(): WireguardConfig | undefined {
+    return this.#init.wireguard();
+  }
+
+  /** Whether this host has joined any overlay network. */
+  get isOnAnyNetwork(): boolean {
+    return this.#subscriptions.size + this.#published.size > 0;
+  }
+
+  /** Whether this host has joined any encrypted network. */
+  get isEncrypting(): boolean {
+    const { encrypted } = this.#init.records;
+    return encrypted.size > 0 && this.#networksInUse().some((id) => encrypted.has(id));
+  }
+
+  /** Allocates the host's addresses in a network and calls {@link subscribe}. */
+  async joinNetwork({ id, pools }: DriverNetwork, endpoint: Id): Promise<readonly InterfaceAddress[]> {
+    this.#assertJoinable(id);
+    const [addresses] = await Promise.all([
+      Promise.all(pools.map(({ pool }) => this.ipam.hostAddress(poolIdOf(id, pool)))),
+      this.subscribe(id, endpoint),
+    ]);
+    return addresses;
+  }
+
+  /** Subscribes to a network's remote endpoints. Throws NODE_REMOVED or NETWORK_NOT_FOUND. */
+  async subscribe(network: Id, endpoint: Id): Promise<void> {
+    this.#assertJoinable(network);
+    this.#subscriptions.set(endpoint, network);
+    await this.#subscribe(network);
+  }
+
+  whyAbsent(reference: string): unknown {
+    const network = this.#init.records.networks.find(
+      ({ id, name }) => reference === name || reference === id,
+    );
+    const cause = network && this.#init.failureOf(network.id);
+    if (network === undefined || cause === undefined) return undefined;
+    return new WeftError(
+      "NETWORK_NOT_FOUND",
+      `network ${network.name} is not on this node: ${messageOf(cause)}`,
+      { cause },
+    );
+  }
+
+  /** Drops an endpoint's subscription, and leaves the network's gossip if it was the last. */
+  leaveNetwork({ id }: Pick<DriverNetwork, "id">, endpoint: Id): void {
+    this.#subscriptions.delete(endpoint);
+    if (this.#networksInUse().includes(id)) return;
+    const { gossip, controller, records, onEncryptionChange } = this.#init;
+    gossip()?.leaveNetwork(id);
+    const remotes = controller()?.remotes(id) ?? [];
+    controller()
+      ?.updateRemotes(remotes.map((remote) => ({ kind: "end", id: remote.id })))
+      .catch(() => {}); // it is closed
+    if (records.encrypted.has(id)) onEncryptionChange();
+  }
+
+  /** Releases spare addresses. Keeps the host's while the routing mesh or an exposure needs it. */
+  recall({ id, subnets }: ClusterNetwork): Promise<void> {
+    const { own, addresses } = this.#init.records;
+    // After a lost response, this node may hold addresses it has no local record of.
+    const held =
+      own !== undefined && addresses.holds(own.id, id)
+        ? subnets.map(({ subnet }) => poolIdOf(id, subnet))
+        : [];
+    return this.ipam.recall(id, { keepsHost: this.#networksInUse().includes(id), held });
+  }
+
+  /** Subscribes to a network's remote endpoints for the duration of `work`. */
+  async withSubscription<T>(network: Id, work: () => T): Promise<T> {
+    const call = newId(this.#init.random);
+    this.#subscriptions.set(call, network);
+    try {
+      await this.#subscribe(network);
+      return work();
+    } finally {
+      this.leaveNetwork({ id: network }, call);
+    }
+  }
+
+  /**
+   * Subscribes to a network's manager records, which are needed to validate remote endpoints. If they arrive
+   * late, the endpoints are revalidated. Does nothing if no manager is available; other manager errors are
+   * thrown.
+   */
+  async follow(network: Id): Promise<void> {
+    const { records, clock, subscribe } = this.#init;
+    if (records.isSubscribed(network)) return;
+    try {
+      await subscribe(network);
+      await waitUntil(clock, { timeoutMs: subscribeTimeoutMs, intervalMs: 5 }, () =>
+        records.isSubscribed(network),
+      );
+    } catch (error) {
+      // Keep working without a manager, even with addresses that a restored manager doesn't know.
+      if (!isManagerUnavailable(error)) throw error;
+    }
+  }
+
+  #assertJoinable(network: Id): void {
+    const removal = this.#init.removal();
+    if (removal !== undefined) throw removal;
+    if (!this.#init.records.networks.some(({ id }) => id === network))
+      throw new WeftError(
+        "NETWORK_NOT_FOUND",
+        "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
+      );
+  }
+
+  /** Makes a driver table entry's gossip key unique, since its ID is the same on every node. */
+  #withNodeKey(announcement: Announcement): Announcement {
+    if (announcement.entry === undefined) return announcement;
+    const name = `${this.#init.records.member?.node} ${announcement.id}`;
+    return { ...announcement, id: createHash("sha256").update(name).digest("hex") as Id }; // 64 hexadecimal digits
+  }
+
+  async #subscribe(network: Id): Promise<void> {
+    await this.follow(network);
+    const gossip = this.#init.gossip();
+    const isNew = gossip?.hasJoined(network) === false;
+    await gossip?.joinNetwork(network);
+    if (isNew) this.#init.onJoin(network);
+  }
+
+  /** Returns the subscribed networks, including those of endpoints that predate a restart. */
+  #networksInUse(): readonly Id[] {
+    return [...this.#subscriptions.values(), ...[...this.#published.values()].map(({ network }) => network)];
+  }
+}

@@ -1,0 +1,63 @@
+import { deepEqual, type Job, type Jobs } from "../../core/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import type { OverlayFacts, TunnelEnds } from "../../network/drivers/index.ts";
+import { checkTunnelPorts } from "../tunnel-ports.ts";
+
+export interface TunnelControllerInit {
+  readonly controller: Pick<Controller, "planHost">;
+  readonly overlay: Pick<OverlayFacts, "tunnelEnds">;
+  readonly facts: Pick<HostFacts, "udpPortUsers">;
+  readonly jobs: Jobs;
+}
+
+/** Maintains the tunnel guard (firewall rules) and UDP ports, needed even with no networks. */
+export class TunnelController {
+  readonly #init: TunnelControllerInit;
+  readonly #guardJob: Job;
+  readonly #portsJob: Job;
+  /** The inputs the guard was last built from. */
+  #guarded: TunnelEnds | undefined;
+  /** The address and port currently bound. Undefined while another process may be using a port. */
+  #held: Pick<TunnelEnds, "own" | "port"> | undefined;
+  #hasHeld = false;
+
+  constructor(init: TunnelControllerInit) {
+    this.#init = init;
+    this.#guardJob = init.jobs.add("guard of the tunnels");
+    this.#portsJob = init.jobs.add("ports of the tunnels");
+  }
+
+  /** Whether the tunnel ports are bound. */
+  get hasPorts(): boolean {
+    return this.#hasHeld && this.#portsJob.failure === undefined;
+  }
+
+  /** Reconciles the tunnel guard with the node records. Never rejects. */
+  async syncGuard(): Promise<void> {
+    const { controller, overlay } = this.#init;
+    await this.#guardJob.attempt(async () => {
+      const ends = overlay.tunnelEnds();
+      if (deepEqual(ends, this.#guarded)) return;
+      this.#guarded = undefined;
+      await controller.planHost("guard");
+      this.#guarded = ends;
+    });
+  }
+
+  /** Binds the tunnel ports. Once bound, rechecks for conflicts only with `again`. Never rejects. */
+  async syncPorts({ again = false } = {}): Promise<void> {
+    const { controller, overlay, facts } = this.#init;
+    await this.#portsJob.attempt(async () => {
+      const ends = overlay.tunnelEnds();
+      if (ends === undefined) return;
+      const desired = { own: ends.own, port: ends.port };
+      if (deepEqual(desired, this.#held) && !again) return;
+      this.#held = undefined;
+      checkTunnelPorts(facts, ends.port);
+      await controller.planHost("ports");
+      this.#held = desired;
+      this.#hasHeld = true;
+    });
+  }
+}

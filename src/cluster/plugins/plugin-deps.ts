@@ -1,0 +1,22 @@
+import { isWeftError } from "../../core/index.ts";
+import type { HostDrivers } from "../../network/cnm/index.ts";
+import type { ManagerDeps } from "../feature.ts";
+import type { NodeLog } from "../node-log.ts";
+
+/** Dependencies for the leader's plugin calls. */
+export interface PluginDeps {
+  readonly manager: ManagerDeps;
+  readonly drivers: Pick<HostDrivers, "network" | "ipam">;
+  readonly log: NodeLog;
+}
+
+/** Whether a call failed without a response, so the plugin may still have carried it out. */
+export function isUnanswered(error: unknown): boolean {
+  return isWeftError(error, "PLUGIN_UNREACHABLE") || isWeftError(error, "DRIVER_NOT_FOUND");
+}
+
+/** Ignores a plugin's rejection, which is expected for repeated calls. Rethrows other errors. */
+export function ignoreRejection(error: unknown): undefined {
+  if (isUnanswered(error)) throw error;
+  return undefined;
+}

@@ -1,0 +1,34 @@
+import type { NodeLog } from "../node-log.ts";
+
+const maxFailures = 3;
+
+/**
+ * Abandons plugin calls that keep failing, so that one cannot block the rest forever. An unavailable plugin
+ * uses up no retries, because the leader's plugin lookup fails first.
+ */
+export class RetryLimit {
+  readonly #plugin: string;
+  readonly #log: NodeLog;
+  readonly #failures = new Map<string, number>();
+
+  constructor(plugin: string, log: NodeLog) {
+    this.#plugin = plugin;
+    this.#log = log;
+  }
+
+  /** Runs `call` for record `key` and propagates its error. Returns false once retries run out. */
+  async attempt(key: string, call: () => Promise<unknown>): Promise<boolean> {
+    const failures = this.#failures.get(key) ?? 0;
+    this.#failures.set(key, failures + 1);
+    const isExhausted = failures >= maxFailures;
+    const [network, request] = key.split("/");
+    if (isExhausted)
+      this.#log.warn(
+        { plugin: this.#plugin, network, request },
+        `a plugin has failed ${maxFailures} times at one call, and may keep what it has given`,
+      );
+    else await call();
+    this.#failures.delete(key);
+    return !isExhausted;
+  }
+}

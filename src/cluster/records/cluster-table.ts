@@ -1,0 +1,89 @@
+import type { z } from "zod";
+import { type Id, WeftError } from "../../core/index.ts";
+import { type StoreValue, Table, type Transaction } from "../../core/store/index.ts";
+
+/**
+ * Which nodes a table is replicated to, besides the managers. For `one node`, keys start with the node's ID
+ * and a slash. For `subscribers`, keys start with a topic ID, such as a network's, and a node is subscribed
+ * as long as one of its own records references the topic.
+ */
+export type Audience = "all nodes" | "one node" | "subscribers" | "managers";
+
+export interface ClusterTableInit<R, Index extends string> {
+  /** Must be unique across all features. */
+  readonly name: string;
+  readonly schema: z.ZodType<R>;
+  readonly audience: Audience;
+  /** Delete a node's records when the node is removed. Keys must start with the node ID. */
+  readonly deleteWithNode?: true;
+  /** Nodes keep these records only in memory. For data that doesn't affect the host or outlive a restart. */
+  readonly isEphemeral?: true;
+  /** For `one node` tables, returns the topic that a record subscribes its node to. */
+  readonly topicOf?: (record: R) => Id;
+  /** Secondary indexes, available only on managers. */
+  readonly indexes?: Readonly<Record<Index, (record: R) => string>>;
+}
+
+/** A replicated table. Only managers write to it, and nodes hold read-only copies in NodeRecords. */
+export class ClusterTable<R, Index extends string = never> extends Table<R, Index> {
+  readonly audience: Audience;
+  readonly deleteWithNode: boolean;
+  readonly isEphemeral: boolean;
+  readonly #topicOf: ((record: R) => Id) | undefined;
+  /** Cache of parsed records. Reads far outnumber updates, and an update leaves most copies unchanged. */
+  readonly #readCopies = new WeakMap<object, ReadonlyMap<string, R>>();
+
+  constructor({
+    name,
+    schema,
+    audience,
+    deleteWithNode,
+    isEphemeral,
+    topicOf,
+    indexes,
+  }: ClusterTableInit<R, Index>) {
+    super(name, schema, indexes);
+    this.audience = audience;
+    this.deleteWithNode = deleteWithNode ?? false;
+    this.isEphemeral = isEphemeral ?? false;
+    this.#topicOf = topicOf;
+  }
+
+  /** Returns the topic that a stored value references. Throws STORE. */
+  topicOf(key: string, value: StoreValue): Id | undefined {
+    return this.#topicOf?.(this.read(key, value));
+  }
+
+  /** Throws INTERNAL if a `one node` key has no node ID prefix, since no node would receive it. */
+  override put(transaction: Transaction, key: string, record: R): void {
+    if (this.audience === "one node" && !key.includes("/"))
+      throw new WeftError(
+        "INTERNAL",
+        `invalid key ${this.keyPrefix}${key}: it should begin with a node's id and a slash`,
+      );
+    super.put(transaction, key, record);
+  }
+
+  /** Parses a node's replicated records. Cached, so `copies` must be immutable. Throws STORE. */
+  readCopies(copies: ReadonlyMap<string, unknown>): ReadonlyMap<string, R> {
+    const records =
+      this.#readCopies.get(copies) ??
+      new Map(Array.from(copies, ([key, value]) => [key, this.read(key, value)]));
+    this.#readCopies.set(copies, records);
+    return records;
+  }
+}
+
+/** A cluster table with its record type erased. */
+export type AnyTable = Pick<
+  ClusterTable<unknown>,
+  | "keyPrefix"
+  | "audience"
+  | "deleteWithNode"
+  | "isEphemeral"
+  | "read"
+  | "readCopies"
+  | "topicOf"
+  | "deleteAll"
+  | "watch"
+>;

@@ -1,0 +1,319 @@
+import { Events, type Id, isWeftError, KeyedLock, messageOf, WeftError } from "../../core/index.ts";
+import {
+  DirStore,
+  readRecord,
+  type Store,
+  type StoreEntry,
+  type StoreKey,
+  Table,
+  type Transaction,
+} from "../../core/store/index.ts";
+import { type ClusterHost, isEncrypted } from "../../network/drivers/index.ts";
+import type { RecordChanges, ShutdownNotice } from "../protocol.ts";
+import { AddressHolders } from "./address-holders.ts";
+import { type AssignedAddresses, assignedTable, subscriptionTable } from "./addresses.ts";
+import { type FabricRecord, fabricTable, settingsKey } from "./cluster-records.ts";
+import type { AnyTable, ClusterTable } from "./cluster-table.ts";
+import { MemberRecord } from "./member-record.ts";
+import { shutdownNoticeTable } from "./node-status.ts";
+import {
+  type ClusterNetwork,
+  type NodeRecord,
+  networkTable,
+  nodeTable,
+  removedManagerTable,
+} from "./records.ts";
+
+const memberTable = new Table("member", MemberRecord);
+const memberKey = "own";
+const copiesDir = "copies/";
+
+/** Replicated records by table and key. The maps are immutable, so each is parsed only once. */
+type Copies = ReadonlyMap<AnyTable, ReadonlyMap<string, unknown>>;
+/** Changes by manager store key. A null value is a deletion. */
+type Changes = readonly (readonly [StoreKey, unknown])[];
+
+const noCopies: ReadonlyMap<string, unknown> = new Map();
+
+/**
+ * A node's persisted cluster state: its membership and its replica of the manager records. This lets the node
+ * keep working when no manager is reachable.
+ */
+export class NodeRecords {
+  /** Emits whenever the replica changes. */
+  readonly changes = new Events<void>();
+  readonly addresses = new AddressHolders();
+  readonly #store: Store;
+  readonly #saved: Store;
+  readonly #tables: readonly AnyTable[];
+  /** Cached because it holds kilobytes of certificates and is read several times per heartbeat. */
+  #member: MemberRecord | undefined;
+  /** Also held in memory, so the node stays in sync even when its disk is full. */
+  #copies: Copies;
+  /** Whether the replica has changes that are not yet persisted. */
+  #isUnsaved = false;
+  readonly #lock = new KeyedLock();
+  /** Cached because every endpoint check reads it. */
+  #encrypted: ReadonlySet<Id> | undefined;
+  #isClone = false;
+
+  /** `tables` is the result of tablesWith(). Throws STORE. */
+  constructor(store: Store, tables: readonly AnyTable[]) {
+    // Reject the old storage format rather than silently dropping out of the cluster.
+    if (store.get("member") !== undefined)
+      throw new WeftError(
+        "STORE",
+        "this host's records of its cluster are from an earlier build of weft: start that build, run weft cluster leave --force, and upgrade again",
+      );
+    this.#store = store;
+    this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
+    this.#member = memberTable.get(store, memberKey);
+    this.#saved = new DirStore(store, copiesDir);
+    const saved = Array.from(this.#saved.range(""), ({ key, value }) => [key, value] as const);
+    this.#copies = this.#changed(new Map(), saved);
+  }
+
+  /** Whether this host is a clone of another node, whose assignments it must then ignore. */
+  get isClone(): boolean {
+    return this.#isClone;
+  }
+
+  set isClone(isClone: boolean) {
+    this.#isClone = isClone;
+    this.changes.emit();
+  }
+
+  /** Returns a table's replicated records, sorted by key. */
+  all<R, Index extends string>(table: ClusterTable<R, Index>): ReadonlyMap<string, R> {
+    return table.readCopies(this.#copies.get(table) ?? noCopies);
+  }
+
+  get<R, Index extends string>(table: ClusterTable<R, Index>, key: string): R | undefined {
+    return this.all(table).get(key);
+  }
+
+  /** Returns all replicated records with their manager store keys. */
+  entries(): readonly StoreEntry[] {
+    const copies = [...this.#copies].flatMap(([{ keyPrefix }, values]) =>
+      Array.from(values, ([key, value]) => ({ key: keyPrefix + key, value })),
+    );
+    return [...copies, ...Array.from(this.addresses.entries, ([key, value]) => ({ key, value }))];
+  }
+
+  /** Whether this node is subscribed to a network's address assignments and feature records. */
+  isSubscribed(network: Id): boolean {
+    return this.all(subscriptionTable).has(`${this.#member?.node}/${network}`);
+  }
+
+  /** Undefined if this host is not in a cluster. */
+  get member(): MemberRecord | undefined {
+    return this.#member;
+  }
+
+  /** Like {@link member}, but throws NOT_IN_CLUSTER. */
+  get joined(): MemberRecord {
+    const { member } = this;
+    if (member === undefined) throw notInCluster();
+    return member;
+  }
+
+  /** Undefined until the first records have arrived. */
+  get fabric(): FabricRecord | undefined {
+    return this.get(fabricTable, settingsKey);
+  }
+
+  get nodes(): readonly NodeRecord[] {
+    return [...this.all(nodeTable).values()];
+  }
+
+  /** The nodes, in the format used for driver discovery. */
+  get hosts(): readonly ClusterHost[] {
+    return this.nodes.map(({ id, vtep }) => ({ address: vtep, isSelf: id === this.member?.node }));
+  }
+
+  get networks(): readonly ClusterNetwork[] {
+    return [...this.all(networkTable).values()];
+  }
+
+  /** Shutdown notices from daemons that stopped gracefully and have not yet restarted. */
+  get shutdownNotices(): ReadonlyMap<string, ShutdownNotice> {
+    return this.all(shutdownNoticeTable);
+  }
+
+  /** The local node's record, once it has arrived. */
+  get own(): NodeRecord | undefined {
+    return this.member && this.node(this.member.node);
+  }
+
+  /** Returns a node's record, or undefined if it is unknown or removed. */
+  node(id: Id): NodeRecord | undefined {
+    return this.get(nodeTable, id);
+  }
+
+  /** IDs of the encrypted overlay networks. */
+  get encrypted(): ReadonlySet<Id> {
+    this.#encrypted ??= new Set(
+      this.networks.filter((one) => one.driver === "overlay" && isEncrypted(one)).map(({ id }) => id),
+    );
+    return this.#encrypted;
+  }
+
+  /** Whether a manager was demoted or removed. Never throws, even after the store is closed. */
+  isRemoved(id: Id): boolean {
+    return this.all(removedManagerTable).has(id);
+  }
+
+  async putMember(member: MemberRecord): Promise<void> {
+    await this.#store.transact((transaction) => memberTable.put(transaction, memberKey, member));
+    this.#member = member;
+  }
+
+  /**
+   * Applies record changes from a manager. If persisting fails, {@link save} retries. Returns whether the
+   * host may need to reconcile, which address and ephemeral records don't require. Throws INVALID_RESPONSE,
+   * changing nothing, if a record fails validation.
+   */
+  apply({ Complete, Records }: RecordChanges): Promise<boolean> {
+    return this.#lock.run("copies", async () => {
+      const all = Object.entries(Records);
+      const changes = all.filter(([key]) => this.#tableOf(key) !== undefined); // a newer manager may have more tables
+      const copies = checked(() => this.#changed(Complete ? new Map() : this.#copies, changes));
+      const assigned = checked(() => assignedIn(all));
+      if (Complete) this.addresses.clear();
+      for (const [key, record] of assigned) this.addresses.apply(key, record);
+      if (!Complete && changes.length === 0) return false;
+      const durable = changes.filter(([key]) => this.#tableOf(key)?.isEphemeral === false);
+      const isDurable = Complete || durable.length > 0;
+      // Persist first: after a crash, a task container with no stored record would be removed.
+      if (isDurable)
+        await this.#write(copies, Complete || this.#isUnsaved ? undefined : durable).catch(() => {}); // save() reports the error
+      this.#use(copies);
+      return isDurable;
+    });
+  }
+
+  /** Replaces membership and replica atomically, so a crash can't leave the host in the wrong role. */
+  async replace(member: MemberRecord, all: RecordChanges): Promise<void> {
+    const copies = asChanges(this.#changed(new Map(), Object.entries(all.Records)));
+    await this.#lock.run("copies", () =>
+      this.#store.transact((transaction) => {
+        deleteAll(transaction);
+        memberTable.put(transaction, memberKey, member);
+        for (const [key, value] of copies) transaction.put(copiesDir + key, value);
+      }),
+    );
+    this.#member = member;
+    await this.apply(all);
+  }
+
+  /** Applies a network change made by the local manager without waiting for the record stream. */
+  async applyNetwork(id: Id, network: ClusterNetwork | undefined): Promise<void> {
+    await this.apply({ Complete: false, Records: { [networkTable.keyPrefix + id]: network ?? null } });
+  }
+
+  /** Persists any unsaved changes. Propagates store errors. */
+  async save(): Promise<void> {
+    if (this.#isUnsaved) await this.#lock.run("copies", () => this.#write(this.#copies));
+  }
+
+  /** Erases the membership and the replica. */
+  erase(): Promise<void> {
+    this.#isClone = false;
+    return this.#lock.run("copies", async () => {
+      await this.#store.transact(deleteAll);
+      this.#member = undefined;
+      this.#isUnsaved = false;
+      this.addresses.clear();
+      this.#use(new Map());
+    });
+  }
+
+  #tableOf(key: StoreKey): AnyTable | undefined {
+    return this.#tables.find(({ keyPrefix }) => key.startsWith(keyPrefix));
+  }
+
+  /** Returns the replica with `changes` applied. Throws STORE if a value fails validation. */
+  #changed(before: Copies, changes: Changes): Copies {
+    const copies = new Map(before);
+    for (const table of this.#tables) {
+      const matching = changes.filter(([key]) => key.startsWith(table.keyPrefix));
+      if (matching.length === 0) continue;
+      const values = new Map(before.get(table));
+      for (const [key, value] of matching)
+        if (value === null) values.delete(key.slice(table.keyPrefix.length));
+        else values.set(key.slice(table.keyPrefix.length), value);
+      const sorted = new Map([...values].sort(([a], [b]) => (a < b ? -1 : 1)));
+      table.readCopies(sorted);
+      copies.set(table, sorted);
+    }
+    return copies;
+  }
+
+  /** Persists `changes`, or the whole replica if omitted. */
+  async #write(copies: Copies, changes?: Changes): Promise<void> {
+    try {
+      await this.#saved.transact((transaction) => {
+        if (changes === undefined) deleteAll(transaction);
+        for (const [key, value] of changes ?? asChanges(copies))
+          if (value === null) transaction.delete(key);
+          else transaction.put(key, value);
+      });
+      this.#isUnsaved = false;
+    } catch (error) {
+      this.#isUnsaved = true;
+      throw error;
+    }
+  }
+
+  #use(copies: Copies): void {
+    this.#copies = copies;
+    this.#encrypted = undefined;
+    this.changes.emit();
+  }
+}
+
+function deleteAll(transaction: Transaction): void {
+  for (const { key } of [...transaction.range("")]) transaction.delete(key);
+}
+
+function asChanges(copies: Copies): Changes {
+  return [...copies].flatMap(([{ keyPrefix, isEphemeral }, values]) =>
+    Array.from(isEphemeral ? [] : values, ([key, value]) => [keyPrefix + key, value] as const),
+  );
+}
+
+function assignedIn(changes: Changes): readonly (readonly [StoreKey, AssignedAddresses | undefined])[] {
+  return changes
+    .filter(([key]) => key.startsWith(assignedTable.keyPrefix))
+    .map(([key, value]) => [key, value === null ? undefined : readRecord(assignedTable.schema, key, value)]);
+}
+
+/** Rethrows as INVALID_RESPONSE: the store's advice to restore a backup doesn't fit incoming records. */
+function checked<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (cause) {
+    const what = (isWeftError(cause) && cause.details.problem) || messageOf(cause);
+    throw new WeftError(
+      "INVALID_RESPONSE",
+      `this node ${what}: see whether the manager has the same version of weft`,
+      { cause },
+    );
+  }
+}
+
+/** The error for a host that is not in a cluster. */
+export function notInCluster(): WeftError {
+  return new WeftError(
+    "NOT_IN_CLUSTER",
+    "this host is in no cluster: run weft cluster init or weft cluster join first",
+  );
+}
+
+/** The error for a node that tries to create or join a second cluster. */
+export function inCluster(): WeftError {
+  return new WeftError(
+    "IN_CLUSTER",
+    "this host is already a node of a cluster: run weft cluster leave first",
+  );
+}

@@ -1,0 +1,131 @@
+import { z } from "zod";
+import { NodeState, NodeStatusCode } from "../../api/index.ts";
+import { deepEqual, type Id } from "../../core/index.ts";
+import type { StoreReader, Transaction } from "../../core/store/index.ts";
+import { recordOf } from "../../core/store/index.ts";
+import { Heartbeat, ShutdownNotice } from "../protocol.ts";
+import { type AnyTable, ClusterTable } from "./cluster-table.ts";
+
+/** Node status, derived from heartbeats and shutdown notices rather than from gossip. */
+const NodeStatus = recordOf({
+  state: NodeState,
+  code: NodeStatusCode,
+  /** Why the node is not ready or, for a ready node, its warning. */
+  reason: z.string(),
+  /** Set if the manager had no contact with any node, and so may itself have been partitioned. */
+  isDoubtful: z.literal(true).optional(),
+});
+export type NodeStatus = z.infer<typeof NodeStatus>;
+
+const statuses: Readonly<Record<NodeStatusCode, readonly [state: NodeState, reason: string]>> = {
+  ready: ["ready", ""],
+  unready: ["unready", ""],
+  shutdown: ["down", "its host has shut down"],
+  "daemon-stopped": ["away", "its daemon was stopped, and its containers go on"],
+  "awaiting-reconnect": ["disconnected", "it has not yet reached the manager that has restored the cluster"],
+  "manager-isolated": ["disconnected", "the manager hears no node, and may be cut off itself"],
+  "daemon-exited": ["disconnected", "its daemon has ended, and no manager has heard why"],
+  "no-heartbeat": ["disconnected", "its daemon runs, but no manager hears it"],
+  "host-unreachable": ["down", "its host does not answer"],
+  "daemon-crashed": ["down", "its daemon has ended without a word"],
+  "grace-expired": ["down", "its daemon has not returned in time"],
+  removed: ["down", "it was removed"],
+};
+
+/** Builds a status from its code. `reported` is the node's own warning or not-ready reason. */
+export function nodeStatus(code: NodeStatusCode, reported?: string): NodeStatus {
+  const [state, reason] = statuses[code];
+  return { state, code, reason: reported ?? reason };
+}
+
+/** After a restore, a node gets no tasks or addresses until it finds the new manager. */
+export const awaitingReconnect: NodeStatus = nodeStatus("awaiting-reconnect");
+
+/** Timeouts after which an unresponsive node loses its tasks, in ms. */
+export const LivenessTimes = recordOf({
+  /** Time without a heartbeat until a node gets no new tasks, or loses all if its host is dead. */
+  heartbeatTimeout: z.number(),
+  /** How long a node keeps its tasks and DNS names while its host is still reachable. */
+  restartGrace: z.number(),
+});
+export type LivenessTimes = z.infer<typeof LivenessTimes>;
+
+/** These defaults reschedule a dead host's tasks within ten seconds. */
+export const defaultTimes: LivenessTimes = { heartbeatTimeout: 8000, restartGrace: 300_000 };
+
+/** Nodes send several heartbeats per timeout, so a few can be lost. */
+export const heartbeatsPerTimeout = 6;
+
+const ReportedRecord = Heartbeat.pick({
+  KeysRevision: true,
+  CasRevision: true,
+  NotReadyReason: true,
+  Warning: true,
+});
+type ReportedRecord = z.infer<typeof ReportedRecord>;
+
+/** Each node's last heartbeat. Kept on managers to avoid fanning out every change. */
+const reportedTable = new ClusterTable({
+  name: "reported",
+  schema: ReportedRecord,
+  audience: "managers",
+  deleteWithNode: true,
+});
+/** Shutdown notices from daemons that stopped gracefully, kept until they restart. */
+export const shutdownNoticeTable = new ClusterTable({
+  name: "goodbyes",
+  schema: ShutdownNotice,
+  audience: "all nodes",
+  deleteWithNode: true,
+});
+/** The status the leader has assigned to nodes that stopped sending heartbeats. */
+export const livenessTable = new ClusterTable({
+  name: "silent",
+  schema: NodeStatus,
+  audience: "managers",
+  deleteWithNode: true,
+});
+
+/** The tables {@link statusOf} reads, all keyed by node ID. */
+export const statusTables: readonly AnyTable[] = [reportedTable, shutdownNoticeTable, livenessTable];
+
+/** Returns the state reported in a node's last heartbeat. */
+export function reportedBy(reader: StoreReader, node: Id): ReportedRecord {
+  return reportedTable.get(reader, node) ?? { KeysRevision: 0, CasRevision: 0, NotReadyReason: "" };
+}
+
+/** Derives a node's status from its liveness record, shutdown notice and last heartbeat. */
+export function statusOf(reader: StoreReader, node: Id): NodeStatus {
+  const liveness = livenessTable.get(reader, node);
+  const shutdownNotice = shutdownNoticeTable.get(reader, node);
+  if (shutdownNotice?.Reason === "shutdown") return nodeStatus("shutdown");
+  if (liveness?.state === "down") return liveness;
+  if (shutdownNotice !== undefined) return nodeStatus("daemon-stopped");
+  if (liveness !== undefined) return liveness;
+  const { NotReadyReason, Warning = "" } = reportedBy(reader, node);
+  return NotReadyReason === "" ? nodeStatus("ready", Warning) : nodeStatus("unready", NotReadyReason);
+}
+
+/** Whether a node with this status is sending heartbeats. */
+export function isResponsive({ state }: NodeStatus): boolean {
+  return state === "ready" || state === "unready";
+}
+
+/** Whether a heartbeat changes stored state. Most don't, and so need no transaction. */
+export function changesStatus(reader: StoreReader, node: Id, heartbeat: Heartbeat): boolean {
+  return hasRestarted(reader, node, heartbeat) || !deepEqual(reportOf(heartbeat), reportedBy(reader, node));
+}
+
+/** Stores a heartbeat and clears any shutdown notice from an earlier daemon run. */
+export function recordHeartbeat(transaction: Transaction, node: Id, heartbeat: Heartbeat): void {
+  if (hasRestarted(transaction, node, heartbeat)) shutdownNoticeTable.delete(transaction, node);
+  reportedTable.put(transaction, node, reportOf(heartbeat));
+}
+
+function hasRestarted(reader: StoreReader, node: Id, { Run }: Heartbeat): boolean {
+  return (shutdownNoticeTable.get(reader, node)?.Run ?? Run) !== Run;
+}
+
+function reportOf({ KeysRevision, CasRevision, NotReadyReason, Warning }: Heartbeat): ReportedRecord {
+  return { KeysRevision, CasRevision, NotReadyReason, ...(Warning && { Warning }) };
+}

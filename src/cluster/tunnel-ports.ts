@@ -1,0 +1,43 @@
+import { WeftError } from "../core/index.ts";
+import type { HostFacts } from "../linux/facts/index.ts";
+import { tunnelPorts } from "../network/drivers/index.ts";
+
+/**
+ * Throws PORT_IN_USE if another process uses a tunnel port derived from `dataPort`. The tunnel guard would
+ * drop its packets, and its socket would keep the tunnels from coming up.
+ */
+export function checkTunnelPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPort: number): void {
+  const { clear, encrypted } = tunnelPorts(dataPort);
+  for (const port of [clear, encrypted]) {
+    const users = facts.udpPortUsers(port);
+    if (users.length === 0) continue;
+    throw new WeftError(
+      "PORT_IN_USE",
+      `the cluster needs the UDP ports ${clear} and ${encrypted} for itself, but ${port} is in use by ${users.join(" and ")}: free the port, or create the cluster with another --data-path-port`,
+    );
+  }
+}
+
+/** Throws PORT_IN_USE if the UDP port is taken, even by weft. `advice` suggests an alternative. */
+export function checkWireguardPort(
+  facts: Pick<HostFacts, "udpPortUsers">,
+  port: number,
+  advice: string,
+): void {
+  const users = facts.udpPortUsers(port);
+  if (users.length > 0)
+    throw new WeftError(
+      "PORT_IN_USE",
+      `WireGuard needs the UDP port ${port}, but it is in use by ${users.join(" and ")}: free the port, or ${advice}`,
+    );
+}
+
+/** Throws INVALID_OPTION if the gossip port conflicts with a tunnel port. */
+export function checkGossipPort(dataPort: number, gossipPort: number): void {
+  const { clear, encrypted } = tunnelPorts(dataPort);
+  if (gossipPort !== clear && gossipPort !== encrypted) return;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `overlay networks need the UDP ports ${clear} and ${encrypted}: choose another --gossip-port or --data-path-port`,
+  );
+}

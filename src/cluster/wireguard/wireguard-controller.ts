@@ -1,0 +1,146 @@
+import { type Clock, deepEqual, type IpAddress, type Job, type Jobs, KeyedLock } from "../../core/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import { isPortTaken } from "../../linux/kernel/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import {
+  type PeerPath,
+  probeBlocks,
+  tunnelAddress,
+  type WireguardConfig,
+} from "../../network/drivers/index.ts";
+import type { NodeRecords } from "../records/node-records.ts";
+import { checkWireguardPort } from "../tunnel-ports.ts";
+import { readProbe, writeProbe } from "./path-selector.ts";
+import type { ProbeSocket, WireguardNetwork } from "./wireguard-network.ts";
+import type { TunnelPeer, WireguardPeers } from "./wireguard-peers.ts";
+
+export interface WireguardControllerInit {
+  readonly records: Pick<NodeRecords, "member">;
+  readonly wireguard: WireguardPeers;
+  readonly controller: Pick<Controller, "planHost">;
+  readonly facts: Pick<HostFacts, "udpPortUsers">;
+  readonly network: Pick<WireguardNetwork, "openProbeSocket">;
+  readonly clock: Clock;
+  readonly jobs: Jobs;
+}
+
+/** Interval between probe rounds. */
+const roundMs = 1000;
+
+/** Maintains the WireGuard link and probes paths to peers. A no-op in clusters without WireGuard. */
+export class WireguardController {
+  readonly #init: WireguardControllerInit;
+  readonly #job: Job;
+  readonly #rounds: Job;
+  readonly #lock = new KeyedLock();
+  /** The last applied link configuration. */
+  #planned: WireguardConfig | undefined;
+  /** Probe sockets, keyed by local address. */
+  readonly #sockets = new Map<IpAddress, ProbeSocket>();
+  /** Maps a probe's source address to its peer and path. */
+  #senders = new Map<string, { readonly peer: TunnelPeer; readonly path: PeerPath }>();
+
+  constructor(init: WireguardControllerInit) {
+    this.#init = init;
+    this.#job = init.jobs.add("WireGuard");
+    this.#rounds = init.jobs.add("ways of WireGuard", { cause: this.#job });
+    init.jobs.signal.addEventListener("abort", () => this.#closeSocketsExcept([]));
+  }
+
+  /** The error, if any, from configuring the link. */
+  get failure(): unknown {
+    return this.#job.failure;
+  }
+
+  /** Starts periodic probing. */
+  run(): void {
+    if (this.#init.records.member?.wireguard === undefined) return;
+    void this.#rounds.repeat({ delayMs: roundMs, maxDelayMs: roundMs }, () => this.#round());
+  }
+
+  /** Reconciles the link with the records and selected paths. Never rejects. */
+  async reconcile(): Promise<void> {
+    if (this.#init.records.member?.wireguard === undefined) return;
+    await this.#lock.run("link", () => this.#job.attempt(() => this.#syncLink()));
+  }
+
+  /**
+   * Removes the link on a removed or cloned host. A clone has the same key and would hijack the original's
+   * traffic. Throws KernelError.
+   */
+  async teardown(): Promise<void> {
+    if (this.#init.records.member?.wireguard !== undefined) await this.#init.controller.planHost("wireguard");
+  }
+
+  async #round(): Promise<void> {
+    const { wireguard, clock } = this.#init;
+    wireguard.choose();
+    await this.reconcile();
+    // Probe after switching paths, so that the peer follows immediately.
+    for (const peer of wireguard.all.values())
+      for (const path of peer.paths.toProbe(wireguard.relaysTo(peer.node), clock.monotonic()))
+        this.#probe(peer, path);
+  }
+
+  async #syncLink(): Promise<void> {
+    const { wireguard, controller, facts } = this.#init;
+    const desired = wireguard.desired();
+    if (desired === undefined || deepEqual(desired, this.#planned)) return;
+    try {
+      await controller.planHost("wireguard");
+    } catch (error) {
+      const advice = "run weft cluster join --wireguard-port PORT MANAGER";
+      if (isPortTaken(error)) checkWireguardPort(facts, desired.port, advice);
+      throw error;
+    }
+    await this.#listen(desired);
+    if (!deepEqual(desired.relays, this.#planned?.relays)) this.#rounds.wake(); // probe the new paths right away
+    this.#planned = desired;
+  }
+
+  /** Opens a probe socket for each path. */
+  async #listen(link: WireguardConfig): Promise<void> {
+    const { wireguard, network, jobs } = this.#init;
+    const blocks = [...probeBlocks(link)];
+    this.#senders = new Map(
+      [...wireguard.all.values()].flatMap((peer) =>
+        blocks
+          .filter(([path]) => path !== peer.node.number)
+          .map(([path, block]) => [tunnelAddress(link.subnet, block, peer.node.number), { peer, path }]),
+      ),
+    );
+    const local = blocks.map(([, block]) => tunnelAddress(link.subnet, block, link.number));
+    const onProbe = (from: string, datagram: Uint8Array) => this.#receive(from, datagram);
+    for (const address of local.filter((one) => !this.#sockets.has(one))) {
+      this.#sockets.set(address, await network.openProbeSocket(address, onProbe));
+      if (jobs.signal.aborted) break;
+    }
+    this.#closeSocketsExcept(jobs.signal.aborted ? [] : local);
+  }
+
+  #closeSocketsExcept(addresses: readonly IpAddress[]): void {
+    for (const [address, socket] of this.#sockets)
+      if (!addresses.includes(address) && this.#sockets.delete(address)) socket.close();
+  }
+
+  #probe({ node, paths }: TunnelPeer, path: PeerPath): void {
+    if (this.#planned === undefined) return;
+    const { subnet, number } = this.#planned;
+    const block = probeBlocks(this.#planned).get(path);
+    if (block === undefined) return; // path not configured on the link yet
+    const probe = writeProbe(paths.probeFor(path, this.#init.clock.monotonic()));
+    this.#sockets
+      .get(tunnelAddress(subnet, block, number))
+      ?.send(tunnelAddress(subnet, block, node.number), probe);
+  }
+
+  /** WireGuard has already verified that `from` belongs to the peer or to this path's relay. */
+  #receive(from: string, datagram: Uint8Array): void {
+    const sender = this.#senders.get(from);
+    if (sender === undefined) return;
+    const { peer, path } = sender;
+    const previous = peer.paths.chosen;
+    if (peer.paths.receive(path, readProbe(datagram), this.#init.clock.monotonic())) this.#probe(peer, path);
+    if (peer.paths.chosen !== previous) void this.reconcile();
+  }
+}

@@ -1,0 +1,165 @@
+import { resolve } from "node:path";
+import { z } from "zod";
+import { HealthCheck, Image } from "../../api/index.ts";
+import { compact, timeText } from "../../core/index.ts";
+import { arrayOf, IdText, recordOf, Table } from "../../core/store/index.ts";
+import { mergeExposed, parseExposedRange } from "../../network/ports/index.ts";
+import { isReservedPath } from "../runtime/index.ts";
+import { shortName } from "./registry/index.ts";
+
+/** An image stored on this host. */
+const ImageRecord = recordOf({
+  /** Digest of the image config. */
+  id: IdText,
+  /** Fully qualified names, each with a tag or digest. Names are unique across images. */
+  names: arrayOf(z.string()),
+  /** Build time, in ms since the Unix epoch. */
+  created: z.number(),
+  /** Total size of all layers, in bytes. */
+  size: z.number(),
+  /** A GOARCH value, such as amd64. */
+  architecture: z.string(),
+  config: Image.shape.Config,
+  /** Layer IDs in the LayerStore, top layer first. */
+  layers: arrayOf(IdText),
+  /** Docker's ID for the image, if it was copied from the local Docker Engine. */
+  dockerId: z.string().optional(),
+  /** The reference a task used to pull the image. Only images with this field are garbage-collected. */
+  pulledAs: z.string().optional(),
+});
+export type ImageRecord = z.infer<typeof ImageRecord>;
+
+/** Images, keyed by ID. */
+export const imageTable = new Table("image", ImageRecord);
+
+/** Converts an image record to its API representation. */
+export function imageView({
+  id,
+  names,
+  created,
+  size,
+  architecture,
+  config,
+  layers,
+  pulledAs,
+}: ImageRecord): Image {
+  return {
+    Id: id,
+    RepoTags: names.filter(isTag).map(shortName),
+    RepoDigests: names.filter((name) => !isTag(name)).map(shortName),
+    ...compact({ PulledAs: pulledAs }),
+    Created: timeText(created),
+    Size: size,
+    Architecture: architecture,
+    Config: config,
+    Layers: layers.toReversed(),
+  };
+}
+
+/** Whether a fully qualified name has a tag rather than a digest. */
+export function isTag(name: string): boolean {
+  return !name.includes("@");
+}
+
+const maxItems = 1024;
+
+/** Converts ns to seconds, clamped to between 1 s and a day. Zero or invalid values mean the default. */
+const Duration = z
+  .number()
+  .positive()
+  .transform((ns) => Math.min(Math.max(ns / 1e9, 1), 86_400))
+  .optional()
+  .catch(undefined);
+
+/** Parses an image config's `Healthcheck` field (github.com/moby/docker-image-spec). Never throws. */
+export const ImageHealth = z
+  .object({
+    Test: z.array(z.string()).max(maxItems).nullish(),
+    Interval: Duration,
+    Timeout: Duration,
+    StartPeriod: Duration,
+    StartInterval: Duration,
+    Retries: z.int().min(1).optional().catch(undefined),
+  })
+  .nullish()
+  .catch(undefined)
+  .transform((check) => {
+    if (!check) return undefined;
+    const { Test, ...fields } = check;
+    const [form, ...args] = Test ?? [];
+    const Args = form === "CMD-SHELL" ? ["/bin/sh", "-c", ...args] : args;
+    return HealthCheck.parse(compact({ Args, ...fields }));
+  });
+
+const maxVolumes = 128;
+/** Same as Linux's PATH_MAX. */
+const maxTextLength = 4096;
+
+const Text = z
+  .string()
+  .max(maxTextLength)
+  .nullish()
+  .transform((text) => text ?? "");
+const Strings = z
+  .array(z.string())
+  .max(maxItems)
+  .nullish()
+  .transform((strings) => strings ?? []);
+const Keys = z
+  .record(z.string().max(maxTextLength), z.unknown())
+  .nullish()
+  .transform((members) => Object.keys(members ?? {}));
+
+/** Restricted to safe characters because platform names appear in error messages. */
+const PlatformName = Text.pipe(z.string().regex(/^[\w./-]{0,32}$/));
+
+/** Images that run systemd declare /sys/fs/cgroup, so a reserved path is ignored rather than rejected. */
+const Volumes = Keys.transform((paths) =>
+  [...new Set(paths.map((path) => resolve("/", path)))].filter((path) => !isReservedPath(path)),
+).pipe(z.array(z.string()).max(maxVolumes));
+
+function isPortRange(text: string): boolean {
+  try {
+    parseExposedRange(text);
+    return true;
+  } catch {
+    return false; // builders accept entries such as EXPOSE 0, which mean nothing
+  }
+}
+
+/** Docker's builder lists every port of a range separately. */
+const ExposedPorts = Keys.transform((ports) => mergeExposed(ports.filter(isPortRange))).pipe(
+  z.array(z.string()).max(maxItems),
+);
+
+const Labels = z
+  .record(z.string(), z.string())
+  .refine((labels) => Object.keys(labels).length <= maxItems, `more than ${maxItems} labels`);
+
+/**
+ * Parses an image config (github.com/opencontainers/image-spec, config.md). Every list is bounded here, so
+ * the rest of the daemon needs no limits of its own. Builders write null for empty fields.
+ */
+export const ImageConfiguration = z.object({
+  created: Text.transform((text) => Date.parse(text) || 0),
+  architecture: PlatformName,
+  os: PlatformName,
+  rootfs: z.object({ diff_ids: Strings }),
+  config: z
+    .preprocess(
+      (config) => config ?? {},
+      z.object({
+        User: Text,
+        Env: Strings.transform((entries) => entries.filter((entry) => /^[^=]+=/.test(entry))),
+        Entrypoint: Strings.transform((args) => (args.join() === "" ? [] : args)), // [""] clears the inherited entrypoint
+        Cmd: Strings,
+        WorkingDir: Text.transform((path) => path && resolve("/", path)),
+        StopSignal: Text,
+        Volumes,
+        ExposedPorts,
+        Labels: z.preprocess((labels) => labels ?? {}, Labels),
+        Healthcheck: ImageHealth,
+      }),
+    )
+    .transform(({ Healthcheck, ...fields }) => ({ ...fields, ...(Healthcheck && { Health: Healthcheck }) })),
+});

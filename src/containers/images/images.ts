@@ -1,0 +1,328 @@
+import { createWriteStream } from "node:fs";
+import { join } from "node:path";
+import type { Readable } from "node:stream";
+import { pipeline } from "node:stream/promises";
+import {
+  type AuthConfig,
+  type Filters,
+  filterBy,
+  hasLabel,
+  type Image,
+  type ImageImport,
+  type ImageLoad,
+  type ImageOperations,
+  type ImagePull,
+  type ImageRemoval,
+  type PullProgress,
+  parseFlag,
+} from "../../api/index.ts";
+import {
+  type Clock,
+  type Id,
+  isWeftError,
+  type Jobs,
+  KeyedLock,
+  shortId,
+  WeftError,
+} from "../../core/index.ts";
+import type { Store } from "../../core/store/index.ts";
+import { confinedInput } from "../runtime/index.ts";
+import { mountableArchive, unpackArchive } from "./archives.ts";
+import { findImage, lookUp, pruneImages, putImage, removeImage, type UsersOf } from "./image-catalog.ts";
+import { type ImageRecord, imageTable, imageView, isTag } from "./image-record.ts";
+import { LayerStore } from "./layer-store.ts";
+import { type OnStep, progressOf } from "./pull-progress.ts";
+import { Registries, type RegistryConfig } from "./registries.ts";
+import { fullName, hub, type ImageName, parseImageName, shortName } from "./registry/index.ts";
+import { Skopeo } from "./skopeo.ts";
+import { StoreChanges } from "./store-changes.ts";
+import { unpack } from "./unpack.ts";
+
+/** Access to images in the local Docker Engine. */
+export interface LocalDocker {
+  /** Returns an image's ID and repo digests, or undefined if it is missing or Docker is unreachable. */
+  find(name: string): Promise<{ readonly id: string; readonly digests: readonly string[] } | undefined>;
+  /** Streams an image in `docker save` format. Throws ENGINE. */
+  save(id: string, signal: AbortSignal): Promise<Readable>;
+}
+
+/** An image pulled for a task that no container currently uses. */
+export interface UnusedImage {
+  readonly id: string;
+  /** Canonical names, deduplicated. */
+  readonly names: readonly string[];
+  remove(): Promise<void>;
+}
+
+export interface ImagesInit {
+  /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
+  readonly root: string;
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  readonly config: RegistryConfig;
+  readonly docker: LocalDocker;
+  readonly usersOf: UsersOf;
+  readonly clock: Clock;
+  readonly jobs: Jobs;
+}
+
+/**
+ * Manages this host's images. An image exists once its record is committed; anything left behind by an
+ * uncommitted pull is cleaned up.
+ */
+export class Images implements ImageOperations {
+  readonly #init: ImagesInit;
+  readonly #store: LayerStore;
+  readonly #registries: Registries;
+  readonly #changes: StoreChanges;
+  /** Deduplicates pulls, since a service's tasks all request the same image concurrently. */
+  readonly #pulls = new KeyedLock();
+
+  constructor(init: ImagesInit) {
+    const { root, records, config, clock, jobs } = init;
+    const store = new LayerStore(join(root, "images"));
+    const skopeo = new Skopeo(store.dir, join(root, "run/images"), clock);
+    this.#init = init;
+    this.#store = store;
+    this.#registries = new Registries(skopeo, config, jobs);
+    this.#changes = new StoreChanges({
+      records,
+      store,
+      skopeo,
+      clock,
+      job: jobs.add("unused layers of images"),
+    });
+  }
+
+  /** See {@link StoreChanges.restore}. */
+  restore(): Promise<void> {
+    return this.#changes.restore();
+  }
+
+  /** Aborts all in-flight pulls. */
+  close(): Promise<void> {
+    return this.#changes.close(new WeftError("ABORTED", "the daemon is shutting down"));
+  }
+
+  /** Finds an image by name or ID. Throws IMAGE_NOT_FOUND or INVALID_NAME. */
+  find(reference: string): ImageRecord {
+    return findImage(this.#init.records, reference);
+  }
+
+  /** Returns an image's layer directories, top layer first. Throws IMAGE_NOT_FOUND. */
+  layersOf(id: Id): readonly string[] {
+    const image = imageTable.get(this.#init.records, id);
+    if (image !== undefined) return image.layers.map((layer) => this.#store.filesOf(layer));
+    throw new WeftError(
+      "IMAGE_NOT_FOUND",
+      `image ${shortId(id)} is gone: pull it again, or remove the sandbox`,
+    );
+  }
+
+  images(filters: Filters): readonly Image[] {
+    const passes = filterBy<ImageRecord>(filters, {
+      reference: ({ names }, pattern) => names.some((name) => matches(shortName(name), pattern)),
+      label: ({ config }, value) => hasLabel(config.Labels, value),
+      dangling: {
+        read: (value) => {
+          const isDangling = parseFlag("dangling", value);
+          return ({ names }) => names.some(isTag) !== isDangling;
+        },
+      },
+    });
+    const found = imageTable.list(this.#init.records).filter(passes);
+    return found.sort((a, b) => b.created - a.created).map(imageView);
+  }
+
+  image(reference: string): Image {
+    return imageView(this.find(reference));
+  }
+
+  pullImage(request: ImagePull, signal: AbortSignal): AsyncIterable<PullProgress> {
+    parseImageName(request.Name); // fail before streaming starts
+    return progressOf((onStep) => this.pull(request, signal, onStep), this.#init.clock);
+  }
+
+  /**
+   * Ensures that an image is present on this host. Throws IMAGE_UNAVAILABLE, INVALID_NAME, RUNTIME_MISSING,
+   * or the signal's abort reason.
+   */
+  async pull(
+    { Name, AuthConfig, IfMissing, isForTask }: ImagePull & { readonly isForTask?: true },
+    signal: AbortSignal,
+    onStep: OnStep = () => {},
+  ) {
+    const { records, docker } = this.#init;
+    const name = parseImageName(Name);
+    const local = () => (IfMissing ? lookUp(records, Name) : undefined);
+    const present = local();
+    if (present !== undefined && present.dockerId === undefined) return present;
+    return wrapErrors(`pull image ${Name}`, () =>
+      this.#pulls.run(fullName(name), async () => {
+        const image = local();
+        // Check Docker before the registry: a user who built `app` locally doesn't want a public image of the
+        // same name. Check even if we have a copy, since the image may have been rebuilt.
+        const checkDocker = IfMissing && (image === undefined || image.dockerId !== undefined);
+        const dockerId = checkDocker ? (await docker.find(Name))?.id : undefined;
+        if (dockerId !== undefined && dockerId !== image?.dockerId)
+          return this.#copyFromDocker(name, dockerId, signal, onStep);
+        return image ?? this.#fetch(name, AuthConfig, signal, onStep, isForTask && Name);
+      }),
+    );
+  }
+
+  #fetch(
+    name: ImageName,
+    login: AuthConfig | undefined,
+    signal: AbortSignal,
+    onStep: OnStep,
+    pulledAs: string | undefined,
+  ): Promise<ImageRecord> {
+    onStep(`asking ${name.registry}`);
+    return this.#changes.add(signal, (unpacking) =>
+      this.#registries.locate(name, login, unpacking.signal, async (digest, source) => {
+        const pinned = fullName({ ...name, digest });
+        const known = lookUp(this.#init.records, pinned);
+        onStep(known === undefined ? "downloading" : "up to date", unpacking.scratch);
+        const { dockerId: _, ...image } = known ?? (await unpack(unpacking, source));
+        return this.#put(image, [fullName(name), pinned], pulledAs);
+      }),
+    );
+  }
+
+  /** skopeo can read from Docker directly, but Debian's build uses an API version newer Engines reject. */
+  #copyFromDocker(
+    name: ImageName,
+    dockerId: string,
+    signal: AbortSignal,
+    onStep: OnStep,
+  ): Promise<ImageRecord> {
+    return this.#changes.add(signal, async (unpacking) => {
+      onStep("copying from Docker", unpacking.scratch);
+      const archive = join(unpacking.scratch, "archive");
+      const saved = await this.#init.docker.save(dockerId, unpacking.signal);
+      await pipeline(saved, createWriteStream(archive)).finally(() => unpacking.signal.throwIfAborted());
+      const image = await unpack(unpacking, { reference: `docker-archive:${archive}` });
+      return this.#put({ ...image, dockerId }, [fullName(name)]);
+    });
+  }
+
+  /**
+   * Resolves a name to its current digest in the registry. Throws IMAGE_UNAVAILABLE, RUNTIME_MISSING, or the
+   * signal's abort reason.
+   */
+  digestOf(name: ImageName, login: AuthConfig | undefined, signal: AbortSignal): Promise<string> {
+    return this.#registries.locate(name, login, signal, async (digest) => digest);
+  }
+
+  /**
+   * Whether an unqualified name refers to an image that was built or imported on this host. Docker Hub may
+   * have an unrelated image with the same name.
+   */
+  async isLocalOnly(text: string): Promise<boolean> {
+    const { registry, repository } = parseImageName(text);
+    if (registry !== hub) return false;
+    const local = lookUp(this.#init.records, text);
+    const digests =
+      local !== undefined && local.dockerId === undefined
+        ? local.names.filter((name) => !isTag(name))
+        : (await this.#init.docker.find(text))?.digests;
+    // The image may have been pulled from another registry and retagged.
+    return (
+      digests?.every((name) => !shortName(name).startsWith(`${shortName(`${registry}/${repository}`)}@`)) ===
+      true
+    );
+  }
+
+  async importImage({ Path, Name }: ImageImport, signal: AbortSignal): Promise<Image> {
+    const name = newTag(Name);
+    return wrapErrors(`import ${Path}`, () =>
+      this.#changes.add(signal, async (unpacking) => {
+        const image = await unpack(unpacking, {
+          reference: `tarball:${confinedInput}`,
+          archive: await mountableArchive(Path, unpacking),
+        });
+        return imageView(await this.#put(image, [name]));
+      }),
+    );
+  }
+
+  loadImages({ Path }: ImageLoad, signal: AbortSignal): Promise<readonly Image[]> {
+    return wrapErrors(`load ${Path}`, () =>
+      this.#changes.add(signal, async (unpacking) => {
+        const loaded = await unpackArchive(Path, unpacking);
+        const images = await this.#init.records.transact((transaction) =>
+          loaded.map(([image, names]) => putImage(transaction, image, names)),
+        );
+        return [...new Map(images.map((image) => [image.id, imageView(image)])).values()];
+      }),
+    );
+  }
+
+  async tagImage(reference: string, name: string): Promise<void> {
+    await this.#init.records.transact((transaction) =>
+      putImage(transaction, findImage(transaction, reference), [newTag(name)]),
+    );
+  }
+
+  removeImage(reference: string, { force }: { readonly force: boolean }): Promise<ImageRemoval> {
+    const { records, usersOf } = this.#init;
+    return this.#changes.remove(() =>
+      records.transact((transaction) => removeImage(transaction, reference, { force, usersOf })),
+    );
+  }
+
+  pruneImages({ all }: { readonly all: boolean }): Promise<ImageRemoval> {
+    const { records, usersOf } = this.#init;
+    return this.#changes.remove(() =>
+      records.transact((transaction) => pruneImages(transaction, all, usersOf)),
+    );
+  }
+
+  /** Returns garbage collection candidates. `remove` skips an image that has since been used or claimed. */
+  unusedTaskImages(): readonly UnusedImage[] {
+    const { records, usersOf } = this.#init;
+    const isUnused = (image?: ImageRecord) => image?.pulledAs !== undefined && usersOf(image.id).length === 0;
+    const remove = (id: Id) =>
+      records.transact((transaction) => {
+        if (isUnused(imageTable.get(transaction, id))) imageTable.delete(transaction, id);
+      });
+    return imageTable
+      .list(records)
+      .filter(isUnused)
+      .map(({ id, names }) => ({ id, names, remove: () => this.#changes.remove(() => remove(id)) }));
+  }
+
+  checkAuth(login: AuthConfig, signal: AbortSignal): Promise<void> {
+    return this.#registries.checkAuth(login, signal);
+  }
+
+  #put(image: ImageRecord, names: readonly string[], pulledAs?: string): Promise<ImageRecord> {
+    return this.#init.records.transact((transaction) => putImage(transaction, image, names, pulledAs));
+  }
+}
+
+/** Runs `work` and prefixes its error messages with the operation that failed. */
+async function wrapErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work();
+  } catch (cause) {
+    if (!isWeftError(cause) || cause.code === "ABORTED") throw cause;
+    throw new WeftError(cause.code, `cannot ${what}: ${cause.message}`, { cause });
+  }
+}
+
+/**
+ * Validates and fully qualifies a user-supplied tag. Digests are rejected because only a registry can assign
+ * them. Throws INVALID_NAME.
+ */
+function newTag(text: string): string {
+  const name = parseImageName(text);
+  if (name.digest === undefined) return fullName(name);
+  throw new WeftError("INVALID_NAME", `invalid image name ${text}: it should have a tag, and no digest`);
+}
+
+/** Whether a name or its repository matches a glob, where `*` matches anything but a slash. */
+function matches(name: string, pattern: string): boolean {
+  const form = pattern.replaceAll(/[^\w*]/g, "\\$&").replaceAll("*", "[^/]*");
+  return new RegExp(`^${form}([:@][^/]*)?$`).test(name);
+}

@@ -1,0 +1,7 @@
+// Local image store. skopeo fetches and unpacks images; weft tracks their names and deletes unused layers.
+// Start with images.ts.
+// May import: containers/runtime, api, network/ports, linux/kernel, core, core/store.
+
+export { ImageHealth, type ImageRecord } from "./image-record.ts";
+export { Images, type LocalDocker, type UnusedImage } from "./images.ts";
+export * from "./registry/index.ts";

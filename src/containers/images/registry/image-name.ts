@@ -1,0 +1,67 @@
+// Image references: [REGISTRY/]REPOSITORY[:TAG][@DIGEST] (github.com/distribution/reference, "Grammar").
+
+import { WeftError } from "../../../core/index.ts";
+
+/** A parsed image reference, with defaults applied. */
+export interface ImageName {
+  /** Host with an optional port. */
+  readonly registry: string;
+  readonly repository: string;
+  /** Undefined only if the name has a digest. */
+  readonly tag: string | undefined;
+  readonly digest: string | undefined;
+}
+
+/** Docker Hub, the default registry. */
+export const hub = "docker.io";
+const hubAliases = ["index.docker.io", "registry-1.docker.io"];
+
+const registryPattern = /^([a-z0-9][a-z0-9.-]*|\[[0-9a-f:]+\])(:\d{1,5})?$/i;
+const componentPattern = /^[a-z0-9]+(?:(?:\.|_{1,2}|-+)[a-z0-9]+)*$/;
+const maxNameLength = 255;
+
+/** Parses an image reference. Throws INVALID_NAME. */
+export function parseImageName(text: string): ImageName {
+  const [, path = "", tag, digest] =
+    /^([^@]+?)(?::(\w[\w.-]{0,127}))?(?:@(sha256:[0-9a-f]{64}))?$/.exec(text) ?? [];
+  const [first = "", ...others] = path.split("/");
+  const hasRegistry = others.length > 0 && (/[.:]/.test(first) || first === "localhost");
+  const components = hasRegistry ? others : [first, ...others];
+  const isValid =
+    path.length <= maxNameLength &&
+    (!hasRegistry || registryPattern.test(first)) &&
+    components.every((component) => componentPattern.test(component));
+  if (!isValid)
+    throw new WeftError(
+      "INVALID_NAME",
+      `invalid image name ${JSON.stringify(text)}: it should be like nginx:1.27 or example.org/team/app:2, in small letters`,
+      { details: { image: text } },
+    );
+  const registry = hasRegistry ? registryOf(first) : hub;
+  const repository = [...(registry === hub && components.length === 1 ? ["library"] : []), ...components];
+  return { registry, repository: repository.join("/"), tag: tag ?? (digest ? undefined : "latest"), digest };
+}
+
+/** Normalizes a host or URL, such as `https://index.docker.io/v1/`, to a registry name. */
+export function registryOf(text: string): string {
+  const [host = ""] = text
+    .replace(/^https?:\/\//, "")
+    .toLowerCase()
+    .split("/");
+  return hubAliases.includes(host) ? hub : host;
+}
+
+/** Returns the canonical, fully qualified name. A digest takes precedence over the tag. */
+export function fullName({ registry, repository, tag, digest }: ImageName): string {
+  return `${registry}/${repository}${digest === undefined ? `:${tag}` : `@${digest}`}`;
+}
+
+/** Returns the {@link fullName} of an image reference. Throws INVALID_NAME. */
+export function canonicalName(text: string): string {
+  return fullName(parseImageName(text));
+}
+
+/** Abbreviates a {@link fullName} to its familiar form, without the Docker Hub prefix. */
+export function shortName(full: string): string {
+  return full.replace(/^docker\.io\/(library\/(?!.*\/))?/, "");
+}

@@ -1,0 +1,12 @@
+// A separate entry point for the CLI, which starts faster without loading the rest of src/containers/images.
+
+export {
+  canonicalName,
+  fullName,
+  hub,
+  type ImageName,
+  parseImageName,
+  registryOf,
+  shortName,
+} from "./image-name.ts";
+export { findLogin, removeLogin, saveLogin } from "./logins.ts";

@@ -1,0 +1,109 @@
+import { existsSync, mkdtempSync } from "node:fs";
+import { join } from "node:path";
+import { type Clock, type Job, KeyedLock } from "../../core/index.ts";
+import type { Store } from "../../core/store/index.ts";
+import { imageTable } from "./image-record.ts";
+import type { LayerStore } from "./layer-store.ts";
+import type { Skopeo } from "./skopeo.ts";
+import { type UnpackContext, watchDisk } from "./unpack.ts";
+
+export interface StoreChangesInit {
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  readonly store: LayerStore;
+  readonly skopeo: Skopeo;
+  readonly clock: Clock;
+  /** Reports sweep failures. */
+  readonly job: Job;
+}
+
+/**
+ * Ensures that the store only keeps layers referenced by an image record. Changes run concurrently, so a slow
+ * registry doesn't block other pulls. When the last one finishes, a sweep removes anything left behind, and
+ * new changes wait for that sweep.
+ */
+export class StoreChanges {
+  readonly #init: StoreChangesInit;
+  readonly #lock = new KeyedLock();
+  readonly #closing = new AbortController();
+  readonly #running = new Set<Promise<unknown>>();
+  #changes = 0;
+
+  constructor(init: StoreChangesInit) {
+    this.#init = init;
+  }
+
+  /**
+   * Cleans up after the previous daemon, and drops image records whose layers are missing (for example, after
+   * restoring a backup). Never rejects.
+   */
+  async restore(): Promise<void> {
+    const { records, store, skopeo } = this.#init;
+    if (store.needsSweep) await skopeo.killOrphans();
+    const lost = imageTable
+      .list(records)
+      .filter(({ layers }) => !layers.every((id) => existsSync(store.filesOf(id))));
+    if (lost.length === 0) return this.#sweepAfterwards();
+    await this.remove(() =>
+      records.transact((transaction) => lost.map(({ id }) => imageTable.delete(transaction, id))),
+    ).catch((error: unknown) => this.#init.job.fail(error));
+  }
+
+  /** Runs `work`, which unpacks and records images. Aborts it if the disk is nearly full. */
+  add<T>(signal: AbortSignal, work: (unpacking: UnpackContext) => Promise<T>): Promise<T> {
+    return this.#change(async (dir) => {
+      const done = new AbortController();
+      const unpacking = {
+        ...this.#init,
+        scratch: mkdtempSync(join(dir, "pull-")),
+        signal: AbortSignal.any([signal, done.signal, this.#closing.signal]),
+      };
+      watchDisk(unpacking).catch((error: unknown) => done.abort(error));
+      return work(unpacking).finally(() => done.abort());
+    });
+  }
+
+  /** Runs `work`, which deletes image records. The next sweep removes their layers. */
+  remove<T>(work: () => Promise<T>): Promise<T> {
+    return this.#change(work);
+  }
+
+  /** Aborts all in-flight changes and waits for the final sweep. */
+  async close(reason: Error): Promise<void> {
+    this.#closing.abort(reason);
+    await Promise.allSettled(this.#running);
+  }
+
+  async #change<T>(work: (scratch: string) => Promise<T>): Promise<T> {
+    const change = this.#changeNow(work);
+    this.#running.add(change);
+    return change.finally(() => this.#running.delete(change));
+  }
+
+  async #changeNow<T>(work: (scratch: string) => Promise<T>): Promise<T> {
+    const scratch = await this.#lock.run("store", async () => {
+      await this.#sweepIfIdle(); // the previous sweep may have failed
+      const dir = this.#init.store.beginChange();
+      this.#changes++;
+      return dir;
+    });
+    try {
+      return await work(scratch);
+    } finally {
+      this.#changes--;
+      await this.#sweepAfterwards();
+    }
+  }
+
+  #sweepAfterwards(): Promise<void> {
+    return this.#lock
+      .run("store", () => this.#sweepIfIdle())
+      .catch((error: unknown) => this.#init.job.fail(error));
+  }
+
+  async #sweepIfIdle(): Promise<void> {
+    const { records, store, job } = this.#init;
+    if (this.#changes > 0 || !store.needsSweep) return;
+    await store.sweep(new Set(imageTable.list(records).flatMap(({ layers }) => layers)));
+    job.succeed();
+  }
+}

@@ -1,0 +1,100 @@
+import { randomUUID } from "node:crypto";
+import { statfsSync } from "node:fs";
+import { byteSizeText, type Clock, WeftError } from "../../core/index.ts";
+import { sys } from "../../linux/kernel/index.ts";
+import { ImageConfiguration, type ImageRecord } from "./image-record.ts";
+import type { LayerStore } from "./layer-store.ts";
+import { type ImageSource, tlsOptions } from "./registries.ts";
+import type { Skopeo } from "./skopeo.ts";
+
+export interface UnpackContext {
+  readonly skopeo: Skopeo;
+  readonly store: LayerStore;
+  readonly clock: Pick<Clock, "sleep">;
+  /** Scratch directory for downloads. */
+  readonly scratch: string;
+  readonly signal: AbortSignal;
+}
+
+/** Maximum image config size. Part of the config is copied into every container record. */
+const maxConfigBytes = 1024 * 1024;
+/** The number of layers that fit in the options of one mount. Docker builds at most 127. */
+const maxLayers = 160;
+
+/**
+ * Copies an image into the store with skopeo, validates it, and returns a record with no names. The caller
+ * must commit the record before the next sweep, or the layers are deleted. Throws IMAGE_UNAVAILABLE,
+ * RUNTIME_MISSING, or the signal's abort reason.
+ */
+export async function unpack(
+  { skopeo, store, scratch, signal }: UnpackContext,
+  { reference, archive, isInsecure, login }: ImageSource,
+): Promise<ImageRecord> {
+  const name = `localhost/weft:${randomUUID()}`;
+  const target = `containers-storage:${name}`;
+  const copy = [
+    "--tmpdir",
+    scratch,
+    "copy",
+    "--quiet",
+    "--remove-signatures",
+    ...tlsOptions("src-", isInsecure),
+  ];
+
+  await skopeo.run({ args: [...copy, reference, target], archive, writes: "store", login, signal });
+  const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], writes: "store", signal });
+  const { created, architecture, os, rootfs, config } = parseConfiguration(text);
+  const { id, layers } = store.imageByName(name);
+  if (os !== "linux" && os !== "") throw unusable(`it is for ${os.slice(0, 20)}, and not for Linux`);
+  if (layers.length === 0) throw unusable("it has no files");
+  if (layers.length > maxLayers) throw unusable(`it has more than ${maxLayers} layers`);
+  // The image ID is only the digest of the config. Without this check, an attacker could supply arbitrary
+  // layers under a trusted image's ID.
+  if (
+    layers
+      .map(({ digest }) => digest)
+      .reverse()
+      .join() !== rootfs.diff_ids.join()
+  )
+    throw unusable("its layers do not have the digests that its configuration names");
+  await sys.syncFileSystem(store.dir); // flush the layers before the record is committed, in case of power loss
+  const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
+  return { id, names: [], created, size, architecture, config, layers: layers.map((layer) => layer.id) };
+}
+
+function parseConfiguration(text: Buffer) {
+  if (text.length > maxConfigBytes) throw unusable("its configuration has more than 1 MiB");
+  let content: unknown;
+  try {
+    content = JSON.parse(text.toString());
+  } catch {
+    throw unusable("its configuration is not valid JSON");
+  }
+  const { data, error } = ImageConfiguration.safeParse(content);
+  if (data !== undefined) return data;
+  const [issue] = error.issues;
+  throw unusable(
+    `its configuration has an invalid field ${issue?.path.slice(0, 2).join(".")}: ${issue?.message}`,
+  );
+}
+
+function unusable(reason: string): WeftError {
+  return new WeftError("IMAGE_UNAVAILABLE", reason);
+}
+
+/** Disk space and inodes reserved for records and containers, capped at 5% on small disks. */
+const reserve = { bytes: 256 * 1024 * 1024, inodes: 10_000, share: 1 / 20 } as const;
+const diskPollMs = 25;
+
+/** Rejects with IMAGE_UNAVAILABLE once the store's disk is nearly full. Also rejects on abort. */
+export async function watchDisk({ store, clock, signal }: UnpackContext): Promise<never> {
+  for (;;) {
+    const { bavail, blocks, bsize, ffree, files } = statfsSync(store.dir);
+    const bytes = Math.min(reserve.bytes, blocks * bsize * reserve.share);
+    if (bavail * bsize < bytes || ffree < Math.min(reserve.inodes, files * reserve.share))
+      throw unusable(
+        `the disk of ${store.dir} has no room for it, because weft keeps ${byteSizeText(bytes)} free: run weft image prune --all, or make room otherwise`,
+      );
+    await clock.sleep(diskPollMs, signal);
+  }
+}

@@ -1,0 +1,127 @@
+import { lookup } from "node:dns/promises";
+import { checkOf, type Finding } from "../../api/index.ts";
+import { addressPart, type Clock, hostResolver, type Jobs, messageOf, weftDomain } from "../../core/index.ts";
+import type { Controller, NetworkRecord } from "../../network/cnm/index.ts";
+import { enforced } from "../../network/policy-rules/index.ts";
+import { type Resolved, registerDomain, systemResolved } from "./resolved.ts";
+
+/** Dependencies of {@link HostDns}. The optional fields are for tests. */
+export interface HostDnsInit {
+  readonly controller: Pick<Controller, "networks" | "policies">;
+  readonly jobs: Jobs;
+  readonly clock: Pick<Clock, "sleep">;
+  readonly resolved?: Resolved;
+  /** Resolves a name to an IPv4 address using the host's system resolver. */
+  readonly lookUp?: (name: string) => Promise<string>;
+}
+
+/**
+ * How often to check that the domain is registered with systemd-resolved. The registration can be missing
+ * because resolved started late or a repair recreated the link.
+ */
+const registerIntervalMs = 10_000;
+/** Timeout for the test lookup of weft's resolver from the host. */
+const lookupTimeoutMs = 2000;
+
+/** Routes the host's DNS queries to weft while any network is exposed, and diagnoses failures. */
+export class HostDns {
+  readonly #init: Required<HostDnsInit>;
+  #hasJob = false;
+
+  constructor(init: HostDnsInit) {
+    const lookUp = async (name: string) => (await lookup(name, { family: 4 })).address;
+    this.#init = { resolved: systemResolved, lookUp, ...init };
+  }
+
+  /** Keeps the DNS server listening and registered with systemd-resolved while any network is exposed. */
+  keepRegistered(): void {
+    if (this.#hasJob || this.#exposed().length === 0) return;
+    const { controller, jobs, resolved } = this.#init;
+    const unneeded = new AbortController();
+    const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("names on the host");
+    this.#hasJob = true;
+    void job.repeat({ delayMs: registerIntervalMs }, async () => {
+      const network = controller.networks().find((one) => one.info().exposed);
+      this.#hasJob = network !== undefined;
+      if (network === undefined) return unneeded.abort();
+      await network.ensureExposed();
+      if (resolved.isRunning()) await registerDomain(resolved);
+    });
+  }
+
+  /** Registers the domain after a network is exposed. Returns warnings about any remaining problems. */
+  async afterExposure(network: NetworkRecord): Promise<readonly string[]> {
+    const { resolved } = this.#init;
+    try {
+      if (resolved.isRunning()) await registerDomain(resolved);
+    } catch (error) {
+      return [`${messageOf(error)}: weft tries again, and weft doctor shows the result`];
+    } finally {
+      this.keepRegistered();
+    }
+    const findings = [await this.#lookUpFinding(), ...this.#policyFindings(network)];
+    return findings.flatMap(({ Level, Found, Advice }) => (Level === "ok" ? [] : `${Found}: ${Advice}`));
+  }
+
+  /** Returns the `weft doctor` findings for exposed networks. */
+  async findings(): Promise<readonly Finding[]> {
+    const exposed = this.#exposed();
+    if (exposed.length === 0) return [];
+    return [await this.#lookUpFinding(), ...exposed.flatMap((network) => this.#policyFindings(network))];
+  }
+
+  #exposed(): readonly NetworkRecord[] {
+    const networks = this.#init.controller.networks().map((network) => network.info());
+    return networks.filter(({ exposed }) => exposed === true);
+  }
+
+  /** Tests DNS through the system resolver, so the check works with any name server configuration. */
+  async #lookUpFinding(): Promise<Finding> {
+    const { address, port, name } = hostResolver;
+    const check = checkOf("host-dns");
+    if ((await this.#addressOf(`${name}.`)) === address)
+      return { ...check, Level: "ok", Found: `programs find the names below ${weftDomain}`, Advice: "" };
+    const Advice = this.#init.resolved.isRunning()
+      ? "systemd-resolved runs, so let them ask it: make /etc/resolv.conf a link to /run/systemd/resolve/stub-resolv.conf"
+      : `start systemd-resolved, or name dnsmasq in /etc/resolv.conf and give it the line server=/${weftDomain}/${address}#${port}`;
+    return {
+      ...check,
+      Level: "problem",
+      Found: `the host's programs do not find the names below ${weftDomain}`,
+      Advice,
+    };
+  }
+
+  async #addressOf(name: string): Promise<string | undefined> {
+    const { clock, lookUp } = this.#init;
+    const done = new AbortController();
+    try {
+      return await Promise.race([
+        lookUp(name),
+        clock.sleep(lookupTimeoutMs, done.signal).then(() => undefined),
+      ]);
+    } catch {
+      return undefined; // lookup failed
+    } finally {
+      done.abort();
+    }
+  }
+
+  /** A host can always reach its local containers, but other nodes apply policies to its address. */
+  #policyFindings({ name, scope, meshAddresses = [] }: NetworkRecord): readonly Finding[] {
+    const policies = enforced(this.#init.controller.policies.list(scope));
+    if (
+      scope === "local" ||
+      !policies.some(({ network, ingress }) => network === name && ingress !== undefined)
+    )
+      return [];
+    return [
+      {
+        ...checkOf("exposed-network", name),
+        Level: "note",
+        Found: `the policies of network ${name} hold for this host's programs when they call containers on other nodes`,
+        Advice: `let them in by a rule with the cidr of this host's address, ${meshAddresses.map(addressPart).join(" and ")}`,
+      },
+    ];
+  }
+}

@@ -1,0 +1,149 @@
+import { createHash } from "node:crypto";
+import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { defaultLabDir, findBinary, type KeyedLock, messageOf, WeftError } from "../../core/index.ts";
+import { closeFd, openOwnerOfNetns } from "../../linux/kernel/index.ts";
+import { prepareAppArmor } from "./apparmor.ts";
+import type { MountInit } from "./container-init.ts";
+import { closeStdin } from "./container-streams.ts";
+import { checkGroups, findUser, readUserFiles } from "./container-user.ts";
+import { findDevices } from "./devices.ts";
+import { mountExtraLayers, mountRoot, prepareLayers, unmountExtraLayers, unmountRoot } from "./layers.ts";
+import { type MonitorInit, startMonitor } from "./monitor.ts";
+import { guardRoot, resolveMounts } from "./mount-targets.ts";
+import { type ContainerFacts, mountsOf, ociConfig } from "./oci-config.ts";
+import { markPopulated, populateVolume } from "./populate-volume.ts";
+import { entersUserNamespace } from "./user-namespace.ts";
+
+type BindInit = Extract<MountInit, { readonly type: "bind" }>;
+type VolumeInit = Extract<MountInit, { readonly type: "volume" }>;
+
+/** Host directories masked in containers: other engines' data and secrets, and registry credentials. */
+const secretDirs = [
+  "/var/lib/docker",
+  "/var/lib/containerd",
+  "/var/lib/containers",
+  "/var/lib/kubelet",
+  defaultLabDir,
+  "/root/.config/weft",
+];
+
+/** State shared by all of a launcher's containers. */
+interface Shared {
+  /** weft's data directory. It appears empty inside containers. */
+  readonly root: string;
+  /** Held while a volume is being populated. Keyed by the volume's directory. */
+  readonly volumeLock: KeyedLock;
+}
+
+/**
+ * Mounts the overlay root, populates empty volumes, and has the OCI runtime create the container without
+ * starting it. Returns the host PID of its init process. The overlay is unmounted from the host afterward.
+ */
+export async function createContainer(monitor: MonitorInit, { root, volumeLock }: Shared): Promise<number> {
+  const { id, init, dir } = monitor;
+  const rootPath = join(dir, "root");
+  const initProgram = init.init === true ? findInit() : undefined;
+  if (
+    typeof init.rootfs === "string" &&
+    statSync(init.rootfs, { throwIfNoEntry: false })?.isDirectory() !== true
+  )
+    throw new WeftError("INVALID_COMMAND", `rootfs ${JSON.stringify(init.rootfs)} is not a directory`);
+  for (const mount of init.mounts ?? []) if (mount.type === "bind") ensureSource(mount);
+  const appArmorProfile = await prepareAppArmor(init);
+  const layers = prepareLayers(dir, {
+    rootfs: init.rootfs,
+    cwd: init.cwd ?? "/",
+    hidden: [root, ...secretDirs],
+  });
+  mountRoot(layers, rootPath);
+  try {
+    const user = findUser(init.user ?? "", readUserFiles(rootPath));
+    const devices = init.privileged === true ? [] : (init.devices ?? []).flatMap(findDevices);
+    const facts = { rootPath, layers, user, cgroup: `/weft-${id}`, initProgram, devices, appArmorProfile };
+    await resolveMounts(rootPath, mountsOf(init, facts)); // rejects malicious symlinks before populating volumes
+    const mounts: MountInit[] = [];
+    for (const mount of init.mounts ?? [])
+      mounts.push(mount.type === "volume" ? await prepareVolume(mount, dir, volumeLock) : mount);
+    const prepared = { ...monitor, init: { ...init, mounts } };
+    return await (entersUserNamespace(init, init.sandbox.info())
+      ? launchInUserNamespace(prepared, facts)
+      : launch(prepared, facts));
+  } finally {
+    unmountRoot(rootPath);
+  }
+}
+
+/** Resolves a volume's host directory and, if it is empty, populates it from the image. */
+async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): Promise<VolumeInit> {
+  const { target, noCopy = false } = mount;
+  const own = join(dir, "volumes", createHash("sha256").update(target).digest("hex").slice(0, 16), "_data");
+  const source = mount.source ?? own;
+  if (source === own) mkdirSync(own, { recursive: true, mode: 0o755 });
+  try {
+    await lock.run(source, async () =>
+      noCopy ? markPopulated(source) : populateVolume(join(dir, "root"), target, source),
+    );
+  } catch (cause) {
+    const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // strip unhelpful /proc/self/fd paths
+    throw new WeftError(
+      "LAUNCH",
+      `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
+      { cause },
+    );
+  }
+  return { ...mount, source };
+}
+
+async function launch(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
+  const config = ociConfig(monitor.init, facts);
+  const resolved = await resolveMounts(facts.rootPath, config.mounts);
+  const pid = await guardRoot(facts.rootPath, resolved, (mounts) => {
+    writeFileSync(join(monitor.dir, "config.json"), JSON.stringify({ ...config, mounts }), {
+      mode: 0o600,
+    });
+    return startMonitor(monitor);
+  });
+  checkGroups(facts.user, pid);
+  return pid;
+}
+
+async function launchInUserNamespace(monitor: MonitorInit, facts: ContainerFacts): Promise<number> {
+  const { init, dir } = monitor;
+  // Use a closed pipe as the empty stdin. Given a descriptor for the host's /dev/null, the container could
+  // modify that file.
+  const hasNoInput = (init.input ?? "none") === "none" && init.terminal !== true;
+  const owner = openOwnerOfNetns(init.sandbox.key);
+  try {
+    mountExtraLayers(facts.layers);
+    const pid = await launch(hasNoInput ? { ...monitor, init: { ...init, input: "attached" } } : monitor, {
+      ...facts,
+      userNamespace: `/proc/${process.pid}/fd/${owner}`,
+    });
+    if (hasNoInput) closeStdin(join(dir, "attach"));
+    return pid;
+  } finally {
+    closeFd(owner);
+    unmountExtraLayers(dir);
+  }
+}
+
+/** Checks that a bind source exists, creating it if `createSource` is set. Throws INVALID_OPTION. */
+function ensureSource({ source, createSource = false }: BindInit): void {
+  if (existsSync(source)) return;
+  if (!createSource)
+    throw new WeftError("INVALID_OPTION", `invalid mount config: bind source path does not exist: ${source}`);
+  mkdirSync(source, { recursive: true });
+}
+
+/** Finds an init binary. All candidates are static, so they run in any image. Throws RUNTIME_MISSING. */
+function findInit(): string {
+  const found = ["tini-static", "catatonit", "docker-init"]
+    .map(findBinary)
+    .find((path) => path !== undefined);
+  if (found !== undefined) return found;
+  throw new WeftError(
+    "RUNTIME_MISSING",
+    "--init needs tini or catatonit: install one of them, on Debian by `apt-get install tini`",
+  );
+}

@@ -1,0 +1,38 @@
+// Runs containers using an OCI runtime and conmon.
+// Start with launcher.ts.
+// May import: network/cnm, linux/kernel, core.
+
+export { appArmorState } from "./apparmor.ts";
+export { type ExecProcess, execAttached } from "./attached-exec.ts";
+export { findBinaries, type RuntimeBinaries } from "./binaries.ts";
+export { defaultCapabilities } from "./capabilities.ts";
+export { cgroupProblem } from "./cgroups.ts";
+export { ConfinedProcess, confinedInput } from "./confined-process.ts";
+export type { Container, StopOptions } from "./container.ts";
+export type {
+  CapabilityInit,
+  ContainerInit,
+  LimitsInit,
+  MountInit,
+  SandboxNamespaces,
+  UlimitInit,
+} from "./container-init.ts";
+export { ContainerStreams, resizeTerminal } from "./container-streams.ts";
+export type { ExecCall, ExecInit } from "./exec-process.ts";
+export { hangUp } from "./hang-up.ts";
+export { type FoundContainer, Launcher, type LauncherOptions } from "./launcher.ts";
+export { type LogOptions, readLog } from "./log-reader.ts";
+export { isReservedPath } from "./mount-targets.ts";
+export { checkContainer } from "./oci-config.ts";
+export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
+export { removeTree } from "./remove-tree.ts";
+export { runCheck } from "./run-check.ts";
+export { parseSignal } from "./signals.ts";
+export { loggedMessage } from "./start-error.ts";
+export { readUntrustedFile } from "./untrusted-file.ts";
+export {
+  entersUserNamespace,
+  ineffectiveCapabilities,
+  needsUserNamespace,
+  type Privileges,
+} from "./user-namespace.ts";

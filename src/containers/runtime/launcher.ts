@@ -1,0 +1,358 @@
+import { execFile } from "node:child_process";
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { availableParallelism } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import {
+  type Clock,
+  ConcurrencyLimit,
+  type Id,
+  isId,
+  KeyedLock,
+  messageOf,
+  newId,
+  systemClock,
+  systemRandom,
+  WeftError,
+} from "../../core/index.ts";
+import { findBinaries, type RuntimeBinaries } from "./binaries.ts";
+import { type Container, OciContainer } from "./container.ts";
+import type { ContainerInit } from "./container-init.ts";
+import { ContainerStreams } from "./container-streams.ts";
+import { createContainer } from "./create-container.ts";
+import { type ExecCall, type ExecInit, execProcess } from "./exec-process.ts";
+import { ExitWatch } from "./exit-watch.ts";
+import { unmountExtraLayers, unmountRoot } from "./layers.ts";
+import { prepareLog, watchLog } from "./log-rotation.ts";
+import { createTimeoutMs, hasMonitor, killMonitor } from "./monitor.ts";
+import { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
+import { removeTree } from "./remove-tree.ts";
+import { startCommand } from "./start-command.ts";
+import { startError } from "./start-error.ts";
+
+const run = promisify(execFile);
+
+export interface LauncherOptions {
+  /** The data directory of the controller that owns the containers' sandboxes. */
+  readonly root: string;
+  readonly clock?: Clock;
+  /** Called when a log cannot be rotated. The container keeps running. Default: `console.error`. */
+  readonly onLogError?: (error: unknown) => void;
+}
+
+/** The state of a container created by a previous weft process. */
+export type FoundContainer =
+  | { readonly state: "running"; readonly container: Container }
+  /** `status` is the exit code, or null if unknown. */
+  | { readonly state: "ended"; readonly status: number | null }
+  /** weft exited before starting the container, and none of its processes are running. */
+  | { readonly state: "never started" };
+
+/** How long conmon may outlive its container before it is killed. */
+const monitorTimeoutMs = 1000;
+const checkIntervalMs = 20;
+/** Limit on concurrent OCI runtime calls. More would only add contention and memory use. */
+const maxRuntimeCalls = 2 * availableParallelism();
+
+/**
+ * Runs containers with an OCI runtime (runc or crun), each monitored by its own conmon process. Containers
+ * keep running and logging after this process exits, and {@link find} reconnects to them.
+ *
+ * Layout under the controller's data directory:
+ * - `containers/ID`: the container's config, log, writable layers and anonymous volumes.
+ * - `run/`: exit codes, OCI runtime state and per-container marker files. A tmpfs, so a reboot clears it.
+ */
+export class Launcher {
+  readonly #containers: string;
+  readonly #run: string;
+  readonly #root: string;
+  readonly #clock: Clock;
+  readonly #exits: ExitWatch;
+  /** In-flight {@link clear} calls. */
+  readonly #clearing = new Map<Id, Promise<void>>();
+  readonly #runtimeCalls = new ConcurrencyLimit(maxRuntimeCalls);
+  /** Held while a volume is being populated. Keyed by the volume's directory. */
+  readonly #volumes = new KeyedLock();
+  /** Functions that stop log rotation, keyed by container ID. */
+  readonly #logWatches = new Map<Id, () => void>();
+  readonly #onLogError: (error: unknown) => void;
+  #programs: RuntimeBinaries | undefined;
+
+  constructor({ root, clock = systemClock, onLogError = console.error }: LauncherOptions) {
+    this.#onLogError = onLogError;
+    this.#root = root;
+    this.#containers = join(root, "containers");
+    this.#run = join(root, "run");
+    this.#clock = clock;
+    this.#exits = new ExitWatch(join(this.#run, "exits"), clock);
+  }
+
+  /** Creates and starts a container. See {@link create} and {@link Container.start} for errors. */
+  async run(init: ContainerInit): Promise<Container> {
+    const container = await this.create(init);
+    try {
+      await container.start();
+      return container;
+    } catch (error) {
+      if (init.id === undefined) await this.remove(container.id);
+      throw error;
+    }
+  }
+
+  /**
+   * Creates a container without starting it. Files written by an earlier container with the same ID are kept.
+   * On failure, no process is left running.
+   *
+   * Throws RUNTIME_MISSING, COMMAND_NOT_FOUND, COMMAND_NOT_EXECUTABLE, INVALID_CAPABILITY, INVALID_OPTION,
+   * INVALID_COMMAND for other invalid configurations, or LAUNCH if the runtime fails.
+   */
+  async create(init: ContainerInit): Promise<Container> {
+    const id = init.id ?? newId(systemRandom);
+    const programs = this.#findPrograms();
+    await this.clear(id);
+    try {
+      const pid = await this.#runtimeCalls.run(() => this.#createContainer(id, init, programs));
+      return this.#watch(id, identityOfCreated(pid), false);
+    } catch (error) {
+      await (init.id === undefined ? this.remove(id) : this.clear(id));
+      throw error;
+    }
+  }
+
+  /**
+   * Reconnects to a container created by a previous weft process, and starts it if it was created but not
+   * started. `process` is the recorded identity of its init process.
+   */
+  async find(id: Id, process: ProcessIdentity): Promise<FoundContainer> {
+    const hasStarted = this.#hasStarted(id) ?? true;
+    // Check the exit file too, because an exited process remains a zombie until conmon exits.
+    if (processState(process).state === "gone" || this.#exits.exitCodeOf(id) !== undefined) {
+      await this.clear(id);
+      const status = this.#exits.exitCodeOf(id);
+      // weft may have crashed between starting the container and writing the marker.
+      return hasStarted || status !== undefined
+        ? { state: "ended", status: status ?? null }
+        : { state: "never started" };
+    }
+    if (hasStarted) return { state: "running", container: this.#watch(id, process, true) };
+    try {
+      // The OCI runtime spec defines this format.
+      const { status } = JSON.parse(await this.#call("state", id)) as { readonly status: string };
+      const isWaiting = status === "created";
+      const container = this.#watch(id, process, !isWaiting);
+      if (isWaiting) await container.start();
+      else writeFileSync(this.#marker(id), "begun");
+      return { state: "running", container };
+    } catch {
+      // Creation was interrupted. Treat the container as never started; the next start will report any
+      // persistent error.
+      await this.clear(id);
+      return { state: "never started" };
+    }
+  }
+
+  /** Removes a container and all files it wrote, killing it first if it is still running. */
+  async remove(id: Id): Promise<void> {
+    await this.clear(id);
+    rmSync(this.exitFile(id), { force: true });
+    await removeTree(this.dirOf(id));
+  }
+
+  /** Removes containers that fail `isKnown`, such as those orphaned by a crash before being recorded. */
+  async removeOthers(isKnown: (id: Id) => boolean): Promise<void> {
+    const ids = new Set([...entriesOf(this.#containers), ...entriesOf(join(this.#run, "begun"))]);
+    for (const id of ids) if (isId(id) && !isKnown(id)) await this.remove(id);
+  }
+
+  /** Attaches to a container's stdio. Attach before starting it to receive all of its output. */
+  attach(id: Id): ContainerStreams {
+    return new ContainerStreams(join(this.dirOf(id), "attach"));
+  }
+
+  /**
+   * Builds the OCI runtime invocation for an exec. Throws INVALID_COMMAND if the user is unknown or the
+   * container's /etc/passwd or /etc/group is unreadable.
+   */
+  exec(id: Id, { pid }: ProcessIdentity, init: ExecInit): ExecCall {
+    const { runtime } = this.#findPrograms();
+    return {
+      program: runtime,
+      args: [...this.#runtimeOptions(), "exec"],
+      id,
+      process: execProcess(readFileSync(join(this.dirOf(id), "config.json"), "utf8"), pid, init),
+    };
+  }
+
+  /** Returns the host PIDs of a container's processes. */
+  async processes(id: Id): Promise<readonly number[]> {
+    // runc and crun print the same format.
+    return JSON.parse(await this.#call("ps", "--format", "json", id)) as readonly number[];
+  }
+
+  /** Returns the path of a container's log, which uses the Kubernetes CRI log format. */
+  logPath(id: Id): string {
+    return join(this.dirOf(id), "log");
+  }
+
+  /** Returns a container's directory, where conmon creates the `attach` socket and the `ctl` FIFO. */
+  dirOf(id: Id): string {
+    return join(this.#containers, id);
+  }
+
+  /** Returns the path of the file that holds the exit code once the container has exited. */
+  exitFile(id: Id): string {
+    return join(this.#run, "exits", id);
+  }
+
+  /** Whether conmon saw an out-of-memory event in the container's cgroup during its latest run. */
+  wasOomKilled(id: Id): boolean {
+    return existsSync(join(this.dirOf(id), "oom"));
+  }
+
+  /** Stops watching the containers, which keep running. */
+  async close(): Promise<void> {
+    this.#exits.close();
+    for (const id of this.#logWatches.keys()) this.#unwatchLog(id);
+    await Promise.all(this.#clearing.values());
+  }
+
+  async #createContainer(id: Id, init: ContainerInit, programs: RuntimeBinaries): Promise<number> {
+    const dir = this.dirOf(id);
+    for (const one of ["exits", "begun"]) mkdirSync(join(this.#run, one), { recursive: true, mode: 0o700 });
+    mkdirSync(dir, { recursive: true, mode: 0o700 });
+    rmSync(this.exitFile(id), { force: true });
+    rmSync(join(dir, "oom"), { force: true });
+    rmSync(join(dir, ".pid"), { force: true }); // left by runc if the disk was full; runc would refuse to start
+    prepareLog(this.logPath(id), init);
+    writeFileSync(this.#marker(id), "");
+    return createContainer(
+      {
+        id,
+        init,
+        programs,
+        dir,
+        runtimeOptions: this.#runtimeOptions(),
+        exitDir: join(this.#run, "exits"),
+        clock: this.#clock,
+      },
+      { root: this.#root, volumeLock: this.#volumes },
+    );
+  }
+
+  #unwatchLog(id: Id): void {
+    this.#logWatches.get(id)?.();
+    this.#logWatches.delete(id);
+  }
+
+  #watch(id: Id, process: ProcessIdentity, hasStarted: boolean): Container {
+    if (!this.#logWatches.has(id)) this.#logWatches.set(id, watchLog(this.logPath(id), this.#onLogError));
+    const exited = this.#exits.exited(id, process, () => killMonitor(this.dirOf(id)));
+    void exited.then(() => this.clear(id)).catch(() => {}); // create and remove retry and report the error
+    const begin = async () => {
+      const start = async () => {
+        await this.#call("start", id);
+        writeFileSync(this.#marker(id), "begun");
+      };
+      try {
+        await startCommand(process, start, this.#clock);
+      } catch (error) {
+        await this.clear(id);
+        throw error;
+      }
+    };
+    return new OciContainer({
+      id,
+      process,
+      exited,
+      start: hasStarted ? undefined : begin,
+      clock: this.#clock,
+    });
+  }
+
+  /** Deletes a container from the OCI runtime, killing it if necessary. Its files are kept. */
+  clear(id: Id): Promise<void> {
+    const clearing = this.#clearing.get(id) ?? this.#clearNow(id).finally(() => this.#clearing.delete(id));
+    this.#clearing.set(id, clearing);
+    return clearing;
+  }
+
+  async #clearNow(id: Id): Promise<void> {
+    this.#unwatchLog(id);
+    const hasStarted = this.#hasStarted(id);
+    if (hasStarted === undefined) return;
+    const dir = this.dirOf(id);
+    // conmon can outlive the weft process that started it and may still be creating the container.
+    for (
+      let waited = 0;
+      !hasStarted && hasMonitor(dir) && !(await this.#isKnown(id));
+      waited += checkIntervalMs
+    ) {
+      if (waited >= createTimeoutMs) killMonitor(dir);
+      await this.#clock.sleep(checkIntervalMs);
+    }
+    await this.#call("delete", "--force", id).catch((error: unknown) => {
+      if (!/does not exist/.test(messageOf(error))) throw error;
+    });
+    for (let waited = 0; hasMonitor(dir); waited += checkIntervalMs) {
+      if (waited >= monitorTimeoutMs) killMonitor(dir);
+      await this.#clock.sleep(checkIntervalMs);
+    }
+    unmountRoot(join(dir, "root"));
+    unmountExtraLayers(dir);
+    rmSync(this.#marker(id), { force: true });
+  }
+
+  async #isKnown(id: Id): Promise<boolean> {
+    return this.#call("state", id).then(
+      () => true,
+      () => false, // `state` fails for an unknown container
+    );
+  }
+
+  /** Path of the marker file that exists while the runtime may have the container. Empty until started. */
+  #marker(id: Id): string {
+    return join(this.#run, "begun", id);
+  }
+
+  /** Whether the container has started. Undefined if it does not exist in the runtime. */
+  #hasStarted(id: Id): boolean | undefined {
+    return existsSync(this.#marker(id)) ? readFileSync(this.#marker(id), "utf8") !== "" : undefined;
+  }
+
+  #findPrograms(): RuntimeBinaries {
+    this.#programs ??= findBinaries();
+    return this.#programs;
+  }
+
+  #runtimeOptions(): readonly string[] {
+    return ["--root", join(this.#run, "oci")];
+  }
+
+  /** Runs the OCI runtime and returns its stdout. Failures are converted by {@link startError}. */
+  async #call(...args: readonly string[]): Promise<string> {
+    const { runtime } = this.#findPrograms();
+    try {
+      const argv = [...this.#runtimeOptions(), ...args];
+      return (await this.#runtimeCalls.run(() => run(runtime, argv, { cwd: "/" }))).stdout;
+    } catch (error) {
+      throw startError(error instanceof Error && "stderr" in error ? String(error.stderr) : messageOf(error));
+    }
+  }
+}
+
+function entriesOf(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
+}
+
+/** Returns the identity of a new container's init process. Throws LAUNCH if it has already exited. */
+function identityOfCreated(pid: number): ProcessIdentity {
+  try {
+    return identityOf(pid);
+  } catch (cause) {
+    throw new WeftError(
+      "LAUNCH",
+      "the OCI runtime ended before it began the command: it counts against --pids-limit and --memory, so raise these limits if they are low",
+      { cause },
+    );
+  }
+}

@@ -1,0 +1,125 @@
+// Populates a new volume with the image's files and ownership at the mount target. Another container may
+// already be using the volume and could replace any entry with a symlink, so every operation is relative to
+// an open directory and never follows symlinks.
+
+import { constants, existsSync, rmSync, type Stats, writeFileSync } from "node:fs";
+import * as fs from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { isKernelError, sys } from "../../linux/kernel/index.ts";
+
+const { O_RDONLY, O_WRONLY, O_CREAT, O_EXCL, O_DIRECTORY, O_NOFOLLOW, O_NONBLOCK } = constants;
+const asDir = O_RDONLY | O_DIRECTORY | O_NOFOLLOW;
+
+/** Files are copied under this temporary name and renamed once complete. */
+const partialName = "/.weft-partial";
+
+/**
+ * Copies the `target` directory under a container's `root` into a volume if the volume is empty. A marker
+ * file next to the volume lets the next call resume a failed copy. Never overwrites files, and skips devices,
+ * sockets and FIFOs. Throws file system errors.
+ */
+export async function populateVolume(root: string, target: string, volume: string): Promise<void> {
+  if (!existsSync(markerOf(volume)) && !(await isEmpty(volume))) return;
+  const source = openDirIn(root, target);
+  try {
+    writeFileSync(markerOf(volume), "");
+    if (source !== undefined) await copyDir(Buffer.from(`/proc/self/fd/${source}/.`), Buffer.from(volume));
+    markPopulated(volume);
+  } finally {
+    if (source !== undefined) sys.close(source);
+  }
+}
+
+/** Removes the marker so that a failed copy is not resumed. The contents now belong to the user. */
+export function markPopulated(volume: string): void {
+  rmSync(markerOf(volume), { force: true });
+}
+
+function markerOf(volume: string): string {
+  return join(dirname(volume), "filling");
+}
+
+async function isEmpty(dir: string): Promise<boolean> {
+  for await (const _ of await fs.opendir(dir)) return false;
+  return true;
+}
+
+function openDirIn(root: string, path: string): number | undefined {
+  const top = sys.open(root, sys.O_PATH);
+  try {
+    return sys.openInRoot(top, path, O_RDONLY | O_DIRECTORY);
+  } catch (error) {
+    if (isKernelError(error, "ENOENT", "ENOTDIR", "ELOOP")) return undefined;
+    throw error;
+  } finally {
+    sys.close(top);
+  }
+}
+
+function copyDir(from: Buffer, to: Buffer): Promise<void> {
+  return copyOpened(from, asDir, to, asDir, async (source, copy) => {
+    const partial = pathOf(copy, partialName);
+    await fs.rm(partial, { force: true });
+    for (const name of await fs.readdir(pathOf(source), { encoding: "buffer" }))
+      await copyEntry(
+        Buffer.concat([pathOf(source, "/"), name]),
+        Buffer.concat([pathOf(copy, "/"), name]),
+        partial,
+      );
+  });
+}
+
+async function copyEntry(from: Buffer, to: Buffer, partial: Buffer): Promise<void> {
+  const found = await fs.lstat(from);
+  const existing = await fs.lstat(to).catch(() => undefined); // from an interrupted copy or the user
+  if (found.isDirectory() && existing?.isDirectory() !== false) {
+    if (existing === undefined) await fs.mkdir(to, 0o700);
+    return copyDir(from, to);
+  }
+  if (existing !== undefined) return;
+  if (found.isSymbolicLink()) {
+    await fs.symlink(await fs.readlink(from, { encoding: "buffer" }), to);
+    await fs.lchown(to, found.uid, found.gid);
+  } else if (found.isFile()) {
+    await copyOpened(
+      from,
+      O_RDONLY | O_NOFOLLOW | O_NONBLOCK,
+      partial,
+      O_WRONLY | O_CREAT | O_EXCL,
+      (source, copy) => fs.copyFile(pathOf(source), pathOf(copy)),
+    );
+    await fs.rename(partial, to);
+  }
+}
+
+/** Opens both paths, runs `copyContent`, then copies the owner, mode and timestamps. */
+async function copyOpened(
+  from: Buffer,
+  fromFlags: number,
+  to: Buffer,
+  toFlags: number,
+  copyContent: (source: fs.FileHandle, copy: fs.FileHandle) => Promise<void>,
+): Promise<void> {
+  const source = await fs.open(from, fromFlags);
+  try {
+    const copy = await fs.open(to, toFlags, 0o600);
+    try {
+      await copyContent(source, copy);
+      await copyAttributes(await source.stat(), copy);
+    } finally {
+      await copy.close();
+    }
+  } finally {
+    await source.close();
+  }
+}
+
+async function copyAttributes({ uid, gid, mode, atime, mtime }: Stats, copy: fs.FileHandle): Promise<void> {
+  await copy.chown(uid, gid);
+  await copy.chmod(mode & 0o7777); // after chown, which clears the setuid bit
+  await copy.utimes(atime, mtime);
+}
+
+function pathOf({ fd }: fs.FileHandle, end = ""): Buffer {
+  return Buffer.from(`/proc/self/fd/${fd}${end}`);
+}

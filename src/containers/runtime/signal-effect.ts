@@ -1,0 +1,93 @@
+import { readdirSync, readFileSync } from "node:fs";
+import os from "node:os";
+import { systemClock } from "../../core/index.ts";
+
+/** Signals whose default action does not terminate the process (signal(7)). */
+export const nonFatal: ReadonlySet<number> = new Set(
+  (["SIGCHLD", "SIGCONT", "SIGSTOP", "SIGTSTP", "SIGTTIN", "SIGTTOU", "SIGURG", "SIGWINCH"] as const).map(
+    (name) => os.constants.signals[name],
+  ),
+);
+
+/** The contents of /proc/PID/status and of each thread's /proc/PID/task/TID/syscall. */
+export interface ProcessSnapshot {
+  readonly status: string;
+  readonly calls: readonly string[];
+}
+
+/**
+ * How a signal affects an ordinary process: it terminates it ("ends"), is handled, ignored or nonfatal
+ * ("reaches"), or is currently masked ("blocked").
+ */
+export type SignalEffect = "ends" | "reaches" | "blocked";
+
+/**
+ * Predicts a signal's effect on an ordinary process in this state. For PID 1, the kernel discards exactly the
+ * signals classified as "ends". A process in sigwait(3) counts as "blocked", because its status omits the
+ * awaited signals from the blocked mask.
+ */
+export function signalEffect(snapshot: ProcessSnapshot, signal: number): SignalEffect {
+  if (nonFatal.has(signal)) return "reaches";
+  const bit = 1n << BigInt(signal - 1);
+  const isIn = (field: string) => (signalSet(snapshot.status, field) & bit) !== 0n;
+  if (isIn("SigCgt") || isIn("SigIgn")) return "reaches";
+  return isIn("SigBlk") || snapshot.calls.some(isSigwait) ? "blocked" : "ends";
+}
+
+/** Retry for up to 50 ms, because some processes briefly block all signals while spawning a child. */
+const maxChecks = 10;
+const checkIntervalMs = 5;
+
+/** Whether a signal would terminate the process if it were not PID 1 in its namespace. */
+export async function isFatalSignal(pid: number, signal: number): Promise<boolean> {
+  for (let checks = 0; checks < maxChecks; checks++) {
+    // Take two snapshots, because reading the files is not atomic.
+    const effects = [signalEffect(snapshotOf(pid), signal), signalEffect(snapshotOf(pid), signal)];
+    if (effects.includes("reaches")) return false;
+    if (!effects.includes("blocked")) return true;
+    await systemClock.sleep(checkIntervalMs);
+  }
+  return false;
+}
+
+function signalSet(status: string, field: string): bigint {
+  const hex = new RegExp(`^${field}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1];
+  return BigInt(`0x${hex ?? "0"}`);
+}
+
+/** The rt_sigtimedwait syscall number for each `process.arch`. Newer architectures all use 137. */
+const sigwaitNumbers: Readonly<Record<string, string>> = {
+  x64: "128",
+  arm: "177",
+  ia32: "177",
+  s390x: "177",
+  ppc64: "176",
+};
+const sigwaitNumber = sigwaitNumbers[process.arch] ?? "137";
+
+function isSigwait(call: string): boolean {
+  return call.startsWith(`${sigwaitNumber} `);
+}
+
+/** If the process has been reaped, the snapshot is empty and shows no signal handlers. */
+function snapshotOf(pid: number): ProcessSnapshot {
+  const status = textOf(`/proc/${pid}/status`);
+  const calls = threadsOf(pid).map((thread) => textOf(`/proc/${pid}/task/${thread}/syscall`));
+  return { status, calls };
+}
+
+function threadsOf(pid: number): string[] {
+  try {
+    return readdirSync(`/proc/${pid}/task`);
+  } catch {
+    return []; // the process exited
+  }
+}
+
+function textOf(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return ""; // the process or thread exited, or the kernel has no such file
+  }
+}

@@ -1,0 +1,33 @@
+import { closeSync, fstatSync, readSync } from "node:fs";
+import { isKernelError, sys } from "../../linux/kernel/index.ts";
+
+const maxFileBytes = 1024 * 1024;
+
+/**
+ * Safely reads a file under an attacker-controlled `root`. Symlinks cannot escape it, the open never blocks,
+ * and devices are never opened since that alone can have side effects. Returns an empty string for a missing
+ * file, and undefined for anything but a regular file of up to 1 MiB. Throws KernelError if `root` does not
+ * exist.
+ */
+export function readUntrustedFile(root: string, path: string): string | undefined {
+  const opened: number[] = [];
+  const track = (fd: number) => {
+    opened.push(fd);
+    return fd;
+  };
+  const dir = track(sys.open(root, sys.O_PATH));
+  try {
+    const pathFd = track(sys.openInRoot(dir, path, sys.O_PATH));
+    const found = fstatSync(pathFd);
+    if (!found.isFile() || found.size > maxFileBytes) return undefined;
+    // The container could grow the file concurrently, or hold a lease on it that would block a normal open.
+    const fd = track(sys.open(`/proc/self/fd/${pathFd}`, sys.O_RDONLY | sys.O_NONBLOCK));
+    const bytes = Buffer.alloc(found.size);
+    return bytes.toString("utf8", 0, readSync(fd, bytes, 0, found.size, 0));
+  } catch (error) {
+    if (!isKernelError(error)) throw error;
+    return isKernelError(error, "ENOENT", "ENOTDIR") ? "" : undefined;
+  } finally {
+    for (const fd of opened) closeSync(fd);
+  }
+}

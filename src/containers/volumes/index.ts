@@ -1,0 +1,6 @@
+// Named volumes: directories that outlive containers, or filesystems that weft mounts on demand.
+// Start with volumes.ts.
+// May import: containers/runtime, api, network/cnm, linux/kernel, core, core/store.
+
+export { checkVolume } from "./volume-mount.ts";
+export { Volumes, volumeFilter } from "./volumes.ts";

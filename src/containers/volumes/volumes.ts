@@ -1,0 +1,222 @@
+import { randomUUID } from "node:crypto";
+import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync, rmSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { z } from "zod";
+import {
+  type Filters,
+  filterBy,
+  hasLabel,
+  identityKeys,
+  parseFlag,
+  type Volume,
+  VolumeCreate,
+  type VolumeOperations,
+  type VolumeRemoval,
+} from "../../api/index.ts";
+import { type Clock, deepEqual, KeyedLock, runAll, timeText, WeftError } from "../../core/index.ts";
+import { type Store, Table } from "../../core/store/index.ts";
+import { isKernelError, sys } from "../../linux/kernel/index.ts";
+import { removeTree } from "../runtime/index.ts";
+import { checkVolume, mountVolume } from "./volume-mount.ts";
+
+/** A stored volume. `created` is a Unix timestamp in ms. */
+const VolumeRecord = VolumeCreate.extend({ created: z.number() });
+type VolumeRecord = z.infer<typeof VolumeRecord>;
+
+const volumeTable = new Table("volume", VolumeRecord);
+
+export interface VolumesInit {
+  /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
+  readonly root: string;
+  readonly records: Pick<Store, "get" | "range" | "transact">;
+  /** Returns the names of the containers that use a volume, including stopped ones. */
+  readonly usersOf: (volume: string) => readonly string[];
+  readonly clock: Pick<Clock, "now">;
+}
+
+/** Prefix for directories pending deletion. It can't collide, as volume names never start with a dot. */
+const removedPrefix = ".removed-";
+
+/**
+ * Manages the host's named volumes. A plain volume is the directory `volumes/NAME/_data`. A volume with
+ * options is mounted at `run/volumes/NAME/_data` while in use, and its files are never deleted because weft
+ * doesn't own them.
+ */
+export class Volumes implements VolumeOperations {
+  readonly #init: VolumesInit;
+  readonly #dir: string;
+  readonly #mounts: string;
+  readonly #lock = new KeyedLock();
+
+  constructor(init: VolumesInit) {
+    this.#init = init;
+    this.#dir = join(init.root, "volumes");
+    this.#mounts = join(init.root, "run/volumes");
+  }
+
+  /**
+   * Completes interrupted removals, and registers volume directories without a record, such as those kept by
+   * a purge.
+   */
+  async restore(): Promise<void> {
+    for (const name of namesIn(this.#dir))
+      if (name.startsWith(removedPrefix)) await removeTree(join(this.#dir, name));
+      else if (existsSync(join(this.#dir, name, "_data")))
+        await this.createVolume(VolumeCreate.parse({ Name: name }));
+    for (const name of namesIn(this.#mounts)) await this.release(name);
+  }
+
+  createVolume(request: VolumeCreate): Promise<Volume> {
+    return this.#lock.run(request.Name, async () => this.#view(await this.#create(request)));
+  }
+
+  /**
+   * Returns a volume's data directory for a starting container, creating and mounting the volume if needed.
+   * Throws INVALID_NAME, INVALID_OPTION, VOLUME_EXISTS or VOLUME_UNAVAILABLE.
+   */
+  open(request: VolumeCreate): Promise<string> {
+    return this.#lock.run(request.Name, async () => {
+      const volume = await this.#create(request);
+      const path = this.#pathOf(volume);
+      const mounted = join(dirname(path), "mounted"); // marker, since stat hangs if the server is down
+      if (isPlain(volume) || existsSync(mounted)) return path;
+      this.#unmount(volume.Name);
+      await mountVolume(volume, path);
+      mkdirSync(mounted);
+      return path;
+    });
+  }
+
+  /** Unmounts a volume unless a container still uses it. */
+  release(name: string): Promise<void> {
+    return this.#lock.run(name, async () => {
+      if (this.#init.usersOf(name).length === 0) this.#unmount(name);
+    });
+  }
+
+  volumes(filters: Filters): readonly Volume[] {
+    const all = volumeTable.list(this.#init.records).map((volume) => this.#view(volume));
+    return all.filter(volumeFilter(filters));
+  }
+
+  /** Returns all volumes, except plain ones whose directory has been deleted behind weft's back. */
+  existing(): readonly Volume[] {
+    return this.volumes({}).filter((volume) => !isPlain(volume) || existsSync(volume.Mountpoint));
+  }
+
+  /** Checks that a volume with options can be mounted, without creating it. Throws VOLUME_UNAVAILABLE. */
+  async tryMount(volume: VolumeCreate): Promise<void> {
+    const name = `.probe-${randomUUID()}`;
+    await mountVolume(volume, join(this.#mounts, name, "_data")).finally(() => this.#unmount(name));
+  }
+
+  volume(name: string): Volume {
+    const volume = volumeTable.list(this.#init.records).find(({ Name }) => Name === name);
+    if (volume !== undefined) return this.#view(volume);
+    throw new WeftError(
+      "VOLUME_NOT_FOUND",
+      `no such volume: ${name}; Docker and Podman list their own volumes`,
+    );
+  }
+
+  removeVolume(name: string): Promise<void> {
+    return this.#lock.run(name, async () => {
+      const { UsedBy } = this.volume(name);
+      if (UsedBy.length > 0)
+        throw new WeftError(
+          "VOLUME_IN_USE",
+          `volume ${name} is in use by sandbox ${UsedBy.slice(0, 3).join(", ")}: remove the sandbox first`,
+        );
+      this.#unmount(name);
+      // Rename the directory first, so that after a crash a new volume with this name can't see half-deleted
+      // data.
+      const removed = join(this.#dir, removedPrefix + randomUUID());
+      if (existsSync(join(this.#dir, name))) renameSync(join(this.#dir, name), removed);
+      await removeTree(removed);
+      await this.#init.records.transact((transaction) => volumeTable.delete(transaction, name));
+    });
+  }
+
+  async pruneVolumes(filters: Filters): Promise<VolumeRemoval> {
+    const VolumesDeleted = this.volumes({ ...filters, dangling: ["true"] }).map(({ Name }) => Name);
+    await runAll(
+      "remove volumes",
+      VolumesDeleted.map((name) => () => this.removeVolume(name)),
+    );
+    return { VolumesDeleted };
+  }
+
+  /**
+   * Gets or creates a volume. A request without options matches any existing volume of that name. A directory
+   * with no record, as after restoring a backup, is adopted with its files.
+   */
+  async #create(request: VolumeCreate): Promise<VolumeRecord> {
+    checkVolume(request);
+    const { records, clock } = this.#init;
+    const known = volumeTable.get(records, request.Name);
+    if (known !== undefined && !isPlain(request) && !deepEqual(known.Options, request.Options))
+      throw new WeftError(
+        "VOLUME_EXISTS",
+        `volume ${request.Name} exists with other options: choose another name, or delete it and its data with weft volume rm ${request.Name}`,
+      );
+    const volume = known ?? { ...request, created: clock.now() };
+    if (known === undefined)
+      await records.transact((transaction) => volumeTable.put(transaction, volume.Name, volume));
+    if (!isPlain(volume)) return volume;
+    mkdirSync(this.#dir, { recursive: true, mode: 0o700 }); // may contain setuid binaries
+    mkdirSync(this.#pathOf(volume), { recursive: true, mode: 0o755 });
+    return volume;
+  }
+
+  #unmount(name: string): void {
+    const dir = join(this.#mounts, name);
+    if (!existsSync(dir)) return;
+    try {
+      sys.umount(join(dir, "_data"), sys.MNT_DETACH);
+    } catch (error) {
+      if (!isKernelError(error, "EINVAL", "ENOENT")) throw error; // both mean not mounted
+    }
+    if (existsSync(join(dir, "_data"))) rmdirSync(join(dir, "_data")); // fails safely if not empty
+    rmSync(dir, { recursive: true });
+  }
+
+  #pathOf(volume: VolumeRecord): string {
+    return join(isPlain(volume) ? this.#dir : this.#mounts, volume.Name, "_data");
+  }
+
+  #view(volume: VolumeRecord): Volume {
+    const { created, ...fields } = volume;
+    return {
+      ...fields,
+      Driver: "local",
+      CreatedAt: timeText(created),
+      Mountpoint: this.#pathOf(volume),
+      UsedBy: [...this.#init.usersOf(volume.Name)],
+    };
+  }
+}
+
+/** Builds a predicate for the `name`, `label` and `dangling` filters. Throws INVALID_OPTION. */
+export function volumeFilter(
+  filters: Filters,
+): (volume: Pick<Volume, "Name" | "Labels" | "UsedBy">) => boolean {
+  const passes = filterBy<Pick<Volume, "Labels" | "UsedBy"> & { id: string; name: string }>(filters, {
+    name: identityKeys.name,
+    label: ({ Labels }, value) => hasLabel(Labels, value),
+    dangling: {
+      read: (value) => {
+        const isDangling = parseFlag("dangling", value);
+        return ({ UsedBy }) => (UsedBy.length === 0) === isDangling;
+      },
+    },
+  });
+  return (volume) => passes({ ...volume, id: volume.Name, name: volume.Name });
+}
+
+function isPlain({ Options }: VolumeCreate): boolean {
+  return Object.keys(Options).length === 0;
+}
+
+function namesIn(dir: string): readonly string[] {
+  return existsSync(dir) ? readdirSync(dir) : [];
+}

@@ -1,0 +1,34 @@
+import { chmodSync, linkSync, mkdtempSync, rmSync } from "node:fs";
+import { dirname, join, resolve } from "node:path";
+import { WeftError } from "../index.ts";
+import type { LmdbDatabase } from "./lmdb-database.ts";
+import { withStoreErrorsAsync } from "./lmdb-errors.ts";
+import { dataFile, syncDir, syncFile } from "./lmdb-files.ts";
+
+/** Implements {@link Store.backup}. Writes a temporary copy, then links it into place atomically. */
+export function writeBackup(database: LmdbDatabase, file: string): Promise<void> {
+  const target = resolve(file);
+  return withStoreErrorsAsync(database.path, `be backed up to ${target}`, async () => {
+    const dir = mkdtempSync(join(dirname(target), ".weft-backup-")); // mode 0700
+    const copy = join(dir, dataFile);
+    try {
+      await database.copyTo(dir);
+      chmodSync(copy, 0o600);
+      syncFile(copy);
+      linkIntoPlace(copy, target);
+      syncDir(dirname(target));
+    } finally {
+      rmSync(dir, { recursive: true, force: true });
+    }
+  });
+}
+
+/** Uses a hard link rather than a rename, so that an existing file is never overwritten. */
+function linkIntoPlace(copy: string, target: string): void {
+  try {
+    linkSync(copy, target);
+  } catch (error) {
+    if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
+    throw new WeftError("FILE_EXISTS", `${target} already exists: name another file for the backup`);
+  }
+}

@@ -1,0 +1,46 @@
+// Reads the entire store in the given directory and prints a `CheckResult` as one JSON line. Runs as a
+// separate process because LMDB can crash with SIGSEGV or SIGBUS on a corrupt file.
+import { writeSync } from "node:fs";
+import { open } from "lmdb";
+import { messageOf } from "../index.ts";
+import type { CheckedStore, CheckResult } from "./check-store.ts";
+import { checkKey } from "./key.ts";
+import { checkIntegrity } from "./lmdb-database.ts";
+import { isVersion } from "./schema.ts";
+import { decodeValue } from "./value.ts";
+
+function check(dir: string): CheckedStore {
+  const root = open<string, string>(dir, {
+    encoding: "string",
+    noSubdir: false,
+    maxDbs: 2,
+    readOnly: true,
+  });
+  // A used store has both tables. Despite its types, lmdb returns undefined for a missing one.
+  const options = { encoding: "string", create: false } as const;
+  const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
+  const data: typeof meta = root.openDB("data", options);
+  if (meta === undefined || data === undefined) throw new Error("it has no tables of weft");
+  checkIntegrity(root, [data, meta]);
+  const schema = Number(meta.get("schema"));
+  const revision = Number(meta.get("revision") ?? "0");
+  if (!isVersion(schema) || !Number.isSafeInteger(revision)) throw new Error("its metadata is damaged");
+  let entries = 0;
+  for (const { key, value } of data.getRange({})) {
+    checkKey(key);
+    decodeValue(key, value);
+    entries++;
+  }
+  return { schema, revision, entries };
+}
+
+function result(): CheckResult {
+  try {
+    return check(process.argv[2] ?? "");
+  } catch (error) {
+    // The cause describes the damage without the advice, which checkStore() adds.
+    return { error: messageOf((error instanceof Error && error.cause) || error) };
+  }
+}
+
+writeSync(1, `${JSON.stringify(result())}\n`);

@@ -1,0 +1,70 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, mkdtempSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
+import { WeftError } from "../index.ts";
+import { withStoreErrorsAsync } from "./lmdb-errors.ts";
+import { checkDataFile, dataFile, lockFile } from "./lmdb-files.ts";
+import type { LmdbStoreOptions } from "./lmdb-store.ts";
+import { checkSchema, migrationsFrom } from "./schema.ts";
+
+/** Summary of a store that passed the integrity check. */
+export interface CheckedStore {
+  /** The store's schema version. Older stores are migrated on open. */
+  readonly schema: number;
+  readonly revision: number;
+  readonly entries: number;
+}
+
+/** The output of the check-program.ts subprocess. */
+export type CheckResult = CheckedStore | { readonly error: string };
+
+/**
+ * Verifies a store by reading every entry. `path` is a store directory, which may be in use, or a backup
+ * file. Throws SCHEMA_NEWER if a newer weft wrote it, or STORE if it is corrupt or not a store.
+ */
+export async function checkStore({ path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
+  checkSchema(schema);
+  const file = await withStoreErrorsAsync(path, "be read", async () => {
+    const data = statSync(path).isDirectory() ? join(path, dataFile) : path;
+    checkDataFile(data);
+    return resolve(data);
+  });
+  const checked = await readIsolated(path, file);
+  migrationsFrom(checked.schema, schema, path);
+  return checked;
+}
+
+/** Reads the store in a subprocess, because LMDB can crash on a corrupt file. */
+async function readIsolated(path: string, file: string): Promise<CheckedStore> {
+  const dir = mkdtempSync(join(tmpdir(), "weft-check-"));
+  try {
+    symlinkSync(file, join(dir, dataFile));
+    // Share the lock file, where LMDB registers readers, so that writers don't reuse our pages.
+    const lock = join(resolve(path), lockFile);
+    if (existsSync(lock)) symlinkSync(lock, join(dir, lockFile));
+    const result = await runCheck(dir);
+    if (!("error" in result)) return result;
+    throw new WeftError("STORE", `the store at ${path} is damaged: ${result.error}: restore a backup`, {
+      details: { path },
+    });
+  } finally {
+    rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+async function runCheck(dir: string): Promise<CheckResult> {
+  // Use the compiled .js name, since tsc does not rewrite extensions in URLs.
+  const program = fileURLToPath(new URL("./check-program.js", import.meta.url));
+  const child = spawn(process.execPath, [program, dir], { stdio: ["ignore", "pipe", "ignore"] });
+  let output = "";
+  child.stdout.setEncoding("utf8").on("data", (text: string) => {
+    output += text;
+  });
+  await once(child, "close"); // rejects if the process fails to spawn
+  if (child.signalCode !== null) return { error: `reading it ended by ${child.signalCode}` };
+  if (!output.endsWith("\n")) return { error: `reading it ended with status ${child.exitCode}` };
+  return JSON.parse(output);
+}

@@ -1,0 +1,85 @@
+// Building blocks for record schemas, which validate only the shape. Limits are enforced at the API boundary
+// instead, because a stored record must always remain readable.
+import { isIP } from "node:net";
+import { z } from "zod";
+import {
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  isId,
+  type MacAddress,
+  type Prefix,
+  WeftError,
+} from "../index.ts";
+
+/** Builds a strict, read-only schema for a record or nested object. */
+export function recordOf<Shape extends z.ZodRawShape>(shape: Shape) {
+  return z.strictObject(shape).readonly();
+}
+
+/** Builds a read-only array schema. */
+export function arrayOf<Item extends z.ZodType>(item: Item) {
+  return z.array(item).readonly();
+}
+
+/** Builds a schema for a read-only map with string keys, such as labels. */
+export function mapOf<Value extends z.ZodType>(value: Value) {
+  return z.record(z.string(), value).readonly();
+}
+
+/** Relaxes an API schema for use in stored records by ignoring size limits and unknown keys. */
+export function withoutLimits<T>(schema: z.ZodType<T>): z.ZodType<T> {
+  const ignored = ["too_small", "too_big", "unrecognized_keys"];
+  return z.custom<T>((value) => {
+    const issues = schema.safeParse(value).error?.issues ?? [];
+    return issues.every(({ code }) => ignored.includes(code));
+  });
+}
+
+function textOf<T extends string>(what: string, isValid: (text: string) => boolean) {
+  return z.custom<T>((text) => typeof text === "string" && isValid(text), `expected ${what}`);
+}
+
+function isCidr(text: string): boolean {
+  const [address = "", length = ""] = text.split("/");
+  return isIP(address) !== 0 && /^\d{1,3}$/.test(length);
+}
+
+/** The ID of a node, network, endpoint, sandbox, service or task. */
+export const IdText = textOf<Id>("an id", isId);
+/** An address family. */
+export const FamilyNumber = z.literal([4, 6]);
+/** An IPv4 or IPv6 address. */
+export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) !== 0);
+/** A subnet, such as 10.0.0.0/24. */
+export const PrefixText = textOf<Prefix>("a subnet", isCidr);
+/** An address with a prefix length, such as 10.0.0.7/24. */
+export const InterfaceAddressText = textOf<InterfaceAddress>("an address with a length", isCidr);
+/** A lowercase, colon-separated MAC address. */
+export const MacText = textOf<MacAddress>("a MAC address", (text) =>
+  /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
+);
+
+/** Validates a record before a write. Returns an error message that omits the value, or undefined. */
+export function recordError(schema: z.ZodType, record: unknown): string | undefined {
+  const issue = schema.safeParse(record).error?.issues.find(({ code }) => code !== "unrecognized_keys");
+  return issue && `invalid value for ${issue.path.join(".") || "the record"}: ${issue.message}`;
+}
+
+/**
+ * Parses a stored value as a record. Throws STORE with `name` but not the value, which may be a secret.
+ *
+ * Unknown fields come from a newer version of weft and are preserved, so that updating the record does not
+ * drop them.
+ */
+export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown): R {
+  const result = schema.safeParse(value);
+  if (result.success) return result.data;
+  const issue = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
+  if (issue === undefined) return value as R; // all known fields have been validated
+  const part = issue.path.length === 0 ? "it" : `its field ${issue.path.join(".")}`;
+  const problem = `cannot read the record ${name}, because ${part} is invalid`;
+  throw new WeftError("STORE", `${problem}: use the weft that wrote it, or restore a backup`, {
+    details: { problem },
+  });
+}

@@ -1,0 +1,81 @@
+import { checkOf, type Finding } from "../../api/index.ts";
+import { addressPart, isWeftError } from "../../core/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Controller, Network } from "../../network/cnm/index.ts";
+import { probesForConflicts } from "../../network/drivers/index.ts";
+
+/** Checks for exhausted address pools and address conflicts. */
+export async function addressFindings(
+  facts: Pick<HostFacts, "addressesInUse" | "link">,
+  controller: Pick<Controller, "networks" | "dryRun">,
+): Promise<readonly Finding[]> {
+  const networks = controller.networks();
+  return [
+    ...networks.flatMap(fullPoolFindings),
+    ...(await Promise.all(networks.map((network) => conflictFindings(facts, network)))).flat(),
+    ...(await newNetworkFindings(controller)),
+  ];
+}
+
+function fullPoolFindings(network: Network): readonly Finding[] {
+  const full = network.status().pools.filter(({ available }) => available === 0n);
+  return full.map(({ pool }) => ({
+    ...checkOf("addresses", network.name),
+    Level: "note",
+    Found: `no address of ${pool} is free: no further sandbox can join`,
+    Advice: "remove sandboxes that nobody needs, or use a network with a larger --subnet or --ip-range",
+  }));
+}
+
+/** How long to wait for replies to conflict probes. */
+const windowMs = 300;
+
+/** Probes the physical network for other machines that use a container's address. */
+async function conflictFindings(
+  facts: Pick<HostFacts, "addressesInUse" | "link">,
+  network: Network,
+): Promise<readonly Finding[]> {
+  const underlay = network.underlay();
+  if (underlay === undefined || underlay.routed === true || !probesForConflicts(network.info().options))
+    return [];
+  const endpoints = network
+    .endpoints()
+    .map((endpoint) => endpoint.record())
+    .filter(({ join }) => join !== undefined);
+  const held = await facts.addressesInUse(underlay.link, {
+    addresses: endpoints.flatMap(({ addresses }) => addresses.map(({ address }) => addressPart(address))),
+    ours: [...endpoints.map(({ macAddress }) => macAddress), facts.link(underlay.link)?.mac].filter(
+      (mac) => mac !== undefined,
+    ),
+    windowMs,
+  });
+  return held.map(({ address, mac }) => ({
+    ...checkOf("addresses", network.name),
+    Level: "problem",
+    Found: `${address} also belongs to ${mac}, another machine on ${underlay.link}`,
+    Advice:
+      "give one of them another address; --ip-range keeps weft to a range that your DHCP server leaves alone",
+  }));
+}
+
+/** Uses a dry run to check that a subnet is still available for a new network. */
+async function newNetworkFindings(controller: Pick<Controller, "dryRun">): Promise<readonly Finding[]> {
+  const dryRun = await controller.dryRun();
+  try {
+    await dryRun.controller.createNetwork("bridge", "one-more");
+    return [];
+  } catch (error) {
+    if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
+    return [
+      {
+        ...checkOf("address-pools"),
+        Level: "note",
+        Found: "no subnet is left for another network",
+        Advice:
+          'remove networks that nobody needs (`weft network prune`), name a --subnet, or add pools to "default-address-pools" in weft\'s configuration',
+      },
+    ];
+  } finally {
+    await dryRun.close();
+  }
+}

@@ -1,0 +1,34 @@
+import { checkOf, type Finding } from "../../api/index.ts";
+import { type Controller, sameName } from "../../network/cnm/index.ts";
+
+/**
+ * Reports local containers whose name or alias is shadowed by a service on the same network. The service wins
+ * regardless of creation order. Only the container's host can detect this, because managers don't track
+ * containers.
+ */
+export function shadowedNameFindings(
+  controller: Pick<Controller, "services" | "sandboxes" | "network">,
+): readonly Finding[] {
+  const services = controller.services();
+  return controller.sandboxes().flatMap((sandbox) =>
+    sandbox.endpoints().flatMap((endpoint) => {
+      const { network, aliases, join } = endpoint.record();
+      if (join?.backend !== undefined) return []; // skip tasks: clients want the service, even if an engine adds the hostname as an alias
+      const onNetwork = services.filter((service) => service.network === network);
+      return [...new Set([sandbox.containerId, ...aliases])].flatMap((name): readonly Finding[] => {
+        const owner = onNetwork.find(
+          (service) => sameName([service.name, ...service.aliases], name) !== undefined,
+        );
+        if (owner === undefined) return [];
+        return [
+          {
+            ...checkOf("name-collision", name),
+            Level: "warning",
+            Found: `on network ${controller.network(network).name}, it leads to service ${owner.name} and not to container ${sandbox.containerId}`,
+            Advice: "give the container or the service another name or alias",
+          },
+        ];
+      });
+    }),
+  );
+}

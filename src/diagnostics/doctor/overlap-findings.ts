@@ -1,0 +1,164 @@
+import { isIP } from "node:net";
+import { checkOf, type Finding } from "../../api/index.ts";
+import type { NodeHealth } from "../../cluster/index.ts";
+import { contains, containsPrefix, lengthOf, overlaps, type Prefix, parseAddress } from "../../core/index.ts";
+import {
+  type HostFacts,
+  type HostRoute,
+  isSpecific,
+  localTable,
+  mainTable,
+  parseResolvConf,
+} from "../../linux/facts/index.ts";
+import type { Network } from "../../network/cnm/index.ts";
+import { bridgeOption } from "../../network/drivers/index.ts";
+
+/** A network subnet that the host has a route to, or will once a container joins. */
+export interface RoutedSubnet {
+  readonly network: Network;
+  readonly subnet: Prefix;
+}
+
+/** Returns the subnets that could shadow host routes, skipping networks that overlap by design. */
+export function routedSubnets(networks: readonly Network[]): readonly RoutedSubnet[] {
+  return networks
+    .filter((network) => ["bridge", "overlay"].includes(network.driver) && network.underlay() === undefined)
+    .filter((network) => network.info().options[bridgeOption.allowOverlap] !== "true")
+    .flatMap((network) => network.info().pools.map(({ pool }) => ({ network, subnet: pool })));
+}
+
+/** Reports unresponsive name servers whose address falls inside a network's subnet. */
+export function shadowedDnsFindings(
+  subnets: readonly RoutedSubnet[],
+  unresponsive: readonly string[],
+): readonly Finding[] {
+  return subnets.flatMap((routed) =>
+    unresponsive
+      .filter((server) => isIP(server) !== 0 && contains(routed.subnet, parseAddress(server)))
+      .map((server) => ({
+        ...checkOf("addresses", routed.network.name),
+        Level: "problem",
+        Found: `the name server ${server} does not answer: the host looks for it in this network, whose subnet is ${routed.subnet}`,
+        Advice: adviceToMove(routed),
+      })),
+  );
+}
+
+/** Returns advice on moving a network to a different subnet. */
+function adviceToMove({ network, subnet }: RoutedSubnet): string {
+  const { name, driver } = network;
+  if (name === "bridge")
+    return `set "bip" or "bip6" in weft's configuration to an address outside of ${subnet}, and restart weft`;
+  if (driver === "overlay")
+    return `remove what uses ${name}; then, on a manager, run weft network rm ${name}, and create it again without --subnet or with another one than ${subnet}`;
+  return `create the network again with another --subnet than ${subnet}`;
+}
+
+/**
+ * Reports networks whose subnet now overlaps something that this host or another node uses, such as a new LAN
+ * or VPN. Name servers that are already shadowed are reported by {@link shadowedDnsFindings}.
+ */
+export function overlapFindings(
+  facts: Pick<HostFacts, "hostRoutes" | "hostAddresses" | "resolvConf">,
+  subnets: readonly RoutedSubnet[],
+  dns: readonly string[],
+  others: NodeHealth["usedByOthers"],
+): readonly Finding[] {
+  const routes = facts.hostRoutes();
+  const addresses = facts.hostAddresses();
+  const nameservers = [
+    ...parseResolvConf(facts.resolvConf()).nameservers.map(({ address }) => address),
+    ...dns.map(parseAddress),
+  ];
+  return subnets.flatMap((routed) => {
+    const { network, subnet } = routed;
+    // If the route already exists, the name server may be a container on the network. Only a query can tell.
+    const isOnHost = addresses.some(({ address }) => contains(subnet, address));
+    const server = isOnHost ? undefined : nameservers.find((address) => contains(subnet, address));
+    const found = [
+      ...(server === undefined
+        ? []
+        : [warning(`${subnet} will hide the name server ${server} as soon as this host uses the network`)]),
+      ...routeOverlaps(routed, routes),
+      ...(network.driver === "overlay" ? nodeOverlaps(subnet, others) : []),
+    ];
+    return found.map((one) => ({
+      ...checkOf("addresses", network.name),
+      ...one,
+      Advice: adviceToMove(routed),
+    }));
+  });
+}
+
+/** Returns the {@link overlapFindings} warnings for a newly created network. */
+export function overlapWarnings(
+  facts: Pick<HostFacts, "hostRoutes" | "resolvConf">,
+  network: Network,
+  dns: readonly string[],
+  others: NodeHealth["usedByOthers"],
+): readonly string[] {
+  // Ignore host addresses: a new network has no containers, so none of them can be the name server.
+  const before = {
+    hostRoutes: () => facts.hostRoutes(),
+    resolvConf: () => facts.resolvConf(),
+    hostAddresses: () => [],
+  };
+  return overlapFindings(before, routedSubnets([network]), dns, others)
+    .filter(({ Level }) => Level === "warning")
+    .map(({ Found }) => `network ${network.name}: ${Found}`);
+}
+
+type Overlap = Pick<Finding, "Level" | "Found">;
+
+function warning(Found: string): Overlap {
+  return { Level: "warning", Found };
+}
+
+/** Returns the most severe overlap between a subnet and the host's routes, if any. */
+function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRoute[]): readonly Overlap[] {
+  const bridge = network.info().options[bridgeOption.name];
+  // An adopted bridge isn't a weft link, so the network's own route has to be filtered out here.
+  const routes = all.filter(({ link }) => link === undefined || link !== bridge);
+  const overlapping = routes
+    .filter((route) => isSpecific(route) && overlaps(subnet, route.destination))
+    .toSorted((a, b) => Number(a.table === localTable) - Number(b.table === localTable));
+  // Longest prefix match only applies within a single routing table.
+  const conflict = overlapping.find(
+    ({ destination, table }) => table !== mainTable || containsPrefix(subnet, destination),
+  );
+  if (conflict !== undefined)
+    return [warning(`the host also has ${describe(conflict)}, so it reaches only one of both`)];
+  const [broader] = overlapping.toSorted((a, b) => lengthOf(b.destination) - lengthOf(a.destination));
+  if (broader === undefined) return [];
+  return [
+    {
+      Level: "note",
+      Found: `${subnet} hides a part of ${describe(broader)}: this matters only if machines there have these addresses`,
+    },
+  ];
+}
+
+function describe({ destination, table, link, gateways }: HostRoute): string {
+  if (table === localTable) return `the address ${destination} on ${link}`;
+  const via = gateways[0] ?? link;
+  return `a route to ${destination}${via === undefined ? "" : ` by ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
+}
+
+/** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
+function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readonly Overlap[] {
+  const [first, ...more] = nodes.flatMap(({ hostname, taken, routed }) => {
+    const prefix =
+      taken.find((one) => overlaps(subnet, one)) ?? routed.find((one) => containsPrefix(subnet, one));
+    return prefix === undefined ? [] : [{ hostname, prefix }];
+  });
+  if (first === undefined) return [];
+  const suffix =
+    more.length === 0
+      ? ""
+      : `, and what ${more.length} more ${more.length === 1 ? "node uses" : "nodes use"}`;
+  return [
+    warning(
+      `${subnet} overlaps ${first.prefix}, which node ${first.hostname} uses${suffix}: weft doctor says more there`,
+    ),
+  ];
+}

@@ -1,0 +1,63 @@
+import { checkOf, type Finding } from "../../api/index.ts";
+import { familyOf, type IpAddress, isLoopback } from "../../core/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Sandbox } from "../../network/cnm/index.ts";
+import { isUnspecified } from "../../network/ports/index.ts";
+
+/** Checks that containers' published ports are reachable. */
+export function portFindings(
+  facts: Pick<HostFacts, "hostAddresses">,
+  sandboxes: readonly Pick<Sandbox, "info" | "ports">[],
+): readonly Finding[] {
+  return [...sandboxes.flatMap(closedFindings), ...addressFindings(facts, sandboxes)];
+}
+
+/** Reports a container that requested published ports but has none open. */
+function closedFindings(sandbox: Pick<Sandbox, "info" | "ports">): readonly Finding[] {
+  const { containerId, ports, bindings, hostNetns } = sandbox.info();
+  if (hostNetns || ports.length === 0 || bindings.length + sandbox.ports().length > 0) return [];
+  const Found = "none is open, because its default route is by a network that publishes no ports";
+  const Advice = "connect it to a bridge network that is not internal, with the highest gw-priority";
+  return [warning(containerId, Found, Advice)];
+}
+
+/** Checks the host addresses that published ports are bound to. */
+function addressFindings(
+  facts: Pick<HostFacts, "hostAddresses">,
+  sandboxes: readonly Pick<Sandbox, "info">[],
+): readonly Finding[] {
+  const publishers = new Map<IpAddress, Set<string>>();
+  for (const { containerId, bindings } of sandboxes.map((sandbox) => sandbox.info()))
+    for (const { hostAddress } of bindings)
+      publishers.set(hostAddress, (publishers.get(hostAddress) ?? new Set()).add(containerId));
+  const own = facts.hostAddresses();
+  const isMissing = (one: IpAddress) =>
+    !isUnspecified(one) && !isLoopback(one) && own.every(({ address }) => address !== one);
+  const isPublished = (address: IpAddress) =>
+    publishers.has(address) ||
+    [...publishers.keys()].some((one) => isUnspecified(one) && familyOf(one) === familyOf(address));
+  return [
+    ...[...publishers]
+      .filter(([address]) => isMissing(address))
+      .map(([address, names]) =>
+        warning(
+          address,
+          `the host lacks this address, on which ports are published: by ${[...names].join(", ")}`,
+          "add the address to an interface: the ports open at once",
+        ),
+      ),
+    ...own
+      .filter(({ address, table }) => table !== undefined && isPublished(address))
+      .map(({ address, table }) =>
+        warning(
+          address,
+          `a rule sends packets from this address by the routing table ${table}, but answers of sandboxes do not take it`,
+          `mark the connections that come by this uplink: see "Several uplinks" in docs/guides/daemon.md`,
+        ),
+      ),
+  ];
+}
+
+function warning(what: string, Found: string, Advice: string): Finding {
+  return { ...checkOf("published-ports", what), Level: "warning", Found, Advice };
+}

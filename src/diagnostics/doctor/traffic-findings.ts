@@ -1,0 +1,58 @@
+import { checkOf, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
+import type { ClusterNode } from "../../cluster/index.ts";
+import { type ContainerRegistry, listenersIn, listenProblem } from "../../containers/index.ts";
+import { taskLabel } from "../../core/index.ts";
+import type { Controller, Sandbox } from "../../network/cnm/index.ts";
+import { Services } from "../../services/index.ts";
+import { lossFindings } from "../probes/losses.ts";
+import type { NodeProber } from "../probes/node-prober.ts";
+
+/** Probes the other nodes and reports connectivity problems. On a manager, also checks services. */
+export async function checkTraffic({
+  node,
+  prober,
+  controller,
+  registry,
+}: {
+  readonly node: ClusterNode;
+  readonly prober: NodeProber;
+  readonly controller: Controller;
+  readonly registry: ContainerRegistry;
+}): Promise<readonly Finding[]> {
+  await prober.probeNow();
+  const isTask = ({ id }: Sandbox) => registry.get(id)?.config.Labels[taskLabel] !== undefined;
+  const services = node.isManager ? Services.of(node.manager).status() : [];
+  return [
+    ...lossFindings(node.records, prober.losses()),
+    ...services.flatMap(({ spec, problems, closedPorts, update, crowdedNode }) =>
+      serviceFindings({
+        Spec: spec,
+        CrowdedNode: crowdedNode,
+        Problems: problems,
+        ClosedPorts: closedPorts,
+        UpdateStatus: update && { State: update.state, Message: update.message },
+      }),
+    ),
+    ...listenerFindings(controller.sandboxes().filter((sandbox) => !isTask(sandbox))),
+  ];
+}
+
+/** Reports standalone containers that aren't listening on their published ports. */
+function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
+  return sandboxes.flatMap((sandbox) => {
+    const { why, noListeners, isReady } = listenProblem(
+      sandbox.ports(),
+      sandbox.endpoints(),
+      listenersIn(sandbox.key),
+    );
+    // A container with no listening sockets may still be starting.
+    return why === ""
+      ? []
+      : {
+          ...checkOf("container", sandbox.containerId),
+          Level: noListeners || isReady ? "warning" : "problem",
+          Found: `it ${why}`,
+          Advice: listenAdvice,
+        };
+  });
+}

@@ -1,0 +1,231 @@
+import type { EventQuery, NewEvent } from "../../api/index.ts";
+import { Event, type FilterKeys, filterBy, hasLabel, parseEnum } from "../../api/index.ts";
+import type { DaemonLog } from "../../core/index.ts";
+import {
+  type Clock,
+  messageOf,
+  newId,
+  parseTime,
+  type Random,
+  shortId,
+  timeText,
+  WeftError,
+} from "../../core/index.ts";
+import type { ControllerEvent } from "../../network/cnm/index.ts";
+
+/** Number of events retained so that clients can resume after a disconnect. */
+const maxEvents = 10_000;
+
+const filterKeys: FilterKeys<Event> = {
+  type: {
+    read: (value) => {
+      const wanted = parseEnum("type", value, Event.shape.Type.options);
+      return ({ Type }) => Type === wanted;
+    },
+  },
+  event: ({ Action }, value) => Action === value,
+  network: ({ Type, Actor }, value) =>
+    Type === "network" ? isActor(Actor, value) : Actor.Attributes.network === value,
+  container: ({ Type, Actor }, value) =>
+    Type === "container" ? isActor(Actor, value) : Actor.Attributes.container === value,
+  node: ({ Type, Actor }, value) =>
+    Type === "node" ? isActor(Actor, value) : Actor.Attributes.node === value,
+  service: ({ Type, Actor }, value) =>
+    Type === "service" ? isActor(Actor, value) : Actor.Attributes.service === value,
+  label: ({ Actor }, value) => hasLabel(Actor.Attributes, value),
+};
+
+/**
+ * Returns an ID for this daemon run: 12 hex digits with at least one letter, so that an event ID can't be
+ * mistaken for a timestamp.
+ */
+export function newRunId(random: Random): string {
+  for (;;) {
+    const run = shortId(newId(random));
+    if (/[a-f]/.test(run)) return run;
+  }
+}
+
+/** Compiles `filters` into a predicate. Throws INVALID_OPTION. */
+export function eventFilter(filters: EventQuery["filters"]): (event: Event) => boolean {
+  return filterBy(filters, filterKeys);
+}
+
+/** Whether an event is cluster-scoped (from the managers' store) rather than local to a host. */
+export function isClusterEvent({ Type }: Pick<Event, "Type">): boolean {
+  return Type === "node" || Type === "service" || Type === "task" || Type === "cluster";
+}
+
+/** Options for reading the log as part of a cluster-wide event stream. */
+interface ClusterReadOptions {
+  /** Added to local events as the `node` attribute. */
+  readonly hostname: string;
+  /** Called once, when the backlog has been read. */
+  readonly onCaughtUp?: () => void;
+}
+
+/** In-memory log of the daemon's recent events, which clients can follow. */
+export class EventLog {
+  readonly #clock: Pick<Clock, "now" | "sleep">;
+  /** From {@link newRunId}. Event IDs have the form `<run>.<sequence number>`. */
+  readonly #run: string;
+  readonly #events: Event[] = [];
+  /** Sequence number of the oldest retained event. */
+  #first = 1;
+  readonly #readers = new Set<() => void>();
+
+  constructor(clock: Pick<Clock, "now" | "sleep">, run: string) {
+    this.#clock = clock;
+    this.#run = run;
+  }
+
+  /** Adds an event and wakes the readers. */
+  add({ Type, Action, Actor }: NewEvent): void {
+    const number = this.#first + this.#events.length;
+    this.#events.push({
+      Id: `${this.#run}.${number}`,
+      Time: timeText(this.#clock.now()),
+      Type,
+      Action,
+      Actor: { Id: Actor.Id, Name: Actor.Name, Attributes: { ...Actor.Attributes } },
+    });
+    if (this.#events.length > 2 * maxEvents) {
+      this.#events.splice(0, maxEvents);
+      this.#first += maxEvents;
+    }
+    for (const wake of [...this.#readers]) wake();
+  }
+
+  /**
+   * Yields matching events after `since`, then follows new ones until `signal` aborts or `until` is reached.
+   * Throws INVALID_OPTION for an invalid filter, time or ID. Throws EVENTS_LOST if `since`, or a slow reader,
+   * falls behind the oldest retained event.
+   */
+  follow({ since, until, filters, signal }: EventQuery, cluster?: ClusterReadOptions): AsyncIterable<Event> {
+    const matches = eventFilter(filters);
+    const end = until === undefined ? undefined : parseTime("until", until, this.#clock.now());
+    const from = since === undefined ? this.#first + this.#events.length : this.#after(since);
+    return this.#read(from, matches, end, signal, cluster);
+  }
+
+  /** Converts `since` to an epoch time in ms that skips no events. Throws like {@link follow}. */
+  timeOf(since: string): number {
+    if (parseEventId(since) === undefined) return parseTime("since", since, this.#clock.now());
+    const event = this.#events[Math.max(0, this.#after(since) - 1 - this.#first)];
+    return event === undefined ? this.#clock.now() : Date.parse(event.Time) - 1;
+  }
+
+  async *#read(
+    from: number,
+    matches: (event: Event) => boolean,
+    end: number | undefined,
+    signal: AbortSignal,
+    cluster: ClusterReadOptions | undefined,
+  ): AsyncIterable<Event> {
+    let onCaughtUp = cluster?.onCaughtUp;
+    for (let next = from; !signal.aborted; ) {
+      if (next < this.#first) throw eventsLost();
+      const event = this.#events[next - this.#first];
+      if (event === undefined) {
+        if (end !== undefined && this.#clock.now() >= end) return;
+        onCaughtUp?.();
+        onCaughtUp = undefined;
+        await this.#wait(end, signal);
+        continue;
+      }
+      next++;
+      if (end !== undefined && Date.parse(event.Time) > end) return;
+      const shown =
+        cluster === undefined || isClusterEvent(event) ? event : withNode(event, cluster.hostname);
+      if (matches(shown)) yield shown;
+    }
+  }
+
+  /** Resolves on a new event, at time `end`, or when `signal` aborts. */
+  async #wait(end: number | undefined, signal: AbortSignal): Promise<void> {
+    const waiting = new AbortController();
+    const woken = new Promise<void>((resolve) => {
+      const wake = () => {
+        this.#readers.delete(wake);
+        signal.removeEventListener("abort", wake);
+        resolve();
+      };
+      this.#readers.add(wake);
+      signal.addEventListener("abort", wake, { once: true });
+      if (end !== undefined)
+        this.#clock.sleep(Math.max(0, end - this.#clock.now()), waiting.signal).then(wake, () => {});
+    });
+    await woken;
+    waiting.abort();
+  }
+
+  /** Returns the sequence number of the first event after an event ID or timestamp. */
+  #after(since: string): number {
+    const id = parseEventId(since);
+    if (id !== undefined) {
+      if (id.run !== this.#run) return this.#first; // the ID is from an earlier run, so all events are newer
+      if (id.number + 1 < this.#first) throw eventsLost();
+      return id.number + 1;
+    }
+    const time = parseTime("since", since, this.#clock.now());
+    const index = this.#events.findIndex((event) => Date.parse(event.Time) > time);
+    return index < 0 ? this.#first + this.#events.length : this.#first + index;
+  }
+}
+
+/** Parses an event ID. Returns undefined if `text` isn't one. */
+function parseEventId(text: string): { readonly run: string; readonly number: number } | undefined {
+  const [, run, number] = /^([0-9a-z-]+)\.([0-9]+)$/.exec(text) ?? [];
+  return run === undefined || /^[0-9]+$/.test(run) ? undefined : { run, number: Number(number) };
+}
+
+/** Returns a copy of the event with its `node` attribute set. */
+export function withNode(event: Event, node: string): Event {
+  return { ...event, Actor: { ...event.Actor, Attributes: { ...event.Actor.Attributes, node } } };
+}
+
+function isActor({ Id, Name }: Event["Actor"], value: string): boolean {
+  return Name === value || (value !== "" && Id.startsWith(value));
+}
+
+/** Returns the error for a reader that has fallen too far behind. */
+function eventsLost(): WeftError {
+  return new WeftError("EVENTS_LOST", `events were lost: the daemon keeps only the last ${maxEvents}`);
+}
+
+/** Logs a controller event and emits it as a host event. */
+export function reportControllerEvent(
+  event: ControllerEvent,
+  log: DaemonLog,
+  add: (event: NewEvent) => void,
+): void {
+  const { what = "", ...attrs } = attributesOf(event);
+  const level = ["address-conflict", "repaired", "states-lost"].includes(event.event) ? "warn" : "error";
+  const err = "error" in event ? event.error : undefined;
+  log[level]({ component: "model", what, ...attrs, err }, event.event);
+  add({ Type: "host", Action: event.event, Actor: { Id: "", Name: what, Attributes: attrs } });
+}
+
+/** Maximum objects listed in a "repaired" event, so that a mass deletion doesn't flood the log. */
+const maxListed = 10;
+
+function attributesOf(event: ControllerEvent): Readonly<Record<string, string>> {
+  if (event.event === "repaired") {
+    const { what, by } = event;
+    const more = what.length > maxListed ? [`${what.length - maxListed} more`] : [];
+    return {
+      what: [...what.slice(0, maxListed), ...more].join("; "),
+      ...(by === undefined ? {} : { by }),
+    };
+  }
+  if (event.event === "address-conflict") {
+    return {
+      what: event.what,
+      held: event.held.map(({ address, mac }) => `${address} by ${mac}`).join(", "),
+      taken: event.taken.join(", "),
+    };
+  }
+  if (event.event === "states-lost") return { what: "encrypted networks" };
+  const error = messageOf(event.error);
+  return "what" in event ? { what: event.what, error } : { error };
+}

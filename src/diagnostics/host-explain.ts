@@ -1,0 +1,139 @@
+import { z } from "zod";
+import {
+  type CaptureQuery,
+  ContainerStats,
+  ContainerSummary,
+  Engine,
+  type Event,
+  type EventQuery,
+  type ExplainOperations,
+  Filters,
+  Finding,
+  type HostOperations,
+  type NodeList,
+  type NodePing,
+  type Trace,
+  type TraceRequest,
+} from "../api/index.ts";
+import { type Question, question } from "../cluster/index.ts";
+import type { ContainerRegistry } from "../containers/index.ts";
+import { compact, WeftError } from "../core/index.ts";
+import { capture } from "./capture/capture.ts";
+import { clusterEvents, serveEvents } from "./events/cluster-events.ts";
+import type { EventLog } from "./events/event-log.ts";
+import { lossFindings } from "./probes/losses.ts";
+import type { NodeProber } from "./probes/node-prober.ts";
+import { pingNodes, servePings } from "./probes/ping-nodes.ts";
+import { containerStats } from "./stats/container-stats.ts";
+import { serveTraces } from "./trace/node/rpc-handlers.ts";
+import type { TraceDeps } from "./trace/node/trace-deps.ts";
+import { traceConnection } from "./trace/trace.ts";
+import { truncateSummary } from "./truncate-summary.ts";
+
+export interface HostExplainInit extends TraceDeps {
+  readonly registry: ContainerRegistry;
+  readonly host: Pick<HostOperations, "doctor" | "containers">;
+  readonly engines: () => Promise<readonly Engine[]>;
+  readonly events: EventLog;
+  readonly prober: NodeProber;
+}
+
+const doctorRpc = question({ name: "doctor", body: z.null(), item: Finding });
+const enginesRpc = question({ name: "engines", body: z.null(), item: Engine });
+const statsRpc = question({ name: "stats", body: z.null(), item: ContainerStats });
+const containersQuestion = question({
+  name: "containers",
+  body: z.object({ filters: Filters, all: z.boolean() }),
+  item: ContainerSummary,
+});
+
+/** Per-node timeouts for list and doctor RPCs. */
+const timeoutMs = { list: 10_000, doctor: 30_000 } as const;
+
+/** Implements the diagnostics API for this host, and serves the matching RPCs to managers. */
+export class HostExplain implements ExplainOperations {
+  readonly #init: HostExplainInit;
+
+  /** Serves RPCs until `signal` aborts. */
+  constructor(init: HostExplainInit, signal: AbortSignal) {
+    const { node, host, prober } = init;
+    this.#init = init;
+    serveTraces(init, signal);
+    servePings(node, prober);
+    serveEvents(init);
+    node.questions.answer(doctorRpc, () => host.doctor());
+    node.questions.answer(enginesRpc, () => init.engines());
+    node.questions.answer(statsRpc, () => this.stats());
+    node.questions.answer(containersQuestion, ({ filters, all }) =>
+      host.containers(filters, { all }).map(truncateSummary),
+    );
+  }
+
+  async trace(request: TraceRequest): Promise<Trace> {
+    const { trace, evidence } = await traceConnection(this.#init, request);
+    return request.Verbose ? { ...trace, Evidence: evidence } : trace;
+  }
+
+  capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array> {
+    const { id, name } = this.#init.registry.find(reference);
+    const sandbox = this.#init.controller.sandboxes().find((one) => one.id === id);
+    if (sandbox === undefined) throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
+    return capture(this.#init, sandbox, query);
+  }
+
+  events(query: EventQuery): AsyncIterable<Event> {
+    return this.#init.node.isManager ? clusterEvents(this.#init, query) : this.#init.events.follow(query);
+  }
+
+  stats(): Promise<readonly ContainerStats[]> {
+    return containerStats(this.#init);
+  }
+
+  pingNodes(): Promise<readonly NodePing[]> {
+    return pingNodes(this.#init.node);
+  }
+
+  async clusterDoctor(): Promise<readonly NodeList<Finding>[]> {
+    const { node, prober } = this.#init;
+    const lists = await this.#callAll(doctorRpc, null, timeoutMs.doctor);
+    // Re-read packet loss findings, since other nodes may have reported theirs after the local check ran.
+    const own = node.questions.hostnameOf(node.questions.own);
+    const losses = lossFindings(node.records, prober.losses());
+    return lists.map((list) =>
+      list.Node === own
+        ? { ...list, Items: [...list.Items.filter(({ Code }) => Code !== "cluster-probes"), ...losses] }
+        : list,
+    );
+  }
+
+  clusterEngines(): Promise<readonly NodeList<Engine>[]> {
+    return this.#callAll(enginesRpc, null, timeoutMs.list);
+  }
+
+  clusterStats(): Promise<readonly NodeList<ContainerStats>[]> {
+    return this.#callAll(statsRpc, null, timeoutMs.list);
+  }
+
+  clusterContainers(
+    filters: Filters,
+    { all }: { readonly all: boolean },
+  ): Promise<readonly NodeList<ContainerSummary>[]> {
+    this.#init.host.containers(filters, { all }); // reject an invalid filter once, not per node
+    return this.#callAll(containersQuestion, { filters, all }, timeoutMs.list);
+  }
+
+  async #callAll<Body, Item>(
+    rpc: Question<Body, Item>,
+    body: Body,
+    silenceMs: number,
+  ): Promise<readonly NodeList<Item>[]> {
+    const { node } = this.#init;
+    if (node.member !== undefined) await node.manager.catchUp(); // throws on a worker or without quorum
+    const responses = await node.questions.collect(rpc, body, { nodes: "all", silenceMs });
+    return responses.map(({ hostname, items, failure }) => ({
+      Node: hostname,
+      Items: [...items],
+      ...compact({ Failure: failure }),
+    }));
+  }
+}

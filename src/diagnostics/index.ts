@@ -1,0 +1,21 @@
+// Diagnostics: packet tracing, node-to-node probes, `weft doctor`, events and metrics.
+// Start with host-explain.ts, then trace/trace.ts.
+// May import: services, engines, containers, containers/runtime, cluster, api, network/cnm, network/dns,
+// network/drivers, network/load-balancer, network/policy-rules, network/ports, linux/facts, linux/kernel,
+// core, core/store.
+
+export { twoAddressesFinding } from "./doctor/ca-findings.ts";
+export { diagnose } from "./doctor/doctor.ts";
+export { overlapWarnings } from "./doctor/overlap-findings.ts";
+export { quorumFinding } from "./doctor/quorum-finding.ts";
+export { checkTraffic } from "./doctor/traffic-findings.ts";
+export { wireguardFindings } from "./doctor/wireguard-findings.ts";
+export { clusterHistory } from "./events/cluster-changes.ts";
+export { EventLog, newRunId, reportControllerEvent } from "./events/event-log.ts";
+export { HostExplain } from "./host-explain.ts";
+export { clusterMetrics } from "./metrics/cluster-metrics.ts";
+export { hostMetrics } from "./metrics/host-metrics.ts";
+export { DaemonMetrics } from "./metrics/metrics.ts";
+export { type Loss, lossFindings, lossText } from "./probes/losses.ts";
+export { NodeProber } from "./probes/node-prober.ts";
+export { probeFeature } from "./probes/records.ts";

@@ -1,0 +1,162 @@
+import type { ClusterNode } from "../../cluster/index.ts";
+import { type ContainerRegistry, statusOf } from "../../containers/index.ts";
+import type { Jobs } from "../../core/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import { containerTraffic } from "../stats/container-stats.ts";
+import { counter, gauge, type MetricValue } from "./metrics.ts";
+
+/** The daemon components that provide metrics. */
+export interface MetricsDeps {
+  readonly controller: Controller;
+  readonly registry: Pick<ContainerRegistry, "all">;
+  readonly node: Pick<ClusterNode, "droppedEntries">;
+  readonly jobs: Pick<Jobs, "failing">;
+}
+
+export async function hostMetrics({
+  controller,
+  registry,
+  node,
+  jobs,
+}: MetricsDeps): Promise<readonly MetricValue[]> {
+  const statuses = Array.from(registry.all(), statusOf);
+  const jobsHelp = "1 for each background job whose last run has failed.";
+  return [
+    gauge("networks", "Number of networks.", controller.networks().length),
+    ...["created", "running", "restarting", "exited"].map((status) =>
+      gauge(
+        "containers",
+        "Number of sandboxes, by status.",
+        statuses.filter((one) => one === status).length,
+        {
+          status,
+        },
+      ),
+    ),
+    // Always emit a zero sample, so that merged() returns 0 rather than no data when no job is failing.
+    gauge("jobs_failing", jobsHelp, 0, { component: "", name: "" }),
+    ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
+    counter(
+      "gossip_dropped_entries_total",
+      "Number of entries of gossip that were invalid, or that the managers' records contradict.",
+      node.droppedEntries,
+    ),
+    ...(await controllerMetrics(controller)),
+    ...(await trafficMetrics(controller)),
+  ];
+}
+
+async function trafficMetrics(controller: Controller): Promise<readonly MetricValue[]> {
+  return [...(await containerTraffic(controller))].flatMap(([container, traffic]) => {
+    const one = (name: string, help: string, value = 0) =>
+      counter(`container_network_${name}_total`, help, value, { container });
+    return [
+      one("receive_bytes", "Bytes that a container has received.", traffic.RxBytes),
+      one("receive_packets", "Number of packets that a container has received.", traffic.RxPackets),
+      one("transmit_bytes", "Bytes that a container has sent.", traffic.TxBytes),
+      one("transmit_packets", "Number of packets that a container has sent.", traffic.TxPackets),
+    ];
+  });
+}
+
+async function controllerMetrics(controller: Controller): Promise<readonly MetricValue[]> {
+  const { operations, running, background, kernel, repairs, ports, dns } = await controller.stats();
+  const { proxies } = ports;
+  return [
+    counter("repairs_total", "Number of self-repairs of the host.", repairs.repairs),
+    counter(
+      "repaired_objects_total",
+      "Number of objects that self-repairs have restored.",
+      repairs.repairedObjects,
+    ),
+    ...Object.entries(operations).flatMap(([operation, { count, failures, totalMs }]) => [
+      counter("controller_operations_total", "Number of controller operations, by type.", count, {
+        operation,
+      }),
+      counter(
+        "controller_failures_total",
+        "Number of controller operations that failed, by type.",
+        failures,
+        {
+          operation,
+        },
+      ),
+      counter(
+        "controller_seconds_total",
+        "Total duration of controller operations in seconds, by type.",
+        totalMs / 1000,
+        { operation },
+      ),
+    ]),
+    gauge("controller_operations_in_flight", "Number of running controller operations.", running),
+    gauge(
+      "controller_background_tasks",
+      "Number of tasks that continue in the background after the answer, such as deletions.",
+      background,
+    ),
+    counter("kernel_batches_total", "Number of batches of kernel changes.", kernel.batches.count),
+    counter(
+      "kernel_batch_seconds_total",
+      "Total duration of these batches in seconds.",
+      kernel.batches.totalMs / 1000,
+    ),
+    counter("kernel_changes_total", "Number of kernel changes.", kernel.changes),
+    counter("kernel_rejected_total", "Number of kernel changes that the kernel refused.", kernel.rejected),
+    counter("kernel_reads_total", "Number of times that the kernel's state was read.", kernel.reads.count),
+    counter(
+      "kernel_effects_total",
+      "Number of announcements and deletions of conntrack entries.",
+      kernel.effects,
+    ),
+    gauge("ports_published", "Number of reserved ports of the host.", ports.published),
+    gauge("ports_lost", "Number of published ports that other programs have taken.", ports.lost),
+    ...(proxies === undefined
+      ? []
+      : [
+          gauge(
+            "proxy_connections",
+            "Number of open TCP connections through the proxy.",
+            proxies.openConnections,
+          ),
+          gauge("proxy_sessions", "Number of open UDP sessions through the proxy.", proxies.openSessions),
+          counter("proxy_bytes_total", "Bytes that the proxy forwarded.", proxies.counters.bytesIn, {
+            direction: "in",
+          }),
+          counter("proxy_bytes_total", "Bytes that the proxy forwarded.", proxies.counters.bytesOut, {
+            direction: "out",
+          }),
+          counter(
+            "proxy_failures_total",
+            "Number of connections and sessions whose target refused or was unreachable.",
+            proxies.counters.connectionFailures + proxies.counters.sessionFailures,
+          ),
+        ]),
+    ...(dns === undefined
+      ? []
+      : [
+          counter("dns_messages_total", "Number of messages to the resolvers.", dns.counters.udpMessages, {
+            transport: "udp",
+          }),
+          counter("dns_messages_total", "Number of messages to the resolvers.", dns.counters.tcpMessages, {
+            transport: "tcp",
+          }),
+          counter(
+            "dns_dropped_total",
+            "Number of messages that the resolvers did not answer.",
+            dns.counters.dropped,
+          ),
+          ...dns.counters.replies.flatMap((count, code) =>
+            count === 0
+              ? []
+              : [
+                  counter(
+                    "dns_replies_total",
+                    "Number of answers of the resolvers, by response code.",
+                    count,
+                    { rcode: String(code) },
+                  ),
+                ],
+          ),
+        ]),
+  ];
+}

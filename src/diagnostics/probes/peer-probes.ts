@@ -1,0 +1,174 @@
+import { type ClusterNode, etcdPort, type NodeRecord, votersAmong } from "../../cluster/index.ts";
+import { type Clock, type Id, type IpAddress, within } from "../../core/index.ts";
+import { connectionState, isKernelError, openTcpTo, sys } from "../../linux/kernel/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import { tunnelPorts } from "../../network/drivers/index.ts";
+import type { ConnectResult, ProbeResults } from "./probe-results.ts";
+import { type Echo, echoPort, ProbeTunnel, type TunnelKind } from "./probe-tunnel.ts";
+import type { ProbeChannel } from "./records.ts";
+
+export interface ProbeDeps {
+  readonly node: ClusterNode;
+  readonly controller: Pick<Controller, "remotes">;
+  readonly hostNetns: string;
+  readonly clock: Clock;
+}
+
+/** Probe retries: the number of attempts, the interval between them, and the wait after the last. */
+const tries = { count: 5, intervalMs: 150, lastMs: 400 } as const;
+/** Poll interval for a pending TCP connection. */
+const pollMs = 10;
+
+/** Sends this node's probes and replies to probes from peers. */
+export class PeerProbes {
+  readonly #deps: ProbeDeps;
+  readonly #tunnel: ProbeTunnel;
+  readonly #onRequest: (peer: Id, echo: Echo) => void;
+  /** Pending echo callbacks, keyed by sequence number. */
+  readonly #waiting = new Map<number, () => void>();
+  /** When each peer's last echo request arrived on each tunnel, in monotonic ms. */
+  readonly #lastSeen = new Map<string, number>();
+  #echoes = 0;
+  #isClosed = false;
+
+  /** Throws KernelError. */
+  constructor(deps: ProbeDeps, own: NodeRecord, dataPort: number, onRequest: (peer: Id, echo: Echo) => void) {
+    this.#deps = deps;
+    this.#onRequest = onRequest;
+    this.#tunnel = new ProbeTunnel(own, tunnelPorts(dataPort), (...echo) => this.#handleEcho(...echo));
+  }
+
+  /** Probes every channel. `noManager` tells the peer its manager port failed. Throws KernelError. */
+  async probe(peer: NodeRecord, noManager: boolean): Promise<ProbeResults> {
+    const { node, controller, hostNetns } = this.#deps;
+    const { fabric, encrypted } = node.records;
+    const sharesEncryption = [...encrypted].some((id) =>
+      controller.remotes(id).some((remote) => remote.node === peer.id),
+    );
+    const ping = async () => ((await node.gossip?.ping(peer)) ? ("answered" as const) : undefined);
+    const [echo, encryptedEcho, gossipPing, gossipTcp, manager, etcd, tunnelTcp] = await Promise.all([
+      this.#echo(peer, "clear", noManager),
+      sharesEncryption ? this.#echo(peer, "encrypted", noManager) : undefined,
+      this.#withRetries(ping),
+      this.#connect(hostNetns, peer.address, fabric?.gossipPort ?? 0),
+      this.#connectToManager(peer),
+      this.#connectToEtcd(peer),
+      this.#connect(this.#tunnel.netns, this.#tunnel.addressOf(peer, "clear"), echoPort),
+    ]);
+    // Measure again, because the concurrent probes inflate the first echo's round-trip time.
+    const again = echo === "silent" ? echo : await this.#echo(peer, "clear", noManager);
+    return {
+      echo: again === "silent" ? echo : Math.min(Number(echo), again),
+      encryptedEcho,
+      gossipPing,
+      gossipTcp,
+      manager,
+      etcd,
+      tunnelTcp,
+      isAlive: node.isAlive(peer.id),
+    };
+  }
+
+  /** Returns when a datagram last arrived from `peer` on `channel`, in monotonic ms. */
+  lastSeen(peer: NodeRecord, channel: ProbeChannel): number | undefined {
+    if (channel === "gossip UDP") return this.#deps.node.gossip?.lastPacketFrom(peer.address);
+    return channel === "tunnel" || channel === "ESP"
+      ? this.#lastSeen.get(`${peer.id} ${channel}`)
+      : undefined;
+  }
+
+  /** Closes the tunnel. In-flight probes stop retrying and resolve as "silent". */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#tunnel.close();
+  }
+
+  #handleEcho(echo: Echo, number: number, kind: TunnelKind): void {
+    const { node, clock } = this.#deps;
+    if (!echo.isRequest) this.#waiting.get(echo.number)?.();
+    const peer = echo.isRequest ? node.records.nodes.find((one) => one.number === number) : undefined;
+    if (peer === undefined) return;
+    this.#lastSeen.set(`${peer.id} ${kind === "clear" ? "tunnel" : "ESP"}`, clock.monotonic());
+    try {
+      this.#tunnel.send(peer, kind, { ...echo, isRequest: false });
+    } catch (error) {
+      if (!isKernelError(error)) throw error; // our own probes will report it
+    }
+    this.#onRequest(peer.id, echo);
+  }
+
+  #echo(peer: NodeRecord, kind: TunnelKind, noManager: boolean): Promise<number | "silent"> {
+    const { clock } = this.#deps;
+    return this.#withRetries((signal) => {
+      const [number, sent] = [this.#echoes++ >>> 0, clock.monotonic()];
+      signal.addEventListener("abort", () => this.#waiting.delete(number));
+      this.#tunnel.send(peer, kind, { isRequest: true, noManager, number });
+      return new Promise<number>((resolve) =>
+        this.#waiting.set(number, () => resolve(clock.monotonic() - sent)),
+      );
+    });
+  }
+
+  /** Ignores a timeout to a sole manager that is reachable only at the address used to join. */
+  async #connectToManager(peer: NodeRecord): Promise<ConnectResult | undefined> {
+    const { node, hostNetns } = this.#deps;
+    const { nodes, joined } = node.records;
+    const voters = votersAmong(nodes);
+    if (!voters.some(({ id }) => id === peer.id)) return undefined;
+    const result = await this.#connect(hostNetns, peer.address, joined.manager.port);
+    return voters.length === 1 &&
+      joined.manager.host !== peer.address &&
+      result === "silent" &&
+      node.isFollowing
+      ? undefined
+      : result;
+  }
+
+  /** etcd logs every probe connection, so probe it only when this manager has lost quorum. */
+  async #connectToEtcd({ address, membership }: NodeRecord): Promise<ConnectResult | undefined> {
+    const { node, hostNetns } = this.#deps;
+    if (membership?.state !== "voter" || !node.isQuorumMember || node.hasQuorum) return undefined;
+    return this.#connect(hostNetns, address, etcdPort(node.records.joined.manager.port));
+  }
+
+  #connect(netns: string, address: IpAddress, port: number): Promise<ConnectResult> {
+    const { clock } = this.#deps;
+    return this.#withRetries(async (signal) => {
+      let fd: number | undefined;
+      try {
+        fd = openTcpTo(netns, { address, port });
+        for (; !signal.aborted; await clock.sleep(pollMs)) {
+          const state = connectionState(fd);
+          if (state === "connected" || state === "closed") return "accepted";
+          if (state !== "pending") return state === "ECONNREFUSED" ? "refused" : undefined;
+        }
+      } catch (error) {
+        if (!isKernelError(error) || error.call !== "connect") throw error; // connect error: no route
+      } finally {
+        if (fd !== undefined) sys.close(fd);
+      }
+      return undefined;
+    });
+  }
+
+  /** Retries a probe and returns the first reply. `send` resolves to undefined on failure. */
+  async #withRetries<T>(send: (signal: AbortSignal) => Promise<T | undefined>): Promise<T | "silent"> {
+    const done = new AbortController();
+    const replies: Promise<T>[] = [];
+    try {
+      for (let count = 1; count <= tries.count && !this.#isClosed; count++) {
+        replies.push(send(done.signal).then((reply) => reply ?? new Promise<T>(() => {})));
+        const reply = await within(
+          this.#deps.clock,
+          count < tries.count ? tries.intervalMs : tries.lastMs,
+          Promise.race(replies),
+        );
+        if (reply !== undefined) return reply;
+      }
+      return "silent";
+    } finally {
+      done.abort();
+    }
+  }
+}

@@ -1,0 +1,99 @@
+import { readFileSync, statSync } from "node:fs";
+import type { ContainerStats } from "../../api/index.ts";
+import { type ContainerRegistry, containerProcesses } from "../../containers/index.ts";
+import { type Clock, compact, inSlices, timeText } from "../../core/index.ts";
+import { inNetnsAt } from "../../linux/kernel/index.ts";
+import type { Controller, Sandbox } from "../../network/cnm/index.ts";
+
+/** Reading one container's stats takes about 0.2 ms. */
+const containersPerSlice = 50;
+
+/** A container's traffic counters, summed over all interfaces except `lo`. */
+export type Traffic = Pick<ContainerStats, "RxBytes" | "RxPackets" | "TxBytes" | "TxPackets">;
+
+/** Returns traffic counters by container name, excluding host-network containers. */
+export async function containerTraffic(controller: Controller): Promise<ReadonlyMap<string, Traffic>> {
+  const traffic = new Map<string, Traffic>();
+  for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
+    for (const sandbox of slice) {
+      const counted = tryRead(() => (sandbox.info().hostNetns ? undefined : trafficIn(sandbox.key)));
+      if (counted !== undefined) traffic.set(sandbox.containerId, counted);
+    }
+  return traffic;
+}
+
+/** Returns stats for all running containers on this host, across all engines. */
+export async function containerStats({
+  controller,
+  registry,
+  clock,
+}: {
+  readonly controller: Controller;
+  readonly registry: Pick<ContainerRegistry, "get">;
+  readonly clock: Clock;
+}): Promise<readonly ContainerStats[]> {
+  const traffic = await containerTraffic(controller);
+  const processes = containerProcesses();
+  const pidOf = (sandbox: Sandbox) =>
+    registry.get(sandbox.id)?.process?.identity.pid ??
+    (sandbox.info().hostNetns ? undefined : processes.get(statSync(sandbox.key).ino));
+  const stats: ContainerStats[] = [];
+  for await (const slice of inSlices(controller.sandboxes(), containersPerSlice))
+    for (const sandbox of slice) {
+      const usage = tryRead(() => usageOf(pidOf(sandbox)));
+      stats.push({
+        Name: sandbox.containerId,
+        Read: timeText(clock.now()),
+        ...traffic.get(sandbox.containerId),
+        ...usage,
+      });
+    }
+  return stats.sort((a, b) => a.Name.localeCompare(b.Name, "en", { numeric: true }));
+}
+
+/** Each /proc/net/dev line has an interface name, 8 receive counters and 8 transmit counters. */
+function trafficIn(netns: string): Traffic {
+  const links = inNetnsAt(netns, () => readFileSync("/proc/thread-self/net/dev", "utf8"))
+    .split("\n")
+    .map((line) => line.trim().split(/[:\s]+/))
+    .filter((fields) => fields.length === 17 && fields[0] !== "lo" && /^\d+$/.test(fields[1] ?? ""));
+  const sum = (column: number) => links.reduce((total, fields) => total + Number(fields[column]), 0);
+  return { RxBytes: sum(1), RxPackets: sum(2), TxBytes: sum(9), TxPackets: sum(10) };
+}
+
+/** Reads cgroup v1 or v2 usage (cgroups(7)). Like Docker, excludes inactive page cache from memory. */
+function usageOf(pid: number | undefined): Pick<ContainerStats, "CpuSeconds" | "MemoryBytes" | "Pids"> {
+  const groups =
+    pid === undefined
+      ? []
+      : readFileSync(`/proc/${pid}/cgroup`, "utf8")
+          .trim()
+          .split("\n")
+          .map((line) => /^\d+:([^:]*):(.*)$/.exec(line) ?? []);
+  const read = (controller: string, file: string, key = "") => {
+    const [, names = "", path] = groups.find(([, list = ""]) => list.split(",").includes(controller)) ?? [];
+    const text =
+      path === undefined
+        ? undefined
+        : tryRead(() => readFileSync(`/sys/fs/cgroup/${names}${path}/${file}`, "utf8"));
+    const [, digits] = new RegExp(`^${key} ?(\\d+)$`, "m").exec(text ?? "") ?? [];
+    return digits === undefined ? undefined : Number(digits);
+  };
+  const [nanoseconds, microseconds] = [read("cpuacct", "cpuacct.usage"), read("", "cpu.stat", "usage_usec")];
+  const memory = read("memory", "memory.usage_in_bytes") ?? read("", "memory.current");
+  const cache =
+    read("memory", "memory.stat", "total_inactive_file") ?? read("", "memory.stat", "inactive_file") ?? 0;
+  return compact({
+    CpuSeconds: nanoseconds === undefined ? microseconds && microseconds / 1e6 : nanoseconds / 1e9,
+    MemoryBytes: memory && Math.max(0, memory - cache),
+    Pids: read("pids", "pids.current") ?? read("", "pids.current"),
+  });
+}
+
+function tryRead<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined; // the container exited, or the cgroup doesn't exist
+  }
+}

@@ -1,0 +1,198 @@
+// Schemas for nodes' trace reports. Everything is size-limited, because a node may be malicious, and so may
+// the containers that name the links and chains.
+
+import { z } from "zod";
+import { DriftItem } from "../../api/index.ts";
+import { listOf, StatusMessage } from "../../cluster/index.ts";
+import { AddressText, MacText } from "../../core/store/index.ts";
+
+/** Caps on probes per trace, containers traced per node, and the other lists in a report. */
+export const limits = { probes: 16, containers: 32, traceEvents: 600, rules: 40, items: 64 } as const;
+
+const Port = z.int().min(0).max(65_535);
+const Count = z.number().min(0);
+
+/** A rule or chain policy that matched a packet. */
+const RuleMatch = z.object({
+  /** The table's family and name, such as `ip filter`. */
+  table: StatusMessage,
+  chain: StatusMessage,
+  /** Unset for a chain policy. */
+  handle: Count.optional(),
+  verdict: z.enum(["accept", "drop", "queue", "continue"]),
+  text: StatusMessage,
+});
+export type RuleMatch = z.infer<typeof RuleMatch>;
+
+/** A packet observed entering or leaving a netfilter hook. */
+const TraceEvent = z.object({
+  /** The probe index. Unset for sampled packets, which may be unrelated traffic. */
+  probe: Count.optional(),
+  direction: z.enum(["there", "back"]),
+  /**
+   * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbour` are
+   * sampled, because rules can't see inside ESP and ARP isn't tied to one probe.
+   */
+  layer: z.enum(["inner", "tunnel", "esp", "neighbour"]),
+  level: z.enum(["link", "bridge", "ip"]),
+  hook: z.enum(["ingress", "prerouting", "input", "forward", "output", "postrouting"]),
+  edge: z.enum(["start", "end"]),
+  in: StatusMessage.optional(),
+  out: StatusMessage.optional(),
+  source: AddressText,
+  destination: AddressText,
+  sourcePort: Port.optional(),
+  destinationPort: Port.optional(),
+  /** Destination MAC address. */
+  mac: MacText.optional(),
+  vni: Count.optional(),
+  /** The size of the IP packet in bytes. */
+  length: Count,
+  /** Rules in other tables that matched the packet before the next trace event. */
+  rules: listOf(RuleMatch, limits.rules),
+});
+export type TraceEvent = z.infer<typeof TraceEvent>;
+
+/** Whether the event is at a hook where network policies evaluate the probe. */
+export function isPolicyHook({ direction, layer, level, hook }: TraceEvent): boolean {
+  return (
+    direction === "there" && layer === "inner" && level === "ip" && (hook === "forward" || hook === "input")
+  );
+}
+
+const TraceLink = z.object({
+  name: StatusMessage,
+  isUp: z.boolean(),
+  hasCarrier: z.boolean(),
+  mtu: Count,
+  mac: MacText.optional(),
+  addresses: listOf(AddressText, limits.items),
+  /** The link's bridge, and whether it is an isolated port on that bridge. */
+  bridge: StatusMessage.optional(),
+  isIsolated: z.boolean(),
+  /** Whether forwarding is enabled for packets arriving on this link. */
+  forwards: z.boolean(),
+  /** The weft network that this bridge or tunnel belongs to. Only tunnels have a VNI. */
+  network: StatusMessage.optional(),
+  vni: Count.optional(),
+  isEncrypted: z.boolean().optional(),
+  /** For a container's veth, the name of its host-side peer. */
+  hostEnd: StatusMessage.optional(),
+  /** Set if the link has a tc filter hook. Filters can consume packets without counting a drop. */
+  hasFilters: z.boolean().optional(),
+  /** A non-default qdisc, with the number of packets it dropped or delayed during the trace. */
+  qdisc: z.object({ kind: StatusMessage, packets: Count }).optional(),
+});
+export type TraceLink = z.infer<typeof TraceLink>;
+
+/** Kernel counters that increased during the trace. Only a hint, since other traffic affects them. */
+export const KernelCounter = z.enum([
+  "reverse path",
+  "checksum",
+  "receive buffer",
+  "no IPsec state",
+  "IPsec policy",
+]);
+export type KernelCounter = z.infer<typeof KernelCounter>;
+
+/** Trace data from one network namespace, either the host's or a container's. */
+const NetnsReport = z.object({
+  /** The container's name. Empty for the host. */
+  container: StatusMessage,
+  /** Why tracing in this namespace stopped early, if it did. */
+  failure: StatusMessage.optional(),
+  traceEvents: listOf(TraceEvent, limits.traceEvents),
+  /** The container's endpoints according to weft's records. */
+  endpoints: listOf(
+    z.object({
+      network: StatusMessage,
+      isOverlay: z.boolean(),
+      /** Set for macvlan and ipvlan. */
+      isOnParent: z.boolean().optional(),
+      mac: MacText.optional(),
+      addresses: listOf(AddressText, limits.items),
+    }),
+    limits.items,
+  ),
+  /** The lists below include only entries relevant to the probes. `routes` omits unroutable IPs. */
+  links: listOf(TraceLink, 2 * limits.items),
+  routes: listOf(
+    z.object({
+      to: AddressText,
+      link: StatusMessage.optional(),
+      gateway: AddressText.optional(),
+      isLocal: z.boolean(),
+    }),
+    limits.items,
+  ),
+  /** `mac` is unset if the neighbor hasn't been resolved. */
+  neighbours: listOf(
+    z.object({ address: AddressText, link: StatusMessage, mac: MacText.optional() }),
+    limits.items,
+  ),
+  /** Tunnel FDB entries. The bridge-side entry for a tunnel has no VTEP. */
+  fdb: listOf(z.object({ link: StatusMessage, mac: MacText, vtep: AddressText.optional() }), limits.items),
+  /** Listening sockets. Unset if the kernel can't list them. */
+  listeners: listOf(
+    z.object({ address: AddressText, port: Port, isIpv6Only: z.boolean(), isFull: z.boolean() }),
+    limits.items,
+  ).optional(),
+  counters: listOf(KernelCounter, limits.items),
+  usesLegacyIptables: z.boolean(),
+  isConntrackFull: z.boolean(),
+});
+export type NetnsReport = z.infer<typeof NetnsReport>;
+
+/** The owner of an address, according to a node's records. */
+const AddressOwner = z.object({
+  address: AddressText,
+  kind: z.enum(["container", "service", "node"]),
+  name: StatusMessage,
+  /** The next four fields are set for remote endpoints. */
+  node: StatusMessage.optional(),
+  network: StatusMessage.optional(),
+  mac: MacText.optional(),
+  vtep: AddressText.optional(),
+  /** Set for WireGuard peers. `isUp` is whether probes succeed over the current path. */
+  wireguard: z.object({ relay: StatusMessage.optional(), isUp: z.boolean() }).optional(),
+});
+export type AddressOwner = z.infer<typeof AddressOwner>;
+
+/** Why network policy denies a connection, and suggested rules to allow it. */
+export const Denial = z.object({
+  client: StatusMessage,
+  server: StatusMessage,
+  reason: StatusMessage,
+  advice: listOf(StatusMessage, 2),
+});
+export type Denial = z.infer<typeof Denial>;
+
+/** A host's policy decision for a probe. `passed` lists the rules that allowed it. */
+const ProbeDecision = z.object({ probe: Count, passed: listOf(StatusMessage, 2), denial: Denial.optional() });
+export type ProbeDecision = z.infer<typeof ProbeDecision>;
+
+/** Everything that one node observed during a trace. */
+export const NodeReport = z.object({
+  /** The host namespace comes first. */
+  namespaces: listOf(NetnsReport, 1 + limits.containers),
+  owners: listOf(AddressOwner, 2 * limits.items),
+  /** Unset if no policy applies. */
+  decisions: listOf(ProbeDecision, limits.probes).optional(),
+  /** The service whose routing mesh port is being probed. */
+  meshService: StatusMessage.optional(),
+  /** Where this host's userland proxy forwards the probed port. */
+  proxyTarget: z.object({ address: AddressText, port: Port }).optional(),
+  /** Drift from the desired state. Unset if the check failed or timed out. */
+  drift: listOf(z.object({ identity: StatusMessage, drift: DriftItem.shape.Drift }), limits.items).optional(),
+});
+export type NodeReport = z.infer<typeof NodeReport>;
+
+/**
+ * A probe's result as seen by its socket. `closed` means the server accepted the connection and closed it
+ * immediately. `stalled` means only the handshake succeeded.
+ */
+export const ProbeOutcome = z.object({
+  result: z.enum(["answered", "closed", "stalled", "silent", "error"]),
+  errno: StatusMessage.optional(),
+});
+export type ProbeOutcome = z.infer<typeof ProbeOutcome>;

@@ -1,0 +1,129 @@
+import type { Questions } from "../../cluster/index.ts";
+import { type Id, isWeftError, WeftError } from "../../core/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import { hasEnded, matchTasks, taskTable, templateTable, whereTasksRun } from "../../services/index.ts";
+import type { TraceDeps } from "./node/trace-deps.ts";
+import { locateRpc } from "./rpcs.ts";
+import type { NameOwner } from "./verdict/names.ts";
+
+/** Where probes are sent from: a container, or the node's host namespace if none is set. */
+export interface TraceSource {
+  readonly node: Id;
+  readonly container?: string | undefined;
+}
+
+/** Per-node timeout for trace RPCs. */
+export const rpcTimeoutMs = 5000;
+
+/**
+ * Resolves a trace source, trying a local container, a task, a node, and then a container on another node.
+ * Throws CONTAINER_NOT_FOUND or AMBIGUOUS_ID.
+ */
+export async function findSource({ node, controller }: TraceDeps, reference: string): Promise<TraceSource> {
+  const { questions, records } = node;
+  const [name = "", hostname] = reference.split("@");
+  const matchesNode = (id: Id) => hostname === undefined || questions.hostnameOf(id) === hostname;
+  const local = matchesNode(questions.own)
+    ? controller.sandboxes().find(({ containerId }) => containerId === name)
+    : undefined;
+  if (local !== undefined)
+    return { node: questions.own, container: local.info().hostNetns ? undefined : name };
+
+  const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
+  const [task] = matchTasks(tasks, name)
+    .filter(
+      (one) =>
+        one.node !== undefined && matchesNode(one.node) && !hasEnded(one) && one.status.state !== "assigned",
+    )
+    .sort(
+      (a, b) =>
+        Number(b.status.state === "running") - Number(a.status.state === "running") ||
+        Number(b.node === questions.own) - Number(a.node === questions.own) ||
+        a.slot - b.slot,
+    );
+  if (task?.node !== undefined) {
+    const template = node.isManager
+      ? templateTable.get(node.manager.store, task.spec.template)
+      : records.get(templateTable, task.spec.template);
+    return { node: task.node, container: template?.container.NetworkMode === "host" ? undefined : task.name };
+  }
+
+  const host = [questions.own, ...records.nodes.map(({ id }) => id)].find(
+    (id) => questions.hostnameOf(id) === reference,
+  );
+  if (host !== undefined) return { node: host };
+
+  const { containers, unreachable } = await locate(questions, name);
+  const found = containers.filter((one) => !one.isAlias && matchesNode(one.node));
+  const [first, second] = found;
+  if (first !== undefined && second === undefined) return first;
+  if (first !== undefined)
+    throw new WeftError(
+      "AMBIGUOUS_ID",
+      `several nodes have a container ${name}: name one, as in ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
+    );
+  const [failed] = node.isManager ? unreachable.filter((one) => matchesNode(one.node)) : [];
+  if (failed !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
+    throw new WeftError(
+      "NODE_UNREACHABLE",
+      `no node that answers has a container ${name}, and ${failed.hostname} was not asked: ${failed.failure}`,
+    );
+  return {
+    node: questions.own,
+    container: byId(controller, reference, whereTasksRun(node, name) ?? adviceOn(node)),
+  };
+}
+
+function adviceOn({ member, isManager }: TraceDeps["node"]): string {
+  const elsewhere =
+    member !== undefined && !isManager ? "; only a manager can start a trace on another node" : "";
+  return `it has to run, and a container of Docker or Podman has to be on one of weft's networks${elsewhere}`;
+}
+
+function byId(controller: Controller, reference: string, advice: string): string {
+  try {
+    if (reference.length >= 12) return controller.sandbox(reference).containerId;
+  } catch (error) {
+    if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
+  }
+  throw new WeftError(
+    "CONTAINER_NOT_FOUND",
+    `no container, service or node is called ${reference}: ${advice}`,
+  );
+}
+
+/** Searches the cluster for a service or container with a name that the source couldn't resolve. */
+export async function findNameOwner(
+  { node, controller }: TraceDeps,
+  source: TraceSource,
+  name: string,
+): Promise<NameOwner | undefined> {
+  const plain = name.replace(/^(tasks|peers)\./, "");
+  const services = controller.services().filter((one) => one.name === plain || one.aliases.includes(plain));
+  const overlays = new Map(node.records.networks.map((overlay) => [overlay.id, overlay.name]));
+  if (services[0] !== undefined)
+    return {
+      text: `service ${services[0].name}`,
+      networks: services.map(({ network }) => ({ name: overlays.get(network) ?? "", isReachable: true })),
+    };
+  const { containers: found } = await locate(node.questions, name);
+  const container = found.find((one) => one.node === source.node) ?? found[0];
+  const isShared = (network: string) =>
+    container?.node === source.node || [...overlays.values()].includes(network);
+  return (
+    container && {
+      text: `container ${container.container} on ${container.hostname}`,
+      networks: container.networks.map((network) => ({ name: network, isReachable: isShared(network) })),
+    }
+  );
+}
+
+async function locate(questions: Questions, name: string) {
+  const responses = await questions.collect(locateRpc, { name }, { nodes: "all", silenceMs: rpcTimeoutMs });
+  return {
+    containers: responses.flatMap(({ node, hostname, items }) =>
+      items.map((item) => ({ ...item, node, hostname })),
+    ),
+    unreachable: responses.filter(({ failure }) => failure !== undefined),
+  };
+}

@@ -1,0 +1,138 @@
+// Tables that set `nftrace` on probes. Veths and tunnels clear the flag, so every hook sets it again.
+
+import { familyOf, protocolNumbers } from "../../../core/index.ts";
+import { nftables } from "../../../linux/kernel/netlink/index.ts";
+import type { TunnelPorts } from "../../../network/drivers/index.ts";
+import type { TraceEvent } from "../evidence.ts";
+import type { ProbeRound } from "../rpcs.ts";
+
+const { jump, limit, match, meta, payload, payloadBits, rules, setMeta } = nftables;
+
+/** A rule that matches a traced packet, along with the packet's probe, direction and layer. */
+export interface Mark extends Pick<TraceEvent, "probe" | "direction" | "layer"> {
+  readonly clauses: readonly nftables.Clause[];
+}
+
+/** The chain that holds one rule per {@link Mark}, in order. */
+export const markChain = "mark";
+
+/** Chains at the lowest and highest priority show whether a packet entered and left each hook. */
+const edges = { start: -(2 ** 31) + 1, end: 2 ** 31 - 2 } as const;
+const hooks = ["prerouting", "input", "forward", "output", "postrouting"] as const;
+
+/** TCP flags (RFC 9293 §3.1), and ICMP protocol numbers and echo types (RFC 792, RFC 4443 §4). */
+const flags = { syn: 0x02, reset: 0x04, push: 0x08 } as const;
+const icmp = { 4: { protocol: 1, there: 8, back: 0 }, 6: { protocol: 58, there: 128, back: 129 } } as const;
+/** Combined size of the UDP, VXLAN and Ethernet headers, and the layout of the inner IP header. */
+const innerIpOffset = 8 + 8 + 14;
+const innerIp = {
+  4: { type: 0x0800, protocolAt: 9, bytes: 20 },
+  6: { type: 0x86dd, protocolAt: 6, bytes: 40 },
+} as const;
+const neighbourDiscovery = { from: 135, to: 136 } as const;
+/** Rate limit for sampled ESP and neighbor discovery packets. */
+const samplesPerSecond = 20;
+
+/** Returns the marks for a table family. Hosts pass `tunnels` to also match encapsulated probes. */
+export function marksFor(
+  round: ProbeRound,
+  family: nftables.TableFamily,
+  tunnels?: TunnelPorts,
+): readonly Mark[] {
+  const probeMarks = round.probes.flatMap(({ address, tag }, probe) =>
+    (["there", "back"] as const).flatMap((direction): Mark[] => {
+      const ip = innerIp[familyOf(address)];
+      const protocol =
+        round.protocol === "icmp" ? icmp[familyOf(address)].protocol : protocolNumbers[round.protocol];
+      const isTagged = (offset: number) => transportMatches(round, { address, tag }, direction, offset);
+      const inner: Mark = {
+        probe,
+        direction,
+        layer: "inner",
+        clauses: [match(meta("l4proto"), "==", protocol), ...isTagged(0)],
+      };
+      if (tunnels === undefined) return [inner];
+      const clauses = [
+        match(payload("udp dport"), "==", { from: tunnels.clear, to: tunnels.encrypted }),
+        match(bytesAt(innerIpOffset - 2, 2), "==", ip.type),
+        match(bytesAt(innerIpOffset + ip.protocolAt, 1), "==", protocol),
+        ...isTagged(innerIpOffset + ip.bytes),
+      ];
+      return [inner, { probe, direction, layer: "tunnel", clauses }];
+    }),
+  );
+  const sample = (layer: Mark["layer"], clause: nftables.Clause): Mark => ({
+    direction: "there",
+    layer,
+    // Scale the limit, because each packet is counted in several chains.
+    clauses: [clause, limit(samplesPerSecond * hooks.length, 1, samplesPerSecond * hooks.length)],
+  });
+  return [
+    ...probeMarks,
+    sample("neighbour", match(payload("icmpv6 type"), "==", neighbourDiscovery)),
+    ...(family === "bridge" ? [sample("neighbour", match(meta("protocol"), "==", "arp"))] : []),
+    ...(tunnels === undefined ? [] : [sample("esp", match(meta("l4proto"), "==", "esp"))]),
+  ];
+}
+
+/** Matches a probe's or reply's transport header, `offset` bytes past the outer transport header. */
+function transportMatches(
+  { protocol, size }: ProbeRound,
+  { address, tag }: ProbeRound["probes"][number],
+  direction: Mark["direction"],
+  offset: number,
+): readonly nftables.Clause[] {
+  if (protocol === "icmp")
+    return [
+      match(bytesAt(offset, 1), "==", icmp[familyOf(address)][direction]),
+      match(bytesAt(offset + 4, 2), "==", tag),
+    ];
+  const hasPort = match(bytesAt(offset + (direction === "there" ? 0 : 2), 2), "==", tag);
+  if (protocol === "udp") return [hasPort];
+  // Trace one packet per connection: the SYN, or for size probes, the large packet after the handshake.
+  const tcpFlags = bytesAt(offset + 13, 1);
+  if (size === undefined)
+    return [hasPort, match(tcpFlags, "has", direction === "there" ? flags.syn : flags.syn | flags.reset)];
+  return [
+    hasPort,
+    direction === "there" ? match(tcpFlags, "has", flags.push) : match(tcpFlags, "lacks", flags.syn),
+  ];
+}
+
+function bytesAt(offset: number, length: number): nftables.Term {
+  return payloadBits("transport", 8 * offset, 8 * length);
+}
+
+/**
+ * Returns a table that only sets the trace flag. Chains are named by hook and edge, such as `input start`. A
+ * netdev table attaches to the `ingress` hook of `devices`.
+ */
+export function markTable(
+  { family, table }: nftables.TableName,
+  marks: readonly Mark[],
+  devices: readonly string[] = [],
+): nftables.TableDefinition {
+  const chains = (family === "netdev" ? (["ingress"] as const) : hooks).flatMap((hook) =>
+    Object.entries(edges).map(([edge, priority]) => {
+      const base = {
+        type: "filter",
+        hook,
+        priority,
+        policy: "accept",
+        ...(family === "netdev" && { devices }),
+      } as const;
+      return [`${hook} ${edge}`, { hook: base, rules: rules(family, [[jump(markChain)]]) }] as const;
+    }),
+  );
+  const marking = rules(
+    family,
+    marks.map(({ clauses }) => [...clauses, setMeta("nftrace", 1)]),
+  );
+  return {
+    family,
+    table,
+    flags: ["owner"],
+    sets: {},
+    chains: { [markChain]: { rules: marking }, ...Object.fromEntries(chains) },
+  };
+}

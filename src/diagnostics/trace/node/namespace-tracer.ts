@@ -1,0 +1,136 @@
+import { maxMessageLength } from "../../../cluster/index.ts";
+import { inNetnsAt, isKernelError, isOwnTable, traceTablePrefix } from "../../../linux/kernel/index.ts";
+import {
+  MulticastSocket,
+  NETLINK_NETFILTER,
+  NetlinkSocket,
+  nftables,
+} from "../../../linux/kernel/netlink/index.ts";
+import type { TunnelPorts } from "../../../network/drivers/index.ts";
+import type { RuleMatch, TraceEvent } from "../evidence.ts";
+import type { ProbeRound } from "../rpcs.ts";
+import { type Mark, markChain, marksFor, markTable } from "./marks.ts";
+import { traceEventsOf } from "./trace-events.ts";
+
+/** Caps the events read, because a container with NET_ADMIN can enable tracing for all its packets. */
+const maxEvents = 20_000;
+
+/**
+ * Marks probes in one network namespace and collects the kernel's trace events. The tables are owned by the
+ * netlink socket, so the kernel deletes them even if this process is killed.
+ */
+export class NamespaceTracer {
+  readonly #socket: NetlinkSocket;
+  readonly #events: MulticastSocket;
+  readonly #table: string;
+  /** Marks, keyed by table family and rule handle. */
+  readonly #marks = new Map<string, Mark>();
+  /** Cached rules of the chains that appear in events. */
+  readonly #chains = new Map<string, readonly nftables.Rule[]>();
+
+  /** Set `host` to trace the host's bridges and tunnels too. Cleans up and throws on KernelError. */
+  constructor(netns: string, round: ProbeRound, host?: { readonly tunnels: TunnelPorts | undefined }) {
+    this.#table = traceTablePrefix + round.id.slice(0, 12);
+    this.#socket = inNetnsAt(netns, () => NetlinkSocket.open(NETLINK_NETFILTER));
+    try {
+      const add = (family: nftables.TableFamily, devices?: readonly string[]) =>
+        this.#addTable(
+          family,
+          marksFor(round, family, family === "bridge" ? undefined : host?.tunnels),
+          devices,
+        );
+      const devices = filteredDevices(this.#socket);
+      add("inet");
+      if (host !== undefined) add("bridge");
+      if (devices.length > 0) add("netdev", devices);
+      this.#events = inNetnsAt(netns, () =>
+        MulticastSocket.open(NETLINK_NETFILTER, [nftables.NFNLGRP_NFTRACE]),
+      );
+    } catch (error) {
+      this.#socket.close();
+      throw error;
+    }
+  }
+
+  /** Returns the events so far, with only decisive rules unless `isVerbose`. Throws KernelError. */
+  traceEvents(
+    linkName: (index: number | undefined) => string | undefined,
+    isVerbose: boolean,
+  ): readonly TraceEvent[] {
+    const events: nftables.NftTraceEvent[] = [];
+    for (const message of this.#events.drain()) {
+      const event = nftables.decodeTraceEvent(message);
+      if (event !== undefined && events.push(event) > maxEvents)
+        throw new Error("the kernel traces too many other packets there");
+    }
+    return traceEventsOf(events, {
+      table: this.#table,
+      markOf: ({ family, handle }) => this.#marks.get(`${family} ${handle}`),
+      matchOf: (event) => this.#matchOf(event, isVerbose),
+      linkName,
+    });
+  }
+
+  /** Deletes the tables. Never rejects. */
+  async close(): Promise<void> {
+    this.#events.close();
+    await this.#socket.closeAsync().catch(() => {}); // the descriptor is closed anyway
+  }
+
+  #addTable(family: nftables.TableFamily, marks: readonly Mark[], devices?: readonly string[]): void {
+    const name = { family, table: this.#table };
+    try {
+      nftables.commit(
+        this.#socket,
+        nftables.createTable(markTable(name, marks, devices), { exclusive: true }),
+      );
+    } catch (error) {
+      // The kernel may not support this family, or a link may be gone. Continue with a less detailed trace.
+      if (family !== "inet" && isKernelError(error, "EOPNOTSUPP", "EAFNOSUPPORT", "ENOENT")) return;
+      throw error;
+    }
+    for (const [at, { handle }] of nftables.listRules(this.#socket, name, markChain).entries()) {
+      const mark = marks[at];
+      if (mark !== undefined) this.#marks.set(`${family} ${handle}`, mark);
+    }
+  }
+
+  #matchOf(event: nftables.NftTraceEvent, isVerbose: boolean): RuleMatch | undefined {
+    const { family, table, chain, type, handle, verdict } = event;
+    const isShown = verdict === "drop" || verdict === "queue" || isVerbose;
+    const mayBeForeignNat = type === "rule" && verdict === "accept" && !isOwnTable(table);
+    if (type === "return" || !(isShown || mayBeForeignNat)) return undefined;
+    const text = type === "policy" ? `policy ${verdict}` : this.#ruleText(event).slice(0, maxMessageLength);
+    if (!isShown && !/nat to|NAT|masquerade|redir/i.test(text)) return undefined;
+    return {
+      table: `${family} ${table}`,
+      chain,
+      handle: type === "policy" ? undefined : handle,
+      verdict,
+      text,
+    };
+  }
+
+  #ruleText({ family, table, chain, handle }: nftables.NftTraceEvent): string {
+    const [name, key] = [{ family, table }, `${family} ${table} ${chain}`];
+    const elementsOf = (set: string) =>
+      nftables
+        .listSets(this.#socket, name)
+        .filter((one) => one.set === set)
+        .flatMap((one) => nftables.listElements(this.#socket, one, one.type));
+    try {
+      const rules = this.#chains.get(key) ?? nftables.listRules(this.#socket, name, chain);
+      this.#chains.set(key, rules);
+      const rule = rules.find((one) => Number(one.handle) === handle);
+      return rule === undefined ? "a rule that is gone now" : nftables.ruleText(rule, elementsOf);
+    } catch {
+      return "a rule that weft cannot read"; // table, chain and handle still identify it
+    }
+  }
+}
+
+/** Returns the links with other `ingress` chains, which see packets before `prerouting`. */
+function filteredDevices(socket: NetlinkSocket): readonly string[] {
+  const chains = nftables.listAllChains(socket).filter(({ table }) => !table.startsWith(traceTablePrefix));
+  return [...new Set(chains.flatMap(({ hook }) => (hook?.hook === "ingress" ? (hook.devices ?? []) : [])))];
+}

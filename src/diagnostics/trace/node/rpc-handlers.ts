@@ -1,0 +1,62 @@
+import { type Id, WeftError } from "../../../core/index.ts";
+import { limits } from "../evidence.ts";
+import { locateRpc, probeRpc, reportRpc, resolveRpc, watchRpc } from "../rpcs.ts";
+import { NodeTracer } from "./node-tracer.ts";
+import { sendProbe } from "./probe.ts";
+import { resolveTarget } from "./resolve-target.ts";
+import { netnsOf, type TraceDeps } from "./trace-deps.ts";
+
+/** Tracing on a node stops after this long, even if the node that requested it has died. */
+const watchMs = 20_000;
+/** Maximum concurrent trace rounds per node. Each one adds some per-packet overhead. */
+const maxWatches = 16;
+
+/** Serves trace RPCs on this host until `signal` aborts. */
+export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
+  const { node, controller, clock } = deps;
+  const { questions } = node;
+  const watches = new Map<Id, { readonly watch: NodeTracer; readonly ended: AbortController }>();
+  const end = async (id: Id) => {
+    const { watch, ended } = watches.get(id) ?? {};
+    watches.delete(id);
+    ended?.abort();
+    await watch?.close();
+  };
+  signal.addEventListener("abort", () => void Promise.all([...watches.keys()].map(end)));
+
+  questions.answer(locateRpc, ({ name }) =>
+    controller.sandboxes().flatMap((sandbox) => {
+      const endpoints = sandbox.endpoints();
+      const isAlias = sandbox.containerId !== name;
+      if (isAlias && !endpoints.some((endpoint) => endpoint.record().aliases.includes(name))) return [];
+      const networks = endpoints.map(({ networkId }) => controller.network(networkId).name);
+      return { container: sandbox.containerId, isAlias, networks: networks.slice(0, limits.items) };
+    }),
+  );
+  questions.answer(resolveRpc, async ({ to, isIpv6, ...sender }) => [
+    await resolveTarget(deps, sender, to, isIpv6),
+  ]);
+  questions.answer(watchRpc, (round) => {
+    if (watches.size >= maxWatches)
+      throw new WeftError("QUOTA_EXCEEDED", `it takes part in ${maxWatches} traces already`);
+    const ended = new AbortController();
+    watches.set(round.id, { watch: new NodeTracer(deps, round), ended });
+    clock.sleep(watchMs, ended.signal).then(
+      () => end(round.id),
+      () => {},
+    ); // canceled by the report
+    return [];
+  });
+  questions.answer(probeRpc, (round) =>
+    Promise.all(round.probes.map((probe) => sendProbe(netnsOf(deps, round), round, probe, clock))),
+  );
+  questions.answer(reportRpc, async (request) => {
+    const watch = watches.get(request.id)?.watch;
+    if (watch === undefined) throw new WeftError("ABORTED", "its watch has ended too early");
+    try {
+      return [await watch.report(request)];
+    } finally {
+      await end(request.id);
+    }
+  });
+}

@@ -1,0 +1,111 @@
+import {
+  addressFromBytes,
+  compact,
+  macFromBytes,
+  parseAddress,
+  protocolNumbers,
+} from "../../../core/index.ts";
+import { traceTablePrefix } from "../../../linux/kernel/index.ts";
+import type { nftables } from "../../../linux/kernel/netlink/index.ts";
+import { limits, type RuleMatch, type TraceEvent } from "../evidence.ts";
+import { type Mark, markChain } from "./marks.ts";
+
+/** Per-namespace lookups that {@link traceEventsOf} uses to decode kernel events. */
+export interface EventDecoder {
+  /** Name of the trace tables. */
+  readonly table: string;
+  /** Returns the mark for a rule in the trace tables. */
+  readonly markOf: (event: nftables.NftTraceEvent) => Omit<Mark, "clauses"> | undefined;
+  /** Describes an event from any other table, or returns undefined to omit it. */
+  readonly matchOf: (event: nftables.NftTraceEvent) => RuleMatch | undefined;
+  readonly linkName: (index: number | undefined) => string | undefined;
+}
+
+/** Per-packet state accumulated across kernel events. */
+interface Packet {
+  headers?: nftables.TracedHeaders | undefined;
+  mark?: Omit<Mark, "clauses"> | undefined;
+  last?: TraceEvent | undefined;
+}
+
+const levels: Partial<Record<nftables.TableFamily, TraceEvent["level"]>> = {
+  netdev: "link",
+  bridge: "bridge",
+};
+
+/**
+ * Converts a namespace's raw nftables events to trace events, in order. Retransmissions are deduplicated,
+ * keeping the latest copy's rule matches. Packets traced by anyone else are ignored.
+ */
+export function traceEventsOf(
+  events: Iterable<nftables.NftTraceEvent>,
+  decoder: EventDecoder,
+): readonly TraceEvent[] {
+  const packets = new Map<number, Packet>();
+  const traceEvents = new Map<string, TraceEvent>();
+  for (const event of events) {
+    const packet = packets.get(event.packet) ?? {};
+    packets.set(event.packet, packet);
+    if (event.table !== decoder.table) {
+      const rules = event.table.startsWith(traceTablePrefix) ? undefined : packet.last?.rules;
+      const match = rules && decoder.matchOf(event);
+      if (rules?.length === limits.rules && match !== undefined) rules.shift(); // the last rule decides
+      if (match !== undefined) rules?.push(match);
+      continue;
+    }
+    packet.headers = event.headers ?? packet.headers;
+    if (event.type === "rule" && event.chain === markChain) packet.mark = decoder.markOf(event);
+    if (event.type !== "policy") continue;
+    const traceEvent = traceEventAt(event, packet, decoder);
+    if (traceEvent !== undefined) traceEvents.set(JSON.stringify({ ...traceEvent, length: 0 }), traceEvent);
+    packets.set(event.packet, { last: traceEvent });
+  }
+  return [...traceEvents.values()];
+}
+
+function traceEventAt(
+  { family, chain }: nftables.NftTraceEvent,
+  { headers, mark, last }: Packet,
+  decoder: EventDecoder,
+): TraceEvent | undefined {
+  const [hook, edge] = chain.split(" ") as [TraceEvent["hook"], TraceEvent["edge"]]; // named by markTable()
+  // NAT can rewrite the port that identifies a probe, so carry its mark over to the end of the hook.
+  const known = mark ?? (edge === "end" && last?.hook === hook ? last : undefined);
+  if (known === undefined || headers === undefined) return undefined;
+  const { probe, direction, layer } = known;
+  const level = levels[family] ?? "ip";
+  return compact({
+    ...{ probe, direction, layer, level, hook, edge },
+    in: decoder.linkName(headers.in),
+    out: decoder.linkName(headers.out),
+    mac:
+      level === "bridge" && headers.link !== undefined
+        ? macFromBytes(headers.link.subarray(0, 6))
+        : undefined,
+    ...packetFields(Buffer.from(headers.network), Buffer.from(headers.transport ?? []), layer),
+    rules: [],
+  });
+}
+
+/** Parses IPv4 (RFC 791 §3.1), IPv6 (RFC 8200 §3), TCP, UDP and VXLAN (RFC 7348 §5) headers. */
+function packetFields(network: Buffer, transport: Buffer, layer: TraceEvent["layer"]) {
+  const version = (network[0] ?? 0) >> 4;
+  const unspecified = parseAddress("0.0.0.0");
+  if (network.length < (version === 6 ? 40 : 20) || (version !== 4 && version !== 6))
+    return { source: unspecified, destination: unspecified, length: 0 }; // ARP
+  const [at, bytes, protocol, length] =
+    version === 4
+      ? [12, 4, network[9], network.readUInt16BE(2)]
+      : [8, 16, network[6], 40 + network.readUInt16BE(4)];
+  const hasPorts =
+    (protocol === protocolNumbers.tcp || protocol === protocolNumbers.udp) && transport.length >= 4;
+  return {
+    source: addressFromBytes(network.subarray(at, at + bytes)),
+    destination: addressFromBytes(network.subarray(at + bytes, at + 2 * bytes)),
+    // Omit the tunnel's source port: it is a flow hash that changes on TCP retransmission.
+    sourcePort: hasPorts && layer === "inner" ? transport.readUInt16BE(0) : undefined,
+    destinationPort: hasPorts ? transport.readUInt16BE(2) : undefined,
+    vni: layer === "tunnel" && transport.length >= 15 ? transport.readUIntBE(12, 3) : undefined,
+    length,
+  };
+}

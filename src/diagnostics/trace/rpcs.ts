@@ -1,0 +1,88 @@
+// The node RPCs that make up a trace, in the order they are called.
+
+import { z } from "zod";
+import { ProbeProtocol } from "../../api/index.ts";
+import { listOf, question, StatusMessage } from "../../cluster/index.ts";
+import { AddressText, IdText } from "../../core/store/index.ts";
+import { Denial, limits, NodeReport, ProbeOutcome } from "./evidence.ts";
+
+/** RPC that finds a node's containers by name or alias. */
+export const locateRpc = question({
+  name: "locate",
+  body: z.object({ name: z.string() }),
+  item: z.object({
+    container: StatusMessage,
+    isAlias: z.boolean(),
+    networks: listOf(StatusMessage, limits.items),
+  }),
+});
+
+/** How the source resolved a name. `other family` means it has no address of the requested family. */
+const Lookup = z.object({
+  result: z.enum(["address", "found", "node", "none", "other family", "failed", "silent"]),
+  addresses: listOf(AddressText, limits.probes),
+  /** Set if `addresses` are IPv4 but the name also has an IPv6 address. */
+  alsoIpv6: z.boolean().optional(),
+  /** The hosts file or name servers that were consulted. */
+  queried: listOf(StatusMessage, limits.items),
+  /** The embedded resolver's upstream servers. Set only if the resolver itself is responding. */
+  upstream: listOf(StatusMessage, limits.items).optional(),
+});
+export type Lookup = z.infer<typeof Lookup>;
+
+/** `tag` is the probe's source port or ICMP echo ID, which trace rules use to match its packets. */
+const Probe = z.object({ address: AddressText, tag: z.int().min(1).max(65_535) });
+export type Probe = z.infer<typeof Probe>;
+
+/** The source, protocol and port of a probe. Without `container`, the host sends it. */
+const Sender = z.object({
+  container: z.string().optional(),
+  protocol: ProbeProtocol,
+  port: z.int().optional(),
+});
+export type Sender = z.infer<typeof Sender>;
+
+const TraceTarget = z.object({
+  lookup: Lookup,
+  /** Set if the name didn't resolve and policy blocks the source from looking it up externally. */
+  denial: Denial.optional(),
+  /** The source's networks. */
+  networks: listOf(StatusMessage, limits.items),
+  /** Set if the target is a VIP or a routing mesh port. */
+  service: z.object({ name: StatusMessage, isVip: z.boolean(), tasks: z.int().min(0) }).optional(),
+  probes: listOf(Probe, limits.probes),
+  hasNoFreePort: z.boolean(),
+  /** The nodes that the probes may pass through. */
+  nodes: listOf(IdText, limits.items),
+});
+export type TraceTarget = z.infer<typeof TraceTarget>;
+
+/** RPC that makes the source node resolve the target and prepare the probes. */
+export const resolveRpc = question({
+  name: "aim",
+  body: Sender.extend({ to: z.string(), isIpv6: z.boolean() }),
+  item: TraceTarget,
+});
+
+/** A batch of concurrent probes. If `size` is set, each is a single packet of that many bytes. */
+const ProbeRound = Sender.extend({
+  id: IdText,
+  node: IdText,
+  probes: z.array(Probe),
+  size: z.int().optional(),
+});
+export type ProbeRound = z.infer<typeof ProbeRound>;
+
+/** RPC that starts tracing on a node. Returns once tracing is active. */
+export const watchRpc = question({ name: "watch", body: ProbeRound, item: z.never() });
+
+/** RPC that makes the source node send the probes. Returns one outcome per probe. */
+export const probeRpc = question({ name: "probe", body: ProbeRound, item: ProbeOutcome });
+
+/** RPC that stops tracing on a node and returns its report for the given probes. */
+export const reportRpc = question({
+  name: "report",
+  body: z.object({ id: IdText, probes: z.array(z.int()), isVerbose: z.boolean(), hasFailed: z.boolean() }),
+  item: NodeReport,
+});
+export type ReportRequest = z.infer<typeof reportRpc.body>;

@@ -1,0 +1,349 @@
+// Explains why a packet left one hook but never reached the next, blaming only what lies between them.
+
+import type { IpAddress } from "../../../core/index.ts";
+import type { TraceLink } from "../evidence.ts";
+import { closedNetwork, dropAfter, firewallDrop } from "./drops.ts";
+import { isExit } from "./path.ts";
+import {
+  capitalized,
+  containerAt,
+  type Frame,
+  hostOf,
+  linkOf,
+  type NetnsView,
+  nameAt,
+  netnsWith,
+  ownerOf,
+  type PathStep,
+  packetText,
+  repairAdvice,
+  routeOf,
+  type TraceContext,
+  type TraceFailure,
+} from "./trace-context.ts";
+import { beyondHost } from "./wire.ts";
+
+/** Explains why a packet vanished on a link or bridge after its last step. Undefined if unknown. */
+export function explainLoss(ctx: TraceContext, steps: readonly PathStep[]): TraceFailure | undefined {
+  const last = steps.at(-1);
+  if (last === undefined) return undefined;
+  const sender =
+    steps.findLast((one) => one.level === "ip" && one.layer === last.layer && isExit(one)) ?? last;
+  const isRedirected = sender.destination !== last.destination; // by br_netfilter
+  const nextHop =
+    (isRedirected ? undefined : routeOf(sender.ns, sender.destination)?.gateway) ?? last.destination;
+  const neighbour = sender.ns.neighbours.find(
+    ({ address, link }) => address === nextHop && link === sender.out,
+  );
+  const owner =
+    last.ns.node.owners.find(({ mac }) => mac !== undefined && mac === last.mac) ?? ownerOf(last.ns, nextHop);
+  const frame: Frame = {
+    ...{ last, sender, nextHop },
+    receiver: netnsWith(ctx, last.ns, nextHop),
+    remote: owner?.vtep === undefined ? undefined : owner,
+    isUnresolved: last === sender && neighbour !== undefined && neighbour.mac === undefined,
+  };
+  const links = linksAhead(frame);
+  return (
+    untranslatedVip(frame) ??
+    brokenLink(frame, links) ??
+    divertedTunnel(frame) ??
+    (isRedirected ? undefined : staleMac(frame, neighbour?.mac)) ??
+    missingEntry(frame) ??
+    isolatedPorts(links, frame) ??
+    tooLarge(ctx, frame, links) ??
+    busyQdisc(frame, links) ??
+    (frame.isUnresolved ? unresolved(ctx, frame) : beyondHost(ctx, frame))
+  );
+}
+
+/** A link on a frame's path, with its namespace. */
+interface PathLink {
+  readonly ns: NetnsView;
+  readonly link: TraceLink;
+}
+
+/** Returns the links between the last trace event and where the next one was expected. */
+function linksAhead({ last, receiver, remote, nextHop, isUnresolved }: Frame): readonly PathLink[] {
+  const { ns } = last;
+  const host = hostOf(ns);
+  const hop = (at: NetnsView | undefined, link: TraceLink | undefined) =>
+    at && link ? [{ ns: at, link }] : [];
+  const own = last.level === "ip" ? linkOf(ns, last.out) : undefined;
+  const port = last.level === "ip" ? linkOf(host, own?.hostEnd) : linkOf(ns, last.in ?? last.out);
+  const bridge = linkOf(host, port?.bridge);
+  const toBridge = [...hop(ns, own), ...(last.level === "ip" ? hop(host, port) : []), ...hop(host, bridge)];
+  if (own?.hostEnd !== undefined && !isUnresolved) return toBridge;
+
+  const network = (bridge ?? own)?.network;
+  if (remote !== undefined || (receiver !== undefined && receiver.node !== ns.node && network !== undefined))
+    return [
+      ...toBridge,
+      ...hop(
+        host,
+        host?.links.find((link) => link.vni !== undefined && link.network === network),
+      ),
+    ];
+  const iface = receiver && interfaceOf(receiver, nextHop);
+  return [
+    ...toBridge,
+    ...hop(receiver && hostOf(receiver), linkOf(receiver && hostOf(receiver), iface?.hostEnd)),
+    ...hop(receiver, iface),
+  ];
+}
+
+/** Returns the interface that has `address`, or is supposed to. */
+function interfaceOf({ links, endpoints }: NetnsView, address: IpAddress): TraceLink | undefined {
+  const { mac } = endpoints.find(({ addresses }) => addresses.includes(address)) ?? {};
+  return (
+    links.find(({ addresses }) => addresses.includes(address)) ??
+    links.find((link) => mac !== undefined && link.mac === mac)
+  );
+}
+
+function linkText({ ns, link }: PathLink): string {
+  if (ns.container !== "") return `${link.name} in ${ns.name}`;
+  const container = containerAt(ns, link.name);
+  const role = container
+    ? `the host's end of ${container.name}'s interface`
+    : link.network && `the ${link.vni ? "tunnel" : "bridge"} of network ${link.network}`;
+  return `${link.name} on ${ns.name}${role ? `, ${role},` : ""}`;
+}
+
+function untranslatedVip({ sender: { ns, destination } }: Frame): TraceFailure | undefined {
+  const owner = ownerOf(ns, destination);
+  if (owner?.kind !== "service") return undefined;
+  if (ns.container !== "")
+    if (
+      ns.node.drift?.some((one) => one.identity.includes("weft-services")) ||
+      routeOf(ns, destination)?.gateway === undefined
+    )
+      return {
+        cause: "missing-vip",
+        verdict: `${ns.name} lacks the rule that leads the VIP ${destination} to a task of service ${owner.name}.`,
+        ...repairAdvice(ns),
+      };
+  return {
+    cause: "no-shared-network",
+    verdict: `${destination} is a VIP of service ${owner.name}, and only the containers on its network reach it.`,
+    advice: "Start from such a container, or publish the service's port.",
+  };
+}
+
+function brokenLink(
+  { receiver, nextHop, last }: Frame,
+  links: readonly PathLink[],
+): TraceFailure | undefined {
+  const failure = (hop: PathLink, what: string, advice = repairAdvice(hop.ns)): TraceFailure => ({
+    cause: hop.link.vni === undefined ? "link-down" : "tunnel-down",
+    verdict: `The link ${linkText(hop)} ${what}.`,
+    ...advice,
+  });
+  const down = links.find(({ link }) => !link.isUp);
+  if (down !== undefined) return failure(down, "is down");
+  const isPort = ({ ns, link }: PathLink) =>
+    link.vni !== undefined || containerAt(ns, link.name) !== undefined;
+  const detached = links.find(
+    (one) => one.ns.container === "" && isPort(one) && one.link.bridge === undefined,
+  );
+  if (detached !== undefined) return failure(detached, "is no port of a bridge");
+  const unplugged = links.find(({ link }) => !link.hasCarrier && link.network === undefined);
+  if (unplugged !== undefined)
+    return failure(unplugged, "has no carrier", { advice: "See whether its other end is up." });
+  if (
+    receiver === undefined ||
+    receiver.container === "" ||
+    receiver.failure !== undefined ||
+    receiver.node !== last.ns.node
+  )
+    return undefined;
+  const iface = interfaceOf(receiver, nextHop);
+  if (iface === undefined)
+    return {
+      cause: "link-down",
+      verdict: `${receiver.name} has lost its interface with the address ${nextHop}.`,
+      ...repairAdvice(receiver),
+    };
+  return iface.addresses.includes(nextHop) ? undefined : missingAddress(receiver, nextHop);
+}
+
+export function missingAddress(ns: NetnsView, address: IpAddress): TraceFailure {
+  return {
+    cause: "missing-address",
+    verdict: `${ns.name} has lost its address ${address}.`,
+    ...repairAdvice(ns),
+  };
+}
+
+/** Detects a packet that policy routing diverted, since other evidence covers only the usual route. */
+function divertedTunnel({ sender }: Frame): TraceFailure | undefined {
+  const { ns, layer, out, destination } = sender;
+  const usual = routeOf(ns, destination)?.link;
+  if (layer !== "tunnel" || !isExit(sender) || usual === undefined || usual === out) return undefined;
+  return {
+    cause: "not-seen",
+    verdict: `${capitalized(packetText(sender))} has left ${ns.name} by ${out}, although the usual route to ${destination} leads by ${usual}. It was not seen again.`,
+    advice: `A rule of the routing has chosen that link: see \`ip rule\` on ${ns.name}.`,
+  };
+}
+
+function staleMac(
+  { sender, nextHop, receiver, remote }: Frame,
+  known: string | undefined,
+): TraceFailure | undefined {
+  const real =
+    (receiver && interfaceOf(receiver, nextHop)?.mac) ??
+    (remote?.address === nextHop ? remote.mac : undefined);
+  if (known === undefined || real === undefined || known === real) return undefined;
+  const { ns, out } = sender;
+  return {
+    cause: "stale-mac",
+    verdict: `${ns.name} sends the packets for ${nextHop} to the MAC address ${known}, but ${receiver?.name ?? remote?.name} has ${real}.`,
+    advice: `Run \`ip neighbour delete ${nextHop} dev ${out}\` ${ns.container === "" ? "on" : "in"} ${ns.name}. If the entry returns, something else has this address too.`,
+  };
+}
+
+/** Overlays don't learn MACs, so a remote endpoint needs an entry on both the bridge and the tunnel. */
+function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame): TraceFailure | undefined {
+  const host = hostOf(last.ns);
+  if (host === undefined || last.layer !== "inner" || (last.level === "ip" && !isUnresolved))
+    return undefined;
+  if (remote === undefined)
+    return receiver === undefined || receiver.node === host.node || receiver.container === ""
+      ? undefined
+      : {
+          cause: "missing-entry",
+          verdict: `${receiver.name} runs on ${receiver.node.name}, but ${host.name} has not heard of it.`,
+          advice:
+            "`weft status` says whether gossip passes between the two nodes, and `weft network inspect -v` what each has heard.",
+        };
+  const tunnel = host.links.find(({ vni, network }) => vni !== undefined && network === remote.network);
+  if (tunnel === undefined)
+    return {
+      cause: "tunnel-down",
+      verdict: `${host.name} has no tunnel for network ${remote.network}.`,
+      ...repairAdvice(host),
+    };
+  const entries = host.fdb.filter(({ link, mac }) => link === tunnel.name && mac === remote.mac);
+  const missing = [
+    [!entries.some(({ vtep }) => vtep === undefined), "the bridge has no FDB entry"],
+    [
+      isUnresolved && !host.neighbours.some(({ address, mac }) => address === nextHop && mac !== undefined),
+      "the bridge has no neighbour entry",
+    ],
+    [!isUnresolved && !entries.some(({ vtep }) => vtep !== undefined), "the tunnel has no FDB entry"],
+  ].find(([isMissing]) => isMissing);
+  return (
+    missing && {
+      cause: "missing-entry",
+      verdict: `On ${host.name}, ${missing[1]} for ${remote.name} on network ${remote.network}.`,
+      ...repairAdvice(host),
+    }
+  );
+}
+
+function isolatedPorts(links: readonly PathLink[], { last }: Frame): TraceFailure | undefined {
+  const ports = [
+    ...links.map(({ link }) => link),
+    linkOf(last.ns, last.level === "bridge" ? last.in : undefined),
+  ];
+  const [one, other] = ports.filter((link) => link?.isIsolated);
+  if (one === undefined || other === undefined) return undefined;
+  const host = hostOf(last.ns);
+  const { drift, name } = last.ns.node;
+  if (drift?.every(({ identity }) => !identity.includes(one.name) && !identity.includes(other.name)))
+    return closedNetwork(linkOf(host, one.bridge)?.network);
+  return {
+    cause: "isolated",
+    verdict: `On ${name}, the bridge's ports ${one.name} and ${other.name} are isolated.`,
+    ...(drift === undefined
+      ? { advice: "See whether their network has the option enable_icc=false." }
+      : repairAdvice(last.ns)),
+  };
+}
+
+function tooLarge(
+  { isLarge }: TraceContext,
+  { last }: Frame,
+  links: readonly PathLink[],
+): TraceFailure | undefined {
+  // Skip the sender's link, where the packet would be fragmented. Prefer ports, as a bridge inherits their
+  // lowest MTU.
+  const bottleneck = links
+    .filter(({ ns, link }) => link.mtu < last.length && !(ns === last.ns && last.level === "ip"))
+    .toSorted((a, b) => Number(a.link.bridge === undefined) - Number(b.link.bridge === undefined))
+    .at(0);
+  if (!isLarge || bottleneck === undefined) return undefined;
+  return {
+    cause: "mtu",
+    verdict: `The link ${linkText(bottleneck)} has an MTU of ${bottleneck.link.mtu}, and ${packetText(last)} has ${last.length} bytes. Small packets pass.`,
+    advice: `Give all links of the network the same MTU. For weft's own links, \`weft drift --repair\` on ${bottleneck.ns.node.name} does so.`,
+    repairNode: bottleneck.ns.node.id,
+  };
+}
+
+/** Upper bound on probes plus retries. A higher drop count may consist entirely of other traffic. */
+const maxProbePackets = 20;
+
+function busyQdisc({ last, isUnresolved }: Frame, links: readonly PathLink[]): TraceFailure | undefined {
+  const busy = links.find(({ link }) => link.qdisc !== undefined);
+  if (busy?.link.qdisc === undefined) return undefined;
+  const { kind, packets } = busy.link.qdisc;
+  if (packets > maxProbePackets)
+    return {
+      cause: "not-seen",
+      verdict: `${capitalized(packetText(last))} was not seen beyond ${linkText(busy)} whose qdisc ${kind} has dropped or held back ${packets} packets of all its traffic meanwhile.`,
+      advice: `Try again when the link is less busy. \`tc -s qdisc show dev ${busy.link.name}\` shows the qdisc.`,
+    };
+  return {
+    cause: "qdisc",
+    verdict: `The qdisc ${kind} of ${linkText(busy)} has dropped or held back ${packets} packets while ${isUnresolved ? "the question for the MAC address" : packetText(last)} got lost there.`,
+    advice: `\`tc -s qdisc show dev ${busy.link.name}\` shows it. Remove it or its filters, or raise its limits.`,
+  };
+}
+
+function unresolved(ctx: TraceContext, { sender, nextHop, receiver }: Frame): TraceFailure {
+  const { ns } = sender;
+  for (const other of [ns, hostOf(ns), receiver?.node === ns.node ? receiver : undefined])
+    for (const sample of other?.traceEvents.filter(({ layer }) => layer === "neighbour") ?? []) {
+      const rule = dropAfter(sample);
+      const isRelated =
+        sample.length === 0 ? !nextHop.includes(":") : [sender.source, nextHop].includes(sample.source);
+      if (other && rule && isRelated && !rule.table.includes("weft-"))
+        return firewallDrop(ctx, other, sample, rule);
+    }
+  const protocol = nextHop.includes(":") ? "neighbour discovery" : "ARP";
+  const name = nameAt(ctx, ns, nextHop);
+  if (name === nextHop)
+    return {
+      cause: "unused-address",
+      verdict: `Nobody has the address ${nextHop}: ${ns.name} gets no answer to ${protocol} on ${sender.out}.`,
+      advice: "Use a name instead: a container's address changes when it is started anew.",
+    };
+  const container = [ns, receiver].find((one) =>
+    one?.endpoints.some(
+      ({ isOnParent, addresses }) => isOnParent && addresses.includes(one === ns ? sender.source : nextHop),
+    ),
+  );
+  if (container && receiver?.node === ns.node && [ns, receiver].some((one) => one.container === ""))
+    return {
+      cause: "isolated",
+      verdict: `${container.name} is on a macvlan or ipvlan network, and Linux passes nothing between such a container and its own host.`,
+      advice: `Connect ${container.name} to a bridge network too.`,
+    };
+  const isHost =
+    receiver === undefined
+      ? ownerOf(ns, nextHop)?.kind === "node"
+      : receiver.container === "" && receiver.node !== ns.node;
+  return isHost
+    ? {
+        cause: "underlay",
+        verdict: `${name} does not answer ${protocol} from ${ns.name} for ${nextHop}.`,
+        advice: `See whether ${name} runs, and whether the network between the two works.`,
+      }
+    : {
+        cause: "not-seen",
+        verdict: `${name} has the address ${nextHop}, but ${ns.name} gets no answer to ${protocol}.`,
+        advice: `Look for rules of arptables or ebtables, and at the sysctl arp_ignore in ${name}.`,
+      };
+}

@@ -1,0 +1,282 @@
+import type { Trace, TraceHop } from "../../../api/index.ts";
+import { listenerFor, whyNotListening } from "../../../containers/index.ts";
+import { resolverAddress } from "../../../core/index.ts";
+import { formatSocketAddress } from "../../../network/ports/index.ts";
+import { dropAfter, spoofedSource } from "./drops.ts";
+import { hopsOf, locationOf, ruleLine } from "./hops.ts";
+import { missingAddress } from "./lost-frame.ts";
+import { hasArrived, isExit, pathOf } from "./path.ts";
+import { badChecksum, explainStop, noRoute, positionText } from "./stops.ts";
+import {
+  contextOf,
+  destinationText,
+  type Evidence,
+  netnsWith,
+  type PathStep,
+  routeOf,
+  sourceText,
+  type TraceContext,
+  type TraceFailure,
+} from "./trace-context.ts";
+
+/** Maximum number of drifted objects listed per node. */
+const maxDrift = 3;
+
+/** Turns a probe's evidence into a list of hops and a verdict. This is a pure function. */
+export function evaluateTrace(evidence: Evidence, isVerbose: boolean): Trace {
+  const ctx = contextOf(evidence);
+  const [forward, back] = [pathOf(ctx, "there"), pathOf(ctx, "back")];
+  const isAnswered = ctx.outcome.result === "answered" || ctx.outcome.result === "closed";
+  const stop = isAnswered ? undefined : stopOf(ctx, forward, back);
+  const Hops = [...hopsOf(ctx, forward, isVerbose), ...listenerHop(forward.at(-1))];
+  if (stop === undefined || stop.last?.direction === "back") Hops.push(...hopsOf(ctx, back, isVerbose));
+  if (stop === undefined)
+    return { Reachable: true, ...success(ctx, forward.at(-1)), Hops, OtherFindings: [...untracedNodes(ctx)] };
+  const { cause, verdict, advice } = stop.failure;
+  return {
+    Reachable: false,
+    Cause: cause,
+    Verdict: verdict,
+    Advice: advice,
+    Hops: [...Hops, lastHop(ctx, stop, isVerbose)],
+    OtherFindings: [
+      ...laterProblems(ctx, forward),
+      ...driftOf(ctx, stop.failure),
+      ...untracedNodes(ctx, stop.failure.quotedError),
+    ],
+  };
+}
+
+/** If the probe ended at a weft proxy, returns that node and the proxy's backend. */
+export function proxyReached(evidence: Evidence) {
+  const last = pathOf(contextOf(evidence), "there").at(-1);
+  const target = last && hasArrived(last) && last.ns.container === "" ? last.ns.node.proxyTarget : undefined;
+  return last && target && listenerOf(last) && { node: last.ns.node, ...target };
+}
+
+/** Returns the probe as it left its source, after any VIP translation. */
+export function packetSent(evidence: Evidence): PathStep | undefined {
+  const ctx = contextOf(evidence);
+  return pathOf(ctx, "there").find((step) => step.ns === ctx.source && isExit(step));
+}
+
+const stalled: TraceFailure = {
+  cause: "not-seen",
+  verdict: "The server answers the handshake, but not the packet after it.",
+  advice: "Look for a firewall on the way that does not accept established connections.",
+  detail: "the packet after the handshake",
+};
+
+/** Where and why a probe or its reply stopped. */
+interface Stop {
+  readonly last: PathStep | undefined;
+  readonly failure: TraceFailure;
+}
+
+/** Returns undefined for a delivered but unanswered datagram, since many UDP servers don't reply. */
+function stopOf(
+  ctx: TraceContext,
+  forward: readonly PathStep[],
+  back: readonly PathStep[],
+): Stop | undefined {
+  const [arrival, reply] = [forward.at(-1), back.at(-1)];
+  if (ctx.outcome.result === "stalled") return { last: reply ?? arrival, failure: stalled };
+  if (arrival === undefined) return { last: undefined, failure: neverSent(ctx) };
+  const isReplyLost = reply !== undefined && !hasArrived(reply);
+  // A reply proves that the probe made it through any untraced namespaces.
+  const hasPassed =
+    hasArrived(arrival) || (isReplyLost && isExit(arrival) && dropAfter(arrival) === undefined);
+  if (!hasPassed) return { last: arrival, failure: explainStop(ctx, forward, forward, arrival) };
+  const noListener = hasArrived(arrival) ? notListening(arrival) : undefined;
+  if (noListener !== undefined) return { last: arrival, failure: noListener };
+  if (isReplyLost)
+    return { last: reply, failure: spoofedSource(ctx, forward) ?? explainStop(ctx, forward, back, reply) };
+  if (reply !== undefined && ctx.outcome.result === "silent")
+    return { last: reply, failure: replyIgnored(forward, reply) };
+  const failure = notAnswered(ctx, arrival);
+  return failure && { last: arrival, failure };
+}
+
+function neverSent(ctx: TraceContext): TraceFailure {
+  const { source, address, outcome, nodes, container } = ctx;
+  const reason = nodes[0]?.failure ?? source?.failure;
+  if (source === undefined || reason !== undefined)
+    return {
+      cause: "not-seen",
+      verdict: `The probe got no answer, and ${container || nodes[0]?.name} could not be watched: ${reason}.`,
+      quotedError: reason,
+      advice: "Try again.",
+    };
+  const lost = source.endpoints
+    .flatMap(({ addresses }) => addresses)
+    .find(
+      (own) =>
+        own.includes(":") === address.includes(":") &&
+        !source.links.some(({ addresses }) => addresses.includes(own)),
+    );
+  const failure = noRoute(ctx, { ns: source }, address);
+  if (lost !== undefined && failure.cause !== "link-down") return missingAddress(source, lost);
+  if (routeOf(source, address) === undefined || outcome.errno === "EADDRNOTAVAIL") return failure;
+  return {
+    cause: "not-seen",
+    verdict: `The probe has reached no hook of ${source.name}${outcome.errno === undefined ? "" : `: the kernel says ${outcome.errno}`}.`,
+    advice: "Look there for IPsec policies and rules of the routing, by `ip xfrm policy` and `ip rule`.",
+  };
+}
+
+function listenerOf({ ns, destination, destinationPort = 0 }: PathStep) {
+  return listenerFor(ns.listeners ?? [], destination, destinationPort);
+}
+
+function notListening(arrival: PathStep): TraceFailure | undefined {
+  const { ns, destination, destinationPort } = arrival;
+  const why =
+    ns.listeners &&
+    destinationPort !== undefined &&
+    whyNotListening(ns.listeners, destination, destinationPort);
+  if (!why) return undefined;
+  const isOtherAddress = ns.listeners?.some(
+    ({ address, port }) => port === destinationPort && address !== resolverAddress,
+  );
+  const onHost = `Publish the port, or start a server on ${ns.name}. ${ns.name} has no port ${destinationPort} of a container or a service at this address.`;
+  return {
+    cause: "no-listener",
+    verdict: `${ns.name} ${why}.`,
+    advice: isOtherAddress
+      ? `Let the server listen on all addresses: ${destination.includes(":") ? "::" : "0.0.0.0"}.${ns.container === "" ? " If it is a published port, leave the address out of -p." : ""}`
+      : ns.container === ""
+        ? onHost
+        : "Use the port on which its server listens, or see why the server does not run.",
+    detail: `nobody listens on ${destinationText(arrival)}`,
+  };
+}
+
+function notAnswered(ctx: TraceContext, arrival: PathStep): TraceFailure | undefined {
+  const { ns, source } = arrival;
+  const { result, errno } = ctx.outcome;
+  if (
+    result === "silent" &&
+    (listenerOf(arrival)?.isFull || (ctx.protocol === "udp" && ns.counters.includes("receive buffer")))
+  )
+    return {
+      cause: "full-queue",
+      verdict: `The server in ${ns.name} does not take what comes to ${destinationText(arrival)}, so its queue is full.`,
+      advice: "It hangs, or it is overloaded. Look at its log.",
+      detail: "the listener's queue is full",
+    };
+  if (routeOf(ns, source) === undefined) {
+    const failure = noRoute(ctx, arrival, source);
+    const lead = failure.cause === "link-down" ? "The probe arrives." : "The probe arrives, but";
+    return { ...failure, verdict: `${lead} ${failure.verdict}`, detail: "no route back" };
+  }
+  if (errno === "ECONNREFUSED")
+    return {
+      cause: "refused",
+      verdict: `${ns.name} refuses the probe to ${destinationText(arrival)}.`,
+      advice: "See whether its server listens there, and on all interfaces.",
+    };
+  const garbled = badChecksum(arrival);
+  const isUsual = ctx.protocol === "udp" && result === "silent" && !ns.counters.includes("IPsec policy");
+  if (garbled !== undefined || isUsual) return garbled;
+  return {
+    cause: "not-seen",
+    verdict: `The probe arrives in ${ns.name}, which sends no answer.`,
+    advice:
+      ctx.protocol === "icmp"
+        ? "It may ignore pings, by a sysctl. Try a port."
+        : "Look there for filters on the socket, IPsec policies, and rules of the routing.",
+  };
+}
+
+function replyIgnored(forward: readonly PathStep[], reply: PathStep): TraceFailure {
+  const [sent = reply] = forward;
+  if (sourceText(reply) === destinationText(sent))
+    return (
+      badChecksum(reply) ?? {
+        cause: "not-seen",
+        verdict: `The answer arrives in ${reply.ns.name}, whose kernel does not take it.`,
+        advice: "Try again.",
+      }
+    );
+  return {
+    cause: "foreign-source",
+    verdict: `The answer comes from ${sourceText(reply)}, but the probe went to ${destinationText(sent)}. So ${reply.ns.name} ignores it.`,
+    advice:
+      "The server has to answer from the address that was asked, and the answer has to pass the same NAT as the probe.",
+  };
+}
+
+function success(ctx: TraceContext, last: PathStep | undefined): Pick<Trace, "Verdict" | "Advice"> {
+  const { container, nodes, address, port, protocol, outcome, isLarge } = ctx;
+  const target =
+    port === undefined ? `${address}, by ping` : `${formatSocketAddress(address, port)}/${protocol}`;
+  const name = last && hasArrived(last) ? `${last.ns.name} at ` : "";
+  const reaches = `${container || nodes[0]?.name} reaches ${name}${target}${isLarge && last ? `, also with ${last.length} bytes` : ""}.`;
+  if (outcome.result === "closed")
+    return {
+      Verdict: `${reaches} The server has closed the connection at once.`,
+      Advice: "A proxy does so if it does not reach its own server.",
+    };
+  if (outcome.result === "answered") return { Verdict: reaches, Advice: "" };
+  return {
+    Verdict: `${reaches} The server has not answered, as many UDP servers do not, so the way back was not seen.`,
+    Advice: "",
+  };
+}
+
+function listenerHop(last: PathStep | undefined): readonly TraceHop[] {
+  const listener = last && hasArrived(last) ? listenerOf(last) : undefined;
+  if (last === undefined || listener === undefined) return [];
+  return [
+    {
+      ...locationOf(last),
+      Step: "listener",
+      Text: formatSocketAddress(listener.address, listener.port),
+      Rules: [],
+    },
+  ];
+}
+
+function lastHop({ nodes, container }: TraceContext, { last, failure }: Stop, isVerbose: boolean): TraceHop {
+  const Node = nodes[0]?.name ?? "";
+  const PathStep = last && dropAfter(last) ? "dropped" : failure.cause === "not-seen" ? "not seen" : "lost";
+  if (last === undefined)
+    return {
+      Node,
+      Namespace: container || Node,
+      Direction: "forward",
+      Step: PathStep,
+      Text: "before it was sent",
+      Rules: [],
+    };
+  const Text = failure.detail ?? (hasArrived(last) ? "after it has arrived" : positionText(last));
+  return { ...locationOf(last), Step: PathStep, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
+}
+
+/** Returns any further problems that the probe would have hit at its target. */
+function laterProblems(ctx: TraceContext, forward: readonly PathStep[]): readonly string[] {
+  const last = forward.findLast(({ layer }) => layer === "inner");
+  const target = last && !hasArrived(last) ? netnsWith(ctx, last.ns, last.destination) : undefined;
+  if (last === undefined || target === undefined || target.container === "") return [];
+  return notListening({ ...last, ns: target })?.verdict.split("\n") ?? [];
+}
+
+function driftOf({ namespaces }: TraceContext, { repairNode }: TraceFailure): readonly string[] {
+  return [...new Set(namespaces.map(({ node }) => node))]
+    .filter(({ id }) => id !== repairNode)
+    .flatMap(({ name, drift }) => {
+      if (drift === undefined)
+        return `${name} may differ from weft's plan: the comparison has failed or taken too long. \`weft drift\` there shows it.`;
+      const listed = drift.slice(0, maxDrift).map((one) => `${one.identity} is ${one.drift}`);
+      const more = drift.length > maxDrift ? ", and more" : "";
+      return drift.length === 0
+        ? []
+        : `${name} differs from weft's plan: ${listed.join("; ")}${more}. \`weft drift\` there lists it.`;
+    });
+}
+
+function untracedNodes({ nodes }: TraceContext, quotedError?: string): readonly string[] {
+  return nodes.flatMap(({ name, failure }) =>
+    failure === undefined || failure === quotedError ? [] : `${name} was not seen: ${failure}.`,
+  );
+}

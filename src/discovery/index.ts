@@ -1,5 +1,0 @@
-// A read-only subset of the Docker API, used by Traefik and Prometheus for service discovery.
-// Start with discovery-socket.ts.
-// May import: services, cluster, api, kernel, core.
-
-export { DiscoverySocket } from "./discovery-socket.ts";

@@ -1,0 +1,90 @@
+import { isIpv4, isIpv6, WeftError } from "../../core/index.ts";
+import { type EndpointRecord, handedOverLink, type Network } from "../../network/cnm/index.ts";
+import { formatPort, type JoinRequest } from "./messages.ts";
+
+/** Network label that makes Docker list exposed but unpublished ports, which Traefik relies on. */
+const exposedPortsLabel = "weft.docker.list-exposed-ports";
+
+/**
+ * Who publishes a container's ports on a network. Plugins can't report port bindings to Docker. However, if
+ * no network gives the container a gateway, Docker attaches it to `docker_gwbridge` and publishes the ports
+ * there.
+ */
+export type Publisher = "docker" | "weft" | "nobody";
+
+/**
+ * Decides who publishes an endpoint's ports. `weftPublishes` is the endpoint's opt-in. Throws INVALID_PORT if
+ * Docker would bind all addresses on a network that is restricted to one.
+ */
+export function publisherOf(
+  network: Pick<Network, "name" | "publishesPorts" | "publishing" | "info">,
+  { published, exposes }: JoinRequest["Options"],
+  weftPublishes: boolean,
+): Publisher {
+  const { mode, hostAddress } = network.publishing() ?? {};
+  // In routed mode, ports are opened on the container's address, so replies must leave via this network.
+  const isRouted = Object.values(mode ?? {}).includes("routed");
+  if (weftPublishes || isRouted) return published.length > 0 ? "weft" : "nobody";
+  if (!network.publishesPorts) return "nobody";
+  const wildcard = published.find(({ HostIP }) => HostIP === "");
+  if (hostAddress !== undefined && hostAddress !== "0.0.0.0" && wildcard !== undefined)
+    throw new WeftError(
+      "INVALID_PORT",
+      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would use all addresses: use -p ${formatPort({ ...wildcard, HostIP: hostAddress })}`,
+    );
+  const listsExposed = exposes && network.info().labels[exposedPortsLabel] === "true";
+  return published.length > 0 || listsExposed ? "docker" : "nobody";
+}
+
+/**
+ * Throws INVALID_PORT if the container's other networks use a different publisher. `weftPorts` lists the
+ * ports that weft publishes on them, or is undefined if none can publish. The result doesn't depend on the
+ * order in which Docker connects networks, which is random.
+ */
+export function checkOnePublisher(
+  { name }: Pick<Network, "name">,
+  publisher: Publisher,
+  weftPorts: readonly string[] | undefined,
+): void {
+  if (weftPorts === undefined || publisher === "nobody" || (publisher === "weft") === weftPorts.length > 0)
+    return;
+  throw new WeftError(
+    "INVALID_PORT",
+    `cannot publish ports both on network ${name} and on the container's other networks, because one of them is routed: leave one out, or the ports`,
+  );
+}
+
+/**
+ * Returns the prefix that makes Docker name an interface `ifname`. Docker appends the lowest free index, so
+ * this throws INVALID_OPTION unless the name ends in a single 0.
+ */
+export function prefixFor(ifname: string): string {
+  const [, prefix] = /^(.*\D)0$/.exec(ifname) ?? [];
+  if (prefix !== undefined) return prefix;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid interface name ${JSON.stringify(ifname)}: Docker lets a plugin choose only names that end in a single 0, such as lan0`,
+  );
+}
+
+/** RouteType of a directly connected route. */
+const connectedRoute = 1;
+
+/** Builds the Join response for an endpoint. `prefix` is the user's interface name prefix. */
+export function joinResponse(endpoint: EndpointRecord, publisher: Publisher, prefix: string | undefined) {
+  const { interfacePrefix = "eth", gateways = [], defaultOnLink = [] } = endpoint.join?.answer ?? {};
+  const InterfaceName = { SrcName: handedOverLink(endpoint), DstPrefix: prefix ?? interfacePrefix };
+  // Omit all gateways: even an IPv6 one stops Docker 28 from publishing ports.
+  if (publisher === "docker") return { InterfaceName };
+  return {
+    InterfaceName,
+    Gateway: gateways.find(isIpv4),
+    GatewayIPv6: gateways.find(isIpv6),
+    StaticRoutes: defaultOnLink.map((family) => ({
+      Destination: family === 4 ? "0.0.0.0/0" : "::/0",
+      RouteType: connectedRoute,
+    })),
+    // Docker skips endpoints with this flag when choosing a gateway, so set it only if there is none.
+    DisableGatewayService: gateways.length === 0,
+  };
+}

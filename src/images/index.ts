@@ -1,7 +1,0 @@
-// Local image store. skopeo fetches and unpacks images; weft tracks their names and deletes unused layers.
-// Start with images.ts.
-// May import: api, runtime, ports, kernel, store, core.
-
-export { ImageHealth, type ImageRecord } from "./image-record.ts";
-export { Images, type LocalDocker, type UnusedImage } from "./images.ts";
-export * from "./registry/index.ts";

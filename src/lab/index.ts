@@ -1,7 +1,0 @@
-// `weft lab`: simulates hosts with containers that each run a daemon and share a virtual switch.
-// Start with lab.ts.
-// May import: api, runtime, kernel, core.
-
-export { createLab, Lab, type LabNodeState } from "./lab.ts";
-export type { LabNode } from "./lab-node.ts";
-export { maxNodes } from "./switch.ts";

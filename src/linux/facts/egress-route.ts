@@ -1,0 +1,45 @@
+import type { Family, IpAddress } from "../../core/index.ts";
+import { isOwnLink } from "../kernel/index.ts";
+import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
+import { type HostLink, readHostLink } from "./host-link.ts";
+
+const { getLink, listAddresses, listLinks, routeTo } = rtnetlink;
+
+/** The host's route to the Internet. */
+export interface EgressRoute {
+  readonly link: HostLink;
+  /** Next hop. Absent if the default route has no gateway, as on a tunnel. */
+  readonly gateway?: IpAddress | undefined;
+  /** Source address of outgoing packets. */
+  readonly source?: IpAddress | undefined;
+}
+
+/** Addresses of a.root-servers.net, used to find the default route since they have no specific route. */
+const probeTargets = { 4: "198.41.0.4", 6: "2001:503:ba3e::2:30" } as Readonly<Record<Family, IpAddress>>; // both are valid
+
+/** Looks up the route to the Internet. Returns undefined if there is none. Throws KernelError. */
+export function readEgressRoute(socket: NetlinkSocket, family: Family): EgressRoute | undefined {
+  const route = routeTo(socket, probeTargets[family]);
+  const name = route?.link === undefined ? undefined : getLink(socket, route.link)?.name;
+  const link = name === undefined ? undefined : readHostLink(socket, name);
+  if (link === undefined) return undefined;
+  return { link, gateway: route?.gateway ?? route?.via, source: route?.preferredSource };
+}
+
+/** Returns the outgoing interface for an address, or undefined if unroutable. Throws KernelError. */
+export function readLinkTo(socket: NetlinkSocket, address: IpAddress): string | undefined {
+  const link = routeTo(socket, address)?.link;
+  return link === undefined ? undefined : getLink(socket, link)?.name;
+}
+
+/**
+ * Returns the non-weft links that are down but have an IPv4 address. IPv6 isn't checked because the kernel
+ * removes IPv6 addresses when a link goes down. Throws KernelError.
+ */
+export function readDownLinks(socket: NetlinkSocket): readonly string[] {
+  const withAddress = new Set(listAddresses(socket, { family: 4 }).map(({ link }) => link));
+  const links = listLinks(socket).filter(
+    (link) => !link.up && withAddress.has(link.index) && !isOwnLink(link),
+  );
+  return links.map(({ name }) => name);
+}

@@ -1,0 +1,100 @@
+import { readdirSync, readFileSync, readlinkSync } from "node:fs";
+import { type Family, familyOf, unprintable } from "../../core/index.ts";
+import { inNetns, isKernelError, isOwnLink } from "../kernel/index.ts";
+import { type NetlinkSocket, rtnetlink } from "../kernel/netlink/index.ts";
+
+const { listLinks, listNamespaceIds, namespaceIdOf } = rtnetlink;
+
+/** An entry in /proc/net/udp. */
+interface UdpSocket {
+  readonly inode: string;
+  readonly uid: string;
+}
+
+/**
+ * Describes the processes and tunnels using a UDP port in the `netnsFd` namespace, excluding weft's tunnels.
+ * `socket` must be in the same namespace. Throws KernelError.
+ */
+export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: number): readonly string[] {
+  const hasPort = ({ kind }: rtnetlink.Link) => kind?.kind === "vxlan" && kind.port === port;
+  const here = listLinks(socket, { kind: "vxlan" }).filter(
+    (link) => hasPort(link) && link.lowerNetnsId === undefined,
+  );
+  const links = [
+    ...here.filter((link) => !isOwnLink(link)).map(({ name }) => `the VXLAN link ${name}`),
+    ...movedTunnels(socket, netnsFd)
+      .filter((link) => hasPort(link) && !isOwnLink(link))
+      .map(({ name }) => `the VXLAN link ${name} in another network namespace`),
+  ];
+  // A VXLAN link that is up binds the wildcard address, so no process can use the port in that family.
+  const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
+  const sockets = ([4, 6] as const)
+    .filter((family) => !linkFamilies.includes(family))
+    .flatMap((family) => inNetns(netnsFd, () => udpSockets(family, port)));
+  const owners = socketOwners(sockets);
+  const unknown = sockets.length > 0 && links.length + owners.length === 0;
+  return [...links, ...owners, ...(unknown ? ["a socket of the kernel or of a container"] : [])];
+}
+
+function familyOfTunnel({ kind }: rtnetlink.Link): Family {
+  const address = kind?.kind === "vxlan" ? (kind.local ?? kind.remote) : undefined;
+  return address === undefined ? 4 : familyOf(address);
+}
+
+/**
+ * Returns the VXLAN links that were created on the host and then moved to another namespace, as Docker Swarm
+ * does. Their sockets stay on the host and may be shared with weft's tunnels.
+ */
+function movedTunnels(socket: NetlinkSocket, netnsFd: number): readonly rtnetlink.Link[] {
+  const links = listNamespaceIds(socket).flatMap((netnsId) => {
+    try {
+      return listLinks(socket, { kind: "vxlan", netnsId });
+    } catch (error) {
+      // The namespace was just destroyed, or is owned by an ancestor user namespace.
+      if (isKernelError(error, "EINVAL", "EACCES")) return [];
+      throw error;
+    }
+  });
+  const host = namespaceIdOf(socket, netnsFd); // the dumps assign the host an ID if a link uses it
+  return links.filter(({ lowerNetnsId }) => lowerNetnsId !== undefined && lowerNetnsId === host);
+}
+
+/** Returns the sockets bound to `port` in the calling thread's namespace. */
+function udpSockets(family: Family, port: number): readonly UdpSocket[] {
+  const text = tryRead(() => readFileSync(`/proc/thread-self/net/udp${family === 4 ? "" : 6}`, "utf8"));
+  return (text ?? "").split("\n").flatMap((line) => {
+    // Columns: sl local_address rem_address st queues timer retransmits uid timeout inode
+    const [, local = "", , , , , , uid = "", , inode = ""] = line.trim().split(/\s+/);
+    return Number.parseInt(local.split(":")[1] ?? "", 16) === port ? [{ inode, uid }] : [];
+  });
+}
+
+/** Describes one owning process per socket, skipping sockets that no process has open. */
+function socketOwners(sockets: readonly UdpSocket[]): readonly string[] {
+  const wanted = new Map(sockets.map(({ inode, uid }) => [`socket:[${inode}]`, uid]));
+  const found = new Set<string>();
+  for (const pid of readdirSync("/proc").filter((name) => /^\d+$/.test(name))) {
+    if (wanted.size === 0) break;
+    for (const fd of tryRead(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
+      const target = tryRead(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? "";
+      const uid = wanted.get(target);
+      if (wanted.delete(target)) found.add(`the program ${nameOf(pid)} (pid ${pid}, uid ${uid})`);
+    }
+  }
+  return [...found];
+}
+
+/** Returns a process name sanitized for logging, since a process can set its name to anything. */
+function nameOf(pid: string): string {
+  const name = tryRead(() => readFileSync(`/proc/${pid}/comm`, "utf8")) ?? "";
+  return name.trim().replace(new RegExp(unprintable, "gu"), "?");
+}
+
+/** Returns undefined on error: processes can exit or close files at any time, and IPv6 may be absent. */
+function tryRead<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch {
+    return undefined;
+  }
+}

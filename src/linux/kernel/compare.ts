@@ -1,0 +1,128 @@
+import { deepEqual } from "../../core/index.ts";
+import { normalValueOf } from "./identities.ts";
+import { boundTableName, exposedTableName, policyTableName, serviceTableName } from "./marks.ts";
+import type { TableDefinition } from "./netlink/nftables/index.ts";
+import type { KernelObject, LinkObject, LinkSpec } from "./objects.ts";
+
+/**
+ * What it takes to bring an existing object to its desired state:
+ *
+ * - `none`: it already matches.
+ * - `in-place`: it can be updated in place.
+ * - `rebuild`: it is replaced in a single step, losing any objects it contains.
+ * - `recreate`: it must be deleted and created again.
+ */
+export type Difference = "none" | "in-place" | "rebuild" | "recreate";
+
+/** Compares two objects with the same identity. Properties left undefined in `wanted` match any value. */
+export function compare(wanted: KernelObject, found: KernelObject): Difference {
+  if (wanted.kind === "link" && found.kind === "link") return compareLinks(wanted, found);
+  if (wanted.kind === "nft-element" && found.kind === "nft-element") {
+    if (deepEqual(wanted.element, found.element) || deepEqual(normalValueOf(wanted), normalValueOf(found)))
+      return "none";
+    // Update these in place, so that they don't go missing between the delete and create phases. A service
+    // change spans many namespaces, and a container is unprotected without its policy element.
+    return [serviceTableName, boundTableName, exposedTableName, policyTableName].includes(wanted.table)
+      ? "in-place"
+      : "recreate";
+  }
+  if (wanted.kind === "nft-table" && found.kind === "nft-table") {
+    return sameTable(wanted.definition, found.definition) ? "none" : "rebuild";
+  }
+  if (wanted.kind === "wireguard-device" && found.kind === "wireguard-device")
+    return wanted.port === found.port && wanted.publicKey === found.publicKey ? "none" : "in-place";
+  if (found.kind === "wireguard-peer" && found.search === undefined) return "none";
+  if (wanted.kind === "netns" || wanted.kind === "ipsec-state" || deepEqual(wanted, found)) return "none";
+  switch (wanted.kind) {
+    case "file":
+    case "sysctl":
+    case "port":
+    case "route":
+    case "fdb":
+    case "neighbour":
+    case "ipsec-policy":
+    case "wireguard-peer":
+    case "wireguard-route":
+    case "accept-rule":
+      return "in-place";
+    default:
+      return "recreate";
+  }
+}
+
+function compareLinks(wanted: LinkObject, found: LinkObject): Difference {
+  if (wanted.handedOver === true) return "none";
+  // Adopted and moved links only need the right name, regardless of type. A moved link's original name isn't
+  // always known, because it looks like an adopted link when read back from the kernel.
+  if (wanted.spec.type === "moved" && found.spec.type === "moved")
+    return wanted.spec.from === found.spec.from ? "none" : "recreate";
+  if (wanted.spec.type === "adopted" || wanted.spec.type === "moved") return "none";
+  if (wanted.spec.type !== found.spec.type) return "recreate";
+  if (wanted.spec.type === "veth" && found.spec.type === "veth") {
+    const { netns, name, mac } = wanted.spec.peer;
+    const peer = found.spec.peer;
+    if (netns !== peer.netns || name !== peer.name || (mac !== undefined && mac !== peer.mac))
+      return "recreate";
+  }
+  const specs = compareSpecs(wanted.spec, found.spec);
+  if (specs === "recreate") return specs;
+  const same =
+    specs === "none" &&
+    sameIfWanted(wanted.mtu, found.mtu) &&
+    sameIfWanted(wanted.mac, found.mac) &&
+    sameIfWanted(wanted.alias, found.alias);
+  return same ? "none" : "in-place";
+}
+
+/**
+ * Compares two link specs of the same type. The macvlan or ipvlan mode can be changed in place, except to or
+ * from passthru, which requires exclusive use of the parent.
+ */
+function compareSpecs(wanted: LinkSpec, found: LinkSpec): Difference {
+  if (deepEqual(wanted, found)) return "none";
+  if (wanted.type === "vlan" || wanted.type === "vxlan") return "recreate";
+  if (wanted.type === "macvlan" && found.type === "macvlan") {
+    const isPassthru = wanted.mode === "passthru" || found.mode === "passthru";
+    return isPassthru || wanted.parent !== found.parent ? "recreate" : "in-place";
+  }
+  if (wanted.type === "ipvlan" && found.type === "ipvlan")
+    return wanted.parent === found.parent ? "in-place" : "recreate";
+  return "none";
+}
+
+function sameIfWanted<T>(wanted: T | undefined, found: T | undefined): boolean {
+  return wanted === undefined || wanted === found;
+}
+
+/**
+ * Compares two tables. If the table has `kept` chains, which hold user-managed rules, the following are
+ * ignored:
+ *
+ * - the rules in those chains;
+ * - sets and chains that weft did not define, because user rules may depend on them;
+ * - the table comment, which the kernel can't change on an existing table.
+ */
+function sameTable(wanted: TableDefinition, found: TableDefinition): boolean {
+  if (deepEqual(wanted, found)) return true;
+  const isShared = Object.values(wanted.chains).some(({ kept }) => kept);
+  return isShared && deepEqual(managedPart(wanted, wanted), managedPart(found, wanted));
+}
+
+/** Returns the part of a table to compare. Includes unknown base chains, since they see traffic directly. */
+function managedPart({ family, table, flags, sets, chains }: TableDefinition, wanted: TableDefinition) {
+  const named = Object.entries(sets).filter(([set]) => wanted.sets[set] !== undefined);
+  const compared = Object.entries(chains).filter(
+    ([chain, { hook }]) => wanted.chains[chain] !== undefined || hook !== undefined,
+  );
+  const withoutKept = compared.map(([chain, definition]) => [
+    chain,
+    wanted.chains[chain]?.kept ? "kept" : definition,
+  ]);
+  return {
+    family,
+    table,
+    flags,
+    sets: Object.fromEntries(named),
+    chains: Object.fromEntries(withoutKept),
+  };
+}

@@ -1,0 +1,34 @@
+// Typed kernel objects, netlink bindings, and an in-memory kernel for tests and `weft plan`.
+// Start with objects.ts.
+// May import: core.
+
+export { renewBindMount } from "./bind-mount.ts";
+export * from "./compare.ts";
+export { connectionState, segmentsOf } from "./connection-state.ts";
+export * from "./datagram-batch.ts";
+export * from "./descriptors.ts";
+export * from "./identities.ts";
+export * from "./kernel.ts";
+export * from "./kernel-error.ts";
+export * from "./marks.ts";
+export * from "./memory/memory-kernel.ts";
+export { chainForAcceptRule } from "./native/accept-rules.ts";
+export { holdTable } from "./native/held-table.ts";
+export { ipvlanFlagOf, vxlanSettings } from "./native/link-specs.ts";
+export { LinuxKernel } from "./native/linux-kernel.ts";
+export { type AddressGuard, type HeldAddress, noGuard } from "./neighbors/address-guard.ts";
+export { type AddressProbe, AddressProber } from "./neighbors/address-prober.ts";
+export {
+  type ConnectedSocket,
+  type ListeningSocket,
+  listConnectedSockets,
+  listListeners,
+} from "./netlink/listeners.ts";
+export * from "./netns.ts";
+export * from "./objects.ts";
+export { type CapturedPacket, PacketCapture, snapLength } from "./packet-capture.ts";
+export { canPing, findPathMtu, internetChecksum, type ProbePath } from "./path-mtu.ts";
+export { openPseudoTerminal, setTerminalSize } from "./pseudo-terminal.ts";
+export * from "./sockets.ts";
+export * as sys from "./syscalls.ts";
+export { hasOwnUserNamespace, mappedIds, openOwnerOfNetns } from "./user-namespace.ts";

@@ -1,0 +1,172 @@
+import { familyOf } from "../../../../core/index.ts";
+import { isKernelError } from "../../kernel-error.ts";
+import { attribute, attributes } from "../attributes.ts";
+import {
+  type NetlinkMessage,
+  type NetlinkRequest,
+  NLM_F_CREATE,
+  NLM_F_EXCL,
+  splitNfgenmsg,
+  withNfgenmsg,
+} from "../message.ts";
+import type { NetlinkSocket } from "../socket.ts";
+import { u32be } from "../wire.ts";
+import {
+  decodeFlow,
+  type Flow,
+  familyNumber,
+  flowAttributes,
+  IPCTNL_MSG_CT_DELETE,
+  IPCTNL_MSG_CT_GET_STATS,
+  IPCTNL_MSG_CT_NEW,
+  messageType,
+  TCP_CONNTRACK_ESTABLISHED,
+  tupleToWire,
+} from "./flow.ts";
+import { type FlowFilter, type FlowHints, flowDump, flowPrefilter, matchesFlow } from "./flow-filter.ts";
+
+/** Maximum requests per datagram, chosen so that the receive buffer can hold an error for each. */
+const batchSize = 1000;
+
+/** Returns the flows in the socket's namespace that match the filter. Throws KernelError. */
+export function listFlows(socket: NetlinkSocket, filter: FlowFilter = {}): Flow[] {
+  return socket.dump(flowDump(filter), matching(filter));
+}
+
+/**
+ * Like {@link listFlows}, but runs on another thread, because the kernel scans the flows of all namespaces
+ * (about 10 ms with default settings). If `hints` is given, most non-matching flows are skipped without
+ * decoding, though a few may remain.
+ */
+export function listFlowsAsync(
+  socket: NetlinkSocket,
+  filter: FlowFilter,
+  hints?: FlowHints,
+): Promise<Flow[]> {
+  const matches = matching(filter);
+  if (hints === undefined) return socket.dumpAsync(flowDump(filter), matches);
+  const prefilter = flowPrefilter(hints);
+  return socket.dumpAsync(flowDump(filter), (message) =>
+    prefilter(message.payload) ? matches(message) : undefined,
+  );
+}
+
+/** Either a random sample of up to `max` flows, or a superset of the flows that match the hints. */
+export type FlowSelection = { readonly max: number } | FlowHints;
+
+/** Reads part of a possibly huge conntrack table. The socket can't be reused. Rejects with KernelError. */
+export async function selectFlows(socket: NetlinkSocket, selection: FlowSelection): Promise<Flow[]> {
+  const count = countFlows(socket);
+  if (count === 0) return [];
+  if (!("max" in selection)) return listFlowsAsync(socket, {}, selection);
+  if (count !== undefined && count <= selection.max) return listFlowsAsync(socket, {});
+  const flows = socket.partialDump(flowDump({}), decodeFlow, selection.max);
+  return flows.filter((flow) => flow !== undefined).slice(0, selection.max);
+}
+
+function matching(filter: FlowFilter): (message: NetlinkMessage) => Flow | undefined {
+  return (message) => {
+    const flow = decodeFlow(message);
+    return flow !== undefined && matchesFlow(filter, flow) ? flow : undefined;
+  };
+}
+
+/** CTA_STATS_GLOBAL_*. */
+const statistics = attributes({ entries: attribute(1, u32be) });
+
+/**
+ * Returns the number of flows in the socket's namespace, or undefined if the kernel doesn't report it. This
+ * is cheap because the kernel maintains a counter. Throws KernelError.
+ */
+export function countFlows(socket: NetlinkSocket): number | undefined {
+  const request: NetlinkRequest = {
+    type: messageType(IPCTNL_MSG_CT_GET_STATS),
+    flags: 0,
+    call: "IPCTNL_MSG_CT_GET_STATS",
+    object: "flows",
+    body: withNfgenmsg(familyNumber(undefined), 0, statistics, {}),
+  };
+  return socket.get(request, (message) => statistics.read(splitNfgenmsg(message).attributes).entries, []);
+}
+
+/**
+ * Builds a request that deletes exactly this flow. Fails with ENOENT if the flow has ended, even if a new
+ * flow with a different ID has the same addresses and ports.
+ *
+ * The ID is a hash of the original tuple and the entry's memory address (nf_ct_get_id in
+ * net/netfilter/nf_conntrack_core.c). A client that reuses a port often gets the same ID even when NAT picks
+ * a different target, so the request matches on the reply tuple.
+ */
+export function deleteFlow({ id, original, reply, zone }: Flow): NetlinkRequest {
+  const { source, destination, protocol } = original;
+  return {
+    type: messageType(IPCTNL_MSG_CT_DELETE),
+    flags: 0,
+    call: "IPCTNL_MSG_CT_DELETE",
+    object: `flow ${source} ${destination} protocol ${protocol}`,
+    body: withNfgenmsg(familyNumber(familyOf(source)), 0, flowAttributes, {
+      reply: tupleToWire(reply),
+      id,
+      zone,
+    }),
+  };
+}
+
+/** Deletes the flows. Returns the number of flows that still existed. Throws KernelError. */
+export function deleteFlows(socket: NetlinkSocket, flows: readonly Flow[]): number {
+  let deleted = 0;
+  for (let at = 0; at < flows.length; at += batchSize) {
+    for (const outcome of socket.request(flows.slice(at, at + batchSize).map(deleteFlow))) {
+      if (outcome === undefined) deleted++;
+      else if (!isKernelError(outcome, "ENOENT")) throw outcome;
+    }
+  }
+  return deleted;
+}
+
+/** An established TCP connection that conntrack isn't tracking. `zone` applies to both directions. */
+export type UntrackedFlow = Pick<Flow, "original" | "zone">;
+
+/** IPS_SEEN_REPLY, IPS_ASSURED and IPS_CONFIRMED. */
+const openStatus = 0x2 | 0x4 | 0x8;
+/** IP_CT_TCP_FLAG_BE_LIBERAL and its mask, needed since the sequence numbers and windows are unknown. */
+const liberal = 0x0808;
+/** Default value of nf_conntrack_tcp_timeout_established. */
+const establishedSeconds = 432_000;
+
+function addFlow({ original, zone }: UntrackedFlow): NetlinkRequest {
+  const { source, destination, protocol, sourcePort, destinationPort } = original;
+  const reply = {
+    source: destination,
+    destination: source,
+    protocol,
+    sourcePort: destinationPort,
+    destinationPort: sourcePort,
+  };
+  return {
+    type: messageType(IPCTNL_MSG_CT_NEW),
+    flags: NLM_F_CREATE | NLM_F_EXCL,
+    call: "IPCTNL_MSG_CT_NEW",
+    object: `flow from ${source} to ${destination}`,
+    body: withNfgenmsg(familyNumber(familyOf(source)), 0, flowAttributes, {
+      original: tupleToWire(original),
+      reply: tupleToWire(reply),
+      status: openStatus,
+      protocolInfo: {
+        tcp: { state: TCP_CONNTRACK_ESTABLISHED, originalFlags: liberal, replyFlags: liberal },
+      },
+      timeout: establishedSeconds,
+      zone,
+    }),
+  };
+}
+
+/**
+ * Adds conntrack entries for established connections. Existing entries are left unchanged, whichever
+ * direction they were recorded in. Throws KernelError.
+ */
+export function addFlows(socket: NetlinkSocket, flows: readonly UntrackedFlow[]): void {
+  for (let at = 0; at < flows.length; at += batchSize)
+    for (const outcome of socket.request(flows.slice(at, at + batchSize).map(addFlow)))
+      if (outcome !== undefined && !isKernelError(outcome, "EEXIST")) throw outcome;
+}

@@ -1,0 +1,153 @@
+// Lists listening and connected sockets using sock_diag(7).
+
+import { addressFromBytes, type IpAddress, protocolNumbers } from "../../../core/index.ts";
+import { inNetnsAt } from "../netns.ts";
+import * as sys from "../syscalls.ts";
+import { attribute, attributes } from "./attributes.ts";
+import type { NetlinkMessage, NetlinkRequest } from "./message.ts";
+import { NetlinkSocket } from "./socket.ts";
+import { bool8, bytes, padding, struct, u8, u16be, u32 } from "./wire.ts";
+
+const NETLINK_SOCK_DIAG = 4;
+const SOCK_DIAG_BY_FAMILY = 20;
+/** Listening socket states: TCP_LISTEN, or TCP_CLOSE for unconnected UDP (include/net/tcp_states.h). */
+const listenState = { tcp: 10, udp: 7 } as const;
+const TCP_ESTABLISHED = 1;
+
+/** struct inet_diag_req_v2 and struct inet_diag_msg from include/uapi/linux/inet_diag.h. */
+const query = struct({
+  family: u8,
+  protocol: u8,
+  extensions: padding(2),
+  states: u32,
+  port: u16be,
+  id: padding(46),
+});
+const diagMsg = struct({
+  family: u8,
+  state: padding(3),
+  port: u16be,
+  peerPort: u16be,
+  address: { ...bytes, size: 16 },
+  peer: { ...bytes, size: 16 },
+  rest: padding(16),
+  waiting: u32,
+  backlog: u32,
+  owner: padding(8),
+});
+/** INET_DIAG_SKV6ONLY. */
+const diagAttributes = attributes({ isIpv6Only: attribute(11, bool8) });
+
+/** A listening TCP socket or an unconnected UDP socket. */
+export interface ListeningSocket {
+  /** 0.0.0.0 or :: for a wildcard bind. A :: socket also accepts IPv4 unless `isIpv6Only` is set. */
+  readonly address: IpAddress;
+  readonly port: number;
+  readonly isIpv6Only: boolean;
+  /** True if the TCP accept queue is full, so new connections are being dropped. */
+  readonly isFull: boolean;
+}
+
+/** Containers can open any number of sockets, so cap the sockets read per family and the ports queried. */
+const limits = { listeners: 200, connections: 20_000, ports: 8 } as const;
+
+/**
+ * Returns the listening sockets in the namespace at `netnsPath`. If there are too many, returns a partial
+ * list that includes those on `ports`, or undefined if there are also too many ports to query individually.
+ * Throws KernelError.
+ */
+export function listListeners(
+  netnsPath: string,
+  protocol: "tcp" | "udp",
+  ports: readonly number[],
+): readonly ListeningSocket[] | undefined {
+  const some = listenersOn(netnsPath, protocol, 0);
+  if (some.length <= limits.listeners) return some;
+  if (new Set(ports).size > limits.ports) return undefined;
+  return [...[...new Set(ports)].flatMap((port) => listenersOn(netnsPath, protocol, port)), ...some];
+}
+
+/** Port 0 matches all ports. */
+function listenersOn(netnsPath: string, protocol: "tcp" | "udp", wanted: number): readonly ListeningSocket[] {
+  const selection = { protocol, states: 1 << listenState[protocol], port: wanted };
+  return listSockets(netnsPath, selection, limits.listeners, ({ payload }): ListeningSocket => {
+    const { family, port, address, waiting, backlog } = diagMsg.read(payload);
+    const { isIpv6Only = false } = diagAttributes.read(payload.subarray(diagMsg.size));
+    return {
+      address: addressOf(family, address),
+      port,
+      isIpv6Only,
+      isFull: protocol === "tcp" && waiting > backlog,
+    };
+  });
+}
+
+/** An established TCP socket. */
+export interface ConnectedSocket {
+  readonly address: IpAddress;
+  readonly port: number;
+  readonly peer: IpAddress;
+  readonly peerPort: number;
+  /**
+   * A heuristic, since the kernel doesn't record which side connected. True if there is a listener on the
+   * local port, or if only the peer's port is ephemeral.
+   */
+  readonly isServer: boolean;
+}
+
+/** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
+const minEphemeralPort = 32_768;
+
+/** Returns a namespace's established TCP connections, up to a fixed limit. Throws KernelError. */
+export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
+  const selection = {
+    protocol: "tcp",
+    states: (1 << TCP_ESTABLISHED) | (1 << listenState.tcp),
+    port: 0,
+  } as const;
+  const sockets = listSockets(netnsPath, selection, limits.connections, ({ payload }) => {
+    const { family, address, port, peer, peerPort } = diagMsg.read(payload);
+    return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort };
+  });
+  const served = new Set(sockets.filter(({ peerPort }) => peerPort === 0).map(({ port }) => port));
+  return sockets
+    .filter(({ peerPort }) => peerPort !== 0)
+    .map((one) => ({
+      ...one,
+      isServer: served.has(one.port) || (one.port < minEphemeralPort && one.peerPort >= minEphemeralPort),
+    }));
+}
+
+function addressOf(family: number, bytes: Uint8Array): IpAddress {
+  // Java binds IPv4 addresses on IPv6 sockets, using the mapped form ::ffff:127.0.0.1.
+  const isMapped = Buffer.from(bytes).toString("hex").startsWith("00000000000000000000ffff");
+  return addressFromBytes(family === sys.AF_INET ? bytes.subarray(0, 4) : bytes.subarray(isMapped ? 12 : 0));
+}
+
+/** Returns up to `limit` sockets per address family. `states` is a bitmask of socket states. */
+function listSockets<T>(
+  netnsPath: string,
+  {
+    protocol,
+    states,
+    port,
+  }: { readonly protocol: "tcp" | "udp"; readonly states: number; readonly port: number },
+  limit: number,
+  decode: (message: NetlinkMessage) => T,
+): readonly T[] {
+  const request = (family: number): NetlinkRequest => ({
+    type: SOCK_DIAG_BY_FAMILY,
+    flags: 0,
+    call: "SOCK_DIAG_BY_FAMILY",
+    object: `${protocol} sockets`,
+    body: (writer) => query.write(writer, { family, protocol: protocolNumbers[protocol], states, port }),
+  });
+  return [sys.AF_INET, sys.AF_INET6].flatMap((family) => {
+    const socket = inNetnsAt(netnsPath, () => NetlinkSocket.open(NETLINK_SOCK_DIAG));
+    try {
+      return socket.partialDump(request(family), decode, limit);
+    } finally {
+      socket.close();
+    }
+  });
+}

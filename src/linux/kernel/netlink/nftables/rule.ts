@@ -1,0 +1,139 @@
+import { compact } from "../../../../core/index.ts";
+import { attribute, attributes, nested } from "../attributes.ts";
+import { NLM_F_APPEND, NLM_F_CREATE } from "../message.ts";
+import { bytes, type Codec, text, u32be, u64be } from "../wire.ts";
+import type { ChainName } from "./chain.ts";
+import type { Register } from "./codecs.ts";
+import type { Change } from "./commit.ts";
+import { addElements, type SetElement } from "./element.ts";
+import { type Expression, expressionList } from "./expressions/index.ts";
+import { describe, type MessageName, request, type TableFamily, type TableName } from "./protocol.ts";
+import { type SetType, setRequest } from "./set.ts";
+import { commentOf, commentUserdata } from "./userdata.ts";
+
+/** A lookup in an anonymous set, as in `tcp dport { 80, 443 }`. The set is deleted with its rule. */
+export interface AnonymousLookup {
+  readonly kind: "lookup-anonymous";
+  /** Omits `size`, because an anonymous set never grows. */
+  readonly type: Pick<SetType, "key" | "data" | "interval">;
+  /** Sorted by encoded key; see {@link sortElements}. */
+  readonly elements: readonly SetElement[];
+  readonly from: Register;
+  readonly into?: Register;
+  readonly inverted?: true;
+}
+
+/** One step in a rule definition. */
+export type RuleStep = Expression | AnonymousLookup;
+
+/** A rule's steps and comment, without the kernel-assigned handle. */
+export interface RuleDefinition {
+  readonly steps: readonly RuleStep[];
+  readonly comment?: string;
+}
+
+/** A rule as the kernel reports it. */
+export interface Rule extends ChainName {
+  /** ID used to replace or delete the rule. Unique within the table and never reused. */
+  readonly handle: bigint;
+  /** Handle of the previous rule in the chain. */
+  readonly position?: bigint;
+  readonly expressions: readonly Expression[];
+  readonly comment?: string;
+}
+
+/** Codec for the NFTA_RULE_* attributes. */
+export const ruleAttributes = attributes({
+  table: attribute(1, text),
+  chain: attribute(2, text),
+  handle: attribute(3, u64be),
+  position: attribute(6, u64be),
+  expressions: nested(4, expressionList),
+  userdata: attribute(7, bytes),
+  id: attribute(9, u32be),
+});
+
+type Wire = typeof ruleAttributes extends Codec<infer T> ? T : never;
+
+/** Decodes a {@link Rule} from message attributes. */
+export function ruleFromWire(family: TableFamily, wire: Wire): Rule {
+  return {
+    family,
+    table: wire.table ?? "",
+    chain: wire.chain ?? "",
+    handle: wire.handle ?? 0n,
+    expressions: wire.expressions ?? [],
+    ...compact({ position: wire.position, comment: commentOf(wire.userdata) }),
+  };
+}
+
+/** Where to insert a rule: at the start of the chain or next to a given handle. Omit to append. */
+export type InsertAt = "first" | { readonly after: bigint } | { readonly before: bigint };
+
+/** Identifies a rule. */
+export interface RuleName extends ChainName {
+  readonly handle: bigint;
+}
+
+const describeRules = (name: ChainName) => describe("rule in chain", name, name.chain);
+const describeRule = (name: RuleName) => describe("rule", name, name.chain, `handle ${name.handle}`);
+
+/** Builds the changes that create a rule's anonymous sets and then add the rule. */
+export function addRule(chain: ChainName, rule: RuleDefinition, at?: InsertAt): readonly Change[] {
+  const position = typeof at === "object" ? ("after" in at ? at.after : at.before) : undefined;
+  const appends = at === undefined || (typeof at === "object" && "after" in at);
+  const sets: Change[] = [];
+  const expressions = rule.steps.map((step) => lowerStep(chain, step, sets));
+  const userdata = commentUserdata(rule.comment);
+  const change = request({
+    call: "NFT_MSG_NEWRULE",
+    family: chain.family,
+    flags: appends ? NLM_F_CREATE | NLM_F_APPEND : NLM_F_CREATE,
+    object: describeRules(chain),
+    codec: ruleAttributes,
+    value: { ...compact({ position }), table: chain.table, chain: chain.chain, expressions, userdata },
+  });
+  return [...sets, change];
+}
+
+/** Builds a change that deletes a rule. */
+export function deleteRule(name: RuleName, options?: { readonly ifExists?: boolean }): readonly Change[] {
+  const call = options?.ifExists ? "NFT_MSG_DESTROYRULE" : "NFT_MSG_DELRULE";
+  const { chain, handle } = name;
+  return [ruleRequest(call, name, describeRule(name), { chain, handle })];
+}
+
+/** Builds a change that deletes all rules in a chain. */
+export function flushChain(name: ChainName): readonly Change[] {
+  return [ruleRequest("NFT_MSG_DELRULE", name, describeRules(name), { chain: name.chain })];
+}
+
+function ruleRequest(
+  call: MessageName,
+  table: TableName,
+  object: string,
+  value: { readonly chain?: string; readonly handle?: bigint },
+): Change {
+  const { family } = table;
+  return request({ call, family, object, codec: ruleAttributes, value: { table: table.table, ...value } });
+}
+
+/** The most recent anonymous set ID. IDs only need to be unique within a batch, so wraparound is safe. */
+let lastSetId = 0;
+
+/** Lowers a step to a kernel expression, appending the changes for any anonymous set to `sets`. */
+function lowerStep(table: TableName, step: RuleStep, sets: Change[]): Expression {
+  if (step.kind !== "lookup-anonymous") return step;
+  lastSetId = (lastSetId + 1) >>> 0;
+  // The kernel fills in %d, so requests in this batch must refer to the set by ID.
+  const name = { ...table, set: step.type.data === undefined ? "__set%d" : "__map%d" };
+  sets.push(setRequest(name, sizedType(step), { id: lastSetId, anonymous: true }));
+  sets.push(...addElements(name, step.type, step.elements, { setId: lastSetId }));
+  const { from, into, inverted } = step;
+  return { kind: "lookup", set: name.set, setId: lastSetId, from, ...compact({ into, inverted }) };
+}
+
+/** Adds the element count as a size hint, so that the kernel can pick the best set implementation. */
+function sizedType({ type, elements }: AnonymousLookup) {
+  return type.interval ? type : { ...type, size: elements.length };
+}

@@ -1,0 +1,158 @@
+import { compact } from "../../../../../core/index.ts";
+import type { Verdict } from "../data.ts";
+import type { FieldValue } from "../datatypes.ts";
+import type { SetElement } from "../element.ts";
+import type { Comparison, Dynset, Expression, MetaKey, NatFlag } from "../expressions/index.ts";
+import type { KeyPart } from "../interval.ts";
+import type { MapTerm, Term } from "./term.ts";
+
+/** A reference to a named set in the same table; see {@link set}. */
+export interface SetReference {
+  readonly set: string;
+}
+
+/**
+ * The right-hand side of a match: a value, a prefix ("10.0.0.0/8"), a range, a named set, or a list, which
+ * compiles to an anonymous set. To match a concatenation, use a list of tuples with one part per field.
+ */
+export type Operand = KeyPart | SetReference | readonly KeyPart[] | readonly (readonly KeyPart[])[];
+
+/**
+ * A match operator. "in" is an alias for "==" that reads better with sets. `has` matches if any of the given
+ * bits is set, and `denied` if none are.
+ */
+export type MatchOperator = Comparison | "in" | "has" | "lacks";
+
+/** Target of a NAT rule: an address, a port, or both. Each may be a range. */
+export interface NatLiteral {
+  readonly address?: KeyPart;
+  readonly port?: KeyPart;
+}
+
+/** A match, statement or verdict in a rule, as plain data. Clauses are ordered as in nft syntax. */
+export type Clause =
+  | { readonly clause: "match"; readonly left: Term; readonly op: MatchOperator; readonly right: Operand }
+  | { readonly clause: "set-meta"; readonly key: MetaKey; readonly value: FieldValue | Term }
+  | { readonly clause: "set-zone"; readonly value: number | Term }
+  | ({ readonly clause: "insert"; readonly key: Term } & Pick<Dynset, "set" | "op" | "inner">)
+  | NatClause
+  | { readonly clause: "masquerade"; readonly flags: readonly NatFlag[] }
+  | { readonly clause: "verdict-map"; readonly of: Term; readonly map: string | readonly SetElement[] }
+  | { readonly clause: "expression"; readonly expression: Expression }
+  | Verdict;
+
+/** Rewrites the source or destination to a fixed target or to the result of a map lookup. */
+export interface NatClause {
+  readonly clause: "nat";
+  readonly type: "snat" | "dnat";
+  readonly family: "ip" | "ip6";
+  readonly to: NatLiteral | MapTerm;
+  /** What the map's values contain. */
+  readonly data: "address-and-port" | "address";
+  readonly flags: readonly NatFlag[];
+}
+
+/** Options for {@link dnat} and {@link snat}. */
+export interface NatOptions {
+  /** Defaults to "address-and-port". */
+  readonly data?: NatClause["data"];
+  readonly flags?: readonly NatFlag[];
+}
+
+/** References a named set in the same table. */
+export function set(name: string): SetReference {
+  return { set: name };
+}
+
+/** Matches packets for which the comparison is true. */
+export function match(left: Term, op: MatchOperator, right: Operand): Clause {
+  return { clause: "match", left, op, right };
+}
+
+/** Sets packet metadata, as in `setMeta("mark", 5)`. */
+export function setMeta(key: MetaKey, value: FieldValue | Term): Clause {
+  return { clause: "set-meta", key, value };
+}
+
+/** Sets the packet's conntrack zone. Must run before conntrack, and overrides any later `notrack`. */
+export function setZone(value: number | Term): Clause {
+  return { clause: "set-zone", value };
+}
+
+/** Inserts a key into a dynamic set, like nft's `add|update @set { key inner }`. See {@link Dynset}. */
+export function insert(op: Dynset["op"], set: string, key: Term, inner?: Dynset["inner"]): Clause {
+  return { clause: "insert", op, set, key, ...compact({ inner }) };
+}
+
+/** Rewrites the destination: `dnat("ip", map(concat(...), "ports4"))`, `dnat("ip", { address, port })`. */
+export function dnat(family: "ip" | "ip6", to: NatLiteral | MapTerm, options: NatOptions = {}): Clause {
+  const { data = "address-and-port", flags = [] } = options;
+  return { clause: "nat", type: "dnat", family, to, data, flags };
+}
+
+/** Applies source NAT. */
+export function snat(family: "ip" | "ip6", to: NatLiteral | MapTerm, options: NatOptions = {}): Clause {
+  const { data = "address-and-port", flags = [] } = options;
+  return { clause: "nat", type: "snat", family, to, data, flags };
+}
+
+/** Rewrites the source address to the address of the outgoing interface. */
+export function masquerade(...flags: readonly NatFlag[]): Clause {
+  return { clause: "masquerade", flags };
+}
+
+/** Looks up `of` in a verdict map and applies the result. `map` is a map name or inline elements. */
+export function verdictMap(of: Term, map: string | readonly SetElement[]): Clause {
+  return { clause: "verdict-map", of, map };
+}
+
+/** Adds a raw expression. The caller is responsible for avoiding register conflicts. */
+export function expressionClause(expression: Expression): Clause {
+  return { clause: "expression", expression };
+}
+
+/** Counts packets and bytes. */
+export function counter(): Clause {
+  return expressionClause({ kind: "counter" });
+}
+
+/** Matches up to `rate` packets every `perSeconds` seconds, with a burst allowance of `burst`. */
+export function limit(rate: number, perSeconds: 1 | 60 | 3600 | 86400 | 604800, burst = 5): Clause {
+  const amount = { rate: BigInt(rate), perSeconds: BigInt(perSeconds) };
+  return expressionClause({ kind: "limit", of: "packets", ...amount, burst });
+}
+
+/** Logs the packet to the kernel log. `level` is a LOGLEVEL_* value. */
+export function log(prefix: string, level?: number): Clause {
+  return expressionClause({ kind: "log", prefix, ...compact({ level }) });
+}
+
+/** NFT_REJECT_ICMPX_* codes. */
+const icmpxCodes = {
+  "no-route": 0,
+  "port-unreachable": 1,
+  "host-unreachable": 2,
+  "admin-prohibited": 3,
+} as const;
+
+/** Drops the packet and replies with an ICMP or ICMPv6 error, or a TCP reset. */
+export function reject(reason: keyof typeof icmpxCodes | "tcp-reset" = "port-unreachable"): Clause {
+  if (reason === "tcp-reset") return expressionClause({ kind: "reject", with: "tcp-reset", code: 0 });
+  return expressionClause({ kind: "reject", with: "icmpx", code: icmpxCodes[reason] });
+}
+
+/** Accepts the packet at this hook. Chains that run later can still drop it. */
+export const accept: Verdict = { verdict: "accept" };
+export const drop: Verdict = { verdict: "drop" };
+/** nft's `return` verdict, which resumes evaluation in the calling chain. */
+export const ret: Verdict = { verdict: "return" };
+
+/** Evaluates another chain and then returns to this one. */
+export function jump(chain: string): Verdict {
+  return { verdict: "jump", chain };
+}
+
+/** Continues in another chain without returning. */
+export function goTo(chain: string): Verdict {
+  return { verdict: "goto", chain };
+}

@@ -1,0 +1,231 @@
+import { compact } from "../../../../../core/index.ts";
+import { slotsOf } from "../codecs.ts";
+import type { FieldValue } from "../datatypes.ts";
+import { sortElements } from "../element.ts";
+import type { Expression, NatFlag } from "../expressions/index.ts";
+import { encodeField, type FieldType } from "../fields.ts";
+import { boundsOf, type KeyPart } from "../interval.ts";
+import type { TableFamily } from "../protocol.ts";
+import type { RuleDefinition, RuleStep } from "../rule.ts";
+import type { Clause, NatClause } from "./clause.ts";
+import { compileMatch } from "./compile-match.ts";
+import { ctTypes, type FieldNeeds, headerFields, metaTypes } from "./field-types.ts";
+import { load } from "./load.ts";
+import { fieldsOfTerm, type MapTerm, type Term } from "./term.ts";
+
+/**
+ * Compiles clauses into a rule for a table of the given family. Like nft, it inserts implicit protocol
+ * checks: in an inet table, `ip daddr` is preceded by `meta nfproto ipv4`. Throws RangeError, INVALID_ADDRESS
+ * or INVALID_PREFIX for an invalid clause.
+ */
+export function rule(family: TableFamily, clauses: readonly Clause[], comment?: string): RuleDefinition {
+  const known = new KnownProtocols(family);
+  const steps = clauses.flatMap((clause) => compile(clause, known));
+  return { steps, ...compact({ comment }) };
+}
+
+/** Compiles each list of clauses into a rule. Throws the same errors as {@link rule}. */
+export function rules(family: TableFamily, lists: readonly (readonly Clause[])[]): readonly RuleDefinition[] {
+  return lists.map((clauses) => rule(family, clauses));
+}
+
+function compile(clause: Clause, known: KnownProtocols): readonly RuleStep[] {
+  if ("verdict" in clause) return [{ kind: "verdict", verdict: clause }];
+  switch (clause.clause) {
+    case "match": {
+      const { left, op, right } = clause;
+      const before = known.require(left);
+      if (op === "==" || op === "in") known.note(left, right);
+      return [...before, ...compileMatch(left, op, right)];
+    }
+    case "set-meta":
+      return [
+        ...loadValue(clause.value, metaTypes[clause.key], known),
+        { kind: "meta-set", key: clause.key, from: 0 },
+      ];
+    case "set-zone":
+      return [...loadValue(clause.value, ctTypes.zone, known), { kind: "ct-set", key: "zone", from: 0 }];
+    case "insert": {
+      const { clause: _, key, ...rest } = clause;
+      return [...known.require(key), ...load(key), { kind: "dynset", from: 0, ...rest }];
+    }
+    case "nat":
+      return [...(isMap(clause.to) ? natByMap(clause, clause.to, known) : natLiteral(clause, clause.to))];
+    case "masquerade":
+      return [{ kind: "masquerade", ...someFlags(clause.flags) }];
+    case "verdict-map":
+      return verdicts(clause.of, clause.map, known);
+    case "expression":
+      return [clause.expression];
+  }
+}
+
+function loadValue(value: FieldValue | Term, field: FieldType, known: KnownProtocols): readonly Expression[] {
+  if (typeof value === "object") return [...known.require(value), ...load(value)];
+  return [{ kind: "immediate", into: 0, value: encodeField(field, value).toString("hex") }];
+}
+
+function someFlags(flags: readonly NatFlag[]): { readonly flags?: readonly NatFlag[] } {
+  return flags.length === 0 ? {} : { flags };
+}
+
+const isMap = (to: NatClause["to"]): to is MapTerm => "term" in to;
+
+/** Compiles map-based NAT. Each map value is an address and, unless `data` is "address", a port. */
+function natByMap(clause: NatClause, to: MapTerm, known: KnownProtocols): readonly Expression[] {
+  const { type, family, flags } = clause;
+  const port = clause.data === "address" ? {} : { port: slotsOf(family === "ip" ? 4 : 16) };
+  return [
+    ...known.require(to),
+    ...load(to),
+    { kind: "nat", type, family, address: 0, ...port, ...someFlags(flags) },
+  ];
+}
+
+function natLiteral(clause: NatClause, to: Exclude<NatClause["to"], MapTerm>): readonly Expression[] {
+  const { type, family, flags } = clause;
+  const address = natAddress(family, to.address);
+  const port = inetPort(to.port, address.next);
+  return [
+    ...address.loads,
+    ...port.loads,
+    { kind: "nat", type, family, ...address.slots, ...port.slots, ...someFlags(flags) },
+  ];
+}
+
+function verdicts(
+  of: Term,
+  map: Extract<Clause, { readonly clause: "verdict-map" }>["map"],
+  known: KnownProtocols,
+): readonly RuleStep[] {
+  const loaded = [...known.require(of), ...load(of)];
+  if (typeof map === "string") return [...loaded, { kind: "lookup", set: map, from: 0, into: "verdict" }];
+  const type = { key: fieldsOfTerm(of), data: "verdict" as const };
+  const elements = sortElements(type, map);
+  return [...loaded, { kind: "lookup-anonymous", type, elements, from: 0, into: "verdict" }];
+}
+
+/** A list of load expressions, the register slots they fill, and the next free slot. */
+interface Loaded<S> {
+  readonly loads: readonly Expression[];
+  readonly slots: S;
+  readonly next: number;
+}
+
+/** Each value gets a full 16-byte register, which is four slots. */
+const registerSlots = 4;
+
+function loadPart(field: FieldType, part: KeyPart | undefined, from: number): Loaded<readonly number[]> {
+  if (part === undefined) return { loads: [], slots: [], next: from };
+  const { low, high } = boundsOf(field, part);
+  const values = low.equals(high) ? [low] : [low, high];
+  const slots = values.map((_, i) => from + i * registerSlots);
+  const loads = values.map((value, i): Expression => {
+    return { kind: "immediate", into: slots[i] ?? from, value: value.toString("hex") };
+  });
+  return { loads, slots, next: from + values.length * registerSlots };
+}
+
+/** Loads the target address of a NAT rule, or both ends of a range. */
+function natAddress(
+  family: "ip" | "ip6",
+  part: KeyPart | undefined,
+): Loaded<{ readonly address?: number; readonly addressEnd?: number }> {
+  const { loads, slots, next } = loadPart(family === "ip" ? "ipv4_addr" : "ipv6_addr", part, 0);
+  const [address, addressEnd] = slots;
+  return { loads, next, slots: compact({ address, addressEnd }) };
+}
+
+/** Loads a port, or both ends of a range, into registers starting at slot `from`. */
+function inetPort(
+  part: KeyPart | undefined,
+  from: number,
+): Loaded<{ readonly port?: number; readonly portEnd?: number }> {
+  const { loads, slots, next } = loadPart("inet_service", part, from);
+  const [port, portEnd] = slots;
+  return { loads, next, slots: compact({ port, portEnd }) };
+}
+
+type Layer = keyof FieldNeeds;
+
+/**
+ * Tracks which protocols a rule has checked so far. A header field must not be read before its protocol is
+ * checked. Otherwise `ip daddr` would read bytes from the middle of an IPv6 header.
+ */
+class KnownProtocols {
+  readonly #family: TableFamily;
+  readonly #known = new Map<Layer, string>();
+
+  constructor(family: TableFamily) {
+    this.#family = family;
+    if (family === "ip") this.#known.set("network", "ipv4");
+    if (family === "ip6") this.#known.set("network", "ipv6");
+    if (family === "bridge" || family === "netdev" || family === "arp") this.#known.set("link", "ether");
+  }
+
+  /** Records an explicit protocol match in the rule, such as `meta l4proto tcp`. */
+  note(term: Term, value: unknown): void {
+    if (typeof value !== "string") return;
+    if (term.term === "meta" && term.key === "l4proto") this.#known.set("transport", value);
+    if (term.term === "meta" && term.key === "nfproto") this.#known.set("network", value);
+    if (term.term === "header" && (term.field === "ip protocol" || term.field === "ip6 nexthdr"))
+      this.#known.set("transport", value);
+  }
+
+  /**
+   * Returns the protocol checks that a term still needs. Throws RangeError if they contradict the table's
+   * family or the rule's earlier checks.
+   */
+  require(term: Term): readonly Expression[] {
+    return needsOf(term).flatMap(([layer, wanted]) => this.#requireLayer(layer, wanted));
+  }
+
+  #requireLayer(layer: Layer, wanted: string): readonly Expression[] {
+    const known = this.#known.get(layer);
+    if (known === wanted) return [];
+    if (known !== undefined)
+      throw new RangeError(
+        `a rule for ${known} in a table of family ${this.#family} cannot read a field of ${wanted}`,
+      );
+    this.#known.set(layer, wanted);
+    return this.#check(layer, wanted);
+  }
+
+  #check(layer: Layer, wanted: string): readonly Expression[] {
+    if (layer === "transport") return check("l4proto", wanted);
+    if (layer === "link") return check("iiftype", ARPHRD_ETHER);
+    if (this.#family === "inet") return check("nfproto", wanted);
+    return check("protocol", { ipv4: "ip", ipv6: "ip6" }[wanted] ?? wanted);
+  }
+}
+
+const ARPHRD_ETHER = 1;
+
+function check(
+  key: "l4proto" | "nfproto" | "protocol" | "iiftype",
+  value: string | number,
+): readonly Expression[] {
+  return [
+    { kind: "meta", key, into: 0 },
+    { kind: "cmp", from: 0, op: "==", value: encodeField(metaTypes[key], value).toString("hex") },
+  ];
+}
+
+function needsOf(term: Term): readonly (readonly [Layer, string])[] {
+  switch (term.term) {
+    case "header": {
+      const needs: FieldNeeds = headerFields[term.field].needs;
+      const layers: readonly Layer[] = ["link", "network", "transport"];
+      return layers.flatMap((layer) => (needs[layer] === undefined ? [] : [[layer, needs[layer]] as const]));
+    }
+    case "concat":
+      return term.parts.flatMap(needsOf);
+    case "masked":
+    case "jhash":
+      return needsOf(term.of);
+    case "map":
+      return needsOf(term.key);
+    default:
+      return [];
+  }
+}

@@ -1,0 +1,187 @@
+import {
+  addressPart,
+  compact,
+  type InterfaceAddress,
+  type IpAddress,
+  interfaceAddress,
+  lengthOf,
+} from "../../../../core/index.ts";
+import { type Attributes, attribute, attributes } from "../attributes.ts";
+import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_EXCL } from "../message.ts";
+import type { NetlinkSocket } from "../socket.ts";
+import { ipAddress, struct, text, u8, u32, type Value } from "../wire.ts";
+import { dumpFiltered } from "./filtered-dump.ts";
+import {
+  addressFamily,
+  familyFromNumber,
+  familyNumber,
+  RTM_DELADDR,
+  RTM_GETADDR,
+  RTM_NEWADDR,
+} from "./protocol.ts";
+
+/** struct ifaddrmsg from include/uapi/linux/if_addr.h. */
+const ifaddrmsg = struct({ family: u8, prefixLength: u8, flags: u8, scope: u8, index: u32 });
+
+/** IFA_* from include/uapi/linux/if_addr.h. */
+const addressAttributes = attributes({
+  address: attribute(1, ipAddress),
+  local: attribute(2, ipAddress),
+  label: attribute(3, text),
+  broadcast: attribute(4, ipAddress),
+  lifetime: attribute(
+    6,
+    struct({ preferredSeconds: u32, validSeconds: u32, createdAt: u32, updatedAt: u32 }),
+  ),
+  flags: attribute(8, u32),
+  routePriority: attribute(9, u32),
+  protocol: attribute(11, u8),
+});
+
+/** Skips duplicate address detection, so the address is usable immediately (linux/if_addr.h). */
+export const IFA_F_NODAD = 0x02;
+
+/** Lifetime value for an address that never expires. */
+const INFINITY_LIFE_TIME = 0xffffffff;
+
+/** An IP address assigned to a link. */
+export interface LinkAddress {
+  /** Interface index. */
+  readonly link: number;
+  /** The address and prefix length, in CIDR notation. */
+  readonly address: InterfaceAddress;
+  /** Peer address on a point-to-point link. If set, the prefix length in `address` applies to the peer. */
+  readonly peer?: IpAddress | undefined;
+  readonly broadcast?: IpAddress | undefined;
+  /** IPv4 only. Starts with the interface name. */
+  readonly label?: string | undefined;
+  /** IFA_F_*. */
+  readonly flags?: number | undefined;
+  /** RT_SCOPE_*; 0 is global. */
+  readonly scope?: number | undefined;
+  /** Who added the address, as an 8-bit IFAPROT_* value. Not stored before Linux 5.18. */
+  readonly protocol?: number | undefined;
+  /** Metric of the address's prefix route. */
+  readonly routePriority?: number | undefined;
+  /** Valid lifetime. If absent, the address never expires. */
+  readonly validSeconds?: number | undefined;
+  /** Time until the address is deprecated. Defaults to `validSeconds` in requests. */
+  readonly preferredSeconds?: number | undefined;
+}
+
+function addressRequest(call: string, type: number, flags: number, one: LinkAddress): NetlinkRequest {
+  return {
+    type,
+    flags,
+    call,
+    object: `address ${one.address} on link ${one.link}`,
+    body(writer) {
+      const local = addressPart(one.address);
+      const flags = one.flags ?? 0;
+      ifaddrmsg.write(writer, {
+        family: addressFamily(local),
+        prefixLength: lengthOf(one.address),
+        flags: flags > 0xff ? 0 : flags,
+        scope: one.scope ?? 0,
+        index: one.link,
+      });
+      addressAttributes.write(writer, {
+        local,
+        address: one.peer ?? local,
+        label: one.label,
+        broadcast: one.broadcast,
+        lifetime: lifetimeOf(one),
+        flags: flags > 0xff ? flags : undefined, // overrides the header's 8-bit flags
+        routePriority: one.routePriority,
+        protocol: one.protocol,
+      });
+    },
+  };
+}
+
+function lifetimeOf({ validSeconds, preferredSeconds }: LinkAddress) {
+  if (validSeconds === undefined && preferredSeconds === undefined) return undefined;
+  const valid = validSeconds ?? INFINITY_LIFE_TIME;
+  return { validSeconds: valid, preferredSeconds: preferredSeconds ?? valid, createdAt: 0, updatedAt: 0 };
+}
+
+/** Builds an RTM_NEWADDR request, which fails with EEXIST if the link already has the address. */
+export function addAddress(address: LinkAddress): NetlinkRequest {
+  return addressRequest("RTM_NEWADDR", RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, address);
+}
+
+/** Builds an RTM_DELADDR request, which fails with EADDRNOTAVAIL if the address isn't assigned. */
+export function deleteAddress(
+  address: Pick<LinkAddress, "link" | "address" | "peer" | "label">,
+): NetlinkRequest {
+  return addressRequest("RTM_DELADDR", RTM_DELADDR, 0, address);
+}
+
+/** Decodes RTM_NEWADDR or RTM_DELADDR. Returns undefined for other messages. */
+export function decodeAddress(message: NetlinkMessage): LinkAddress | undefined {
+  if (message.type !== RTM_NEWADDR && message.type !== RTM_DELADDR) return undefined;
+  const header = ifaddrmsg.read(message.payload);
+  if (familyFromNumber(header.family) === undefined) return undefined;
+  const found = addressAttributes.read(message.payload.subarray(ifaddrmsg.size));
+  // For IPv6, the kernel sends IFA_LOCAL only if the address has a peer.
+  const local = found.local ?? found.address;
+  return local === undefined ? undefined : addressFrom(header, local, found);
+}
+
+function addressFrom(
+  header: Value<typeof ifaddrmsg>,
+  local: IpAddress,
+  found: Attributes<typeof addressAttributes>,
+): LinkAddress {
+  const { address, lifetime } = found;
+  const valid = lifetime?.validSeconds ?? INFINITY_LIFE_TIME;
+  const preferred = lifetime?.preferredSeconds ?? INFINITY_LIFE_TIME;
+  return compact({
+    link: header.index,
+    address: interfaceAddress(local, header.prefixLength),
+    scope: header.scope,
+    flags: found.flags ?? header.flags,
+    peer: address === local ? undefined : address,
+    broadcast: found.broadcast,
+    label: found.label,
+    protocol: found.protocol,
+    routePriority: found.routePriority,
+    validSeconds: valid === INFINITY_LIFE_TIME ? undefined : valid,
+    preferredSeconds: preferred === INFINITY_LIFE_TIME ? undefined : preferred,
+  });
+}
+
+/** Filter for {@link listAddresses}. Omitted fields match anything. */
+export interface AddressFilter {
+  readonly family?: 4 | 6 | undefined;
+  /** Interface index. */
+  readonly link?: number | undefined;
+}
+
+function addressDump({ family, link = 0 }: AddressFilter): NetlinkRequest {
+  return {
+    type: RTM_GETADDR,
+    flags: 0,
+    call: "RTM_GETADDR",
+    object: link === 0 ? "addresses" : `addresses of link ${link}`,
+    body: (writer) =>
+      ifaddrmsg.write(writer, {
+        family: familyNumber(family),
+        prefixLength: 0,
+        flags: 0,
+        scope: 0,
+        index: link,
+      }),
+  };
+}
+
+/** Returns the addresses in the socket's namespace. Throws KernelError. */
+export function listAddresses(socket: NetlinkSocket, filter: AddressFilter = {}): LinkAddress[] {
+  const wide = addressDump({ family: filter.family });
+  return dumpFiltered(socket, {
+    narrow: filter.link === undefined ? wide : addressDump(filter),
+    wide,
+    decode: decodeAddress,
+    wanted: (one) => filter.link === undefined || one.link === filter.link,
+  });
+}

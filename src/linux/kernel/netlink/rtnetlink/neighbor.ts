@@ -1,0 +1,143 @@
+import { compact, type Family, type IpAddress, type MacAddress } from "../../../../core/index.ts";
+import { attribute, attributes } from "../attributes.ts";
+import { type NetlinkMessage, type NetlinkRequest, NLM_F_CREATE, NLM_F_REPLACE } from "../message.ts";
+import type { NetlinkSocket } from "../socket.ts";
+import { i32, ipAddress, linkLayerAddress, padding, struct, u8, u16, u16be, u32 } from "../wire.ts";
+import { dumpFiltered } from "./filtered-dump.ts";
+import {
+  addressFamily,
+  familyFromNumber,
+  familyNumber,
+  RTM_DELNEIGH,
+  RTM_GETNEIGH,
+  RTM_NEWNEIGH,
+} from "./protocol.ts";
+
+/** struct ndmsg from include/uapi/linux/neighbour.h. */
+export const ndmsg = struct({
+  family: u8,
+  pad: padding(3),
+  link: i32,
+  state: u16,
+  flags: u8,
+  type: u8,
+});
+
+/** NDA_* from include/uapi/linux/neighbour.h. Shared by neighbor and FDB entries. */
+export const neighbourAttributes = attributes({
+  destination: attribute(1, ipAddress),
+  mac: attribute(2, linkLayerAddress),
+  vlan: attribute(5, u16),
+  port: attribute(6, u16be),
+  vni: attribute(7, u32),
+  interface: attribute(8, u32),
+  master: attribute(9, u32),
+  sourceVni: attribute(11, u32),
+  protocol: attribute(12, u8),
+});
+
+/** Neighbor states from include/uapi/linux/neighbour.h. */
+export const NUD_NOARP = 0x40;
+export const NUD_PERMANENT = 0x80;
+
+/** The entry belongs to the device itself, such as a VXLAN FDB entry or a bridge's local address. */
+export const NTF_SELF = 0x02;
+/** The entry belongs to the bridge that the link is attached to. */
+export const NTF_MASTER = 0x04;
+export const NTF_PROXY = 0x08;
+export const NTF_STICKY = 0x40;
+
+/** An entry in the neighbor (ARP or NDP) table. */
+export interface Neighbour {
+  /** Interface index. */
+  readonly link: number;
+  readonly address: IpAddress;
+  /** Absent for proxy entries and unresolved addresses. */
+  readonly mac?: MacAddress | undefined;
+  /** NUD_*. Defaults to NUD_PERMANENT when creating an entry. */
+  readonly state?: number | undefined;
+  /** NTF_* flags such as NTF_PROXY, from include/uapi/linux/neighbour.h. */
+  readonly flags?: number | undefined;
+  /** NDA_PROTOCOL: who added the entry, as an RTPROT_* value. */
+  readonly protocol?: number | undefined;
+}
+
+function neighbourRequest(call: string, type: number, flags: number, one: Neighbour): NetlinkRequest {
+  return {
+    type,
+    flags,
+    call,
+    object: `neighbour ${one.address} on link ${one.link}`,
+    body(writer) {
+      ndmsg.write(writer, {
+        family: addressFamily(one.address),
+        link: one.link,
+        state: one.state ?? (type === RTM_DELNEIGH ? 0 : NUD_PERMANENT),
+        flags: one.flags ?? 0,
+        type: 0,
+      });
+      neighbourAttributes.write(writer, { destination: one.address, mac: one.mac, protocol: one.protocol });
+    },
+  };
+}
+
+/** Builds an RTM_NEWNEIGH request that creates or replaces an entry. */
+export function replaceNeighbour(neighbour: Neighbour): NetlinkRequest {
+  return neighbourRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, neighbour);
+}
+
+/** Builds an RTM_DELNEIGH request. Fails with ENOENT if not found. Set NTF_PROXY for proxy entries. */
+export function deleteNeighbour(neighbour: Pick<Neighbour, "link" | "address" | "flags">): NetlinkRequest {
+  return neighbourRequest("RTM_DELNEIGH", RTM_DELNEIGH, 0, neighbour);
+}
+
+/** Decodes an IP RTM_NEWNEIGH or RTM_DELNEIGH. Returns undefined for FDB entries and other messages. */
+export function decodeNeighbour(message: NetlinkMessage): Neighbour | undefined {
+  if (message.type !== RTM_NEWNEIGH && message.type !== RTM_DELNEIGH) return undefined;
+  const header = ndmsg.read(message.payload);
+  if (familyFromNumber(header.family) === undefined) return undefined;
+  const found = neighbourAttributes.read(message.payload.subarray(ndmsg.size));
+  if (found.destination === undefined) return undefined;
+  return compact({
+    link: header.link,
+    address: found.destination,
+    state: header.state,
+    flags: header.flags,
+    mac: found.mac,
+    protocol: found.protocol,
+  });
+}
+
+/** Filter for {@link listNeighbours}. Omitted fields match anything. */
+export interface NeighbourFilter {
+  readonly family?: Family | undefined;
+  /** Interface index. */
+  readonly link?: number | undefined;
+  /** Lists proxy entries instead of regular ones. The kernel never returns both in one dump. */
+  readonly proxy?: boolean | undefined;
+}
+
+function neighbourDump({ family, link, proxy }: NeighbourFilter): NetlinkRequest {
+  return {
+    type: RTM_GETNEIGH,
+    flags: 0,
+    call: "RTM_GETNEIGH",
+    object: link === undefined ? "neighbours" : `neighbours of link ${link}`,
+    body(writer) {
+      const flags = proxy === true ? NTF_PROXY : 0;
+      ndmsg.write(writer, { family: familyNumber(family), link: 0, state: 0, flags, type: 0 });
+      neighbourAttributes.write(writer, { interface: link });
+    },
+  };
+}
+
+/** Returns the neighbor entries in the socket's namespace. Throws KernelError. */
+export function listNeighbours(socket: NetlinkSocket, filter: NeighbourFilter = {}): Neighbour[] {
+  const { link, ...unfiltered } = filter;
+  return dumpFiltered(socket, {
+    narrow: neighbourDump(filter),
+    wide: neighbourDump(unfiltered),
+    decode: decodeNeighbour,
+    wanted: (one) => link === undefined || one.link === link,
+  });
+}

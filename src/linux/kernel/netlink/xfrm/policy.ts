@@ -1,0 +1,203 @@
+import { addressToBytes, familyOf, type IpAddress, protocolNumbers } from "../../../../core/index.ts";
+import { attribute, attributes } from "../attributes.ts";
+import type { NetlinkMessage, NetlinkRequest } from "../message.ts";
+import type { NetlinkSocket } from "../socket.ts";
+import { bytes, padding, struct, u8, u16, u16be, u32, u32be } from "../wire.ts";
+import {
+  addressOf,
+  dumpOf,
+  familyNumber,
+  IPPROTO_ESP,
+  lifetime,
+  unlimited,
+  XFRM_MODE_TRANSPORT,
+  xfrmAddress,
+} from "./protocol.ts";
+
+/** Constants from include/uapi/linux/xfrm.h and in.h. */
+const XFRM_MSG_NEWPOLICY = 0x13;
+const XFRM_MSG_DELPOLICY = 0x14;
+const XFRM_MSG_GETPOLICY = 0x15;
+const XFRM_MSG_UPDPOLICY = 0x19;
+const XFRM_MSG_FLUSHPOLICY = 0x1d;
+const XFRM_POLICY_OUT = 1;
+/** Multicast group for policy change notifications. */
+export const XFRMNLGRP_POLICY = 4;
+
+/** struct xfrm_selector. */
+const selector = struct({
+  destination: xfrmAddress,
+  source: xfrmAddress,
+  port: u16be,
+  portMask: u16be,
+  sourcePort: padding(4),
+  family: u16,
+  destinationPrefix: u8,
+  sourcePrefix: u8,
+  protocol: u8,
+  rest: padding(11),
+});
+
+/** struct xfrm_userpolicy_info. The priority is left at 0, which is the highest. */
+const policyHeader = struct({
+  selector,
+  limits: lifetime,
+  used: padding(32),
+  priority: padding(4),
+  index: padding(4),
+  direction: u8,
+  action: padding(7),
+});
+
+/** struct xfrm_userpolicy_id. */
+const policyId = struct({ selector, index: padding(4), direction: u8, pad: padding(3) });
+
+/** struct xfrm_user_tmpl: the state that a policy requires. */
+const template = struct({
+  destination: xfrmAddress,
+  spi: u32be,
+  protocol: u8,
+  pad1: padding(3),
+  family: u16,
+  pad2: padding(2),
+  source: xfrmAddress,
+  reqid: u32,
+  mode: u8,
+  pad3: padding(3),
+  authentication: u32,
+  encryption: u32,
+  compression: u32,
+});
+const anyAlgorithm = 0xffff_ffff;
+
+/** XFRMA_* from include/uapi/linux/xfrm.h. `policy` only appears in deletion notifications. */
+const policyAttributes = attributes({
+  template: attribute(5, template),
+  policy: attribute(7, bytes),
+  mark: attribute(21, struct({ value: u32, mask: u32 })),
+});
+
+/** Selects the outgoing UDP packets that an {@link EspPolicy} applies to. */
+export interface PolicySelector {
+  readonly source: IpAddress;
+  readonly destination: IpAddress;
+  /** Destination port. */
+  readonly port: number;
+  /** Packet mark bits, all of which must be set. */
+  readonly mark: number;
+}
+
+/** Forces matching packets through one transport-mode ESP state, dropping them if it is missing. */
+export interface EspPolicy extends PolicySelector {
+  readonly spi: number;
+  readonly reqid: number;
+}
+
+function selectorOf({ source, destination, port }: PolicySelector) {
+  const prefix = familyOf(destination) === 4 ? 32 : 128;
+  return {
+    destination: addressToBytes(destination),
+    source: addressToBytes(source),
+    port,
+    portMask: 0xffff,
+    family: familyNumber(destination),
+    destinationPrefix: prefix,
+    sourcePrefix: prefix,
+    protocol: protocolNumbers.udp,
+  };
+}
+
+function policyName({ source, destination, port }: PolicySelector): string {
+  return `policy ${source} to ${destination} port ${port}`;
+}
+
+/** Builds an XFRM_MSG_NEWPOLICY request. Fails with EEXIST if any policy has the same selector. */
+export function addPolicy(policy: EspPolicy): NetlinkRequest {
+  return policyRequest("XFRM_MSG_NEWPOLICY", XFRM_MSG_NEWPOLICY, policy);
+}
+
+/** Builds an XFRM_MSG_UPDPOLICY request, which creates or replaces the policy for a selector. */
+export function replacePolicy(policy: EspPolicy): NetlinkRequest {
+  return policyRequest("XFRM_MSG_UPDPOLICY", XFRM_MSG_UPDPOLICY, policy);
+}
+
+function policyRequest(call: string, type: number, policy: EspPolicy): NetlinkRequest {
+  const { source, destination, mark, spi, reqid } = policy;
+  return {
+    type,
+    flags: 0,
+    call,
+    object: policyName(policy),
+    body(writer) {
+      policyHeader.write(writer, {
+        selector: selectorOf(policy),
+        limits: unlimited,
+        direction: XFRM_POLICY_OUT,
+      });
+      const state = {
+        destination: addressToBytes(destination),
+        spi,
+        protocol: IPPROTO_ESP,
+        family: familyNumber(destination),
+        source: addressToBytes(source),
+        reqid,
+        mode: XFRM_MODE_TRANSPORT,
+        authentication: anyAlgorithm,
+        encryption: anyAlgorithm,
+        compression: anyAlgorithm,
+      };
+      policyAttributes.write(writer, { template: state, mark: { value: mark, mask: mark } });
+    },
+  };
+}
+
+/** Builds an XFRM_MSG_DELPOLICY request. Fails with ENOENT if the policy doesn't exist. */
+export function deletePolicy(policy: PolicySelector): NetlinkRequest {
+  const { mark } = policy;
+  return {
+    type: XFRM_MSG_DELPOLICY,
+    flags: 0,
+    call: "XFRM_MSG_DELPOLICY",
+    object: policyName(policy),
+    body(writer) {
+      policyId.write(writer, { selector: selectorOf(policy), direction: XFRM_POLICY_OUT });
+      policyAttributes.write(writer, { mark: { value: mark, mask: mark } });
+    },
+  };
+}
+
+/** Returns the policies that require a state with this reqid. Throws KernelError. */
+export function listPolicies(socket: NetlinkSocket, reqid: number): readonly EspPolicy[] {
+  return socket.dump(dumpOf("XFRM_MSG_GETPOLICY", XFRM_MSG_GETPOLICY, "policies"), ({ payload }) =>
+    policyOf(payload, policyAttributes.read(payload.subarray(policyHeader.size)), reqid),
+  );
+}
+
+/** Decodes a policy deletion notification for the given reqid. Returns undefined for other messages. */
+export function deletedPolicy({ type, payload }: NetlinkMessage, reqid: number): EspPolicy | undefined {
+  if (type !== XFRM_MSG_DELPOLICY) return undefined;
+  const found = policyAttributes.read(payload.subarray(policyId.size));
+  return found.policy && policyOf(Buffer.from(found.policy), found, reqid);
+}
+
+function policyOf(
+  header: Buffer,
+  { template: state, mark }: ReturnType<typeof policyAttributes.read>,
+  reqid: number,
+): EspPolicy | undefined {
+  if (state?.reqid !== reqid) return undefined;
+  const { source, destination, port, family } = policyHeader.read(header).selector;
+  return {
+    source: addressOf(source, family),
+    destination: addressOf(destination, family),
+    port,
+    mark: mark?.value ?? 0,
+    spi: state.spi,
+    reqid,
+  };
+}
+
+/** Whether the message reports a flush of all IPsec policies. */
+export function isPolicyFlush({ type }: NetlinkMessage): boolean {
+  return type === XFRM_MSG_FLUSHPOLICY;
+}

@@ -1,0 +1,249 @@
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  unlinkSync,
+} from "node:fs";
+import { isMainThread } from "node:worker_threads";
+import { WeftError } from "../../core/index.ts";
+import { isKernelError } from "./kernel-error.ts";
+import * as sys from "./syscalls.ts";
+import { mountNetnsWithOwner } from "./user-namespace.ts";
+
+/** The calling thread's namespace. /proc/self would refer to the main thread instead. */
+const ownNetns = "/proc/thread-self/ns/net";
+
+/**
+ * Opens the network namespace at `path`, which is `/proc/PID/ns/net` or a bind mount of it. Throws
+ * KernelError.
+ */
+export function openNetns(path: string): number {
+  return sys.open(path, sys.O_RDONLY);
+}
+
+/**
+ * Runs `work` with the calling thread in the network namespace `fd`, then switches back. Sockets and
+ * /proc/sys/net files opened by `work` stay bound to that namespace.
+ *
+ * `work` must be synchronous, so that no other JavaScript runs in the wrong namespace. The main thread's
+ * original namespace is cached and must never change.
+ *
+ * Throws KernelError if the namespace can't be entered. Aborts the process if the thread can't switch back,
+ * since everything afterward would run in the wrong namespace.
+ */
+export function inNetns<T>(fd: number, work: () => T): T {
+  return switchNetns(() => sys.setns(fd, sys.CLONE_NEWNET, `network namespace fd ${fd}`), work);
+}
+
+/** Like {@link inNetns}, for the namespace at `path`. */
+export function inNetnsAt<T>(path: string, work: () => T): T {
+  const fd = openNetns(path);
+  try {
+    return inNetns(fd, work);
+  } finally {
+    sys.close(fd);
+  }
+}
+
+/**
+ * Like {@link inNetns}, but uses a new anonymous namespace. The kernel destroys it in the background once
+ * everything opened in it is closed, even if the process is killed.
+ */
+export function inNewNetns<T>(work: () => T): T {
+  return switchNetns(() => sys.unshare(sys.CLONE_NEWNET), work);
+}
+
+/**
+ * Cached descriptor for the main thread's original namespace, since opening it accounts for half the cost of
+ * a namespace switch. Worker threads don't cache theirs, because it would leak when they exit.
+ */
+let mainNetnsFd: number | undefined;
+let isSwitched = false;
+
+/** Switches namespaces by calling `enter`, runs `work`, and restores the previous namespace. */
+function switchNetns<T>(enter: () => void, work: () => T): T {
+  const useCache = isMainThread && !isSwitched;
+  const savedFd = (useCache ? mainNetnsFd : undefined) ?? sys.open(ownNetns, sys.O_RDONLY);
+  if (useCache) mainNetnsFd = savedFd;
+  const wasSwitched = isSwitched;
+  try {
+    enter();
+    isSwitched = true;
+    try {
+      return work();
+    } finally {
+      returnTo(savedFd);
+      isSwitched = wasSwitched;
+    }
+  } finally {
+    if (!useCache) sys.close(savedFd);
+  }
+}
+
+function returnTo(savedFd: number): void {
+  try {
+    sys.setns(savedFd, sys.CLONE_NEWNET, "own network namespace");
+  } catch (error) {
+    process.stderr.write(`weft: cannot return to the own network namespace: ${String(error)}\n`);
+    process.abort();
+  }
+}
+
+/**
+ * Creates a network namespace and pins it with a bind mount at `path` until {@link removeNetns} is called.
+ * The directory must be a private mount ({@link mountPrivateDir}), or other mount namespaces would keep it
+ * alive. Throws KernelError (EEXIST if the file exists), leaving nothing behind.
+ *
+ * With `userNamespace`, it is owned by a new user namespace whose capabilities don't apply to any other
+ * network namespace.
+ */
+export function createNetns(path: string, { userNamespace = false } = {}): void {
+  sys.close(sys.open(path, sys.O_RDONLY | sys.O_CREAT | sys.O_EXCL, 0o400));
+  try {
+    if (userNamespace) mountNetnsWithOwner(path);
+    else inNewNetns(() => sys.mount(ownNetns, path, "none", sys.MS_BIND, null));
+  } catch (error) {
+    unlinkSync(path);
+    throw error;
+  }
+}
+
+/**
+ * Unmounts the namespace at `path` and removes the file. The kernel deletes the namespace with its links in
+ * the background, once no process and no other mount uses it. Does nothing if the path does not exist.
+ */
+export function removeNetns(path: string): void {
+  try {
+    sys.umount(path, sys.MNT_DETACH);
+  } catch (error) {
+    // EINVAL: the file is not a mount point, as after a reboot. ENOENT: it is already gone.
+    if (!isKernelError(error, "EINVAL", "ENOENT")) throw error;
+  }
+  rmSync(path, { force: true });
+}
+
+/**
+ * Whether a namespace is mounted at `path`, as opposed to a plain file left after a reboot. Throws
+ * KernelError if the check itself fails, such as when out of file descriptors, because returning false would
+ * make the caller replace a live namespace.
+ */
+export function isNetns(path: string): boolean {
+  let fd: number;
+  try {
+    fd = openNetns(path);
+  } catch (error) {
+    if (isKernelError(error, ...notFoundErrnos)) return false;
+    throw error;
+  }
+  try {
+    return identityIfNetns(fd) !== undefined;
+  } finally {
+    sys.close(fd);
+  }
+}
+
+/** Errors from {@link openNetns} that mean the path doesn't exist. */
+export const notFoundErrnos = ["ENOENT", "ENOTDIR"] as const;
+
+let nsfsDevice: number | undefined;
+
+/** Returns the device number of nsfs, the file system that backs namespace files. */
+function netnsDevice(): number {
+  if (nsfsDevice === undefined) {
+    const fd = openSync(ownNetns, "r");
+    nsfsDevice = fstatSync(fd).dev;
+    closeSync(fd);
+  }
+  return nsfsDevice;
+}
+
+/** Returns a namespace's `DEVICE:INODE`, which is unique among live namespaces. Throws KernelError. */
+export function netnsIdentity(path: string): string {
+  const fd = openNetns(path);
+  try {
+    return netnsIdentityOfFd(fd);
+  } finally {
+    sys.close(fd);
+  }
+}
+
+/**
+ * Returns `BOOT/DEVICE:INODE` for the namespace at `path`. The boot ID keeps it from matching a namespace
+ * that reuses the same path and inode after a reboot. Throws KernelError.
+ */
+export function durableNetnsIdentity(path: string): string {
+  const boot = readFileSync("/proc/sys/kernel/random/boot_id", "utf8").trim();
+  return `${boot}/${netnsIdentity(path)}`;
+}
+
+/** Like {@link netnsIdentity}, for an open namespace. */
+export function netnsIdentityOfFd(fd: number): string {
+  const { dev, ino } = fstatSync(fd, { bigint: true });
+  return `${dev}:${ino}`;
+}
+
+/** Like {@link netnsIdentityOfFd}, but returns undefined if the open file is not a namespace. */
+export function identityIfNetns(fd: number): string | undefined {
+  const { dev, ino } = fstatSync(fd, { bigint: true });
+  return Number(dev) === netnsDevice() ? `${dev}:${ino}` : undefined;
+}
+
+/**
+ * Creates the directory `path` (mode 0700) and mounts a private tmpfs on it, unless it is already a mount
+ * point. This keeps bind mounts under it from propagating to other mount namespaces, even though systemd
+ * makes / a shared mount. Throws KernelError.
+ */
+export function mountPrivateDir(path: string): void {
+  mkdirSync(path, { recursive: true, mode: 0o700 });
+  if (!isMountPoint(path))
+    sys.mount("weft", path, "tmpfs", sys.MS_NOSUID | sys.MS_NODEV | sys.MS_NOEXEC, "mode=0700");
+  // Do this for an existing mount too, in case the process that created it was killed before this step.
+  sys.mount(null, path, null, sys.MS_PRIVATE, null);
+}
+
+/** Undoes {@link mountPrivateDir}, unmounting everything under it and removing the directory. */
+export function unmountPrivateDir(path: string): void {
+  if (isMountPoint(path)) sys.umount(path, sys.MNT_DETACH);
+  rmSync(path, { recursive: true, force: true });
+}
+
+/** Whether `path` is a mount point in this mount namespace. */
+export function isMountPoint(path: string): boolean {
+  if (!existsSync(path)) return false;
+  const wanted = realpathSync(path) // mountinfo paths have symlinks resolved
+    .replaceAll("\\", "\\134")
+    .replaceAll(" ", "\\040")
+    .replaceAll("\t", "\\011")
+    .replaceAll("\n", "\\012");
+  return readFileSync("/proc/self/mountinfo", "utf8")
+    .split("\n")
+    .some((line) => line.split(" ")[4] === wanted);
+}
+
+/** CapEff bits for the capabilities that weft requires (include/uapi/linux/capability.h). */
+const requiredCapabilities = { CAP_NET_ADMIN: 1n << 12n, CAP_SYS_ADMIN: 1n << 21n } as const;
+
+/**
+ * Throws ROOT_REQUIRED unless the process runs as root with CAP_NET_ADMIN (for networking) and CAP_SYS_ADMIN (for
+ * namespaces and mounts). Root in a container usually has neither.
+ */
+export function requireRoot(): void {
+  if (process.geteuid?.() !== 0)
+    throw new WeftError(
+      "ROOT_REQUIRED",
+      "weft needs root to create network namespaces: run this program as root",
+    );
+  const hex = /^CapEff:\s*([0-9a-f]+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
+  const effective = BigInt(`0x${hex}`);
+  const missing = Object.entries(requiredCapabilities).filter(([, bit]) => (effective & bit) === 0n);
+  if (missing.length === 0) return;
+  throw new WeftError(
+    "ROOT_REQUIRED",
+    `weft needs ${missing.map(([name]) => name).join(" and ")}, which root does not have here: give this container or service the missing capabilities`,
+  );
+}

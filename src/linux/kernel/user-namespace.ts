@@ -1,0 +1,62 @@
+import { readlinkSync, writeFileSync } from "node:fs";
+import { isKernelError, KernelError } from "./kernel-error.ts";
+import { asKernelError } from "./native/files.ts";
+import * as sys from "./syscalls.ts";
+
+/** Number of UIDs or GIDs. weft's user namespaces map each ID to itself to preserve file ownership. */
+export const mappedIds = 2 ** 32 - 1;
+
+/**
+ * Creates a network namespace owned by a new user namespace and bind-mounts it at `path`. The user namespace
+ * lives as long as the network namespace. Throws KernelError.
+ */
+export function mountNetnsWithOwner(path: string): void {
+  // A multithreaded process cannot enter another user namespace, so a short-lived child holds it instead.
+  const child = startChild();
+  try {
+    for (const map of ["uid_map", "gid_map"]) writeFileSync(`/proc/${child}/${map}`, `0 0 ${mappedIds}\n`);
+    sys.mount(`/proc/${child}/ns/net`, path, "none", sys.MS_BIND, null);
+  } catch (error) {
+    throw asKernelError(error, "write", "the id maps of a user namespace");
+  } finally {
+    sys.killIdleChild(child);
+  }
+}
+
+function startChild(): number {
+  try {
+    return sys.startIdleChild(sys.CLONE_NEWUSER | sys.CLONE_NEWNET);
+  } catch (error) {
+    if (!isKernelError(error, "EPERM", "ENOSPC", "EINVAL")) throw error;
+    const words =
+      "a sandbox with NET_ADMIN needs one: raise the sysctl user.max_user_namespaces, and run weft outside a chroot and without RestrictNamespaces=";
+    throw new KernelError({ errno: error.errno, call: "clone", object: "a user namespace", words });
+  }
+}
+
+/** Whether `path` is a namespace owned by a descendant of our user namespace. Throws KernelError. */
+export function hasOwnUserNamespace(path: string): boolean {
+  let owner: number;
+  try {
+    owner = openOwnerOfNetns(path);
+  } catch (error) {
+    // ENOTTY: the file is not a namespace. EPERM: its owner is not a descendant of our user namespace.
+    if (isKernelError(error, "ENOTTY", "EPERM")) return false;
+    throw error;
+  }
+  try {
+    return readlinkSync(`/proc/self/fd/${owner}`) !== readlinkSync("/proc/self/ns/user");
+  } finally {
+    sys.close(owner);
+  }
+}
+
+/** Opens the user namespace that owns the network namespace at `path`. Throws KernelError. */
+export function openOwnerOfNetns(path: string): number {
+  const netns = sys.open(path, sys.O_RDONLY);
+  try {
+    return sys.openOwningNamespace(netns, path);
+  } finally {
+    sys.close(netns);
+  }
+}

@@ -1,0 +1,320 @@
+import {
+  blockingSets,
+  type Effect,
+  type Identity,
+  isOwnTable,
+  type KernelObject,
+  linkIdentity,
+  type ObjectKind,
+  policyTableName,
+  removedWith,
+  removesContents,
+} from "../kernel/index.ts";
+import {
+  comparePlanned,
+  containersOfPlanned,
+  type HeldHandlers,
+  handlerOf,
+  type PlannedObject,
+} from "./object.ts";
+import type { StateCache } from "./state-cache.ts";
+
+/** A single create, change or delete that moves the host toward the desired state. */
+export type ReconcileStep =
+  | {
+      readonly step: "create";
+      readonly identity: Identity;
+      readonly object: PlannedObject;
+      readonly effects: readonly Effect[];
+    }
+  | {
+      readonly step: "change";
+      readonly identity: Identity;
+      readonly object: PlannedObject;
+      readonly previous: PlannedObject;
+      readonly effects: readonly Effect[];
+      /** Set if the step restores the host's original value. It is a no-op if the object is gone. */
+      readonly restores?: true;
+    }
+  | { readonly step: "delete"; readonly identity: Identity; readonly object: PlannedObject };
+
+/** The steps that take a set of objects from the current state to the desired state. */
+export interface StepList {
+  /** Deletions, from the highest rank to the lowest. */
+  readonly deletions: readonly ReconcileStep[];
+  /** Objects that need no delete step, because deleting or rebuilding their parent removes them. */
+  readonly implied: ReadonlySet<Identity>;
+  /** Creations and changes, from the lowest rank to the highest. */
+  readonly creations: readonly ReconcileStep[];
+}
+
+/** A desired object and the effects to run after creating or changing it. */
+interface WantedObject {
+  readonly object: PlannedObject;
+  readonly effects: readonly Effect[];
+}
+
+/** Looks up a desired object by identity. */
+export type WantedOf = (identity: Identity) => WantedObject | undefined;
+
+/**
+ * Compares the current and desired state of `identities` and returns the steps to apply. Recreating an object
+ * also recreates everything inside it, including other owners' objects.
+ */
+export function diff(
+  identities: Iterable<Identity>,
+  wantedOf: WantedOf,
+  cache: StateCache,
+  ranks: Ranks,
+): StepList {
+  const comparison = new Comparison(wantedOf, cache);
+  comparison.run(identities);
+  const { deletions, creations } = comparison;
+  const implied = comparison.implied();
+  return {
+    deletions: byRank(
+      [...deletions.values()].filter(({ identity }) => !implied.has(identity)),
+      (object) => -ranks.deletion(object),
+    ),
+    implied,
+    creations: byRank([...creations.values()], ranks.creation),
+  };
+}
+
+/** Stable sort by rank. There are few ranks, so bucketing is faster than sorting all the steps. */
+function byRank(
+  steps: readonly ReconcileStep[],
+  rankOf: (object: PlannedObject) => number,
+): readonly ReconcileStep[] {
+  const ranked = new Map<number, ReconcileStep[]>();
+  for (const step of steps) {
+    const rank = rankOf(step.object);
+    const bucket = ranked.get(rank);
+    if (bucket === undefined) ranked.set(rank, [step]);
+    else bucket.push(step);
+  }
+  return [...ranked].sort(([a], [b]) => a - b).flatMap(([, bucket]) => bucket);
+}
+
+/** Accumulates the steps for one {@link diff} call. */
+class Comparison {
+  readonly deletions = new Map<Identity, ReconcileStep>();
+  readonly creations = new Map<Identity, ReconcileStep>();
+  readonly #wantedOf: WantedOf;
+  readonly #cache: StateCache;
+  /** Objects that will disappear with their parent, or must be released when it is removed. */
+  readonly #lost = new Set<Identity>();
+  /** Tables being rebuilt, which clears all their elements. */
+  readonly #rebuilt = new Set<Identity>();
+  /** Objects to re-evaluate because their parent is being removed. */
+  readonly #queue: Identity[] = [];
+
+  constructor(wantedOf: WantedOf, cache: StateCache) {
+    this.#wantedOf = wantedOf;
+    this.#cache = cache;
+  }
+
+  run(identities: Iterable<Identity>): void {
+    for (const identity of identities) this.#decide(identity);
+    // The loop also visits identities that #decide adds to the queue.
+    for (const identity of this.#queue) this.#decide(identity);
+  }
+
+  /** Returns the objects that are removed implicitly when a parent is deleted or rebuilt. */
+  implied(): ReadonlySet<Identity> {
+    const implied = new Set<Identity>();
+    for (const [identity, { object }] of this.deletions) {
+      if (object.kind === "held" || this.#isForeignPort(object)) continue;
+      if (removedWith(object).some((container) => this.#isRemovedWith(object, container)))
+        implied.add(identity);
+    }
+    return implied;
+  }
+
+  /** Whether the steps so far remove `container`, and `object` with it. */
+  #isRemovedWith(object: KernelObject, container: Identity): boolean {
+    const identity = this.#cache.providerOf(container);
+    if (this.#rebuilt.has(identity)) return true;
+    if (!this.deletions.has(identity) && !this.#lost.has(identity)) return false;
+    const found = this.#cache.get(identity);
+    return found === undefined || found.kind === "held" || removesContents(found, object);
+  }
+
+  /**
+   * Whether the object is the bridge membership of a link that weft did not create. That link outlives weft's
+   * bridge, so its original membership must be restored explicitly.
+   */
+  #isForeignPort(object: KernelObject): boolean {
+    if (object.kind !== "port") return false;
+    const link = this.#cache.get(this.#cache.providerOf(linkIdentity(object.netns, object.link)));
+    return link?.kind !== "link" || link.spec.type === "adopted";
+  }
+
+  #decide(identity: Identity): void {
+    const wanted = this.#wantedOf(identity);
+    const found = this.#cache.get(identity);
+    if (wanted === undefined) {
+      if (found === undefined) return;
+      this.deletions.set(identity, { step: "delete", identity, object: found });
+      if (found.kind === "held" || removesContents(found)) this.#loseContents(identity);
+    } else if (found === undefined || this.#lost.has(identity)) {
+      this.#create(identity, wanted);
+      if (found === undefined) this.#loseHeldContents(identity);
+      // Objects that outlive their parent, mainly held objects, must be deleted before they can be recreated.
+      if (found !== undefined) this.deletions.set(identity, { step: "delete", identity, object: found });
+    } else {
+      this.#change(identity, wanted, found);
+    }
+  }
+
+  #change(identity: Identity, wanted: WantedObject, found: PlannedObject): void {
+    const difference = comparePlanned(wanted.object, found);
+    if (difference === "none") return;
+    if (difference === "recreate" && this.#isParentMissing(wanted.object)) return;
+    if (difference !== "in-place") this.#loseContents(identity);
+    if (difference === "rebuild") this.#rebuilt.add(identity);
+    if (difference === "recreate") {
+      this.deletions.set(identity, { step: "delete", identity, object: found });
+      this.#create(identity, wanted);
+      return;
+    }
+    const { object, effects } = wanted;
+    this.creations.set(identity, { step: "change", identity, object, previous: found, effects });
+  }
+
+  /**
+   * Whether a desired link's parent interface is missing and was not created by weft. The parent may just
+   * have been renamed, with weft's link still attached. The link could not be recreated without it, so it is
+   * left alone and reported as drift.
+   */
+  #isParentMissing(wanted: PlannedObject): boolean {
+    if (wanted.kind !== "link") return false;
+    return containersOfPlanned(wanted).some((container) => {
+      if (this.#cache.get(this.#cache.providerOf(container)) !== undefined) return false;
+      const parent = this.#wantedOf(container)?.object;
+      return parent?.kind === "link" && parent.spec.type === "adopted";
+    });
+  }
+
+  #create(identity: Identity, { object, effects }: WantedObject): void {
+    this.creations.set(identity, { step: "create", identity, object, effects });
+  }
+
+  /** Queues all of an object's descendants for re-evaluation. */
+  #loseContents(identity: Identity): void {
+    for (const child of this.#cache.descendants(identity)) this.#markLost(child);
+  }
+
+  /** Queues held objects for re-evaluation after their parent was removed externally. */
+  #loseHeldContents(identity: Identity): void {
+    for (const child of this.#cache.descendants(identity))
+      if (this.#cache.get(child)?.kind === "held") this.#markLost(child);
+  }
+
+  #markLost(identity: Identity): void {
+    if (this.#lost.has(identity)) return;
+    this.#lost.add(identity);
+    this.#queue.push(identity);
+  }
+}
+
+/**
+ * Dependency order of the object kinds. Objects are created in ascending rank and deleted in descending rank,
+ * so each kind ranks above its dependencies. Held objects get their rank from their {@link HeldHandler}.
+ */
+const rankOfKind: Readonly<Record<ObjectKind, number>> = {
+  netns: 0,
+  file: 1,
+  link: 2,
+  "bridge-netfilter": 2.5,
+  "wireguard-device": 2.5,
+  sysctl: 3,
+  port: 4,
+  address: 5,
+  up: 6,
+  route: 7,
+  neighbour: 7,
+  "nft-table": 10,
+  "nft-element": 11,
+  // Accepts packets marked by weft's own table, so it comes after that table.
+  "accept-rule": 11.2,
+  "ipsec-state": 11.3,
+  "ipsec-policy": 11.4,
+  fdb: 11.6,
+  "wireguard-peer": 11.7,
+  "wireguard-route": 11.8,
+};
+
+/**
+ * Sysctls that let traffic through, such as IP forwarding, are set after all rules exist and restored before
+ * the rules are deleted. Tunnels are attached to their bridge at the same rank.
+ */
+const openingRank = 11.5;
+
+/** VLAN links are created first, because macvlan and ipvlan links may be built on them. */
+const rankOnParent = { vlan: 2.1, macvlan: 2.2, ipvlan: 2.2 } as const;
+
+/** Gateway routes come after on-link routes, which may be needed to reach the gateway. */
+const gatewayRouteRank = 7.1;
+
+/** Policy rules are created before any link, so a container is never attached without them. */
+const policyRanks = { table: -2, element: -1 } as const;
+
+/** Returns a kernel object's creation rank. */
+export function rankOfObject(object: KernelObject): number {
+  if (object.kind === "nft-table" && object.definition.table === policyTableName) return policyRanks.table;
+  if (object.kind === "nft-element" && object.table === policyTableName) return policyRanks.element;
+  if (object.kind === "link" && "parent" in object.spec) return rankOnParent[object.spec.type];
+  if (object.kind === "route" && object.gateway !== undefined) return gatewayRouteRank;
+  const opens =
+    (object.kind === "sysctl" && object.opensTraffic === true) ||
+    (object.kind === "port" && object.tunnel === true);
+  return opens ? openingRank : rankOfKind[object.kind];
+}
+
+/**
+ * Objects that protect traffic are deleted after the links that could send it. This covers elements of
+ * blocking sets, and IPsec policies, without which packets would leave unencrypted. Tables and IPsec states
+ * are deleted last.
+ */
+const closingRank = 1.5;
+const lastRank = 1.4;
+
+/**
+ * Returns a kernel object's deletion rank. It differs from {@link rankOfObject} only for objects that must
+ * outlive the links, and for policy elements, which must be removed immediately.
+ */
+export function deletionRankOfObject(object: KernelObject): number {
+  if (object.kind === "nft-table" || object.kind === "ipsec-state") return lastRank;
+  const closes =
+    object.kind === "ipsec-policy" ||
+    (object.kind === "nft-element" && isOwnTable(object.table) && blockingSets.has(object.set));
+  if (closes) return closingRank;
+  return object.kind === "nft-element" ? rankOfKind[object.kind] : rankOfObject(object);
+}
+
+/**
+ * Held object ranks. A listener comes after its filter and before the rules that redirect to it. DNS names
+ * are published last.
+ */
+export const heldRanks = { nameFilter: 7.9, listener: 8, view: 12, name: 13 } as const;
+
+/**
+ * Objects at or above this rank admit traffic or publish DNS names. A deletion removes them before it
+ * returns, and removes lower ranks in the background.
+ */
+export const withdrawnFromRank = rankOfKind["nft-table"];
+
+/** Rank functions that cover both kernel objects and held objects. */
+export interface Ranks {
+  readonly creation: (object: PlannedObject) => number;
+  readonly deletion: (object: PlannedObject) => number;
+}
+
+/** Returns the ranks for a reconciler with these handlers. */
+export function ranksWith(handlers: HeldHandlers): Ranks {
+  return {
+    creation: (one) => (one.kind === "held" ? handlerOf(handlers, one).rank : rankOfObject(one)),
+    deletion: (one) => (one.kind === "held" ? handlerOf(handlers, one).rank : deletionRankOfObject(one)),
+  };
+}

@@ -1,0 +1,18 @@
+// Compares the desired state with the kernel and applies the difference.
+// Start with reconciler.ts.
+// May import: linux/kernel, core, core/store.
+
+export type { Changes } from "./desired.ts";
+export { heldRanks, type ReconcileStep } from "./diff.ts";
+export type { Drift } from "./drift.ts";
+export { type Journal, StoreJournal } from "./journal.ts";
+export {
+  type HeldHandler,
+  type HeldObject,
+  identityOfPlanned,
+  type OwnerId,
+  type PlannedObject,
+  type Wanted,
+} from "./object.ts";
+export * from "./reconciler.ts";
+export type { ReconcilerEvent } from "./removals.ts";

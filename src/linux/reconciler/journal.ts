@@ -1,0 +1,112 @@
+import { z } from "zod";
+import { InterfaceAddressText, recordOf, type Store, Table } from "../../core/store/index.ts";
+import { type Identity, identityOf } from "../kernel/index.ts";
+import type { PlannedObject } from "./object.ts";
+
+const onLink = { netns: z.string(), link: z.string() };
+
+/**
+ * A kernel object that cannot be marked as weft's. The fields are documented in src/linux/kernel/objects.ts, which
+ * has no schemas of its own so that worker threads and the CLI can load it without zod.
+ */
+const JournalObject = z.discriminatedUnion("kind", [
+  recordOf({
+    kind: z.literal("sysctl"),
+    netns: z.string(),
+    key: z.string(),
+    value: z.string(),
+    link: z.string().optional(),
+    opensTraffic: z.literal(true).optional(),
+  }),
+  recordOf({
+    kind: z.literal("port"),
+    ...onLink,
+    master: z.string(),
+    hairpin: z.boolean(),
+    isolated: z.boolean(),
+    tunnel: z.literal(true).optional(),
+    floods: z.literal(true).optional(),
+  }),
+  recordOf({ kind: z.literal("address"), ...onLink, address: InterfaceAddressText }),
+  recordOf({ kind: z.literal("up"), ...onLink }),
+]);
+export type JournalObject = z.infer<typeof JournalObject>;
+
+/** Whether objects of this kind can be journaled. */
+export function isJournalKind(object: PlannedObject): object is JournalObject {
+  return ["sysctl", "port", "address", "up"].includes(object.kind);
+}
+
+/** An object's original value, from before weft modified it. */
+const JournalEntry = recordOf({
+  object: JournalObject,
+  /** The original value, or null if the object did not exist. */
+  previous: JournalObject.nullable(),
+});
+export type JournalEntry = z.infer<typeof JournalEntry>;
+
+/** A write-ahead record of original values, so that they can be restored even after a restart. */
+export interface Journal {
+  get(identity: Identity): JournalEntry | undefined;
+  entries(): Iterable<JournalEntry>;
+  /** Writes the entries. Resolves when they are durable. */
+  record(entries: readonly JournalEntry[]): Promise<void>;
+  forget(identities: readonly Identity[]): Promise<void>;
+}
+
+/** Journal entries, tagged with the host and boot they belong to. See {@link StoreJournal.startOn}. */
+const table = new Table("journal", recordOf({ ...JournalEntry.unwrap().shape, host: z.string().optional() }));
+
+/** A journal backed by the controller's store. Reads throw STORE if an entry is corrupt. */
+export class StoreJournal implements Journal {
+  readonly #store: Store;
+  #host: string | undefined;
+
+  constructor(store: Store) {
+    this.#store = store;
+  }
+
+  get(identity: Identity): JournalEntry | undefined {
+    const stored = table.get(this.#store, keyOf(identity));
+    return stored && withoutHost(stored);
+  }
+
+  entries(): Iterable<JournalEntry> {
+    return table.list(this.#store).map(withoutHost);
+  }
+
+  async record(entries: readonly JournalEntry[]): Promise<void> {
+    await this.#store.transact((transaction) => {
+      for (const entry of entries)
+        table.put(transaction, keyOf(identityOf(entry.object)), { ...entry, host: this.#host });
+    });
+  }
+
+  async forget(identities: readonly Identity[]): Promise<void> {
+    await this.#store.transact((transaction) => {
+      for (const identity of identities) table.delete(transaction, keyOf(identity));
+    });
+  }
+
+  /**
+   * Binds the journal to `host`, which identifies a network namespace and a boot. Entries for any other host
+   * are deleted: a reboot discards weft's changes, so there is nothing left to restore.
+   */
+  async startOn(host: string): Promise<void> {
+    this.#host = host;
+    const stored = table.list(this.#store);
+    const others = stored.filter((entry) => entry.host !== undefined && entry.host !== host);
+    const unnamed = stored.filter((entry) => entry.host === undefined); // recorded before the first start
+    if (others.length > 0) await this.forget(others.map(({ object }) => identityOf(object)));
+    if (unnamed.length > 0) await this.record(unnamed);
+  }
+}
+
+function withoutHost({ object, previous }: JournalEntry): JournalEntry {
+  return { object, previous };
+}
+
+/** Returns the store key for an identity, which is URL-encoded because it can contain slashes. */
+function keyOf(identity: Identity): string {
+  return encodeURIComponent(identity);
+}

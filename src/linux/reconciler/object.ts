@@ -1,0 +1,100 @@
+import { deepEqual, WeftError } from "../../core/index.ts";
+import {
+  alsoProvides,
+  compare,
+  type Difference,
+  type Effect,
+  type Identity,
+  identityOf,
+  type KernelObject,
+  parentsOf,
+} from "../kernel/index.ts";
+
+/**
+ * An in-process resource, such as a listening socket or a published DNS name. It cannot be read back from the
+ * kernel and disappears when the process exits.
+ */
+export interface HeldObject {
+  readonly kind: "held";
+  /** The type of the {@link HeldHandler} that acquires the object. */
+  readonly type: string;
+  /** Unique within its type. */
+  readonly id: string;
+  /** Plain data for the handler. Changing it triggers an update of the object. */
+  readonly spec: unknown;
+  /** Identities of the kernel objects that must exist before this object is acquired. */
+  readonly within: readonly Identity[];
+}
+
+/** Any object that a plan can contain. */
+export type PlannedObject = KernelObject | HeldObject;
+
+/** A desired object and the side effects of creating and removing it. */
+export interface Wanted {
+  readonly object: PlannedObject;
+  /** Effects to run after the object is created or changed. */
+  readonly effects?: readonly Effect[];
+  /** Effects to run after the object loses its last owner and is removed, or its value is replaced. */
+  readonly effectsWhenGone?: readonly Effect[];
+}
+
+/** An object owner: `network:ID`, `endpoint:ID`, `sandbox:ID`, or `host:NAME` for host-wide objects. */
+export type OwnerId = string;
+
+/** Returns the identity of a kernel object or held object. */
+export function identityOfPlanned(object: PlannedObject): Identity {
+  if (object.kind !== "held") return identityOf(object);
+  return `held ${object.type} ${object.id}` as Identity; // identities of kernel objects never begin with "held"
+}
+
+/** Returns the identities of objects created along with `object`, i.e. a veth peer. */
+export function providesOf(object: PlannedObject): readonly Identity[] {
+  return object.kind === "held" ? [] : alsoProvides(object);
+}
+
+/** Returns the identity of `object` followed by those of any objects created along with it. */
+export function allIdentitiesOf(object: PlannedObject): readonly Identity[] {
+  return [identityOfPlanned(object), ...providesOf(object)];
+}
+
+/** Returns the identities of the parents that must exist before `object`, such as its namespace. */
+export function containersOfPlanned(object: PlannedObject): readonly Identity[] {
+  return object.kind === "held" ? object.within : parentsOf(object);
+}
+
+/** Compares two objects that have the same identity. */
+export function comparePlanned(wanted: PlannedObject, found: PlannedObject): Difference {
+  if (wanted.kind === "held" || found.kind === "held") return deepEqual(wanted, found) ? "none" : "in-place";
+  return compare(wanted, found);
+}
+
+/** Acquires and releases the held objects of one type. */
+export interface HeldHandler {
+  readonly type: string;
+  /** The position of these objects in the creation order. See diff.ts. */
+  readonly rank: number;
+  /**
+   * Whether {@link acquire} may run concurrently with other acquisitions of the same rank and the kernel
+   * steps that follow. If so, it must claim everything that those steps depend on before its first `await`.
+   */
+  readonly concurrent?: boolean;
+  /** Acquires the object. Must hold nothing if it rejects. */
+  acquire(object: HeldObject): Promise<void>;
+  /**
+   * Updates a held object in place, keeping the previous one on failure. If this method is omitted, the
+   * previous object is released and the new one acquired.
+   */
+  change?(object: HeldObject, previous: HeldObject): Promise<void>;
+  release(object: HeldObject): Promise<void>;
+}
+
+/** A reconciler's handlers, keyed by type. */
+export type HeldHandlers = ReadonlyMap<string, HeldHandler>;
+
+/** Returns the handler for a held object. Throws INTERNAL if none is registered. */
+export function handlerOf(handlers: HeldHandlers, object: HeldObject): HeldHandler {
+  const handler = handlers.get(object.type);
+  if (handler === undefined)
+    throw new WeftError("INTERNAL", `no handler for held objects of type ${object.type}`);
+  return handler;
+}

@@ -1,0 +1,261 @@
+import {
+  deepEqual,
+  type Family,
+  familyOf,
+  type Id,
+  type IpAddress,
+  parseAddress,
+  protocolNumbers,
+  selectorPrefix,
+  WeftError,
+} from "../../../core/index.ts";
+import { selectedAddresses } from "../../../linux/facts/index.ts";
+import { type Effect, hostNetns } from "../../../linux/kernel/index.ts";
+import type { Wanted } from "../../../linux/reconciler/index.ts";
+import { reservedPort } from "../../drivers/index.ts";
+import {
+  addressForProxy,
+  type BalancerTarget,
+  hasMeshPorts,
+  type OpenMeshPort,
+  planMeshPort,
+  type VirtualService,
+} from "../../load-balancer/index.ts";
+import { bindError, formatHostPort, type PublishedPort, type TakenPort } from "../../ports/index.ts";
+import { type CnmContext, serviceOwner } from "../context.ts";
+import { isLostByAnother } from "../published-ports/port-bindings.ts";
+import { heldPorts } from "../published-ports/port-holder.ts";
+import { isTaken, planTakenPort } from "../published-ports/taken-ports.ts";
+import type { HostServiceRecord } from "../records/records.ts";
+
+/**
+ * Returns the sockets that reserve a routing mesh port. NAT cannot connect an IPv6 client to an IPv4-only
+ * task, so the proxy forwards it to the same port on 127.0.0.1 (or on a dedicated IPv4 address, for a port
+ * bound to one address). IPv4 clients only reach the proxy if the NAT rules are missing; target port 0
+ * rejects them so that the proxy doesn't connect to itself.
+ */
+function forwardsOf({ protocol, hostAddress, hostPort }: OpenMeshPort): readonly PublishedPort[] {
+  const target = hostAddress === undefined ? parseAddress("127.0.0.1") : addressForProxy(hostAddress);
+  const addresses = hostAddress === undefined ? allAddresses : [...new Set([target, hostAddress])];
+  return addresses.map((address) => ({
+    protocol,
+    hostPort,
+    target,
+    hostAddress: address,
+    port: familyOf(address) === 4 ? 0 : hostPort,
+  }));
+}
+
+const allAddresses: readonly IpAddress[] = [parseAddress("0.0.0.0"), parseAddress("::")];
+
+/** Returns a service's desired host ports, expanding bound ports to each matching local address. */
+export function portsOnHost(
+  { facts }: CnmContext,
+  service: Omit<HostServiceRecord, "open">,
+): readonly OpenMeshPort[] {
+  if (service.isDraining) return [];
+  const { boundPorts = [] } = service;
+  // A port range shares one selector, so query the kernel only once per selector.
+  const selectors = [...new Set(boundPorts.map(({ on }) => on))];
+  const addresses = new Map(selectors.map((on) => [on, selectedAddresses(facts, on)]));
+  const bound = boundPorts.flatMap(({ on, ...port }) =>
+    (addresses.get(on) ?? []).map((hostAddress) => ({ ...port, hostAddress })),
+  );
+  // Two interfaces may have the same address.
+  return [...service.ports, ...new Map(bound.map((port) => [holderOf(port), port])).values()];
+}
+
+/** Keys socket ownership by port, not service, so sockets stay open if the port changes networks. */
+function holderOf({ protocol, hostAddress, hostPort }: OpenMeshPort): Id {
+  return `mesh ${selectorPrefix(hostAddress)}${hostPort}/${protocol}` as Id; // holders are only compared
+}
+
+/** Whether the host is attached to a network, so that the routing mesh can forward into it. */
+export function isHostAttached({ tables }: CnmContext, network: Id): boolean {
+  return tables.networks.get(network)?.meshAddresses !== undefined;
+}
+
+/** Whether any service publishes routing mesh ports on the network. */
+export function isMeshed({ tables }: CnmContext, network: Id): boolean {
+  return [...tables.services.all()].some((service) => service.network === network && hasMeshPorts(service));
+}
+
+/** Whether two mesh ports have the same protocol, host port and host address. */
+export function isSameHostPort(one: OpenMeshPort, other: OpenMeshPort): boolean {
+  return (
+    one.protocol === other.protocol &&
+    one.hostPort === other.hostPort &&
+    one.hostAddress === other.hostAddress
+  );
+}
+
+/** Updates a service record lazily. If a crash loses the write, the cluster supplies it again. */
+export function putService({ tables, store }: CnmContext, service: HostServiceRecord): void {
+  tables.services.set(service);
+  store.transactLater((transaction) => tables.services.save(transaction, service.id));
+}
+
+export interface MeshReservation {
+  /** Whether the service needs a new plan. */
+  readonly isChanged: boolean;
+  /** One error per port in use by another process or sandbox. */
+  readonly errors: readonly WeftError[];
+}
+
+/**
+ * Reserves a service's host ports. Idempotent. A port already in use stays with its owner. If the service had
+ * it open before, it is marked as lost but keeps its rules.
+ *
+ * At startup, `onlyOpen` defers ports that were not open before, since they may belong to weft's own sockets
+ * (such as WireGuard's) that are not bound yet.
+ */
+export function reserveMeshPorts(
+  context: CnmContext,
+  service: HostServiceRecord,
+  { onlyOpen = false } = {},
+): MeshReservation {
+  const { lostPorts, events } = context;
+  const { id, network } = service;
+  const ports = isHostAttached(context, network) ? portsOnHost(context, service) : [];
+  const reservedBefore = reservedForwards(context, ports);
+  const lostBefore = lostPorts.get(id);
+  const open: OpenMeshPort[] = [];
+  const lost = new Map<string, TakenPort>();
+  const errors: WeftError[] = [];
+  for (const port of ports) {
+    const wasOpen = service.open.some((one) => isSameHostPort(one, port));
+    if (onlyOpen && !wasOpen) continue;
+    const conflict = wasOpen ? undefined : conflictFor(context, service, port);
+    if (conflict !== undefined) {
+      errors.push(conflict);
+      continue;
+    }
+    const taken = reserve(context, id, port, wasOpen);
+    if (wasOpen || taken.length === 0) open.push(port);
+    if (wasOpen) for (const one of taken) lost.set(formatHostPort(one.binding), one);
+    const [first] = taken;
+    if (first !== undefined) errors.push(wasOpen ? takenError(first) : first.reason);
+  }
+  if (lost.size === 0) lostPorts.delete(id);
+  else lostPorts.set(id, lost);
+  const newlyLost = [...lost].filter(([key]) => lostBefore?.has(key) !== true);
+  for (const [, { reason }] of newlyLost)
+    events.emit({ event: "port-lost", what: serviceOwner(id), error: reason });
+  const hasOpened = !deepEqual(open, service.open);
+  if (hasOpened) putService(context, { ...service, open });
+  const hasOtherSockets = !deepEqual(reservedForwards(context, ports), reservedBefore);
+  return { isChanged: hasOpened || newlyLost.length > 0 || hasOtherSockets, errors };
+}
+
+/**
+ * Detects two services binding the same host address and port, which managers cannot foresee. The first
+ * service wins.
+ */
+function conflictFor(
+  { tables }: CnmContext,
+  { name }: VirtualService,
+  port: OpenMeshPort,
+): WeftError | undefined {
+  const { hostAddress } = port;
+  if (hostAddress === undefined) return undefined;
+  const conflict = [...tables.services.all()].find(
+    (other) => other.name !== name && other.open.some((one) => isSameHostPort(one, port)),
+  );
+  if (conflict === undefined) return undefined;
+  const where = formatHostPort({ ...port, hostAddress });
+  return new WeftError("PORT_IN_USE", `service ${conflict.name} has the port ${where}: choose another port`);
+}
+
+/** Returns the sockets the mesh has actually reserved for `ports`. */
+function reservedForwards(
+  { hostPorts }: CnmContext,
+  ports: readonly OpenMeshPort[],
+): readonly PublishedPort[] {
+  return ports.flatMap((port) =>
+    forwardsOf(port).filter((forward) => hostPorts.has(holderOf(port), forward)),
+  );
+}
+
+/** Reserves a port's sockets and returns those that are taken. All-or-nothing unless `wasOpen`. */
+function reserve(
+  { hostPorts, lostPorts }: CnmContext,
+  id: Id,
+  port: OpenMeshPort,
+  wasOpen: boolean,
+): readonly TakenPort[] {
+  const [holder, forwards] = [holderOf(port), forwardsOf(port)];
+  if (wasOpen) return hostPorts.reserve(holder, forwards).filter(isTaken);
+  const binding = forwards.find((forward) => isLostByAnother(lostPorts, id, forward));
+  if (binding !== undefined) return [{ binding, reason: bindError({ hostPort: binding, why: "published" }) }];
+  const taken = hostPorts.reserve(holder, forwards).filter(isTaken);
+  if (taken.length > 0) hostPorts.release(holder, forwards);
+  return taken;
+}
+
+function takenError({ binding, reason }: TakenPort): WeftError {
+  return new WeftError(
+    "PORT_IN_USE",
+    `another program has taken ${formatHostPort(binding)}: it gets no clients, but those that need weft's proxy are refused until it ends`,
+    { cause: reason },
+  );
+}
+
+/** The backends for a service's ports, and the client address families handled by NAT. */
+export interface MeshTargets {
+  readonly families: readonly Family[];
+  readonly targets: readonly BalancerTarget[];
+}
+
+/** Plans the objects that forward a service's open host ports to its targets. */
+export function meshPlan(
+  context: CnmContext,
+  { id, network, balance, open }: HostServiceRecord,
+  { families, targets }: MeshTargets,
+): readonly Wanted[] {
+  if (open.length === 0 || !isHostAttached(context, network)) return [];
+  const forwards = open.flatMap(forwardsOf);
+  const taken = forwards.filter((forward) => context.lostPorts.get(id)?.has(formatHostPort(forward)));
+  const rules = open.flatMap((port): Wanted[] => {
+    const entries = entriesOf(port, families);
+    // Flush conntrack, or an active UDP client would never notice the port opening or closing.
+    const effects = (port.protocol === "udp" ? entries : []).map(
+      ({ family, hostAddress }): Effect => ({
+        effect: "delete-flows",
+        netns: hostNetns,
+        family,
+        protocol: protocolNumbers.udp,
+        ...(hostAddress && { originalAddress: hostAddress }),
+        originalPort: port.hostPort,
+      }),
+    );
+    const flows = { effects, effectsWhenGone: effects };
+    const sockets = heldPorts({
+      holder: holderOf(port),
+      forwards: reservedForwards(context, [port]),
+      keepsConnections: true,
+    });
+    // All addresses share one reserved-port element, so tie a bound port's flush to its sockets.
+    const isBound = port.hostAddress !== undefined;
+    return [
+      { object: sockets, ...(isBound && flows) },
+      ...entries
+        .flatMap(({ family, hostAddress }) =>
+          planMeshPort(family, { ...port, hostAddress }, balance, targets),
+        )
+        .map((object) => ({ object })),
+      { object: reservedPort(port), ...(!isBound && flows) },
+    ];
+  });
+  return [...rules, ...taken.flatMap(planTakenPort)];
+}
+
+/** Returns the destinations that NAT matches: any address per family, or the bound addresses. */
+function entriesOf(
+  port: OpenMeshPort,
+  families: readonly Family[],
+): readonly { readonly family: Family; readonly hostAddress?: IpAddress }[] {
+  if (port.hostAddress === undefined) return families.map((family) => ({ family }));
+  return forwardsOf(port)
+    .map(({ hostAddress }) => ({ family: familyOf(hostAddress), hostAddress }))
+    .filter(({ family }) => families.includes(family));
+}

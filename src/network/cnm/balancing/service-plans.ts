@@ -1,0 +1,236 @@
+import { addressPart, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
+import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
+import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
+import {
+  type Backend,
+  type BalancerTarget,
+  hasMeshPorts,
+  planMeshReplies,
+  planVip,
+  type VirtualService,
+} from "../../load-balancer/index.ts";
+import { awaitsNetns, type CnmContext, serviceOwner } from "../context.ts";
+import type { EndpointRecord, HostServiceRecord } from "../records/records.ts";
+import { published } from "../resolver/resolver.ts";
+import { isHostAttached, type MeshTargets, meshPlan } from "./mesh.ts";
+
+/** The fields of a local or remote endpoint that matter for load balancing. */
+export interface ServingEndpoint {
+  readonly backend?: Backend | undefined;
+  readonly addresses: readonly IpAddress[];
+  readonly silent?: true | undefined;
+  readonly away?: true | undefined;
+}
+
+/** An owner and its new desired objects. */
+export type PlanChange = readonly [OwnerId, readonly Wanted[]];
+
+/** Plans services on the host and in each attached sandbox. Removed services get an empty plan. */
+export function servicePlans(context: CnmContext, services: readonly VirtualService[]): PlanChange[] {
+  return byNetwork(services).flatMap((group) => [
+    ...hostPlans(context, group),
+    ...sandboxPlans(context, group, endpointsOn(context, group.network)),
+  ]);
+}
+
+/** A set of services on the same network. */
+export interface ServiceGroup {
+  readonly network: Id;
+  readonly ids: readonly Id[];
+}
+
+/** Groups services, so that each network's backends are collected once. */
+export function byNetwork(services: readonly VirtualService[]): readonly ServiceGroup[] {
+  return [...new Set(services.map(({ network }) => network))].map((network) => ({
+    network,
+    ids: services.flatMap((service) => (service.network === network ? [service.id] : [])),
+  }));
+}
+
+/**
+ * Plans the services' DNS names, host-accessible VIPs and routing mesh ports. A service published on several
+ * networks shares its rules among them, so they are all replanned together.
+ */
+export function hostPlans(context: CnmContext, { ids }: ServiceGroup): PlanChange[] {
+  const { services } = context.tables;
+  const published = [...services.all()].filter((service) => hasMeshPorts(service) && !service.isDraining);
+  const names = new Set(ids.map((id) => services.get(id)?.name));
+  const siblings = published.filter(({ name }) => names.has(name)).map(({ id }) => id);
+  const backends = new Map<Id, ReturnType<typeof backendsOn>>();
+  const backendsOf = ({ id, network }: VirtualService) => {
+    if (!backends.has(network)) backends.set(network, backendsOn(context, network));
+    return backends.get(network)?.get(id) ?? [];
+  };
+  return [...new Set([...ids, ...siblings])].map((id) => {
+    const service = services.get(id);
+    if (service === undefined || service.isDraining) return [serviceOwner(id), []];
+    const parts = published.filter(
+      ({ name, network }) => name === service.name && isHostAttached(context, network),
+    );
+    const mesh = meshPlan(context, service, meshTargets(parts, backendsOf));
+    const own = backendsOf(service);
+    return [serviceOwner(id), [...namesPlan(service, own), ...exposedVips(context, service, own), ...mesh]];
+  });
+}
+
+/** Returns the host plans for all services on a network. */
+export function hostPlansOn(context: CnmContext, network: Id): PlanChange[] {
+  const services = [...context.tables.services.all()].filter((service) => service.network === network);
+  return byNetwork(services).flatMap((group) => hostPlans(context, group));
+}
+
+function exposedVips(
+  { tables }: CnmContext,
+  { network, vips, balance }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  const { exposed, meshAddresses = [] } = tables.networks.get(network) ?? {};
+  if (exposed !== true) return [];
+  const [targets, client] = [targetsOf(backends), meshAddresses.join()];
+  return vips
+    .flatMap((vip) => planVip(hostNetns, vip, balance, targets, client))
+    .map((object) => ({ object }));
+}
+
+/** Returns the targets for a service's ports. `parts` are its records on each published network. */
+function meshTargets(
+  parts: readonly VirtualService[],
+  backendsOf: (part: VirtualService) => readonly ServingEndpoint[],
+): MeshTargets {
+  const primaries = (part: VirtualService) => backendsOf(part).filter(({ backend }) => !backend?.secondary);
+  const serving = parts.filter((part) => primaries(part).length > 0);
+  // If any task has no IPv6, all IPv6 clients go through the proxy.
+  const families = ([4, 6] as const).filter((family) =>
+    (serving.length > 0 ? serving : parts).every(({ vips }) => vips.some((vip) => familyOf(vip) === family)),
+  );
+  return { families, targets: targetsOf(serving.flatMap(primaries)) };
+}
+
+/** Plans the services' rules in the sandboxes of the given client endpoints. */
+export function sandboxPlans(
+  context: CnmContext,
+  { network, ids }: ServiceGroup,
+  clients: readonly EndpointRecord[],
+): PlanChange[] {
+  const backends = backendsOn(context, network);
+  return ids.flatMap((id) => {
+    const service = context.tables.services.get(id);
+    const targets = targetsOf(backends.get(id) ?? []);
+    return clients.map(
+      (client): PlanChange => [
+        serviceOwner(id, client.id),
+        service ? clientPlan(context, client, service, targets) : [],
+      ],
+    );
+  });
+}
+
+/** Replans a network's services in the sandbox of an endpoint that has joined or left. */
+export function clientPlans(context: CnmContext, client: EndpointRecord): PlanChange[] {
+  const services = [...context.tables.services.all()].filter(({ network }) => network === client.network);
+  return byNetwork(services).flatMap((group) => sandboxPlans(context, group, [client]));
+}
+
+/** Returns a network's local endpoints, including those being removed. */
+export function endpointsOn({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
+  return [...tables.endpoints.all()].filter((endpoint) => endpoint.network === network);
+}
+
+/** Returns the sandbox to which an endpoint is connected. */
+export function connectedSandbox({ join }: EndpointRecord): Id | undefined {
+  return join?.answer === undefined || join.leaving === true ? undefined : join.sandbox;
+}
+
+/** Converts a local endpoint to the same shape as a remote one. */
+export function asServing({ join, addresses }: EndpointRecord): ServingEndpoint {
+  return { backend: join?.backend, addresses: addresses.map(({ address }) => addressPart(address)) };
+}
+
+/** Returns local and remote backends by service. Those awaiting {@link StaleFlows} get weight 0. */
+export function backendsOn(context: CnmContext, network: Id): ReadonlyMap<Id, readonly ServingEndpoint[]> {
+  const local = endpointsOn(context, network).filter(connectedSandbox).map(asServing);
+  const backends = new Map<Id, ServingEndpoint[]>();
+  for (const endpoint of [...local, ...context.tables.remotes.of(network)]) {
+    if (endpoint.backend === undefined) continue;
+    const { service } = endpoint.backend;
+    const hasToWait = endpoint.addresses.some((address) => context.staleFlows.has(service, address));
+    const siblings = backends.get(service) ?? [];
+    siblings.push(hasToWait ? { ...endpoint, backend: { ...endpoint.backend, weight: 0 } } : endpoint);
+    backends.set(service, siblings);
+  }
+  return backends;
+}
+
+function isReady({ backend, silent }: ServingEndpoint): boolean {
+  return backend?.weight !== 0 && silent !== true;
+}
+
+/** Includes starting tasks: members of a clustered app must find each other to become ready. */
+function isPeer(endpoint: ServingEndpoint): boolean {
+  return isReady(endpoint) || (endpoint.backend?.isStarting === true && endpoint.silent !== true);
+}
+
+/**
+ * Selects the targets for new connections. Ready tasks on a host whose daemon is down are second choice,
+ * since it has no return path to new clients. If no task is ready, fail open: a draining task still responds,
+ * and a silent host may only have lost its daemon.
+ */
+export function targetsOf(all: readonly ServingEndpoint[]): readonly BalancerTarget[] {
+  const backends = all.filter(({ backend }) => backend?.isStarting !== true);
+  const reachable = backends.filter(({ silent }) => silent !== true);
+  const ready = backends.filter(isReady);
+  const chosen =
+    [ready.filter(({ away }) => away !== true), ready, reachable].find(({ length }) => length > 0) ??
+    backends;
+  return chosen.flatMap(({ addresses, backend }) =>
+    addresses.map((address) => ({ address, weight: backend?.weight || 1 })),
+  );
+}
+
+/** Registers names even with no addresses, so no container or upstream DNS can answer instead. */
+function namesPlan(
+  { id, network, name, aliases, stack, vips }: VirtualService,
+  backends: readonly ServingEndpoint[],
+): readonly Wanted[] {
+  const names = [name, ...aliases];
+  const addressesOf = (some: readonly ServingEndpoint[]) => some.flatMap(({ addresses }) => addresses).sort();
+  const [tasks, peers] = [addressesOf(backends.filter(isReady)), addressesOf(backends.filter(isPeer))];
+  const specs = [
+    { of: "tasks", names: names.map((one) => `tasks.${one}`), addresses: tasks },
+    { of: "peers", names: names.map((one) => `peers.${one}`), addresses: peers },
+    { of: "service", names, addresses: vips.length === 0 ? tasks : vips },
+  ] as const;
+  return specs.map((spec) => ({ object: published({ network, endpoint: id, stack, ...spec }) }));
+}
+
+function clientPlan(
+  { tables, paths }: CnmContext,
+  client: EndpointRecord,
+  service: HostServiceRecord,
+  targets: readonly BalancerTarget[],
+): readonly Wanted[] {
+  const { id, vips, balance } = service;
+  const connected = connectedSandbox(client);
+  const sandbox = connected && tables.sandboxes.get(connected);
+  if (sandbox === undefined || awaitsNetns(sandbox) || vips.length === 0) return [];
+  const netns = paths.netns(sandbox.id);
+  const { join } = client;
+  const isMeshTask =
+    hasMeshPorts(service) &&
+    join?.backend?.service === id &&
+    !join.backend.secondary &&
+    !join.backend.isStarting && // `secondary` is not known yet
+    join.ifname !== "";
+  // Newer kernels reject the reply rules in a user namespace. A service with NET_ADMIN therefore cannot
+  // publish mesh ports, but its old tasks may still be running after an update.
+  const hasUserNamespace = sandbox.userNamespace === true && sandbox.externalNetns === undefined;
+  const vipObjects = vips.flatMap((vip) => planVip(netns, vip, balance, targets));
+  const objects: readonly KernelObject[] = [
+    // The kernel stops translating established connections when a namespace loses its last NAT chain.
+    ...(service.isDraining ? vipObjects.filter(({ kind }) => kind === "nft-table") : vipObjects),
+    ...(isMeshTask && !hasUserNamespace ? planMeshReplies(netns, join.ifname) : []),
+  ];
+  return objects
+    .filter((object) => object.kind !== "sysctl" || !(object.key in sandbox.sysctls)) // the user's value wins
+    .map((object) => ({ object }));
+}

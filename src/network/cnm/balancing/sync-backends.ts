@@ -1,0 +1,168 @@
+import { familyOf, type IpAddress, inSlices, protocolNumbers } from "../../../core/index.ts";
+import { type Effect, hostNetns } from "../../../linux/kernel/index.ts";
+import { meshPortsOf, type VirtualService } from "../../load-balancer/index.ts";
+import { awaitsNetns, type CnmContext, takeDown } from "../context.ts";
+import type { EndpointRecord } from "../records/records.ts";
+import {
+  backendsOn,
+  byNetwork,
+  connectedSandbox,
+  endpointsOn,
+  hostPlans,
+  type PlanChange,
+  type ServiceGroup,
+  type ServingEndpoint,
+  sandboxPlans,
+  servicePlans,
+  targetsOf,
+} from "./service-plans.ts";
+
+/** Task/sandbox pairs to update per batch. A pair usually has one slot, and at most 40. */
+const pairsPerSlice = 100;
+
+/**
+ * Installs the rules in a backend's own sandbox. Call it in the same tick as the endpoint record change, so
+ * that it precedes any rule that routes to the backend: a task resets routing mesh connections that predate
+ * its reply rules. Never rejects.
+ */
+export async function prepareBackend(context: CnmContext, endpoint: EndpointRecord): Promise<void> {
+  const service = endpoint.join?.backend?.service;
+  if (service === undefined) return;
+  await apply(context, sandboxPlans(context, { network: endpoint.network, ids: [service] }, [endpoint]));
+}
+
+/**
+ * Reconciles the services backed by the `changed` endpoints. `changed` has each endpoint's old state, new
+ * state, or both. Never rejects; failures are emitted as events.
+ */
+export async function syncBackends(context: CnmContext, changed: readonly ServingEndpoint[]): Promise<void> {
+  const ids = new Set(changed.flatMap(({ backend }) => backend?.service ?? []));
+  const services = [...ids].flatMap((id) => context.tables.services.get(id) ?? []);
+  for (const group of byNetwork(services)) await applyBackends(context, group, changed.length);
+  const networks = new Set(services.map(({ network }) => network));
+  const backends = new Map([...networks].flatMap((network) => [...backendsOn(context, network)]));
+  for (const service of services) {
+    const current = backends.get(service.id) ?? [];
+    const alive = new Set([
+      ...current.filter(({ silent }) => silent !== true).flatMap(({ addresses }) => addresses),
+      ...targetsOf(current).map(({ address }) => address),
+    ]);
+    const dead = [...changed, ...current]
+      .filter(({ backend }) => backend?.service === service.id)
+      .flatMap(({ addresses }) => addresses.filter((address) => !alive.has(address)));
+    if (dead.length > 0) flushFlows(context, service, new Set(dead));
+  }
+}
+
+/**
+ * Flushes conntrack entries for dead tasks in the background, as it takes a few ms per sandbox. New tasks
+ * that reuse those addresses are enabled afterward, in one batch.
+ */
+function flushFlows(context: CnmContext, service: VirtualService, dead: ReadonlySet<IpAddress>): void {
+  const { background, reconciler, staleFlows } = context;
+  const { id, network } = service;
+  const keyOf = (address: IpAddress) => `flows of ${id} to ${address}`;
+  for (const address of dead) {
+    const done = staleFlows.add(id, address);
+    background.start(keyOf(address), async () => {
+      try {
+        await reconciler.runEffects(flowsTo(context, service, address));
+      } finally {
+        done();
+      }
+    });
+  }
+  background.start(`after the flows of ${id}`, async () => {
+    for (const address of dead) await background.settled(keyOf(address));
+    const backends = backendsOn(context, network).get(id);
+    if (backends?.some(({ addresses }) => addresses.some((address) => dead.has(address))))
+      await applyBackends(context, { network, ids: [id] }, 1);
+  });
+}
+
+/**
+ * Flushes conntrack entries from a service's published ports to a network the routing mesh has left. The
+ * tasks there have stopped, but gossip may not report that until the service is off the network.
+ */
+export function flushMeshFlows(context: CnmContext, service: VirtualService): void {
+  const backends = backendsOn(context, service.network).get(service.id) ?? [];
+  const effects = backends.flatMap(({ addresses }) =>
+    addresses.flatMap((task) => meshFlowsTo(service, task)),
+  );
+  context.background.start(`flows of the ports of ${service.id}`, async () => {
+    await context.reconciler.runEffects(effects);
+  });
+}
+
+/**
+ * Routes services to their current backends, `changes` of which were added or removed. Hundreds of tasks can
+ * start in a row, so changes that arrive during a sandbox update are coalesced into the next.
+ */
+async function applyBackends(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
+  await apply(context, hostPlans(context, group));
+  const ids = group.ids.filter((id) => context.tables.services.get(id)?.vips.length !== 0); // only a VIP has rules in sandboxes
+  if (ids.length === 0) return;
+  await context.backendChanges.add(ids.join(), changes, (counts) =>
+    applyInSandboxes(
+      context,
+      { ...group, ids },
+      counts.reduce((sum, count) => sum + count),
+    ),
+  );
+}
+
+/**
+ * Every sandbox has rules for every task, and any node can cause task churn, so sandboxes are updated in
+ * batches, each planned from the latest records.
+ */
+async function applyInSandboxes(context: CnmContext, group: ServiceGroup, changes: number): Promise<void> {
+  const backends = backendsOn(context, group.network);
+  const tasks = group.ids.reduce((sum, id) => sum + (backends.get(id)?.length ?? 0), changes);
+  for await (const slice of inSlices(endpointsOn(context, group.network), Math.ceil(pairsPerSlice / tasks))) {
+    const clients = slice.flatMap(({ id }) => context.tables.endpoints.get(id) ?? []);
+    await apply(context, sandboxPlans(context, group, clients));
+  }
+}
+
+/** Reconciles the host and its sandboxes with the service records. Never rejects. */
+export async function applyServices(context: CnmContext, services: readonly VirtualService[]): Promise<void> {
+  if (services.length > 0) await apply(context, servicePlans(context, services));
+}
+
+/**
+ * Applies additions as well as removals with takeDown(), which does not roll back on failure: one sandbox
+ * that deleted weft's rules must not block the rest. Failures are emitted as events.
+ */
+async function apply(context: CnmContext, changes: readonly PlanChange[]): Promise<void> {
+  const { removed } = await takeDown(context, new Map(changes));
+  removed.catch((error: unknown) => context.events.emit({ event: "follow-failed", what: "services", error }));
+}
+
+/** Returns effects that flush flows to a dead task, so clients hit a live one, which resets TCP. */
+function flowsTo(context: CnmContext, service: VirtualService, task: IpAddress): Effect[] {
+  const { network, vips } = service;
+  const flows = { effect: "delete-flows", family: familyOf(task), replySource: task } as const;
+  const vip = vips.find((one) => familyOf(one) === flows.family);
+  if (vip === undefined) return [];
+  const sandboxes = endpointsOn(context, network)
+    .flatMap((endpoint) => connectedSandbox(endpoint) ?? [])
+    .flatMap((id) => context.tables.sandboxes.get(id) ?? [])
+    .filter((sandbox) => !awaitsNetns(sandbox));
+  const clients = sandboxes.map(({ id }) => context.paths.netns(id));
+  if (context.tables.networks.get(network)?.exposed === true) clients.push(hostNetns);
+  return [
+    ...meshFlowsTo(service, task),
+    ...clients.map((netns) => ({ ...flows, netns, originalAddress: vip })),
+  ];
+}
+
+function meshFlowsTo(service: VirtualService, task: IpAddress): Effect[] {
+  return meshPortsOf(service).map(({ protocol, hostPort }) => ({
+    effect: "delete-flows",
+    netns: hostNetns,
+    family: familyOf(task),
+    replySource: task,
+    protocol: protocolNumbers[protocol],
+    originalPort: hostPort,
+  }));
+}

@@ -1,0 +1,79 @@
+// Keeps one container from filling the host's conntrack table. Counting in the kernel (`ct count`) walks a
+// container's connections as it opens new ones, so we poll the table's size instead. When it is nearly full,
+// we sample it and block new connections from whoever holds a large share. The kernel dumps entries in the
+// order of a keyed hash, so the start of a dump is a random sample.
+
+import { deepEqual } from "../../../core/index.ts";
+import { connectionLimitObjects } from "../../drivers/index.ts";
+import type { CnmContext } from "../context.ts";
+import { findOffenders, listSources, owns } from "./sources.ts";
+
+/** Table usage at which offenders are blocked, and at which their entries are evicted. */
+const blockAt = 0.8;
+const evictAt = 0.95;
+/** An offender holds more than this fraction of the entries. */
+const maxShare = 1 / 3;
+const sampleSize = 1000;
+const maxEvictions = 5000;
+/** How long an offender is reported after it was last blocked. */
+export const offenseMinutes = 10;
+
+const owner = "host:connection limit";
+
+/** Protects one host's conntrack table. */
+export class ConnectionLimit {
+  readonly #context: CnmContext;
+  readonly #reportUntil = new Map<string, number>();
+
+  constructor(context: CnmContext) {
+    this.#context = context;
+  }
+
+  /** Returns the names of the containers and networks blocked within the last {@link offenseMinutes}. */
+  offenders(): readonly string[] {
+    return [...this.#reportUntil.keys()];
+  }
+
+  /** Checks the table and updates the rules. Returns the ms until the next check. Throws KernelError. */
+  reconcile(): Promise<number> {
+    return this.#context.operations.run(async () => {
+      const { facts, clock, reconciler } = this.#context;
+      const capacity = Number(facts.sysctl("net/netfilter/nf_conntrack_max") ?? 0);
+      const usage = capacity > 0 ? Number(facts.sysctl("net/netfilter/nf_conntrack_count")) / capacity : 0;
+      const { blocked = [], deleted = [] } = usage >= blockAt ? await this.#sample(usage) : {};
+
+      const now = clock.monotonic();
+      for (const { name } of blocked) this.#reportUntil.set(name, now + offenseMinutes * 60_000);
+      for (const [name, until] of this.#reportUntil) if (until <= now) this.#reportUntil.delete(name);
+      const wanted = connectionLimitObjects(blocked).map((object) => ({ object }));
+      if (!deepEqual(wanted, reconciler.desired.wantedBy(owner))) {
+        const { removed } = await reconciler.change(new Map([[owner, wanted]]));
+        await removed;
+      }
+      // A burst can fill the table between two checks, and an idle TCP entry lasts five days.
+      if (deleted.length > 0) await reconciler.runEffects([{ effect: "replace-flows", deleted, added: [] }]);
+      return usage >= blockAt / 2 && usage < blockAt ? 100 : 1000;
+    });
+  }
+
+  async #sample(usage: number) {
+    const { facts } = this.#context;
+    const flows = await facts.trackedFlows({ max: sampleSize + (usage >= evictAt ? maxEvictions : 0) });
+    const hostAddresses = new Set(facts.hostAddresses().map(({ address }) => address));
+    const sample = flows.slice(0, sampleSize).map(({ original }) => original.source);
+    const clients = sample.filter((address) => !hostAddresses.has(address));
+    // Replicas spread legitimate load over a subnet, so a whole network is blocked only as a last resort.
+    // It then stays a suspect, or our own evictions would lift the block.
+    const sources = listSources(this.#context).filter(
+      ({ name, subnets }) => subnets === undefined || usage >= evictAt || this.#reportUntil.has(name),
+    );
+    const blocked = findOffenders(sources, clients, sample.length * maxShare);
+    // Evicting from the sample itself would skew the next one against everybody else.
+    const deleted = flows
+      .slice(sampleSize)
+      .filter(
+        ({ original: { source } }) => !hostAddresses.has(source) && blocked.some((one) => owns(one, source)),
+      );
+    return { blocked, deleted };
+  }
+}

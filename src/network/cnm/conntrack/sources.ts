@@ -1,0 +1,49 @@
+import { addressPart, contains, type IpAddress } from "../../../core/index.ts";
+import type { TrafficSource } from "../../drivers/index.ts";
+import type { CnmContext } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+
+/** Lists containers, then networks, since a container can spoof addresses only within its subnet. */
+export function listSources({ tables, drivers, facts }: CnmContext): readonly TrafficSource[] {
+  const containers = [...tables.sandboxes.all()].map(({ id, containerId }) => {
+    const leases = tables.endpointsIn(id).flatMap(({ addresses }) => addresses);
+    return { name: `container ${containerId}`, addresses: leases.map((one) => addressPart(one.address)) };
+  });
+  const networks = [...tables.networks.all()].flatMap((network) => {
+    const { id, name, state, driver, pools } = network;
+    const bridging = drivers.get(driver)?.bridging;
+    if (state !== "ready" || bridging === undefined) return [];
+    // A bridge with an uplink shares its subnet with other machines.
+    if (facts.underlayPorts(bridging.bridgeOf(driverNetwork(network)).name).length > 0) return [];
+    return { id, name: `network ${name}`, subnets: pools.map(({ pool }) => pool) };
+  });
+  const remotes = networks
+    .flatMap(({ id }) => tables.remotes.of(id))
+    .map(({ addresses }) => ({ name: `remote endpoint ${addresses[0]}`, addresses }));
+  return [...containers, ...remotes, ...networks];
+}
+
+/** Whether the address belongs to the source. */
+export function owns({ addresses = [], subnets = [] }: TrafficSource, address: IpAddress): boolean {
+  return addresses.includes(address) || subnets.some((subnet) => contains(subnet, address));
+}
+
+/**
+ * Returns the sources that own more than `max` of `clients`, which has one address per connection.
+ * Connections charged to an offending container do not count against its network.
+ */
+export function findOffenders(
+  sources: readonly TrafficSource[],
+  clients: readonly IpAddress[],
+  max: number,
+): readonly TrafficSource[] {
+  const offenders: TrafficSource[] = [];
+  let uncharged = clients;
+  for (const source of sources) {
+    const others = uncharged.filter((address) => !owns(source, address));
+    if (uncharged.length - others.length <= max) continue;
+    offenders.push(source);
+    uncharged = others;
+  }
+  return offenders;
+}

@@ -1,0 +1,104 @@
+import type { Clock, IpAddress, Random } from "../../core/index.ts";
+import type { Store } from "../../core/store/index.ts";
+import type { HostFacts } from "../../linux/facts/index.ts";
+import type { Kernel } from "../../linux/kernel/index.ts";
+import type { HeldHandler } from "../../linux/reconciler/index.ts";
+import type { NameLookup } from "../dns/index.ts";
+import type { Driver, DriverOptions, OverlayFacts } from "../drivers/index.ts";
+import type { AddressPoolConfig, IpamDriver } from "../ipam/index.ts";
+import type { HostPorts, PortBinding, PortSockets } from "../ports/index.ts";
+import type { ControllerEvent } from "./context.ts";
+import type { ThreadStats } from "./metrics/stats.ts";
+import type { EngineDirs } from "./networks/engine-files.ts";
+import type { PluginDrivers } from "./plugin-drivers.ts";
+
+/** The built-in network drivers. */
+export const nativeDriverNames = ["bridge", "macvlan", "ipvlan", "host", "null"] as const;
+
+export type NativeDriverName = (typeof nativeDriverNames)[number];
+
+/** Settings for a built-in driver. None are defined yet. */
+export type NativeDriverSettings = Readonly<Record<string, never>>;
+
+/** Options for {@link Controller.open}. */
+export interface ControllerOptions {
+  /** Absolute path of the state directory, created with mode 0700. Exclusive to one controller. */
+  readonly root: string;
+  /** The built-in drivers to enable. Default: all. */
+  readonly drivers?: { readonly [Name in NativeDriverName]?: NativeDriverSettings };
+  /** Custom network drivers supplied by the application. */
+  readonly extraDrivers?: readonly Driver[];
+  /** Custom IPAM drivers, in addition to `default` and `null`. */
+  readonly extraIpamDrivers?: readonly IpamDriver[];
+  /**
+   * Pools to allocate subnets from. Default: Docker's 31 networks (moby:
+   * daemon/libnetwork/ipamutils/utils.go).
+   */
+  readonly defaultAddressPools?: readonly AddressPoolConfig[];
+  /** Default options per driver. Not applied to predefined networks or those with `configFrom`. */
+  readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
+  /** What `host-gateway` resolves to in extra hosts. Default: the `bridge` network's gateways. */
+  readonly hostGatewayAddresses?: readonly string[];
+  /** DNS servers that sandboxes use besides the host's. Subnet allocation avoids these addresses. */
+  readonly nameservers?: readonly string[];
+  /** Path of the network namespace to treat as the host. Default: the current namespace. */
+  readonly hostNetns?: string;
+  /** Automatically repair weft's objects when another process modifies them. Default: true. */
+  readonly selfRepair?: boolean;
+  /**
+   * Leave `bridge-nf-call-iptables` unchanged. Default: false. Normally, if br_netfilter is loaded and no
+   * other firewall filters forwarded packets, weft disables the sysctl while it has networks, so traffic
+   * within a network bypasses the IP rules.
+   */
+  readonly keepBridgeNetfilter?: boolean;
+  /** Where to write network config files for container engines. By default, none are written. */
+  readonly engineDirs?: EngineDirs;
+  /** Path of the host's resolv.conf. Default: `/etc/resolv.conf`. */
+  readonly resolvConf?: string;
+  /** Receives controller events, including those emitted during startup. */
+  readonly onEvent?: (event: ControllerEvent) => void;
+}
+
+/** A controller's dependencies, built from {@link ControllerOptions}. Tests use in-memory fakes. */
+export interface ControllerDeps {
+  readonly root: string;
+  readonly hostNetnsPath: string;
+  readonly store: Store;
+  readonly kernel: Kernel;
+  readonly facts: HostFacts;
+  readonly held: readonly HeldHandler[];
+  /** Reserves host ports for published ports. */
+  readonly hostPorts: HostPorts;
+  /**
+   * Returns dry-run sockets, which detect ports used by other processes without binding anything. `own` lists
+   * this controller's bindings.
+   */
+  readonly observePorts?: (own: readonly PortBinding[]) => PortSockets;
+  readonly drivers: readonly (Driver | NativeDriverName)[];
+  /** This host's cluster state. Required for the `overlay` driver. */
+  readonly overlay?: OverlayFacts | undefined;
+  readonly ipamDrivers: readonly IpamDriver[];
+  /** Resolves drivers not in `drivers` or `ipamDrivers`. If unset, plugins are disabled. */
+  readonly plugins?: PluginDrivers | undefined;
+  readonly defaultAddressPools: readonly AddressPoolConfig[];
+  readonly defaultNetworkOptions?: Readonly<Record<string, DriverOptions>>;
+  readonly hostGatewayAddresses?: readonly IpAddress[];
+  readonly nameservers?: readonly IpAddress[];
+  readonly hostId: string;
+  /** Whether to repair weft's objects automatically. */
+  readonly selfRepair: boolean;
+  readonly keepBridgeNetfilter: boolean;
+  readonly engineDirs?: EngineDirs | undefined;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Cleanup hooks, run in order after everything else has closed. A failure doesn't skip the rest. */
+  readonly onClose: readonly (() => unknown)[];
+  /** Purge hooks that remove the dependencies' files and mounts from the host. */
+  readonly onPurge: readonly (() => unknown)[];
+  /** Worker thread statistics. */
+  readonly threads?: ThreadStats;
+  /** Called once to register a listener for DNS lookups by egress-restricted sandboxes. */
+  readonly watchLookups?: ((listener: (lookup: NameLookup) => Promise<void>) => void) | undefined;
+  /** Called once to register a listener for the dependencies' events. */
+  readonly subscribe?: (listener: (event: ControllerEvent) => void) => void;
+}

@@ -1,0 +1,415 @@
+import {
+  Events,
+  type Family,
+  type Id,
+  type IpAddress,
+  type Prefix,
+  runAll,
+  WeftError,
+} from "../../core/index.ts";
+import { type Feature, selectedAddresses } from "../../linux/facts/index.ts";
+import { StoreJournal } from "../../linux/reconciler/index.ts";
+import type { HostPart } from "../drivers/index.ts";
+import { BuiltinAllocator } from "../ipam/index.ts";
+import type { VirtualService } from "../load-balancer/index.ts";
+import { type MeshProblem, setServices } from "./balancing/set-services.ts";
+import { ConnectionLimit } from "./conntrack/connection-limit.ts";
+import type { CnmContext, ControllerEvent } from "./context.ts";
+import { openDeps } from "./controller-deps.ts";
+import type { ControllerDeps, ControllerOptions } from "./controller-options.ts";
+import { createContext } from "./create-context.ts";
+import { type DryRunStep, dryRunDeps } from "./dry-run/dry-run.ts";
+import { type RemoteUpdate, updateRemotes } from "./endpoints/remote-endpoints.ts";
+import { HostDrivers } from "./host-drivers.ts";
+import { CountedKernel } from "./metrics/counted-kernel.ts";
+import { type ControllerStats, statsOf } from "./metrics/stats.ts";
+import { createNetwork, freeSubnet, type SubnetSearch } from "./networks/create-network.ts";
+import type { EngineDirs } from "./networks/engine-files.ts";
+import { deleteNetwork, moveEngineFiles, Network } from "./networks/network.ts";
+import type { NetworkOptions } from "./networks/network-options.ts";
+import { ensurePredefined, type PredefinedNetworks } from "./networks/predefined-networks.ts";
+import type { Verb } from "./operations.ts";
+import { driverPlans, removeDriverPlans } from "./plans.ts";
+import { recordLookup } from "./policies/lookups.ts";
+import { Policies } from "./policies/policies.ts";
+import { AppRecords } from "./records/app-records.ts";
+import type { HostServiceRecord, NetworkRecord, RemoteRecord } from "./records/records.ts";
+import { stageChangedFacts } from "./recovery/changed-facts.ts";
+import { type HostDrift, hostDrifts, lostPortDrifts, type Unrepaired } from "./recovery/drift.ts";
+import { hostLock } from "./recovery/interrupted-removals.ts";
+import { applyFirewallChange } from "./recovery/other-firewalls.ts";
+import { repairHost } from "./recovery/repair-host.ts";
+import { restore } from "./recovery/restore.ts";
+import { type RepairCounters, SelfRepair } from "./recovery/self-repair.ts";
+import { applyHostResolvConf } from "./resolver/host-resolv-conf.ts";
+import {
+  checkSandbox,
+  createSandbox,
+  type InitialEndpoint,
+  type SandboxOptions,
+} from "./sandboxes/create-sandbox.ts";
+import { Sandbox } from "./sandboxes/sandbox.ts";
+
+/** Options for a new sandbox, including its initial endpoints. */
+export interface NewSandbox extends SandboxOptions {
+  readonly endpoints?: readonly (Omit<InitialEndpoint, "network"> & {
+    readonly network: Pick<Network, "id">;
+  })[];
+}
+
+/** A dry-run controller that never modifies the host. See {@link Controller.dryRun}. */
+export interface DryRun {
+  readonly controller: Controller;
+  /** Returns the kernel changes simulated so far. */
+  steps(): readonly DryRunStep[];
+  close(): Promise<void>;
+}
+
+/**
+ * Manages one host's networks, endpoints and sandboxes, following Docker's Container Network Model. Only one
+ * controller may run per network namespace and per root directory. Networks keep working after the controller
+ * closes or crashes, and the next controller adopts them.
+ */
+export class Controller {
+  /** Asynchronous events, such as background failures. */
+  readonly events = new Events<ControllerEvent>();
+  /** Network policies and flow logs. */
+  readonly policies: Policies;
+  readonly drivers: HostDrivers;
+  readonly connectionLimit: ConnectionLimit;
+  readonly #context: CnmContext;
+  readonly #deps: ControllerDeps;
+  readonly #allocator: BuiltinAllocator;
+  readonly #kernel: CountedKernel;
+  readonly #journal: StoreJournal;
+  readonly #repair: SelfRepair;
+  readonly #unsubscribers: (() => unknown)[] = [];
+  #closed = false;
+
+  private constructor(deps: ControllerDeps) {
+    this.#deps = deps;
+    this.#allocator = new BuiltinAllocator({ hostId: deps.hostId, localPools: deps.defaultAddressPools });
+    this.#kernel = new CountedKernel(deps.kernel, deps.clock);
+    this.#journal = new StoreJournal(deps.store);
+    const inner = { ...deps, kernel: this.#kernel };
+    this.#context = createContext(inner, this.#journal, this.#allocator, this.events);
+    this.#repair = new SelfRepair(this.#context);
+    this.policies = new Policies(this.#context);
+    this.drivers = new HostDrivers(this.#context);
+    this.connectionLimit = new ConnectionLimit(this.#context);
+    deps.watchLookups?.((lookup) => this.#run(() => recordLookup(this.#context, lookup)).catch(() => {})); // the controller is closed
+  }
+
+  /**
+   * Opens a controller and reconciles the host with the stored records. Throws ROOT_REQUIRED, CONTROLLER_RUNNING
+   * (with the other PID), SCHEMA_NEWER, INVALID_OPTION, or DRIVER_NOT_FOUND if an existing network's driver
+   * is missing. These errors leave the host unchanged.
+   */
+  static async open(options: ControllerOptions): Promise<Controller> {
+    return Controller.assemble(await openDeps(options), options.onEvent);
+  }
+
+  /** Opens a controller with injected dependencies, such as a fake kernel. `close()` closes them. */
+  static async assemble(
+    deps: ControllerDeps,
+    onEvent?: (event: ControllerEvent) => void,
+  ): Promise<Controller> {
+    const controller = new Controller(deps);
+    if (onEvent !== undefined) controller.events.subscribe(onEvent);
+    deps.subscribe?.((event) => controller.#context.events.emit(event));
+    try {
+      controller.#watchHost(); // before restore() reads the host, so that no later change is missed
+      await controller.#journal.startOn(deps.facts.netnsIdentity(deps.hostNetnsPath));
+      const context = controller.#context;
+      await context.locks.run(hostLock, () => restore(context, controller.#allocator));
+      controller.#repair.start();
+      return controller;
+    } catch (error) {
+      await controller.close().catch(() => {}); // keep the original error
+      throw error;
+    }
+  }
+
+  /**
+   * Creates a network, rolling back on failure. Throws INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG,
+   * DRIVER_NOT_FOUND, NETWORK_EXISTS, NETWORK_PREDEFINED, POOL_OVERLAP, POOLS_EXHAUSTED, or a driver or
+   * kernel error.
+   */
+  async createNetwork(driver: string, name: string, options: NetworkOptions = {}): Promise<Network> {
+    const record = await this.#run(
+      () => createNetwork(this.#context, driver, name, options),
+      "network create",
+    );
+    return new Network(this.#context, record);
+  }
+
+  /**
+   * Creates the predefined networks `host`, `none` and `bridge` if they are missing, and updates `bridge` to
+   * the given settings. Throws NETWORK_HAS_ENDPOINTS if `bridge` is in use and its settings have changed, and
+   * the errors of {@link Controller.createNetwork}.
+   */
+  ensurePredefined(networks: PredefinedNetworks): Promise<void> {
+    return this.#run(() => ensurePredefined(this.#context, networks), "networks ensure");
+  }
+
+  /** Returns the subnet that a new network would get. Throws POOLS_EXHAUSTED. */
+  freeSubnet(family: Family, search: SubnetSearch): Promise<Prefix> {
+    return this.#run(() => freeSubnet(this.#context, family, search));
+  }
+
+  /** Finds a network by ID, name or unique ID prefix. Throws NETWORK_NOT_FOUND or AMBIGUOUS_ID. */
+  network(nameOrId: string): Network {
+    try {
+      return new Network(this.#context, this.#context.tables.findNetwork(nameOrId));
+    } catch (error) {
+      throw this.#context.cluster?.whyAbsent(nameOrId) ?? error;
+    }
+  }
+
+  /** Returns all networks, oldest first. */
+  networks(): readonly Network[] {
+    const records = [...this.#context.tables.networks.all()].filter(({ state }) => state !== "deleting");
+    return records.sort((a, b) => a.created - b.created).map((record) => new Network(this.#context, record));
+  }
+
+  /**
+   * Creates a container's sandbox and its endpoints, rolling back on failure. Throws SANDBOX_EXISTS,
+   * INVALID_NAME, INVALID_ADDRESS, INVALID_OPTION, PORT_IN_USE, or any error from {@link Sandbox.connect}.
+   */
+  async createSandbox(containerId: string, wanted: NewSandbox = {}): Promise<Sandbox> {
+    const { options, endpoints } = withNetworkIds(wanted);
+    const record = await this.#run(
+      () => createSandbox(this.#context, containerId, options, endpoints),
+      "sandbox create",
+    );
+    return new Sandbox(this.#context, record, this.#deps.hostNetnsPath);
+  }
+
+  /**
+   * Validates sandbox options without creating anything. Throws the subset of
+   * {@link Controller.createSandbox} errors that can be detected without allocating resources or modifying
+   * the host.
+   */
+  checkSandbox(containerId: string, wanted: NewSandbox): void {
+    const { options, endpoints } = withNetworkIds(wanted);
+    checkSandbox(this.#context, containerId, options, endpoints);
+  }
+
+  /** Finds a sandbox by ID, container ID or unique ID prefix. Throws SANDBOX_NOT_FOUND, AMBIGUOUS_ID. */
+  sandbox(idOrContainer: string): Sandbox {
+    return new Sandbox(
+      this.#context,
+      this.#context.tables.findSandbox(idOrContainer),
+      this.#deps.hostNetnsPath,
+    );
+  }
+
+  /** Returns all sandboxes. */
+  sandboxes(): readonly Sandbox[] {
+    const records = [...this.#context.tables.sandboxes.all()].filter(({ state }) => state !== "deleting");
+    return records.map((record) => new Sandbox(this.#context, record, this.#deps.hostNetnsPath));
+  }
+
+  /** Returns a network's known remote endpoints. Tracked only while it has a local endpoint. */
+  remotes(network: Id): readonly RemoteRecord[] {
+    return this.#context.tables.remotes.of(network);
+  }
+
+  /**
+   * Applies endpoint updates from other hosts. {@link remotes} reflects them immediately, and the promise
+   * resolves once the endpoints are reachable. Failures are reported as events.
+   */
+  updateRemotes(updates: readonly RemoteUpdate[]): Promise<void> {
+    return this.#run(() => updateRemotes(this.#context, updates));
+  }
+
+  /** Returns the services last passed to {@link setServices}, with the ports open on this host. */
+  services(): readonly HostServiceRecord[] {
+    return [...this.#context.tables.services.all()].filter(({ isDraining }) => !isDraining);
+  }
+
+  /** Returns the current host addresses that match a service port's selector. Throws KernelError. */
+  selectedAddresses(selector: string): readonly IpAddress[] {
+    return selectedAddresses(this.#context.facts, selector);
+  }
+
+  /**
+   * Replaces the full set of services: DNS names, VIPs in the sandboxes, and published ports on this host.
+   * Add backends with Endpoint.setBackend(). Returns the ports that could not be opened, which the next call
+   * retries. A removed service keeps its established connections until a call in which `hasTasks` returns
+   * false for it.
+   */
+  setServices(
+    services: readonly VirtualService[],
+    hasTasks: (removed: VirtualService) => boolean = () => false,
+  ): Promise<readonly MeshProblem[]> {
+    return this.#run(() => setServices(this.#context, services, hasTasks));
+  }
+
+  /** Replans and applies one group of the drivers' host-wide objects. Throws KernelError. */
+  async planHost(part: HostPart): Promise<void> {
+    await this.#run(async () => {
+      await this.#context.reconciler.change(driverPlans(this.#context, [part]));
+      if (part === "wireguard") await applyFirewallChange(this.#context); // a relay forwards packets
+    });
+  }
+
+  /** Moves the container engines' network config files. On FILE_EXISTS, nothing is moved. */
+  setEngineDirs(dirs: EngineDirs): Promise<void> {
+    return this.#run(() => moveEngineFiles(this.#context, dirs));
+  }
+
+  /** Returns the differences between the host and the records, caused by external changes. */
+  drift(): Promise<readonly HostDrift[]> {
+    return this.#run(async () => {
+      await stageChangedFacts(this.#context);
+      const drifts = await this.#context.reconciler.drift();
+      return [...hostDrifts(this.#context, drifts), ...lostPortDrifts(this.#context)];
+    }, "drift");
+  }
+
+  /** Reconciles the host with the records and retries failed deletions. Returns remaining problems. */
+  repair(): Promise<readonly Unrepaired[]> {
+    return repairHost(this.#context);
+  }
+
+  /** Automatic repair counts since this controller was opened. */
+  get repairs(): RepairCounters {
+    return this.#repair.counters;
+  }
+
+  /** Returns statistics for metrics. Never rejects: unresponsive threads are omitted. */
+  stats(): Promise<ControllerStats> {
+    return statsOf(this.#context, this.#deps.threads ?? {}, this.#kernel, this.repairs);
+  }
+
+  /** Returns the kernel features that weft can use, with the module to load for each missing one. */
+  features(): readonly Feature[] {
+    return this.#context.facts.features();
+  }
+
+  /** Returns a store namespace for application data (see {@link AppRecords}). Throws INVALID_NAME. */
+  own(name: string): AppRecords {
+    return new AppRecords(this.#context.store, this.#context.operations, name);
+  }
+
+  /**
+   * Writes a consistent snapshot of all records to a new file (mode 0600) for {@link restoreRecords}. Throws
+   * FILE_EXISTS, DISK_FULL or STORE, leaving no partial file.
+   */
+  backup(file: string): Promise<void> {
+    return this.#run(() => this.#context.store.backup(file), "backup");
+  }
+
+  /** The store's commit count. Persists across restarts. */
+  get revision(): number {
+    return this.#context.store.revision;
+  }
+
+  /**
+   * Returns a copy of this controller for dry runs. It starts from the current records, allocations, cached
+   * kernel state and host facts, but uses an in-memory store, kernel and ports. `steps` returns the simulated
+   * kernel changes; await the copy's `idle()` first to include background work. Random names and MAC
+   * addresses will differ in a real run.
+   */
+  dryRun(): Promise<DryRun> {
+    return this.#run(async () => {
+      const { deps, begin, steps } = await dryRunDeps(this.#deps, this.#context);
+      const controller = await Controller.assemble(deps);
+      await controller.idle();
+      begin();
+      return { controller, steps, close: () => controller.close() };
+    }, "twin");
+  }
+
+  /** Resolves once all deleted objects are gone from the kernel and their addresses are released. */
+  async idle(): Promise<void> {
+    await this.#context.background.idle();
+    await this.#context.reconciler.idle();
+  }
+
+  /** Closes the controller. Sandbox DNS stops, but everything else keeps working. Idempotent. */
+  async close(): Promise<void> {
+    if (this.#closed) return;
+    this.#closed = true;
+    await runAll("close", [
+      ...this.#unsubscribers,
+      () => this.#context.operations.end(),
+      () => this.idle(),
+      () => this.#context.reconciler.close(),
+      () => this.#context.store.flush(),
+      ...this.#deps.onClose,
+    ]);
+  }
+
+  /**
+   * Deletes all sandboxes and networks, restores every host setting that weft changed, empties the root
+   * directory, and closes the controller. If a deletion fails, throws and keeps the records so that the next
+   * controller can retry.
+   */
+  async purge(): Promise<void> {
+    await this.#run(async () => {}); // throws if the controller is closed
+    const deletions = [
+      () => this.setServices([]),
+      ...this.sandboxes().map((sandbox) => () => sandbox.delete()),
+      () => this.idle(),
+      // Delete config-only networks last, because other networks depend on them.
+      ...this.#networksLast(({ configOnly }) => configOnly).map((network) => async () => {
+        for (const endpoint of network.endpoints()) await endpoint.delete({ force: true });
+        await this.#run(() => deleteNetwork(this.#context, network, true), "network delete");
+      }),
+      () => this.idle(),
+      () => this.connectionLimit.reconcile(), // removes its table, as no sources remain
+      () => this.#run(() => removeDriverPlans(this.#context)),
+      () => this.#assertPurged(),
+    ];
+    try {
+      await runAll("purge", deletions);
+    } finally {
+      await this.close();
+    }
+    await runAll("purge", this.#deps.onPurge);
+  }
+
+  #networksLast(isLast: (record: NetworkRecord) => boolean): readonly Network[] {
+    const networks = this.networks();
+    const last = networks.filter((network) => isLast(network.info()));
+    return [...networks.filter((network) => !last.includes(network)), ...last];
+  }
+
+  /** Throws TEARDOWN if any records remain. The next startup needs them to retry the removal. */
+  #assertPurged(): void {
+    const { networks, endpoints, sandboxes } = this.#context.tables;
+    const remaining = [...networks.ids(), ...endpoints.ids(), ...sandboxes.ids()].length;
+    if (remaining > 0)
+      throw new WeftError(
+        "TEARDOWN",
+        `${remaining} networks, endpoints or sandboxes could not be removed: open the controller again to retry`,
+      );
+  }
+
+  /** Subscribes to resolv.conf changes and, with self-repair on, to other host changes. */
+  #watchHost(): void {
+    const { operations, facts } = this.#context;
+    const stop = facts.watchResolvConf(() => {
+      // Fails only during shutdown, and the next controller rereads the file.
+      operations.run(() => applyHostResolvConf(this.#context)).catch(() => {});
+    });
+    this.#unsubscribers.push(stop);
+    if (!this.#deps.selfRepair) return;
+    const unsubscribe = facts.watchHost((change) => this.#repair.onHostChange(change));
+    this.events.subscribe((event) => this.#repair.onEvent(event));
+    this.#unsubscribers.push(() => this.#repair.stop(), unsubscribe);
+  }
+
+  #run<T>(work: () => Promise<T>, verb?: Verb): Promise<T> {
+    return this.#context.operations.run(work, verb);
+  }
+}
+
+function withNetworkIds({ endpoints = [], ...options }: NewSandbox): {
+  readonly options: SandboxOptions;
+  readonly endpoints: readonly InitialEndpoint[];
+} {
+  return { options, endpoints: endpoints.map(({ network, ...rest }) => ({ ...rest, network: network.id })) };
+}

@@ -1,0 +1,86 @@
+import { type Events, KeyedBatches, KeyedLock } from "../../core/index.ts";
+import { type Changes, type Journal, Reconciler } from "../../linux/reconciler/index.ts";
+import { asIpamDriver, type BuiltinAllocator, NullAllocator } from "../ipam/index.ts";
+import { StaleFlows } from "./balancing/stale-flows.ts";
+import { type CnmContext, type ControllerEvent, nameOfOwner } from "./context.ts";
+import type { ControllerDeps } from "./controller-options.ts";
+import { driversOf } from "./drivers.ts";
+import { Background, Operations } from "./operations.ts";
+import { policyChanges } from "./policies/policy-plans.ts";
+import { newPolicyState } from "./policies/policy-state.ts";
+import { LazyStore } from "./records/lazy-store.ts";
+import { RootPaths } from "./records/root-dir.ts";
+import { Tables } from "./records/tables.ts";
+
+/** Builds a controller's context. Events go to `listeners` with owner IDs replaced by names. */
+export function createContext(
+  deps: ControllerDeps,
+  journal: Journal,
+  allocator: BuiltinAllocator,
+  listeners: Events<ControllerEvent>,
+): CnmContext {
+  const paths = new RootPaths(deps.root);
+  const { netnsDir, fileDir } = paths;
+  const reconciler = new Reconciler({
+    kernel: deps.kernel,
+    journal,
+    held: deps.held,
+    netnsDir,
+    fileDir,
+    consequences: (changes): Changes => policyChanges(context, changes),
+  });
+  const tables = new Tables();
+  const events: CnmContext["events"] = {
+    emit: (event) =>
+      listeners.emit(
+        "what" in event && event.event !== "repaired"
+          ? { ...event, what: nameOfOwner({ tables }, event.what) }
+          : event,
+      ),
+  };
+  const builtin = [asIpamDriver(allocator), asIpamDriver(new NullAllocator())];
+  reconciler.events.subscribe((event) => {
+    if (event.event === "effect-failed")
+      events.emit({ event: "effect-failed", what: event.effect.effect, error: event.error });
+    else for (const error of event.errors) events.emit({ event: "removal-failed", what: "host", error });
+  });
+  const context: CnmContext = {
+    store: new LazyStore(deps.store, deps.clock, (error) =>
+      events.emit({ event: "write-failed", what: "store", error }),
+    ),
+    tables,
+    reconciler,
+    drivers: driversOf(deps, tables, journal),
+    ipamDrivers: new Map([...builtin, ...deps.ipamDrivers].map((driver) => [driver.name, driver])),
+    plugins: deps.plugins,
+    cluster: deps.overlay,
+    poolUsage: (driver, poolId) => (driver === "default" ? allocator.poolStatus(poolId) : undefined),
+    facts: deps.facts,
+    paths,
+    clock: deps.clock,
+    random: deps.random,
+    events,
+    locks: new KeyedLock(),
+    operations: new Operations(deps.clock),
+    background: new Background((what, error) => events.emit({ event: "removal-failed", what, error })),
+    otherFirewalls: {
+      chains: [],
+      uplinkBridges: [],
+      idleBridgeNetfilter: [],
+      owners: new Set(),
+      failed: new Set(),
+    },
+    keepBridgeNetfilter: deps.keepBridgeNetfilter,
+    engineDirs: deps.engineDirs ?? {},
+    defaultNetworkOptions: deps.defaultNetworkOptions ?? {},
+    hostGatewayAddresses: deps.hostGatewayAddresses ?? [],
+    remoteHosts: () => [...(deps.nameservers ?? []), ...(deps.overlay?.tunnelEnds()?.all ?? [])],
+    hostPorts: deps.hostPorts,
+    lostPorts: new Map(),
+    staleFlows: new StaleFlows(),
+    backendChanges: new KeyedBatches(),
+    policyState: newPolicyState(),
+    reservations: new Map(),
+  };
+  return context;
+}

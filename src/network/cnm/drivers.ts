@@ -1,0 +1,138 @@
+import { type Family, lengthOf } from "../../core/index.ts";
+import { type HostFacts, isForwarding } from "../../linux/facts/index.ts";
+import { hostNetns, identityOf, type SysctlObject } from "../../linux/kernel/index.ts";
+import type { Journal } from "../../linux/reconciler/index.ts";
+import {
+  BridgeDriver,
+  type BridgeFacts,
+  type Driver,
+  HostDriver,
+  IpvlanDriver,
+  MacvlanDriver,
+  NullDriver,
+  OverlayDriver,
+  type ParentFacts,
+  type ParentUser,
+} from "../drivers/index.ts";
+import type { ControllerDeps, NativeDriverName } from "./controller-options.ts";
+import { driverNetwork } from "./driver-calls.ts";
+import type { Tables } from "./records/tables.ts";
+
+type Deps = Pick<ControllerDeps, "drivers" | "overlay" | "facts">;
+
+/** Builds the driver registry from the built-in drivers and any custom ones. */
+export function driversOf(deps: Deps, tables: Tables, journal: Journal): Map<string, Driver> {
+  const drivers = new Map<string, Driver>();
+  const host = bridgeFacts(deps.facts, journal, parentFacts(deps.facts, tables, drivers));
+  for (const one of deps.drivers) {
+    const driver = typeof one === "string" ? nativeDriver(one, host) : one;
+    drivers.set(driver.name, driver);
+  }
+  if (deps.overlay !== undefined) drivers.set("overlay", new OverlayDriver(host, deps.overlay));
+  return drivers;
+}
+
+function nativeDriver(name: NativeDriverName, host: BridgeFacts): Driver {
+  switch (name) {
+    case "host":
+      return new HostDriver();
+    case "null":
+      return new NullDriver();
+    case "macvlan":
+      return new MacvlanDriver(host.parents);
+    case "ipvlan":
+      return new IpvlanDriver(host.parents);
+    case "bridge":
+      return new BridgeDriver(host);
+  }
+}
+
+function bridgeFacts(facts: HostFacts, journal: Journal, parents: ParentFacts): BridgeFacts {
+  return {
+    linkKind: (link) => facts.linkKind(link),
+    bridgesInUse: () => facts.bridgesInUse(),
+    uplinkBridges: () => facts.uplinkBridges(),
+    underlayPorts: (bridge) => facts.underlayPorts(bridge),
+    hostSubnets: () => facts.hostSubnets(),
+    routersOn: (name) =>
+      facts
+        .hostRoutes()
+        .flatMap(({ link, destination, gateways }) =>
+          link === name && lengthOf(destination) === 0 ? gateways : [],
+        ),
+    smallLinks: () => facts.smallLinks(),
+    ipv6Available: () => parents.ipv6Available(),
+    parents,
+    linksWithAdvertisedRoute: () => facts.linksWithAdvertisedRoute(),
+    forwardedBefore: (family) => forwardedBefore(facts, journal, family),
+    forwardingLinks: (family) => forwardingLinksBefore(facts, journal, family),
+    forcedLinks: () => facts.linksWith(6, "force_forwarding"),
+  };
+}
+
+/** Returns what drivers need to know about parent interfaces, including which networks use them. */
+function parentFacts(
+  facts: HostFacts,
+  tables: Pick<Tables, "networks">,
+  drivers: ReadonlyMap<string, Driver>,
+): ParentFacts {
+  const ipv6 = facts.sysctl("net/ipv6/conf/all/forwarding") !== undefined; // cannot change without a reboot
+  return {
+    link: (name) => facts.link(name),
+    linksOn: (name) => facts.linksOn(name),
+    addressesOn: (name) => facts.addressesOn(name),
+    missingModule: (feature) => facts.missingFeature(feature)?.module,
+    ipv6Available: () => ipv6,
+    hasRaMetric: () => facts.sysctl("net/ipv6/conf/default/ra_defrtr_metric") !== undefined,
+    users: () => parentUsers(tables, drivers),
+  };
+}
+
+/** Returns the networks using a parent interface. Includes deleting ones, whose links may remain. */
+function parentUsers(
+  { networks }: Pick<Tables, "networks">,
+  drivers: ReadonlyMap<string, Driver>,
+): ParentUser[] {
+  return [...networks.all()].flatMap((record) => {
+    if (record.configOnly || record.answer === undefined) return [];
+    const use = drivers.get(record.driver)?.underlay?.parentUse?.(driverNetwork(record));
+    return use === undefined ? [] : [{ ...use, network: record.name }];
+  });
+}
+
+/** Matches the forwarding sysctl of a link or of `default`, but not of `all`. */
+const perLink = /^net\/ipv([46])\/conf\/(?!all\/)([^/]+)\/forwarding$/;
+
+/** Whether host-wide forwarding was on before weft changed it. The journal has the original value. */
+function forwardedBefore(facts: HostFacts, journal: Journal, family: Family): boolean {
+  const previous = previousHostForwarding(journal, family);
+  return previous === undefined ? isForwarding(facts, family) : previous !== "0";
+}
+
+/**
+ * Returns the links that had forwarding enabled before weft changed the host, plus `default` if it was
+ * enabled for new links. Empty if host-wide forwarding was already on, since weft then leaves all forwarding
+ * settings alone.
+ */
+function forwardingLinksBefore(facts: HostFacts, journal: Journal, family: Family): readonly string[] {
+  if (forwardedBefore(facts, journal, family)) return [];
+  if (previousHostForwarding(journal, family) === undefined) {
+    const byDefault = (facts.sysctl(`net/ipv${family}/conf/default/forwarding`) ?? "0") !== "0";
+    return [...facts.linksWith(family, "forwarding"), ...(byDefault ? ["default"] : [])];
+  }
+  const names: string[] = [];
+  for (const { object, previous } of journal.entries()) {
+    const [, version, name] = (object.kind === "sysctl" && perLink.exec(object.key)) || [];
+    if (name === undefined || Number(version) !== family) continue;
+    if (previous?.kind !== "sysctl" || previous.value === "0") continue;
+    if (name === "default" || facts.linkKind(name) !== undefined) names.push(name);
+  }
+  return names;
+}
+
+function previousHostForwarding(journal: Journal, family: Family): string | undefined {
+  const key = family === 4 ? "net/ipv4/ip_forward" : "net/ipv6/conf/all/forwarding";
+  const sysctl: SysctlObject = { kind: "sysctl", netns: hostNetns, key, value: "1" };
+  const previous = journal.get(identityOf(sysctl))?.previous;
+  return previous?.kind === "sysctl" ? previous.value : undefined;
+}

@@ -1,0 +1,64 @@
+import { WeftError } from "../../../core/index.ts";
+import type { Driver, DriverChanges, OverlayFacts } from "../../drivers/index.ts";
+import type { IpamDriver } from "../../ipam/index.ts";
+import type { PluginDrivers } from "../plugin-drivers.ts";
+import { withOverrides } from "./with-overrides.ts";
+
+const noop = async () => {};
+
+/**
+ * Wraps an imperative driver for dry runs. Planning works as usual, but calls that need a result from the
+ * real driver throw FEATURE_MISSING.
+ */
+export function dryRunDriver(driver: Driver): Driver {
+  const unknown = unplannable(`driver ${driver.name}`);
+  const changes: Required<DriverChanges> = {
+    allocateNetwork: unknown,
+    freeNetwork: noop,
+    createNetwork: unknown,
+    createEndpoint: unknown,
+    join: unknown,
+    deleteNetwork: noop,
+    deleteEndpoint: noop,
+    leave: noop,
+    programExternalConnectivity: noop,
+    revokeExternalConnectivity: noop,
+    discover: noop,
+  };
+  const cluster = driver.cluster && withOverrides(driver.cluster, { enterMesh: unknown, leaveMesh: noop });
+  return withOverrides(driver, { ...changes, cluster });
+}
+
+/** Wraps a custom IPAM driver for dry runs. Allocation throws FEATURE_MISSING. */
+export function dryRunIpamDriver(driver: IpamDriver): IpamDriver {
+  const unknown = unplannable(`IPAM driver ${driver.name}`);
+  return withOverrides(driver, {
+    requestPool: unknown,
+    requestAddress: unknown,
+    releasePool: noop,
+    releaseAddress: noop,
+  });
+}
+
+/** Wraps plugin drivers for dry runs. */
+export function dryRunPlugins(plugins: PluginDrivers): PluginDrivers {
+  return {
+    driver: (name) => dryRunDriver(plugins.driver(name)),
+    ipamDriver: (name) => dryRunIpamDriver(plugins.ipamDriver(name)),
+  };
+}
+
+/** Wraps the overlay driver's cluster state for dry runs. Joining another cluster network throws. */
+export function dryRunOverlay(overlay: OverlayFacts): OverlayFacts {
+  const unknown = unplannable("the cluster");
+  return withOverrides(overlay, { joinNetwork: unknown, subscribe: unknown, leaveNetwork: noop });
+}
+
+function unplannable(target: string): () => Promise<never> {
+  return async () => {
+    throw new WeftError(
+      "FEATURE_MISSING",
+      `a dry run cannot call ${target}, because the call could change something outside weft`,
+    );
+  };
+}

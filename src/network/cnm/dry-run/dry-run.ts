@@ -1,0 +1,109 @@
+import { MemoryStore } from "../../../core/store/index.ts";
+import {
+  hostNetns,
+  type Identity,
+  identityOf,
+  type KernelObject,
+  type Operation,
+} from "../../../linux/kernel/index.ts";
+import type { HeldHandler } from "../../../linux/reconciler/index.ts";
+import { ephemeralSettings, HostPorts, MemoryPortProxies, MemoryPortSockets } from "../../ports/index.ts";
+import type { CnmContext } from "../context.ts";
+import type { ControllerDeps } from "../controller-options.ts";
+import { portHandler, portsType } from "../published-ports/port-holder.ts";
+import { dryRunDriver, dryRunIpamDriver, dryRunOverlay, dryRunPlugins } from "./dry-run-drivers.ts";
+import { DryRunKernel, dryRunFacts } from "./dry-run-host.ts";
+
+/** A kernel change simulated by a dry run. */
+export interface DryRunStep {
+  readonly step: "create" | "change" | "delete";
+  readonly identity: Identity;
+  /** The object after the change, or before deletion. Objects deleted with their parent get no step. */
+  readonly object: KernelObject;
+  /** The previous value, for a `change` step. */
+  readonly previous?: KernelObject;
+}
+
+/** Dependencies for a dry-run controller: in-memory copies of the store, kernel state and ports. */
+export interface DryRunDeps {
+  readonly deps: ControllerDeps;
+  /** Returns the kernel changes simulated since {@link begin}. */
+  steps(): readonly DryRunStep[];
+  /** Starts recording steps. */
+  begin(): void;
+}
+
+/** Builds the dependencies for a dry run without modifying the original controller. */
+export async function dryRunDeps(deps: ControllerDeps, context: CnmContext): Promise<DryRunDeps> {
+  const objects = cachedObjects(context);
+  const entries = [...context.store.range("")];
+  const kernel = new DryRunKernel(deps.facts, objects);
+  const ownLinks = objects.flatMap((object) =>
+    object.kind === "link" && object.netns === hostNetns && object.spec.type !== "adopted"
+      ? [object.name]
+      : [],
+  );
+  const facts = dryRunFacts(deps.facts, kernel, new Set(ownLinks));
+  kernel.addForeignChains(
+    context.otherFirewalls.chains.map(({ family, table, chain, acceptIn }) => ({
+      netns: hostNetns,
+      family,
+      table,
+      chain: acceptIn ?? chain,
+    })),
+  );
+  const store = new MemoryStore();
+  await store.transact((transaction) => {
+    for (const { key, value } of entries) transaction.put(key, value);
+  });
+  const sockets = deps.observePorts?.(deps.hostPorts.bindings) ?? new MemoryPortSockets();
+  const settings = () => ephemeralSettings((key) => facts.sysctl(key));
+  const hostPorts = new HostPorts({ sockets, settings, last: deps.hostPorts.last });
+  let done = 0;
+  return {
+    deps: {
+      ...deps,
+      store,
+      kernel,
+      facts,
+      held: deps.held.map((handler) =>
+        handler.type === portsType ? portHandler(hostPorts, new MemoryPortProxies()) : noopHandler(handler),
+      ),
+      hostPorts,
+      drivers: deps.drivers.map((one) =>
+        typeof one === "string" || !one.capabilities.imperative ? one : dryRunDriver(one),
+      ),
+      overlay: deps.overlay && dryRunOverlay(deps.overlay),
+      ipamDrivers: deps.ipamDrivers.map(dryRunIpamDriver),
+      plugins: deps.plugins && dryRunPlugins(deps.plugins),
+      selfRepair: false,
+      onClose: [() => hostPorts.close(), () => store.close()],
+      onPurge: [],
+      threads: {},
+      watchLookups: undefined,
+      subscribe: () => {},
+    },
+    begin: () => {
+      done = kernel.operations.length;
+    },
+    steps: () => kernel.operations.slice(done).map(stepOf),
+  };
+}
+
+function cachedObjects({ reconciler: { cache } }: CnmContext): readonly KernelObject[] {
+  return [...cache.identities()].flatMap((identity) => {
+    const object = cache.get(identity);
+    return object === undefined || object.kind === "held" ? [] : [object];
+  });
+}
+
+function noopHandler({ type, rank }: HeldHandler): HeldHandler {
+  const noop = async () => {};
+  return { type, rank, acquire: noop, change: noop, release: noop };
+}
+
+function stepOf(operation: Operation): DryRunStep {
+  const { op, object } = operation;
+  const step = { step: op, identity: identityOf(object), object };
+  return operation.op === "change" ? { ...step, previous: operation.previous } : step;
+}

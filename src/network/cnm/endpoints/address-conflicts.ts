@@ -1,0 +1,312 @@
+import {
+  addressPart,
+  type Family,
+  familyOf,
+  type IpAddress,
+  isWeftError,
+  WeftError,
+} from "../../../core/index.ts";
+import type { HeldAddress } from "../../../linux/kernel/index.ts";
+import { conflictProbeOption, type Driver, probesForConflicts } from "../../drivers/index.ts";
+import { type CnmContext, driverOf, networkOwner } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import type { AddressRecord, EndpointRecord, NetworkRecord } from "../records/records.ts";
+import { allocateAddress } from "./allocate-address.ts";
+import { releaseAddresses } from "./remove-endpoint.ts";
+
+/** Reply timeout per probe round. RFC 5227 waits for seconds, too slow for container startup. */
+const windowMs = 200;
+/** Total time budget for all of an endpoint's probe rounds. */
+const budgetMs = 300;
+/**
+ * Minimum wait per round. A busy thread may read replies late, and without a minimum it would give up after
+ * the first address.
+ */
+const minWindowMs = 33;
+/**
+ * Maximum number of addresses to try per endpoint. An address's owner usually replies within a millisecond,
+ * so probing used addresses is cheap.
+ */
+const maxTried = 64;
+/** Factor by which the number of addresses grows in each probe round. */
+const growth = 4;
+/** The rounds probe 1, 4, 16 and 43 addresses. */
+const roundCount = 4;
+
+/**
+ * Validates {@link conflictProbeOption}. Throws UNKNOWN_OPTION if the driver never attaches to a physical
+ * network, or INVALID_OPTION for a bad value. An imperative driver may define the option itself.
+ */
+export function checkProbeOption(driver: Driver, options: NetworkRecord["options"]): void {
+  if (options[conflictProbeOption] === undefined) return;
+  if (driver.underlay !== undefined) probesForConflicts(options);
+  else if (!driver.capabilities.imperative) {
+    throw new WeftError(
+      "UNKNOWN_OPTION",
+      `unknown option "${conflictProbeOption}" for driver ${driver.name}: its networks are never connected to a physical network`,
+    );
+  }
+}
+
+/** Returns the host link to probe for address conflicts, or undefined if the network isn't probed. */
+export function probedLink(context: CnmContext, network: NetworkRecord): string | undefined {
+  const driver = driverOf(context, network.driver);
+  if (driver.underlay === undefined || !probesForConflicts(network.options)) return undefined;
+  const { link, routed } = driver.underlay.of(driverNetwork(network)) ?? {};
+  return routed === true ? undefined : link;
+}
+
+/**
+ * Throws ADDRESS_CONFLICT if another machine, such as the router, already uses an address that the new
+ * network would assign to this host. May also throw ABORTED.
+ */
+export async function assertHostAddressesFree(
+  { facts }: CnmContext,
+  driver: Driver,
+  network: NetworkRecord,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const planned = driver.underlay?.hostAddresses?.(driverNetwork(network));
+  if (planned === undefined || !probesForConflicts(network.options)) return;
+  const { link, addresses } = planned;
+  const shouldStop = (held: readonly HeldAddress[]) => held.length > 0;
+  const [held] = await facts.addressesInUse(link, { addresses, ours: [], windowMs, shouldStop, signal });
+  if (held === undefined) return;
+  const { address, mac } = held;
+  throw new WeftError(
+    "ADDRESS_CONFLICT",
+    `address ${address}, which this host would have as gateway of network ${network.name}, is held by ${mac} on ${link}: choose a free one with --gateway, or, if a machine there answers for unused addresses, add -o ${conflictProbeOption}=false`,
+    { details: { address, mac, link } },
+  );
+}
+
+/** Defends an endpoint's addresses until its interface exists. */
+export interface EndpointGuard {
+  /** Throws ADDRESS_CONFLICT if another machine has claimed one of the addresses since the probe. */
+  readonly check: () => void;
+  /** Stops defending the addresses. Call once the interface is up or the endpoint is discarded. */
+  readonly stop: () => void;
+}
+
+/**
+ * Defends an endpoint's addresses after a successful probe by detecting later claims and replying to other
+ * machines' probes. The kernel only does this once the interface is up, which can take a while when many
+ * endpoints join concurrently. Throws KernelError.
+ */
+export function guardEndpoint({ facts }: CnmContext, link: string, endpoint: EndpointRecord): EndpointGuard {
+  const { macAddress } = endpoint;
+  const guard = facts.guardAddresses(link, {
+    addresses: [...endpoint.addresses.map(ipOf), ...linkLocalOf(endpoint)],
+    ours: macAddress === undefined ? [] : [macAddress],
+  });
+  const check = () => {
+    const [held] = guard.held();
+    if (held !== undefined) throw conflict(link, held);
+  };
+  return { check, stop: () => guard.end() };
+}
+
+/** An endpoint about to join a sandbox, and the link to probe for address conflicts. */
+export interface AddressSearch {
+  readonly network: NetworkRecord;
+  /** See {@link probedLink}. */
+  readonly link: string;
+  readonly endpoint: EndpointRecord;
+  /** Families whose address was auto-assigned and may be replaced. Empty for an existing endpoint. */
+  readonly chosen: readonly Family[];
+  /** See {@link EndpointOptions.avoidedAddresses}. */
+  readonly avoidedAddresses?: readonly IpAddress[] | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Returns the endpoint with addresses that no other machine on the link uses. Conflicting addresses in the
+ * `chosen` families are replaced with the next free ones. Every address that is not returned is released; on
+ * failure, only the endpoint's original addresses stay allocated. Runs without locks. Throws ADDRESS_CONFLICT
+ * or ABORTED.
+ */
+export async function withUnusedAddresses(context: CnmContext, init: AddressSearch): Promise<EndpointRecord> {
+  const { network, endpoint } = init;
+  const search = new Search(context, init);
+  try {
+    const addresses = await search.run();
+    await search.releaseExcept(addresses);
+    if (addresses.every((one) => endpoint.addresses.includes(one))) return endpoint;
+    context.events.emit({
+      event: "address-conflict",
+      what: `${endpoint.name} on ${network.name}`,
+      held: search.held,
+      taken: addresses.filter((one) => !endpoint.addresses.includes(one)).map(({ address }) => address),
+    });
+    return { ...endpoint, addresses };
+  } catch (error) {
+    await search.releaseExcept(endpoint.addresses);
+    throw error;
+  }
+}
+
+/** Finds conflict-free addresses for one endpoint by probing in rounds. */
+class Search {
+  /** Addresses found in use by other machines. */
+  readonly held: HeldAddress[] = [];
+  readonly #context: CnmContext;
+  readonly #network: NetworkRecord;
+  readonly #link: string;
+  readonly #endpoint: EndpointRecord;
+  readonly #avoidedAddresses: readonly IpAddress[] | undefined;
+  readonly #signal: AbortSignal | undefined;
+  /** Addresses that cannot be replaced, because the user or the driver chose them. */
+  readonly #fixed: readonly IpAddress[];
+  /** Auto-assigned addresses with no conflict so far, per family, in allocation order. */
+  readonly #candidates: Map<Family, readonly AddressRecord[]>;
+  /** All allocated addresses, including the endpoint's original ones. */
+  readonly #reserved: AddressRecord[];
+
+  constructor(context: CnmContext, init: AddressSearch) {
+    const { network, link, endpoint, chosen, avoidedAddresses, signal } = init;
+    this.#context = context;
+    this.#network = network;
+    this.#link = link;
+    this.#endpoint = endpoint;
+    this.#avoidedAddresses = avoidedAddresses;
+    this.#signal = signal;
+    this.#reserved = [...endpoint.addresses];
+    const isChosen = ({ poolId, address }: AddressRecord) =>
+      poolId !== "" && chosen.includes(familyOf(address));
+    const candidates = endpoint.addresses.filter(isChosen);
+    this.#candidates = new Map(candidates.map((one) => [familyOf(one.address), [one]]));
+    const fixed = endpoint.addresses.filter((one) => !isChosen(one));
+    this.#fixed = [...fixed.map(ipOf), ...linkLocalOf(endpoint)];
+  }
+
+  /** Returns unused addresses for the endpoint, in the order of its original ones. */
+  async run(): Promise<readonly AddressRecord[]> {
+    const { clock } = this.#context;
+    const deadline = clock.monotonic() + budgetMs;
+    for (let set = 1, size = growth; ; set++, size *= growth) {
+      const remainingMs = deadline - clock.monotonic() - minWindowMs * Math.max(0, roundCount - set);
+      await this.#probe(Math.max(minWindowMs, Math.min(windowMs, remainingMs)));
+      const families = [...this.#candidates]
+        .filter(([, candidates]) => candidates.length === 0)
+        .map(([family]) => family);
+      if (families.length === 0) return this.#result();
+      for (const family of families) {
+        if ((await this.#allocateMore(family, size)) === 0) throw this.#exhausted(family);
+      }
+    }
+  }
+
+  /** Releases all allocated addresses except `kept`. Failures are reported as events. */
+  async releaseExcept(kept: readonly AddressRecord[]): Promise<void> {
+    const rest = this.#reserved.filter((one) => !kept.includes(one));
+    try {
+      await releaseAddresses(this.#context, this.#network, rest);
+    } catch (error) {
+      this.#context.events.emit({ event: "removal-failed", what: networkOwner(this.#network.id), error });
+    }
+  }
+
+  /**
+   * Probes all addresses concurrently, stopping early if every candidate in a family is in use. Throws
+   * ADDRESS_CONFLICT if a fixed address is in use.
+   */
+  async #probe(ms: number): Promise<void> {
+    const sets = [...this.#candidates.values()].map((set) => set.map(ipOf));
+    const shouldStop = (held: readonly HeldAddress[]) => {
+      const addresses = new Set(held.map(({ address }) => address));
+      return (
+        this.#fixed.some((one) => addresses.has(one)) ||
+        sets.some((set) => set.every((one) => addresses.has(one)))
+      );
+    };
+    const all = [...this.#fixed, ...sets.flat()];
+    const held = await probe(this.#context, this.#link, this.#endpoint, all, ms, shouldStop, this.#signal);
+    const clash = held.find(({ address }) => this.#fixed.includes(address));
+    if (clash !== undefined) throw conflict(this.#link, clash);
+    this.held.push(...held);
+    const addresses = new Set(held.map(({ address }) => address));
+    for (const [family, set] of this.#candidates)
+      this.#candidates.set(
+        family,
+        set.filter((one) => !addresses.has(ipOf(one))),
+      );
+  }
+
+  /**
+   * Allocates up to `size` more addresses and returns the count. Conflicting addresses stay allocated so that
+   * IPAM does not hand them out again.
+   */
+  async #allocateMore(family: Family, size: number): Promise<number> {
+    const taken: AddressRecord[] = [];
+    const tried = this.held.filter(({ address }) => familyOf(address) === family).length;
+    while (taken.length < Math.min(size, maxTried - tried)) {
+      const one = await this.#allocateOne(family);
+      if (one === undefined) break;
+      this.#reserved.push(one);
+      taken.push(one);
+    }
+    this.#candidates.set(family, taken);
+    return taken.length;
+  }
+
+  async #allocateOne(family: Family): Promise<AddressRecord | undefined> {
+    const { macAddress } = this.#endpoint;
+    try {
+      const request = { macAddress, avoidedAddresses: this.#avoidedAddresses, signal: this.#signal };
+      const one = await allocateAddress(this.#context, this.#network, family, request);
+      // Some IPAM drivers always return the same address for a MAC address.
+      return one === undefined || this.#reserved.some(({ address }) => address === one.address)
+        ? undefined
+        : one;
+    } catch (error) {
+      if (isWeftError(error, "NO_AVAILABLE_ADDRESSES")) return undefined;
+      throw error;
+    }
+  }
+
+  #result(): readonly AddressRecord[] {
+    return this.#endpoint.addresses.map((one) => {
+      const [first] = this.#candidates.get(familyOf(one.address)) ?? [];
+      return first === undefined || this.#fixed.includes(ipOf(one)) ? one : first;
+    });
+  }
+
+  #exhausted(family: Family): WeftError {
+    const held = this.held.filter(({ address }) => familyOf(address) === family);
+    const last = held.at(-1);
+    return new WeftError(
+      "ADDRESS_CONFLICT",
+      `all ${held.length} IPv${family} addresses that were tried for network ${this.#network.name} are held by other machines on ${this.#link}, the last one (${last?.address}) by ${last?.mac}: give the network an unused range with --ip-range`,
+      { details: { link: this.#link, held } },
+    );
+  }
+}
+
+function probe(
+  { facts }: CnmContext,
+  link: string,
+  { macAddress }: EndpointRecord,
+  addresses: readonly IpAddress[],
+  ms: number,
+  shouldStop: (held: readonly HeldAddress[]) => boolean,
+  signal: AbortSignal | undefined,
+): Promise<readonly HeldAddress[]> {
+  const ours = macAddress === undefined ? [] : [macAddress];
+  return facts.addressesInUse(link, { addresses, ours, windowMs: ms, shouldStop, signal });
+}
+
+function ipOf({ address }: AddressRecord): IpAddress {
+  return addressPart(address);
+}
+
+function linkLocalOf({ linkLocal = [] }: EndpointRecord): readonly IpAddress[] {
+  return linkLocal.map((address) => addressPart(address));
+}
+
+function conflict(link: string, { address, mac }: HeldAddress): WeftError {
+  return new WeftError(
+    "ADDRESS_CONFLICT",
+    `address ${address} is held by ${mac} on ${link}: choose another, or, if a machine there answers for unused addresses, create the network with -o ${conflictProbeOption}=false`,
+    { details: { address, mac, link } },
+  );
+}

@@ -1,0 +1,158 @@
+import {
+  addressPart,
+  deepEqual,
+  familyOf,
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  type MacAddress,
+} from "../../../core/index.ts";
+import type { Backend } from "../../load-balancer/index.ts";
+import { asServing, connectedSandbox } from "../balancing/service-plans.ts";
+import { prepareBackend, syncBackends } from "../balancing/sync-backends.ts";
+import { type CnmContext, driverOf, endpointOf, endpointOwner, networkOf, networkOwner } from "../context.ts";
+import { driverEndpoint, driverNetwork } from "../driver-calls.ts";
+import { checkName } from "../names.ts";
+import { endpointPlan } from "../plans.ts";
+import type { EndpointRecord } from "../records/records.ts";
+import { connect } from "./connect.ts";
+import type { JoinOptions } from "./endpoint-options.ts";
+import { deleteEndpoint, disconnect } from "./remove-endpoint.ts";
+
+/** A snapshot of an endpoint, as returned by {@link Endpoint.info}. */
+export interface EndpointInfo {
+  readonly id: Id;
+  readonly name: string;
+  readonly network: Id;
+  readonly macAddress: MacAddress | undefined;
+  readonly ipv4Address: InterfaceAddress | undefined;
+  readonly ipv6Address: InterfaceAddress | undefined;
+  readonly linkLocalAddresses: readonly InterfaceAddress[];
+  /** The network's default gateways. Empty while the endpoint is disconnected. */
+  readonly gateways: readonly IpAddress[];
+  readonly sandbox: Id | undefined;
+  /** The interface name inside the sandbox. */
+  readonly interfaceName: string | undefined;
+  readonly aliases: readonly string[];
+  /** Driver-specific information. */
+  readonly driverInfo: Readonly<Record<string, unknown>>;
+}
+
+/** A handle to an endpoint, which attaches a sandbox to a network. Each call reads current state. */
+export class Endpoint {
+  readonly id: Id;
+  readonly name: string;
+  readonly networkId: Id;
+  readonly #context: CnmContext;
+
+  constructor(context: CnmContext, { id, name, network }: EndpointRecord) {
+    this.#context = context;
+    this.id = id;
+    this.name = name;
+    this.networkId = network;
+  }
+
+  /** Returns the stored record: user options and allocated resources. Throws ENDPOINT_NOT_FOUND. */
+  record(): EndpointRecord {
+    return endpointOf(this.#context, this.id);
+  }
+
+  /** Returns the endpoint's addresses, sandbox and driver info. Throws ENDPOINT_NOT_FOUND. */
+  async info(): Promise<EndpointInfo> {
+    const record = endpointOf(this.#context, this.id);
+    const network = networkOf(this.#context, record.network);
+    const { id, name, macAddress, aliases } = record;
+    const join = record.join?.leaving === true ? undefined : record.join;
+    const addresses = record.addresses.map(({ address }) => address);
+    return {
+      id,
+      name,
+      network: network.id,
+      macAddress,
+      ipv4Address: addresses.find((address) => familyOf(addressPart(address)) === 4),
+      ipv6Address: addresses.find((address) => familyOf(addressPart(address)) === 6),
+      linkLocalAddresses: record.linkLocal ?? [],
+      gateways: join?.answer?.gateways ?? [],
+      sandbox: join?.sandbox,
+      interfaceName: join?.ifname,
+      aliases,
+      driverInfo: await driverOf(this.#context, network.driver).endpointInfo(
+        driverNetwork(network),
+        driverEndpoint(record),
+      ),
+    };
+  }
+
+  /**
+   * Connects the endpoint to a sandbox. Resolves once the interface is up and its DNS names are published.
+   * Throws ENDPOINT_JOINED, INTERFACE_NAME_IN_USE, ADDRESS_CONFLICT, or a driver or kernel error, leaving the
+   * endpoint disconnected.
+   */
+  async join(sandbox: { readonly id: Id }, options: JoinOptions = {}): Promise<void> {
+    await this.#context.operations.run(
+      () =>
+        connect(this.#context, {
+          network: this.networkId,
+          sandbox: sandbox.id,
+          endpoint: this.id,
+          join: options,
+        }),
+      "endpoint join",
+    );
+  }
+
+  /** Replaces a connected endpoint's DNS aliases. Throws INVALID_NAME or ENDPOINT_NOT_FOUND. */
+  async setAliases(aliases: readonly string[]): Promise<void> {
+    for (const alias of aliases) checkName("alias", alias);
+    await this.#change((endpoint) => ({ ...endpoint, aliases }));
+  }
+
+  /** Registers a connected endpoint as a service backend on all hosts. Throws ENDPOINT_NOT_FOUND. */
+  setBackend(backend: Backend): Promise<void> {
+    return this.#change((endpoint) => ({
+      ...endpoint,
+      join: endpoint.join && { ...endpoint.join, backend },
+    }));
+  }
+
+  #change(change: (endpoint: EndpointRecord) => EndpointRecord): Promise<void> {
+    const context = this.#context;
+    const { operations, locks, store, tables, reconciler } = context;
+    return operations.run(async () => {
+      let synced: Promise<void> | undefined;
+      try {
+        await locks.run(networkOwner(this.networkId), async () => {
+          const previous = this.record();
+          const endpoint = change(previous);
+          if (deepEqual(endpoint, previous)) return;
+          await store.transact((transaction) => tables.endpoints.put(transaction, endpoint));
+          tables.setEndpoint(endpoint);
+          if (connectedSandbox(endpoint) === undefined) return;
+          await prepareBackend(context, endpoint);
+          synced = syncBackends(context, [previous, endpoint].map(asServing));
+          await reconciler.change(new Map([[endpointOwner(endpoint.id), endpointPlan(context, endpoint)]]));
+        });
+      } finally {
+        await synced; // outside the lock, because it updates every sandbox on the network
+      }
+    });
+  }
+
+  /** Disconnects the endpoint from its sandbox. Throws ENDPOINT_NOT_JOINED. */
+  async leave(): Promise<void> {
+    await this.#context.operations.run(
+      () => disconnect(this.#context, { id: this.id, network: this.networkId }),
+      "endpoint leave",
+    );
+  }
+
+  /** Deletes the endpoint. `force` disconnects it first. Throws ENDPOINT_JOINED, ENDPOINT_NOT_FOUND. */
+  async delete({ force = false }: { readonly force?: boolean } = {}): Promise<void> {
+    await this.#context.operations.run(async () => {
+      const endpoint = endpointOf(this.#context, this.id);
+      const { join } = endpoint;
+      if (force && join !== undefined && join.leaving !== true) await disconnect(this.#context, endpoint);
+      await deleteEndpoint(this.#context, endpoint);
+    }, "endpoint delete");
+  }
+}

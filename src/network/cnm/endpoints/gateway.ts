@@ -1,0 +1,267 @@
+import { type Family, familyOf, type Id, type IpAddress, runAll } from "../../../core/index.ts";
+import type { Transaction } from "../../../core/store/index.ts";
+import {
+  attachmentsOf,
+  type CnmContext,
+  driverOf,
+  type EndpointAttachment,
+  endpointOwner,
+  sandboxOwner,
+} from "../context.ts";
+import { callDriver, driverEndpoint, driverNetwork } from "../driver-calls.ts";
+import type { EndpointRecord, JoinRecord } from "../records/records.ts";
+
+/** The criteria for choosing which network provides a sandbox's default gateway. */
+export interface GatewayRank {
+  /** The endpoint's gateway priority. */
+  readonly priority: number;
+  readonly internal: boolean;
+  /** The number of address families in which the network has a default route. */
+  readonly families: number;
+  readonly networkName: string;
+}
+
+/**
+ * Comparator that sorts the best default gateway first: by priority, then non-internal networks, then number
+ * of address families, then network name. This matches Docker (moby: daemon/libnetwork/sandbox.go,
+ * Endpoint.Less).
+ */
+export function compareGateways(a: GatewayRank, b: GatewayRank): number {
+  return (
+    b.priority - a.priority ||
+    Number(a.internal) - Number(b.internal) ||
+    b.families - a.families ||
+    compareText(a.networkName, b.networkName)
+  );
+}
+
+/** Sorts a sandbox's attachments by {@link compareGateways}. */
+export function inGatewayOrder(attachments: readonly EndpointAttachment[]): readonly EndpointAttachment[] {
+  return attachments.toSorted((a, b) => compareGateways(rankOf(a), rankOf(b)));
+}
+
+/** A sandbox's default route for one address family. */
+export interface DefaultRoute {
+  readonly attachment: EndpointAttachment;
+  /** Undefined for an on-link default route. */
+  readonly gateway: IpAddress | undefined;
+}
+
+/**
+ * Picks a family's default route from attachments in gateway order. Returns undefined if a higher-priority
+ * attachment gets its default route from router advertisements, because a route installed by weft would
+ * override it.
+ */
+export function gatewayFor(ordered: readonly EndpointAttachment[], family: Family): DefaultRoute | undefined {
+  let advertised: number | undefined;
+  for (const attachment of ordered) {
+    const { priority = 0, answer } = attachment.endpoint.join ?? {};
+    if (advertised !== undefined && priority < advertised) return undefined;
+    const gateway = answer?.gateways.find((address) => familyOf(address) === family);
+    if (gateway !== undefined || answer?.defaultOnLink?.includes(family)) return { attachment, gateway };
+    if (answer?.advertised?.includes(family)) advertised = priority;
+  }
+  return undefined;
+}
+
+function rankOf({ endpoint: { join }, network }: EndpointAttachment): GatewayRank {
+  const { gateways = [], defaultOnLink = [] } = join?.answer ?? {};
+  return {
+    priority: join?.priority ?? 0,
+    internal: network.internal,
+    families: gateways.length + defaultOnLink.length,
+    networkName: network.name,
+  };
+}
+
+function compareText(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}
+
+/** Returns the attachment providing the default gateway, if any. `ordered` is in gateway order. */
+function gatewayAttachment(ordered: readonly EndpointAttachment[]): EndpointAttachment | undefined {
+  return (gatewayFor(ordered, 4) ?? gatewayFor(ordered, 6))?.attachment;
+}
+
+/**
+ * Returns the new gateway endpoint's record, marked `pending`. It must be persisted before
+ * {@link moveGateway} calls the driver. Returns undefined if the gateway is unchanged or its driver is not
+ * imperative.
+ */
+export function newGatewayRecord(
+  context: CnmContext,
+  previous: readonly EndpointAttachment[],
+  current: readonly EndpointAttachment[],
+): EndpointRecord | undefined {
+  const after = gatewayAttachment(current);
+  if (after === undefined || after.endpoint.id === gatewayAttachment(previous)?.endpoint.id) return undefined;
+  return hasImperativeDriver(context, after) ? withGatewayState(after.endpoint, "pending") : undefined;
+}
+
+/**
+ * Notifies the drivers that the sandbox's default gateway has moved to another endpoint. If the new driver
+ * fails, the previous gateway is restored, unless it has left the sandbox.
+ */
+export async function moveGateway(
+  context: CnmContext,
+  previous: readonly EndpointAttachment[],
+  current: readonly EndpointAttachment[],
+): Promise<void> {
+  const before = gatewayAttachment(previous);
+  const after = gatewayAttachment(current);
+  if (before?.endpoint.id === after?.endpoint.id) return;
+  const stays = current.some(({ endpoint }) => endpoint.id === before?.endpoint.id);
+  let failure: { readonly error: unknown } | undefined;
+  try {
+    if (before !== undefined) await revokeGateway(context, before);
+  } catch (error) {
+    if (stays) throw error;
+    failure = { error };
+  }
+  if (after !== undefined) await replaceGateway(context, stays ? before : undefined, after);
+  if (failure !== undefined) throw failure.error;
+}
+
+async function replaceGateway(
+  context: CnmContext,
+  before: EndpointAttachment | undefined,
+  after: EndpointAttachment,
+): Promise<void> {
+  try {
+    await notifyGateway(context, after);
+  } catch (error) {
+    const rollback = [
+      () => revokeGateway(context, after),
+      () => (before === undefined ? undefined : notifyGateway(context, before)),
+    ];
+    await runAll("restore the gateway", rollback).catch((cause: unknown) =>
+      context.events.emit({ event: "removal-failed", what: endpointOwner(after.endpoint.id), error: cause }),
+    );
+    throw error;
+  }
+}
+
+/** Notifies the driver that an endpoint is the gateway. The record must already be `pending`. */
+async function notifyGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
+  const { endpoint, network } = attachment;
+  const driver = driverOf(context, network.driver);
+  const ports = endpoint.join && context.tables.sandboxes.get(endpoint.join.sandbox)?.ports;
+  await callDriver(driver, "programExternalConnectivity", () =>
+    driver.programExternalConnectivity(driverNetwork(network), driverEndpoint(endpoint, ports)),
+  );
+  recordGatewayState(context, attachment, "programmed");
+}
+
+/** Notifies the driver that an endpoint is no longer the gateway. */
+export async function revokeGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
+  const { endpoint, network } = attachment;
+  const driver = driverOf(context, network.driver);
+  await callDriver(driver, "revokeExternalConnectivity", () =>
+    driver.revokeExternalConnectivity(driverNetwork(network), driverEndpoint(endpoint)),
+  );
+  recordGatewayState(context, attachment, undefined);
+}
+
+/** Sets an endpoint's gateway state to `pending`. Commit this before notifying the driver. */
+export function putGatewayPending(
+  { tables }: CnmContext,
+  transaction: Transaction,
+  { id }: EndpointRecord,
+): void {
+  tables.endpoints.change(transaction, id, (record) => withGatewayState(record, "pending"));
+}
+
+/** Marks an endpoint `pending`, then notifies its driver that it is the gateway. */
+async function programGateway(context: CnmContext, attachment: EndpointAttachment): Promise<void> {
+  const { endpoint } = attachment;
+  await context.store.transact((transaction) => putGatewayPending(context, transaction, endpoint));
+  context.tables.setEndpoint(
+    withGatewayState(context.tables.endpoints.get(endpoint.id) ?? endpoint, "pending"),
+  );
+  await notifyGateway(context, attachment);
+}
+
+/** Whether the endpoint's driver is stateful, in which case calls to it must be recorded. */
+function hasImperativeDriver(context: CnmContext, { network }: EndpointAttachment): boolean {
+  return driverOf(context, network.driver).capabilities.imperative;
+}
+
+/** Records the driver's gateway state. If a crash loses this write, the driver call is repeated. */
+function recordGatewayState(
+  context: CnmContext,
+  attachment: EndpointAttachment,
+  state: "programmed" | undefined,
+): void {
+  if (!hasImperativeDriver(context, attachment)) return;
+  const { tables, store } = context;
+  const { id } = attachment.endpoint;
+  const current = tables.endpoints.get(id);
+  if (current !== undefined) tables.setEndpoint(withGatewayState(current, state));
+  store.transactLater((transaction) =>
+    tables.endpoints.change(transaction, id, (record) =>
+      withGatewayState(record, tables.endpoints.get(id)?.join?.gatewayState),
+    ),
+  );
+}
+
+/** Returns the record unchanged if the endpoint is not connected to a sandbox. */
+function withGatewayState(record: EndpointRecord, state: JoinRecord["gatewayState"]): EndpointRecord {
+  return record.join === undefined ? record : { ...record, join: { ...record.join, gatewayState: state } };
+}
+
+/** Called when a driver call fails. */
+type OnError = (attachment: EndpointAttachment, error: unknown) => void;
+
+/**
+ * Replays gateway calls to imperative drivers that a crash interrupted. Runs in the background so that a slow
+ * driver does not delay startup. If a call may already have gone through, it is revoked first.
+ */
+export function restoreGateways(context: CnmContext, onError: OnError): void {
+  for (const { id, state } of context.tables.sandboxes.all()) {
+    if (state === "deleting" || gatewayMismatches(context, id).length === 0) continue;
+    const leaving = [...context.tables.endpoints.all()].filter(
+      ({ join }) => join?.sandbox === id && join.leaving === true,
+    );
+    // Take the lock before any operation can, since its holder may wait for all background work.
+    const restored = context.locks.run(sandboxOwner(id), async () => {
+      // The previous gateway must be revoked before the new one is programmed.
+      for (const endpoint of leaving) await context.background.settled(endpointOwner(endpoint.id));
+      for (const one of gatewayMismatches(context, id)) await fixMismatch(context, one, onError);
+    });
+    context.background.start(sandboxOwner(id), () => restored);
+  }
+}
+
+/** An endpoint whose driver has stale gateway state. */
+interface GatewayMismatch {
+  readonly attachment: EndpointAttachment;
+  readonly isGateway: boolean;
+}
+
+/** Returns a sandbox's endpoints whose drivers have stale gateway state, with the gateway last. */
+function gatewayMismatches(context: CnmContext, sandbox: Id): readonly GatewayMismatch[] {
+  const attachments = inGatewayOrder(attachmentsOf(context, sandbox));
+  const gateway = gatewayAttachment(attachments);
+  return attachments
+    .filter((attachment) => hasImperativeDriver(context, attachment))
+    .map((attachment) => ({ attachment, isGateway: attachment === gateway }))
+    .filter(
+      ({ attachment: { endpoint }, isGateway }) =>
+        endpoint.join?.gatewayState !== (isGateway ? "programmed" : undefined),
+    )
+    .sort((a, b) => Number(a.isGateway) - Number(b.isGateway));
+}
+
+async function fixMismatch(
+  context: CnmContext,
+  { attachment, isGateway }: GatewayMismatch,
+  onError: OnError,
+): Promise<void> {
+  const { endpoint } = attachment;
+  try {
+    if (endpoint.join?.gatewayState !== undefined) await revokeGateway(context, attachment);
+    if (isGateway) await programGateway(context, attachment);
+  } catch (error) {
+    onError(attachment, error);
+  }
+}

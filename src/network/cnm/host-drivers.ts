@@ -1,0 +1,37 @@
+import { KeyedLock, runAll } from "../../core/index.ts";
+import type { ClusterHost, Driver } from "../drivers/index.ts";
+import type { IpamDriver } from "../ipam/index.ts";
+import type { CnmContext } from "./context.ts";
+import { findDriver, findIpamDriver } from "./find-driver.ts";
+
+/** Exposes the controller's drivers to the cluster, whose leader uses them for global networks. */
+export class HostDrivers {
+  readonly #context: CnmContext;
+  /** Serializes discovery, since concurrent calls would notify a plugin of the same host twice. */
+  readonly #discoveries = new KeyedLock();
+
+  constructor(context: CnmContext) {
+    this.#context = context;
+  }
+
+  /** Finds a network driver. Throws DRIVER_NOT_FOUND or PLUGIN_UNREACHABLE. */
+  network(name: string): Promise<Driver> {
+    return findDriver(this.#context, name);
+  }
+
+  /** Finds an IPAM driver. Throws DRIVER_NOT_FOUND or PLUGIN_UNREACHABLE. */
+  ipam(name: string): Promise<IpamDriver> {
+    return findIpamDriver(this.#context, name);
+  }
+
+  /** Sends the cluster's host list to each of `drivers` (default: all), then throws any errors. */
+  discover(
+    hosts: readonly ClusterHost[],
+    drivers: readonly Driver[] = [...this.#context.drivers.values()],
+  ): Promise<void> {
+    return runAll(
+      "news of the cluster's hosts",
+      drivers.map((driver) => () => this.#discoveries.run(driver.name, async () => driver.discover?.(hosts))),
+    );
+  }
+}

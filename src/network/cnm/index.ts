@@ -1,0 +1,55 @@
+// Docker's Container Network Model: network, endpoint and sandbox records, and the operations on them.
+// Start with endpoints/connect.ts.
+// May import: network/dns, network/drivers, network/ipam, network/load-balancer, network/plugin-client,
+// network/policy-rules, network/ports, linux/facts, linux/kernel, linux/reconciler, core, core/store.
+
+export { offenseMinutes } from "./conntrack/connection-limit.ts";
+export type { ControllerEvent } from "./context.ts";
+export { Controller, type DryRun, type NewSandbox } from "./controller.ts";
+export { openDeps } from "./controller-deps.ts";
+export type { ControllerDeps, ControllerOptions, NativeDriverSettings } from "./controller-options.ts";
+export type { DryRunStep } from "./dry-run/dry-run.ts";
+export { Endpoint, type EndpointInfo } from "./endpoints/endpoint.ts";
+export type { EndpointOptions, JoinOptions } from "./endpoints/endpoint-options.ts";
+export { compareGateways } from "./endpoints/gateway.ts";
+export { handedOverLink } from "./endpoints/handover-plan.ts";
+export type { RemoteUpdate } from "./endpoints/remote-endpoints.ts";
+export type { Reservation } from "./endpoints/reserve-address.ts";
+export type { HostDrivers } from "./host-drivers.ts";
+export type { KernelStats } from "./metrics/counted-kernel.ts";
+export type { ControllerStats } from "./metrics/stats.ts";
+export { checkHostname, checkName, isName, sameName } from "./names.ts";
+export type { DefaultBridge } from "./networks/default-bridge.ts";
+export type { EngineDirs } from "./networks/engine-files.ts";
+export { Network, type NetworkStatus } from "./networks/network.ts";
+export type { NetworkOptions } from "./networks/network-options.ts";
+export type { PredefinedNetworks } from "./networks/predefined-networks.ts";
+export { type Durations, durationBounds, type Verb, verbs } from "./operations.ts";
+export { dockerPlugins } from "./plugin-drivers.ts";
+export type { PolicyDenial, PolicyDenials, TrackedConnection } from "./policies/connections.ts";
+export type { Evaluation, PolicyEvaluator, ResolvedEnd } from "./policies/evaluator.ts";
+export type { PolicyGap } from "./policies/gaps.ts";
+export { optionBlockerOf } from "./policies/gaps.ts";
+export { type NetworkMember, serviceOf } from "./policies/member.ts";
+export type { Policies, ScopedPolicies } from "./policies/policies.ts";
+export type { AppRecords } from "./records/app-records.ts";
+export type {
+  BridgeSettings,
+  ContainerLabels,
+  EndpointRecord,
+  Handover,
+  HostEntry,
+  JoinRecord,
+  LifeState,
+  LinkRecord,
+  NetworkRecord,
+  RemoteRecord,
+  SandboxRecord,
+} from "./records/records.ts";
+export { checkRecords, hasRecords, restoreRecords } from "./records/root-dir.ts";
+export type { HostDrift } from "./recovery/drift.ts";
+export type { RepairCounters } from "./recovery/self-repair.ts";
+export { configuredHosts } from "./sandboxes/configured-hosts.ts";
+export type { SandboxOptions } from "./sandboxes/create-sandbox.ts";
+export { Sandbox } from "./sandboxes/sandbox.ts";
+export { endpointOption } from "./sandboxes/sysctl-options.ts";

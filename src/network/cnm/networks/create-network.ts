@@ -1,0 +1,312 @@
+import { type Family, newId, type Prefix, WeftError } from "../../../core/index.ts";
+import { type UsedPrefixes, usedPrefixes } from "../../../linux/facts/index.ts";
+import { bridgeOption, type Driver } from "../../drivers/index.ts";
+import {
+  type AllocatedPool,
+  allocateNetwork,
+  networkLeases,
+  parseNetworkConfig,
+  releaseNetwork,
+  writeLease,
+} from "../../ipam/index.ts";
+import {
+  allocateOrWait,
+  type CnmContext,
+  driverOf,
+  ipamDriverOf,
+  leavesObjectsInKernel,
+  networkOwner,
+  throwIfAborted,
+} from "../context.ts";
+import { callDriver, driverNetwork, parseNetworkResult } from "../driver-calls.ts";
+import { assertHostAddressesFree, checkProbeOption } from "../endpoints/address-conflicts.ts";
+import { findDriver, findIpamDriver } from "../find-driver.ts";
+import { checkName } from "../names.ts";
+import { networkPlan } from "../plans.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import { nativeDriversLock } from "../recovery/changed-facts.ts";
+import { applyFirewallChange } from "../recovery/other-firewalls.ts";
+import { configuredHosts } from "../sandboxes/configured-hosts.ts";
+import { createConfigNetwork, withConfig } from "./config-networks.ts";
+import { finishDeletion } from "./network.ts";
+import { type NetworkOptions, scopeOf } from "./network-options.ts";
+
+/** Fields that only the predefined networks have. */
+export type PredefinedFields = Pick<NetworkRecord, "predefined" | "settings">;
+
+/**
+ * Creates a network: validates the options, allocates subnets, writes the record and configures the host.
+ * Rolls back on failure. Throws INVALID_NAME, INVALID_OPTION, INVALID_IPAM_CONFIG, DRIVER_NOT_FOUND,
+ * NETWORK_EXISTS, NETWORK_PREDEFINED, POOL_OVERLAP, or a driver or kernel error.
+ */
+export async function createNetwork(
+  context: CnmContext,
+  driverName: string,
+  name: string,
+  options: NetworkOptions,
+): Promise<NetworkRecord> {
+  throwIfAborted(options.signal);
+  checkName("network", name);
+  rejectPredefined(context, name, options);
+  if (options.configOnly === true) return createConfigNetwork(context, name, options);
+  if (options.configFrom === undefined) {
+    const all = { ...context.defaultNetworkOptions[driverName], ...options.options };
+    return makeNetwork(context, driverName, name, { ...options, options: all });
+  }
+  return withConfig(context, options, (complete) => makeNetwork(context, driverName, name, complete));
+}
+
+/** Like {@link createNetwork}, but skips name validation. Also used for predefined networks. */
+export async function makeNetwork(
+  context: CnmContext,
+  driverName: string,
+  name: string,
+  options: NetworkOptions,
+  fields: PredefinedFields = {},
+): Promise<NetworkRecord> {
+  const driver = await findDriver(context, driverName);
+  const scope = options.pools === undefined ? scopeOf(driver, options.scope) : "global";
+  const draft = { ...draftNetwork(context, driver, name, options), scope, ...fields };
+  checkProbeOption(driver, draft.options);
+  const { skipGateway, internal: isIsolated = false } = await driver.checkNetwork(driverNetwork(draft));
+  if (isIsolated && options.pools !== undefined)
+    throw new WeftError(
+      "INVALID_OPTION",
+      `network ${name} would not reach the other nodes: give it, or its configuration network, the option parent=INTERFACE`,
+    );
+  const internal = isIsolated || draft.internal;
+  context.tables.claimNetworkName(name, draft.id);
+  try {
+    return await context.locks.run(networkOwner(draft.id), () =>
+      build(context, driver, { ...draft, internal }, { ...options, skipGateway }),
+    );
+  } catch (error) {
+    context.tables.freeNetworkName(name);
+    throw error;
+  }
+}
+
+/**
+ * Throws NETWORK_PREDEFINED for a reserved name once the predefined networks exist, and INVALID_OPTION for
+ * the option reserved for the default `bridge` network.
+ */
+function rejectPredefined({ tables }: CnmContext, name: string, { options = {} }: NetworkOptions): void {
+  if (["bridge", "default", "host", "none"].includes(name) && tables.predefined("host") !== undefined) {
+    throw new WeftError("NETWORK_PREDEFINED", `operation is not permitted on predefined ${name} network`);
+  }
+  if (options[bridgeOption.defaultBridge] === undefined) return;
+  throw new WeftError(
+    "INVALID_OPTION",
+    `invalid option ${bridgeOption.defaultBridge}: only the predefined network bridge can have it`,
+  );
+}
+
+function draftNetwork(
+  context: CnmContext,
+  driver: Driver,
+  name: string,
+  options: NetworkOptions,
+): Omit<NetworkRecord, "scope"> {
+  const needsAddresses = driver.capabilities.needsAddresses;
+  return {
+    id: options.id ?? newId(context.random),
+    name,
+    driver: driver.name,
+    state: "creating",
+    created: context.clock.now(),
+    attachable: options.attachable ?? false,
+    configOnly: false,
+    configFrom: options.configFrom,
+    internal: options.internal ?? false,
+    ipv4: needsAddresses && (options.ipv4 ?? true),
+    ipv6: needsAddresses && (options.ipv6 ?? false),
+    options: { ...options.options },
+    labels: { ...options.labels },
+    ipamDriver: needsAddresses ? (options.ipam?.driver ?? "default") : "null",
+    ipamOptions: { ...options.ipam?.options },
+    pools: [],
+  };
+}
+
+type BuildOptions = NetworkOptions & { readonly skipGateway: readonly (4 | 6)[] };
+
+async function build(
+  context: CnmContext,
+  driver: Driver,
+  draft: NetworkRecord,
+  options: BuildOptions,
+): Promise<NetworkRecord> {
+  const pools =
+    options.pools ?? (driver.capabilities.needsAddresses ? await allocate(context, draft, options) : []);
+  let network: NetworkRecord = { ...draft, pools };
+  let recorded = false;
+  try {
+    if (driver.capabilities.imperative) {
+      await commit(context, network);
+      recorded = true;
+    }
+    network = await callCreateNetwork(context, driver, network, options.signal);
+    await assertHostAddressesFree(context, driver, network, options.signal);
+    await commit(context, network);
+    recorded = true;
+    await context.reconciler.change(new Map([[networkOwner(network.id), networkPlan(context, network)]]));
+  } catch (error) {
+    await undoCreation(context, driver, network, recorded, error);
+    throw error;
+  }
+  const ready: NetworkRecord = { ...network, state: "ready" };
+  context.tables.networks.set(ready);
+  context.store.transactLater((transaction) => context.tables.networks.putReady(transaction, ready.id));
+  await applyFirewallChange(context);
+  return ready;
+}
+
+/**
+ * Calls the driver's createNetwork and returns the record with the result. Calls to built-in drivers are
+ * serialized because each one checks the existing networks, so two conflicting networks can never both be
+ * created.
+ */
+function callCreateNetwork(
+  context: CnmContext,
+  driver: Driver,
+  network: NetworkRecord,
+  signal: AbortSignal | undefined,
+): Promise<NetworkRecord> {
+  const create = async () => {
+    const existing = [...context.tables.networks.all()].filter(
+      (other) => other.id !== network.id && !other.configOnly,
+    );
+    checkSingleton(driver, existing);
+    const others = existing.filter((other) => shareHost(driver, driverOf(context, other.driver)));
+    const view = driverNetwork(network);
+    const answer = await callDriver(
+      driver,
+      "createNetwork",
+      () => driver.createNetwork(view, others.map(driverNetwork), signal),
+      signal,
+    );
+    const created = { ...network, answer: parseNetworkResult(driver, answer) };
+    context.tables.networks.set(created);
+    return created;
+  };
+  if (driver.capabilities.imperative) return create();
+  // All built-in drivers share one lock, because their networks can use the same host link.
+  return allocateOrWait(context, () => context.locks.run(nativeDriversLock, create));
+}
+
+/** Whether two drivers' networks can conflict, because they share the host's forwarding rules. */
+function shareHost(driver: Driver, other: Driver): boolean {
+  return driver === other || (driver.capabilities.forwards === true && other.capabilities.forwards === true);
+}
+
+function checkSingleton({ name, capabilities }: Driver, existing: readonly NetworkRecord[]): void {
+  const isSame = ({ driver, state }: NetworkRecord) => driver === name && state !== "deleting";
+  if (capabilities.single && existing.some(isSame))
+    throw new WeftError("NETWORK_PREDEFINED", `only one instance of "${name}" network is allowed`);
+}
+
+async function allocate(
+  context: CnmContext,
+  draft: NetworkRecord,
+  options: BuildOptions,
+): Promise<readonly AllocatedPool[]> {
+  const ipam = await findIpamDriver(context, draft.ipamDriver);
+  const pools = parseNetworkConfig({
+    enableIpv4: draft.ipv4,
+    enableIpv6: draft.ipv6,
+    subnets: options.ipam?.subnets ?? [],
+  });
+  const { taken, routed } = prefixesOfHost(context);
+  return allocateOrWait(context, () =>
+    allocateNetwork(
+      ipam,
+      {
+        pools,
+        skipGateway: options.skipGateway,
+        addressSpace: ipam.defaultAddressSpaces.local,
+        options: draft.ipamOptions,
+        reserved: taken,
+        routed,
+      },
+      options.signal,
+    ),
+  );
+}
+
+/**
+ * Returns the prefixes that a new subnet must avoid so that they stay reachable from the host and its
+ * sandboxes. In a cluster, this includes node addresses and cluster networks.
+ */
+function prefixesOfHost({ facts, tables, remoteHosts }: CnmContext): UsedPrefixes {
+  const named = [...tables.sandboxes.all()].flatMap(configuredHosts);
+  const { taken, routed } = usedPrefixes(facts, [...remoteHosts(), ...named]);
+  const globals = [...tables.networks.all()].filter(({ scope }) => scope === "global");
+  return { taken: [...taken, ...globals.flatMap(({ pools }) => pools.map(({ pool }) => pool))], routed };
+}
+
+/** Search criteria for {@link freeSubnet}. */
+export interface SubnetSearch {
+  /** Prefixes that the subnet must not overlap. */
+  readonly except: readonly Prefix[];
+  /** The subnet size as a wildcard prefix, such as 0.0.0.0/24. Default: the pool's configured size. */
+  readonly pool?: Prefix;
+  /** Whether the subnet may fall within a broad host route if nothing else is free. */
+  readonly mayShareRoute: boolean;
+}
+
+/** Returns the subnet that the built-in IPAM driver would allocate next. Throws POOLS_EXHAUSTED. */
+export async function freeSubnet(
+  context: CnmContext,
+  family: Family,
+  { except, mayShareRoute, ...size }: SubnetSearch,
+): Promise<Prefix> {
+  const ipam = ipamDriverOf(context, "default");
+  const { taken, routed } = prefixesOfHost(context);
+  const exclude = [...taken, ...except, ...(mayShareRoute ? [] : routed)];
+  const request = {
+    addressSpace: ipam.defaultAddressSpaces.local,
+    options: {},
+    exclude,
+    avoid: routed,
+    family,
+    ...size,
+  };
+  const { poolId, pool } = await allocateOrWait(context, () => ipam.requestPool(request));
+  await ipam.releasePool(poolId);
+  return pool;
+}
+
+function commit({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
+  return store.transact((transaction) => {
+    tables.networks.put(transaction, network);
+    for (const lease of networkLeases(network.ipamDriver, network.id, network.pools))
+      writeLease(transaction, lease);
+  });
+}
+
+/**
+ * Rolls back a failed network creation. The caller gets the original error, so rollback failures are reported
+ * as events and retried on the next repair or startup.
+ */
+async function undoCreation(
+  context: CnmContext,
+  driver: Driver,
+  network: NetworkRecord,
+  recorded: boolean,
+  cause: unknown,
+): Promise<void> {
+  const { tables, store, background } = context;
+  const owner = networkOwner(network.id);
+  const deleting: NetworkRecord = { ...network, state: "deleting" };
+  background.start(owner, async () => {
+    if (recorded) {
+      tables.networks.set(deleting);
+      await store.transact((transaction) => tables.networks.put(transaction, deleting));
+    }
+    // Keep the subnets allocated while objects remain in the kernel. A repair or restart removes them.
+    if (leavesObjectsInKernel(cause)) throw cause;
+    if (recorded || !driver.capabilities.imperative) await finishDeletion(context, deleting, recorded);
+    else await releaseNetwork(ipamDriverOf(context, network.ipamDriver), network.pools);
+  });
+  await background.settled(owner);
+}

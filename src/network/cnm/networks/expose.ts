@@ -1,0 +1,111 @@
+// Exposing a network makes its DNS names and VIPs available to processes on the host.
+
+import { addressPart, familyOf, hostResolver, type Id, WeftError, weftDomain } from "../../../core/index.ts";
+import { isPortTaken } from "../../../linux/kernel/index.ts";
+import { nameKey } from "../../dns/index.ts";
+import { hostPlansOn, type PlanChange } from "../balancing/service-plans.ts";
+import { enterMesh, leaveUnneededMesh, putNetwork, servicesLock } from "../balancing/set-services.ts";
+import { type CnmContext, driverOf, networkOf, networkOwner, takeDown } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import { inNetwork } from "../policies/members.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import { hostResolverOwner, hostResolverPlan } from "../resolver/host-resolver.ts";
+
+/** See Network.expose(). */
+export function exposeNetwork(context: CnmContext, id: Id): Promise<void> {
+  const { locks } = context;
+  return locks.run(servicesLock, async () => {
+    const network = networkOf(context, id);
+    assertReachable(context, network);
+    checkDnsName(network);
+    // The host must join an overlay network to get its bridge and learn about remote endpoints.
+    if (driverOf(context, network.driver).cluster !== undefined) await enterMesh(context, id);
+    try {
+      await locks.run(networkOwner(id), () => recordAndApply(context, networkOf(context, id)));
+    } catch (error) {
+      await leaveUnneededMesh(context, id).catch(() => {}); // retried on the next service update
+      throw isPortTaken(error) ? portTaken(error) : error;
+    }
+  });
+}
+
+/** See Network.unexpose(). */
+export function unexposeNetwork(context: CnmContext, id: Id): Promise<void> {
+  const { locks } = context;
+  return locks.run(servicesLock, async () => {
+    const { removed } = await locks.run(networkOwner(id), async () => {
+      await putNetwork(context, { ...networkOf(context, id), exposed: undefined });
+      return takeDown(context, new Map(exposurePlans(context, id)));
+    });
+    await leaveUnneededMesh(context, id);
+    await removed;
+  });
+}
+
+/** See Network.ensureExposed(). */
+export function ensureHostResolver(context: CnmContext): Promise<void> {
+  return context.locks.run(servicesLock, async () => {
+    try {
+      await context.reconciler.change(new Map([[hostResolverOwner, hostResolverPlan(context)]]));
+    } catch (error) {
+      throw isPortTaken(error) ? portTaken(error) : error;
+    }
+  });
+}
+
+/** Returns the plans that depend on whether a network is exposed. */
+export function exposurePlans(context: CnmContext, network: Id): PlanChange[] {
+  return [[hostResolverOwner, hostResolverPlan(context)], ...hostPlansOn(context, network)];
+}
+
+async function recordAndApply(context: CnmContext, previous: NetworkRecord): Promise<void> {
+  const { tables, store, reconciler } = context;
+  const { id } = previous;
+  await putNetwork(context, { ...previous, exposed: true });
+  try {
+    await reconciler.change(new Map(exposurePlans(context, id)));
+  } catch (error) {
+    tables.networks.set(previous);
+    store.transactLater((transaction) => tables.networks.save(transaction, id)); // deferred: the disk may be full
+    await takeDown(context, new Map(exposurePlans(context, id))); // a concurrent change may have used the exposed record
+    throw error;
+  }
+}
+
+/** Rejects networks that the host cannot reach, since resolving their names would be useless. */
+function assertReachable(context: CnmContext, network: NetworkRecord): void {
+  const reason = whyUnreachable(context, network);
+  if (reason !== undefined)
+    throw new WeftError("NETWORK_UNREACHABLE", `cannot expose network ${network.name}: ${reason}`);
+}
+
+function whyUnreachable(context: CnmContext, network: NetworkRecord): string | undefined {
+  if (network.configOnly) return "it has only settings: expose a network that is made from it";
+  const { bridging, cluster } = driverOf(context, network.driver);
+  if (bridging === undefined)
+    return `its driver is ${network.driver}, and weft cannot lead the host into it: connect the containers to a bridge or overlay network too, and expose that`;
+  if (cluster !== undefined) return undefined;
+  const bridge = bridging.bridgeOf(driverNetwork(network)).name;
+  const own = context.facts.addressesOn(bridge).map(addressPart);
+  const families = own.filter((address) => inNetwork(network, address)).map(familyOf);
+  const missing = network.pools.map(({ pool }) => familyOf(pool)).find((one) => !families.includes(one));
+  if (missing === undefined) return undefined;
+  return `the host has no IPv${missing} address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
+}
+
+function checkDnsName({ name }: NetworkRecord): void {
+  if (nameKey(`${name}.${weftDomain}`) !== undefined) return;
+  throw new WeftError(
+    "INVALID_NAME",
+    `cannot expose network ${name}: in DNS, each part of a name has 1 to 63 characters: create it with another name`,
+  );
+}
+
+function portTaken(cause: unknown): WeftError {
+  const { address, port } = hostResolver;
+  return new WeftError(
+    "PORT_IN_USE",
+    `cannot answer names at ${address}:${port}: a program or a published port has the port ${port}, and \`ss -ltunp\` names it`,
+    { cause },
+  );
+}

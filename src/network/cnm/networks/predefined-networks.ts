@@ -1,0 +1,106 @@
+import { WeftError } from "../../../core/index.ts";
+import { parseNetworkConfig } from "../../ipam/index.ts";
+import { type CnmContext, driverOf } from "../context.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import { makeNetwork, type PredefinedFields } from "./create-network.ts";
+import { changedSettings, type DefaultBridge, defaultBridgeOptions, settingsOf } from "./default-bridge.ts";
+import { deleteNetwork } from "./network.ts";
+import type { NetworkOptions } from "./network-options.ts";
+
+export interface PredefinedNetworks {
+  /** Settings for the default `bridge` network, or `none` to disable it. */
+  readonly bridge: DefaultBridge | "none";
+}
+
+/** Serializes calls to {@link ensurePredefined}. */
+const predefinedLock = "predefined";
+
+/**
+ * Creates the `host`, `none` and `bridge` networks if missing, and recreates `bridge` if its settings
+ * changed. Throws NETWORK_HAS_ENDPOINTS, listing the changed settings, if `bridge` is in use. Also throws
+ * INVALID_OPTION, NETWORK_EXISTS, DRIVER_NOT_FOUND, or any error from {@link makeNetwork}.
+ */
+export function ensurePredefined(context: CnmContext, { bridge }: PredefinedNetworks): Promise<void> {
+  return context.locks.run(predefinedLock, async () => {
+    await ensureSingle(context, "host", "host");
+    await ensureSingle(context, "null", "none");
+    if (bridge === "none") await removeBridge(context);
+    else await ensureBridge(context, bridge);
+  });
+}
+
+/** Creates a driver's singleton network, or marks an existing one as predefined. */
+async function ensureSingle(context: CnmContext, driver: string, name: string): Promise<void> {
+  if (context.tables.predefined(name) !== undefined) return;
+  const fields: PredefinedFields = { predefined: true };
+  const existing = findExisting(context, name, driver);
+  if (existing === undefined) await makeNetwork(context, driver, name, {}, fields);
+  else await update(context, { ...existing, ...fields });
+}
+
+async function ensureBridge(context: CnmContext, bridge: DefaultBridge): Promise<void> {
+  const settings = settingsOf(bridge);
+  const options = defaultBridgeOptions(bridge);
+  const previous = findExisting(context, "bridge", "bridge");
+  if (previous !== undefined) {
+    const changed =
+      previous.settings === undefined
+        ? ["bridge (weft's own)"]
+        : changedSettings(previous.settings, settings);
+    if (changed.length === 0) return;
+    assertUnused(context, previous, changed);
+    check(context, options);
+    await deleteNetwork(context, previous, true);
+  }
+  await makeNetwork(context, "bridge", "bridge", options, { predefined: true, settings });
+}
+
+async function removeBridge(context: CnmContext): Promise<void> {
+  const previous = context.tables.predefined("bridge");
+  if (previous === undefined) return;
+  assertUnused(context, previous, ["bridge (none)"]);
+  await deleteNetwork(context, previous, true);
+}
+
+/** Validates the new settings before the old network is deleted. */
+function check(context: CnmContext, { options = {}, ipv6 = false, ipam }: NetworkOptions): void {
+  const network = { name: "bridge", options, ipv4: true, ipv6, internal: false };
+  driverOf(context, "bridge").checkNetwork(network);
+  parseNetworkConfig({ enableIpv4: true, enableIpv6: ipv6, subnets: ipam?.subnets ?? [] });
+}
+
+/**
+ * Finds a network by name. A user may have created it before weft had predefined networks. Throws
+ * NETWORK_EXISTS if it uses a different driver.
+ */
+function findExisting({ tables }: CnmContext, name: string, driver: string): NetworkRecord | undefined {
+  const previous = [...tables.networks.all()].find(
+    (network) => network.name === name && network.state !== "deleting",
+  );
+  if (previous === undefined || previous.driver === driver) return previous;
+  throw new WeftError(
+    "NETWORK_EXISTS",
+    `network ${name} already exists with driver ${previous.driver}, but the predefined network ${name} needs driver ${driver}: remove the existing network first`,
+  );
+}
+
+function assertUnused({ tables }: CnmContext, network: NetworkRecord, changed: readonly string[]): void {
+  const endpoints = [...tables.endpointsOf(network.id)];
+  if (endpoints.length === 0) return;
+  const names = endpoints.map(([name, id]) => {
+    const sandbox = tables.endpoints.get(id)?.join?.sandbox;
+    return sandbox === undefined ? name : (tables.sandboxes.get(sandbox)?.containerId ?? name);
+  });
+  const list =
+    names.length > 10 ? `${names.slice(0, 10).join(", ")} and ${names.length - 10} more` : names.join(", ");
+  throw new WeftError(
+    "NETWORK_HAS_ENDPOINTS",
+    `the settings of network bridge cannot change while it is in use: changed are ${changed.join(", ")}, and it is used by ${list}; remove those sandboxes first, or restore the settings`,
+    { details: { changed, sandboxes: names } },
+  );
+}
+
+async function update({ store, tables }: CnmContext, network: NetworkRecord): Promise<void> {
+  await store.transact((transaction) => tables.networks.put(transaction, network));
+  tables.networks.set(network);
+}

@@ -1,0 +1,371 @@
+import {
+  addressPart,
+  defaultPrefix,
+  type Family,
+  familyOf,
+  type IpAddress,
+  isLoopback,
+  WeftError,
+} from "../../core/index.ts";
+import { identityOf, type KernelObject, type NetnsRef } from "../../linux/kernel/index.ts";
+import type { Changes, HeldObject, Wanted } from "../../linux/reconciler/index.ts";
+import {
+  type EndpointPorts,
+  type HostPart,
+  hostParts,
+  type JoinResult,
+  type OpenPort,
+  type Publishing,
+} from "../drivers/index.ts";
+import {
+  formatHostPort,
+  type PortBinding,
+  type PortProtocol,
+  type PortSpec,
+  type PublishedPort,
+} from "../ports/index.ts";
+import {
+  attachmentsOf,
+  awaitsNetns,
+  type CnmContext,
+  driverOf,
+  driverOwner,
+  type EndpointAttachment,
+  type LostPorts,
+  sandboxOwner,
+} from "./context.ts";
+import { driverEndpoint, driverJoin, driverNetwork, sandboxNetns } from "./driver-calls.ts";
+import { publishedNames, tableEntries } from "./endpoints/announcements.ts";
+import { gatewayFor, inGatewayOrder } from "./endpoints/gateway.ts";
+import { handoverPlan } from "./endpoints/handover-plan.ts";
+import { engineFiles } from "./networks/engine-files.ts";
+import { heldPorts } from "./published-ports/port-holder.ts";
+import { isTaken, planTakenPort, takenPortsOf } from "./published-ports/taken-ports.ts";
+import type { EndpointRecord, NetworkRecord, SandboxRecord } from "./records/records.ts";
+import { resolverPlan } from "./resolver/resolver.ts";
+import { hostnameFile, hostsFile, resolvConfFile } from "./sandboxes/sandbox-files.ts";
+import { endpointOption, interfaceSysctls } from "./sandboxes/sysctl-options.ts";
+
+/** Plans each driver's host-wide objects, optionally limited to `parts`. */
+export function driverPlans({ drivers }: CnmContext, parts: readonly HostPart[] = hostParts): Changes {
+  return new Map(
+    [...drivers.values()].flatMap((driver) =>
+      parts.map((part) => [driverOwner(driver.name, part), driver.cluster?.planHost(part) ?? []] as const),
+    ),
+  );
+}
+
+/** Removes every driver's host-wide objects. Throws kernel errors. */
+export async function removeDriverPlans({ drivers, reconciler }: CnmContext): Promise<void> {
+  const owners = [...drivers.keys()].flatMap((name) => hostParts.map((part) => driverOwner(name, part)));
+  const { removed } = await reconciler.tearDown(new Map(owners.map((owner) => [owner, []])));
+  await removed;
+}
+
+/** Computes a network's desired kernel objects from its record. Throws driver errors. */
+export function networkPlan(context: CnmContext, network: NetworkRecord): readonly Wanted[] {
+  const driver = driverOf(context, network.driver);
+  const mesh =
+    network.meshAddresses && driver.cluster?.planMesh(driverNetwork(network), network.meshAddresses);
+  const planned = [...driver.planNetwork(driverNetwork(network)), ...(mesh ?? [])];
+  // Skip engine config files: engines already have their own networks with the predefined names.
+  if (network.predefined === true) return planned;
+  return [...planned, ...engineFiles(context.engineDirs, network).map((object) => ({ object }))];
+}
+
+/**
+ * Plans an endpoint's interface, static routes and DNS names in `sandbox`. Throws driver errors, or INTERNAL
+ * if a record is missing.
+ */
+export function endpointPlan(
+  context: CnmContext,
+  endpoint: EndpointRecord,
+  sandbox = sandboxOfEndpoint(context, endpoint),
+): readonly Wanted[] {
+  const { join } = endpoint;
+  const network = context.tables.networks.get(endpoint.network);
+  if (network === undefined || sandbox === undefined)
+    throw new WeftError("INTERNAL", `endpoint ${endpoint.name}: its network or sandbox has no record`);
+  if (join?.answer === undefined) return [];
+  const driver = driverOf(context, network.driver);
+  const joined = driverJoin(context.paths, sandbox, join);
+  const { answer } = join;
+  const planAt = (netns: NetnsRef, ifname: string) =>
+    driver.planEndpoint(
+      driverNetwork(network),
+      driverEndpoint(endpoint),
+      { ...joined, netns, ifname },
+      answer,
+    );
+  const { netns, ifname } = joined;
+  const interfaces =
+    join.handover === undefined
+      ? withEndpointOptions(planAt(netns, ifname), endpoint, netns, ifname)
+      : handoverPlan(endpoint, netns, planAt);
+  const routes = ifname === "" ? [] : staticRoutes(netns, ifname, answer);
+  const names = driver.capabilities.names ? publishedNames(driver, network, endpoint, sandbox) : [];
+  return [...interfaces, ...routes, ...names, ...tableEntries(driver, network, endpoint)];
+}
+
+function sandboxOfEndpoint({ tables }: CnmContext, { join }: EndpointRecord): SandboxRecord | undefined {
+  return join === undefined ? undefined : tables.sandboxes.get(join.sandbox);
+}
+
+/** Adds the endpoint's sysctls and link-local IPs to a driver's plan, overriding matching sysctls. */
+function withEndpointOptions(
+  plan: readonly Wanted[],
+  { options, linkLocal: addresses = [] }: Pick<EndpointRecord, "options" | "linkLocal">,
+  netns: string,
+  link: string,
+): readonly Wanted[] {
+  const sysctls = interfaceSysctls(options[endpointOption.sysctls] ?? "");
+  if (addresses.length + sysctls.length === 0) return plan;
+  const own = new Map(
+    sysctls.map(({ keyFor, value }) => {
+      const object: KernelObject = { kind: "sysctl", netns, key: keyFor(link), value, link };
+      return [identityOf(object), object];
+    }),
+  );
+  const kept = plan.filter(({ object }) => object.kind === "held" || !own.has(identityOf(object)));
+  const local = addresses.map((address): KernelObject => ({ kind: "address", netns, link, address }));
+  return [...kept, ...[...own.values(), ...local].map((object) => ({ object }))];
+}
+
+function staticRoutes(netns: string, link: string, answer: JoinResult): readonly Wanted[] {
+  return answer.staticRoutes.map(({ destination, gateway }) => ({
+    object: { kind: "route", netns, link, destination, gateway, metric: 0 } satisfies KernelObject,
+  }));
+}
+
+/** Reconciles the host with a sandbox's record and attachments. Throws kernel errors. */
+export async function applySandbox(context: CnmContext, sandbox: SandboxRecord): Promise<void> {
+  const plan = sandboxPlan(context, sandbox, attachmentsOf(context, sandbox.id));
+  await context.reconciler.change(new Map([[sandboxOwner(sandbox.id), plan]]));
+}
+
+/**
+ * Plans a sandbox's own objects, excluding its endpoints: the namespace, files, default routes, resolver and
+ * published ports. `attachments` must be in join order.
+ */
+export function sandboxPlan(
+  context: CnmContext,
+  sandbox: SandboxRecord,
+  attachments: readonly EndpointAttachment[],
+): readonly Wanted[] {
+  const { paths, drivers, lostPorts } = context;
+  const netns = sandboxNetns(paths, sandbox);
+  const ordered = inGatewayOrder(attachments);
+  const named = ordered.filter(({ network }) => drivers.get(network.driver)?.capabilities.names === true);
+  // Don't resolve names on icc=false overlays: the target may be reachable on another shared network.
+  const searched = named.filter(({ network }) => !drivers.get(network.driver)?.cluster?.isClosed(network));
+  const hasResolver = named.length > 0 && !sandbox.hostNetns;
+  const file = (name: "hosts" | "resolv.conf" | "hostname", content: string): KernelObject => ({
+    kind: "file",
+    path: paths.file(sandbox.id, name),
+    content,
+  });
+  const objects: (KernelObject | HeldObject)[] = [
+    file("hosts", hostsFile(sandbox, attachments)),
+    file("resolv.conf", resolvConfFile(sandbox, hasResolver)),
+    file("hostname", hostnameFile(sandbox)),
+  ];
+  if (!sandbox.hostNetns && !awaitsNetns(sandbox)) {
+    objects.push(
+      {
+        kind: "netns",
+        netns,
+        from: sandbox.externalNetns,
+        identity: sandbox.externalIdentity,
+        userNamespace: sandbox.userNamespace,
+      },
+      { kind: "up", netns, link: "lo" },
+      ...Object.entries(sandbox.sysctls).map(
+        ([key, value]): KernelObject => ({ kind: "sysctl", netns, key, value }),
+      ),
+      ...defaultRoutes(netns, ordered, sandbox.externalNetns === undefined ? 0 : externalMetric),
+      ...resolverPlan(sandbox, netns, attachments, searched),
+    );
+  }
+  const ports = portsPlan(context, sandbox, activeBindings(lostPorts, sandbox), ordered);
+  return [...objects.map((object) => ({ object })), ...ports];
+}
+
+/**
+ * Metric for default routes in externally owned namespaces. A container engine may also attach its own
+ * network, and adding that default route would fail if weft's had the same metric.
+ */
+const externalMetric = 2048;
+
+function defaultRoutes(
+  netns: string,
+  ordered: readonly EndpointAttachment[],
+  metric: number,
+): KernelObject[] {
+  const routes: KernelObject[] = [];
+  for (const family of [4, 6] as const) {
+    const route = gatewayFor(ordered, family);
+    if (route === undefined) continue;
+    const { gateway, attachment } = route;
+    const { ifname: link = "", handover } = attachment.endpoint.join ?? {};
+    const isManaged = handover === undefined || (family === 6 && handover.ipv6Route);
+    if (isManaged && link !== "")
+      routes.push({ kind: "route", netns, link, destination: defaultPrefix(family), gateway, metric });
+  }
+  return routes;
+}
+
+/**
+ * Returns a sandbox's bindings, except those in an address family that the host no longer supports. A port
+ * held by another process is kept, since otherwise any local user could hijack its traffic. Bindings are
+ * compared by identity, because a lost port gets a new binding when it is reallocated.
+ */
+function activeBindings(
+  lostPorts: LostPorts,
+  { id, bindings }: Pick<SandboxRecord, "id" | "bindings">,
+): readonly PortBinding[] {
+  const lost = lostPorts.get(id);
+  if (lost === undefined) return bindings;
+  return bindings.filter((binding) => {
+    const one = lost.get(formatHostPort(binding));
+    return one?.binding !== binding || isTaken(one);
+  });
+}
+
+/** The path of published-port traffic for one address family: via the default gateway endpoint. */
+interface IngressPath {
+  readonly mode: Publishing["mode"][Family];
+  readonly attachment?: EndpointAttachment;
+  readonly hostAddress?: IpAddress | undefined;
+}
+
+/** Ingress paths, keyed by the family of the sandbox's address. */
+export type IngressPaths = Readonly<Record<Family, IngressPath>>;
+
+/** Returns a sandbox's ingress path per address family. `ordered` must be in gateway order. */
+export function ingressPaths({ drivers }: CnmContext, ordered: readonly EndpointAttachment[]): IngressPaths {
+  const pathFor = (family: Family): IngressPath => {
+    const attachment = gatewayFor(ordered, family)?.attachment;
+    if (attachment === undefined) return { mode: "none" };
+    const publishing = drivers
+      .get(attachment.network.driver)
+      ?.ports?.publishing(driverNetwork(attachment.network));
+    if (publishing === undefined) return { mode: "none" };
+    return { mode: publishing.mode[family], attachment, hostAddress: publishing.hostAddress };
+  };
+  return { 4: pathFor(4), 6: pathFor(6) };
+}
+
+/**
+ * Returns the sandbox address family that serves a host address of `family`. NAT keeps the same family.
+ * Without NAT, the userland proxy can cross families, except for SCTP. Returns undefined if the port cannot
+ * be served.
+ */
+export function targetFamily(
+  family: Family,
+  protocol: PortProtocol,
+  paths: IngressPaths,
+): Family | undefined {
+  const mode = paths[family].mode;
+  if (mode === "nat") return family;
+  const other = family === 4 ? 6 : 4;
+  return mode === "none" && paths[other].mode === "nat" && protocol !== "sctp" ? other : undefined;
+}
+
+/**
+ * Plans a sandbox's published ports: the sockets that reserve the host ports in `bindings`, plus the network
+ * drivers' objects. `ordered` must be in gateway order.
+ */
+export function portsPlan(
+  context: CnmContext,
+  sandbox: SandboxRecord,
+  bindings: readonly PortBinding[],
+  ordered: readonly EndpointAttachment[],
+): readonly Wanted[] {
+  if (sandbox.ports.length === 0) return [];
+  const published = publicationsOf(sandbox, bindings, ingressPaths(context, ordered));
+  const wanted = published.flatMap(({ attachment: { network }, publication }) => {
+    const driver = context.drivers.get(network.driver);
+    return driver?.ports?.plan(driverNetwork(network), publication) ?? [];
+  });
+  const taken = takenPortsOf(context.lostPorts, sandbox.id)
+    .map(({ binding }) => binding)
+    .filter((binding) => bindings.includes(binding));
+  wanted.push(...taken.flatMap(planTakenPort));
+  const withoutSocket = new Set(taken.map(formatHostPort));
+  const all = published.flatMap(({ publication }) => publication.translated);
+  const forwards = taken.length === 0 ? all : all.filter((one) => !withoutSocket.has(formatHostPort(one)));
+  return forwards.length === 0
+    ? wanted
+    : [{ object: heldPorts({ holder: sandbox.id, forwards }) }, ...wanted];
+}
+
+/** The ports that are published through one endpoint. */
+interface EndpointPublication {
+  readonly attachment: EndpointAttachment;
+  readonly publication: EndpointPorts;
+}
+
+/** Groups a sandbox's published ports by endpoint. */
+function publicationsOf(
+  sandbox: SandboxRecord,
+  bindings: readonly PortBinding[],
+  paths: IngressPaths,
+): readonly EndpointPublication[] {
+  const found = new Map<string, EndpointPublication>();
+  for (const family of [4, 6] as const) {
+    const { attachment } = paths[family];
+    if (attachment === undefined) continue;
+    const { endpoint } = attachment;
+    const before = found.get(endpoint.id)?.publication;
+    const target = endpoint.addresses
+      .map((one) => addressPart(one.address))
+      .find((one) => familyOf(one) === family);
+    const translated: PublishedPort[] = [...(before?.translated ?? [])];
+    if (target !== undefined)
+      for (const { protocol, hostAddress, hostPort, port } of bindings)
+        if (targetFamily(familyOf(hostAddress), protocol, paths) === family)
+          translated.push({ protocol, hostAddress, hostPort, target, port });
+    const open = target === undefined ? [] : openPorts(sandbox.ports, target, paths);
+    found.set(endpoint.id, {
+      attachment,
+      publication: { translated, open: [...(before?.open ?? []), ...open] },
+    });
+  }
+  return [...found.values()];
+}
+
+/**
+ * Returns the ports to open on the sandbox's own address. A spec with a host address applies only to that
+ * address family. Ports published on loopback are host-only, so they stay closed on a routed network.
+ */
+function openPorts(specs: readonly PortSpec[], address: IpAddress, paths: IngressPaths): readonly OpenPort[] {
+  const family = familyOf(address);
+  const isRouted = paths[family].mode === "routed";
+  const open = new Map<string, OpenPort>(); // several host ports may map to one sandbox port
+  for (const { hostAddress, protocol, port } of specs) {
+    if (hostAddress !== undefined && familyOf(hostAddress) !== family) continue;
+    if (hostAddress !== undefined && isRouted && isLoopback(hostAddress)) continue;
+    open.set(`${port}/${protocol}`, { address, protocol, port });
+  }
+  return [...open.values()];
+}
+
+/**
+ * Returns where a sandbox's published ports are reachable: on the host and, in `routed` gateway mode, on the
+ * sandbox's own address.
+ */
+export function reachablePorts(context: CnmContext, sandbox: SandboxRecord): readonly PortBinding[] {
+  if (sandbox.ports.length === 0) return [];
+  const paths = ingressPaths(context, inGatewayOrder(attachmentsOf(context, sandbox.id)));
+  const open = publicationsOf(sandbox, [], paths).flatMap(({ publication }) => publication.open);
+  const routed = open.filter(({ address }) => paths[familyOf(address)].mode === "routed");
+  return [
+    ...activeBindings(context.lostPorts, sandbox),
+    ...routed.map(({ address, protocol, port }) => ({
+      protocol,
+      hostAddress: address,
+      hostPort: port,
+      port,
+    })),
+  ];
+}

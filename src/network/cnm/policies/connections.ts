@@ -1,0 +1,135 @@
+// Reads connections from the kernel, both those allowed and those denied by network policies.
+
+import { type Id, type IpAddress, parseAddress } from "../../../core/index.ts";
+import { conntrack, nftables } from "../../../linux/kernel/netlink/index.ts";
+import { denialSeconds, denialSets } from "../../policy-rules/index.ts";
+import { type CnmContext, isOnHost } from "../context.ts";
+import type { ConnectionTuple } from "./evaluator.ts";
+import { hasBridgeNetfilter } from "./gaps.ts";
+import { isTracked } from "./policy-plans.ts";
+import { isTrackedByHost, maxFlows, passesBridge, untrackedFlows } from "./untracked-flows.ts";
+
+/** A connection that is open or was closed within the last two minutes. */
+export interface TrackedConnection extends ConnectionTuple {
+  /** Unique among current connections. */
+  readonly id: string;
+  readonly isOpen: boolean;
+  /** Total for both directions. Only available if the connection started while flows were watched. */
+  readonly bytes: number | undefined;
+}
+
+/** `isPartial` is true if the list was truncated. */
+export interface ConnectionList {
+  readonly connections: readonly TrackedConnection[];
+  readonly isPartial: boolean;
+}
+
+/**
+ * Lists this host's connections. For networks that bypass conntrack, only open TCP connections are included.
+ * Throws KernelError.
+ */
+export async function listConnections(context: CnmContext, max = maxFlows): Promise<ConnectionList> {
+  const { tables, drivers, facts } = context;
+  const untracked = [...tables.networks.all()].filter(
+    (network) =>
+      drivers.get(network.driver)?.bridging !== undefined &&
+      isOnHost(context, network.id) &&
+      !(hasBridgeNetfilter(context) && (isTracked(context, network) || isTrackedByHost(context, network))),
+  );
+  const staleTests = untracked.map((network) => passesBridge(context, network));
+  const flows = await facts.trackedFlows({ max: max + 1 });
+  const tracked = flows.filter((flow) => !staleTests.some((isStale) => isStale(flow)));
+  const connections = tracked.map(
+    ({
+      id,
+      original,
+      reply,
+      zone = 0,
+      tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED,
+      bytes,
+    }): TrackedConnection => ({
+      ...{
+        id: String(id),
+        client: original.source,
+        server: reply.source,
+        protocol: original.protocol,
+        port: reply.sourcePort ?? 0,
+      },
+      ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, isForwarded: zone !== 0, bytes },
+    }),
+  );
+  for (const network of untracked)
+    for (const { original } of await untrackedFlows(context, network)) {
+      const {
+        source: client,
+        sourcePort,
+        destination: server,
+        destinationPort: port = 0,
+        protocol,
+      } = original;
+      connections.push({
+        id: `${client} ${sourcePort} ${server} ${port}`,
+        client,
+        server,
+        protocol,
+        port,
+        isOpen: true,
+        bytes: undefined,
+      });
+    }
+  const isPartial = Math.max(flows.length, connections.length) > max;
+  return { connections: connections.slice(0, max), isPartial };
+}
+
+/** A connection's packets or a DNS query, denied `count` times since `first` (Unix time in ms). */
+export type PolicyDenial = { readonly count: number; readonly first: number } & (
+  | ({ readonly of: "connection" } & ConnectionTuple)
+  | { readonly of: "name"; readonly sandbox: Id; readonly name: string }
+);
+
+/** The source that a denial is attributed to. Each source has its own logging limit. */
+type DenialSource = IpAddress | Id | "outside";
+
+/** The denials recorded on this host in the last {@link denialSeconds}. */
+export interface PolicyDenials {
+  readonly denied: readonly PolicyDenial[];
+  /**
+   * Denials over the logging limit, per source: a container's IP or sandbox ID, or `outside` for all external
+   * clients.
+   */
+  readonly lost: ReadonlyMap<DenialSource, number>;
+}
+
+/** Lists recent policy denials. Throws KernelError. */
+export function listDenials({ facts, clock, policyState }: CnmContext): PolicyDenials {
+  const now = clock.now();
+  const read = (kind: keyof typeof denialSets) => denialSets[kind].flatMap((set) => facts.elementsInSet(set));
+  const denied = read("refused").map(
+    ({ key: [client, server, protocol, port], packets = 0, expiresInMs = 0 }): PolicyDenial => ({
+      ...{
+        of: "connection",
+        client: addressIn(client),
+        server: addressIn(server),
+        protocol: nftables.protocolNumberOf(String(protocol)),
+        port: Number(port),
+      },
+      ...{ count: packets, first: now - denialSeconds * 1000 + expiresInMs },
+    }),
+  );
+  const lost = new Map<DenialSource, number>(
+    read("lost").map(({ key: [source], packets = 0 }) => [addressIn(source), packets]),
+  );
+  const external = read("outerLost").reduce((sum, { packets = 0 }) => sum + packets, 0);
+  if (external > 0) lost.set("outside", external);
+  for (const [sandbox, lookups] of policyState.lookups) {
+    for (const [name, counted] of lookups.denied)
+      if (now - counted.first < denialSeconds * 1000) denied.push({ of: "name", sandbox, name, ...counted });
+      else lookups.denied.delete(name);
+    if (lookups.lost > 0) lost.set(sandbox, lookups.lost);
+  }
+  return { denied, lost };
+}
+
+function addressIn(field: unknown): IpAddress {
+  return parseAddress(String(field));
+}

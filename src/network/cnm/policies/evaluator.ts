@@ -1,0 +1,234 @@
+import {
+  deepEqual,
+  type Id,
+  type IpAddress,
+  isNodeMac,
+  parseAddress,
+  protocolNumbers,
+} from "../../../core/index.ts";
+import {
+  decide,
+  denialSeconds,
+  enforced,
+  isolationOf,
+  type Policy,
+  type PolicyDecision,
+  type PolicyEnd,
+  type Port,
+  portOf,
+} from "../../policy-rules/index.ts";
+import { isUnspecified } from "../../ports/index.ts";
+import type { CnmContext } from "../context.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import type { NetworkMember } from "./member.ts";
+import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "./members.ts";
+import { engineNetworkOf } from "./plan-input.ts";
+import type { PolicyState } from "./policy-state.ts";
+
+/** The owner of an address, as far as this host knows. */
+export type ResolvedEnd = { readonly address: IpAddress } & (
+  | {
+      readonly kind: "container";
+      readonly network: NetworkRecord;
+      readonly member: NetworkMember;
+      /** False for the container's address on Docker's gateway bridge, which selectors never match. */
+      readonly isPeer: boolean;
+    }
+  /** `node` is unset for the local host. */
+  | { readonly kind: "host"; readonly node?: Id | undefined }
+  /** `names` are the DNS names that the client resolved to this address. */
+  | { readonly kind: "external"; readonly names: readonly string[] }
+);
+
+/** A connection's client and server after NAT. `protocol` is the IP protocol number. */
+export interface ConnectionTuple {
+  readonly client: IpAddress;
+  readonly server: IpAddress;
+  readonly protocol: number;
+  readonly port: number;
+  /** Set if the connection did not originate from a process on this host. */
+  readonly isForwarded?: boolean;
+}
+
+/** The policy verdict for a connection. `audited` means that an audit-mode policy would deny it. */
+export interface Evaluation {
+  readonly client: ResolvedEnd;
+  readonly server: ResolvedEnd;
+  /** The server's port. Behind a proxy, this can differ from the port the client connected to. */
+  readonly port: number;
+  readonly verdict: "allowed" | "denied" | "audited";
+  readonly decision: PolicyDecision;
+}
+
+/**
+ * Identifies a connection's client and server, and evaluates policies the same way the kernel rules do. Uses
+ * a snapshot of the records taken at construction.
+ */
+export class PolicyEvaluator {
+  readonly #context: CnmContext;
+  readonly #policiesOf: PoliciesOf;
+  readonly #ends = new Map<IpAddress, ResolvedEnd>();
+  readonly #departed = new Map<IpAddress, PolicyState["departed"]>();
+  readonly #locals: (ResolvedEnd & { readonly kind: "container" })[] = [];
+
+  constructor(context: CnmContext, policiesOf: PoliciesOf) {
+    this.#context = context;
+    this.#policiesOf = policiesOf;
+    for (const entry of context.policyState.departed.filter(
+      ({ left }) => context.clock.now() - left < denialSeconds * 1000,
+    ))
+      for (const address of entry.member.addresses)
+        this.#departed.set(address, [...(this.#departed.get(address) ?? []), entry]);
+    const add = (end: ResolvedEnd) => this.#ends.set(end.address, end);
+    for (const { address } of context.facts.hostAddresses()) add({ address, kind: "host" });
+    for (const network of context.tables.networks.all()) {
+      for (const { addresses, node, macAddress } of context.tables.remotes.of(network.id))
+        for (const address of macAddress !== undefined && isNodeMac(macAddress) ? addresses : [])
+          add({ address, kind: "host", node });
+      for (const member of [...remoteMembers(context, network.id), ...localMembers(context, network.id)]) {
+        const ends = member.addresses.map(
+          (address) => ({ address, kind: "container", network, member, isPeer: true }) as const,
+        );
+        for (const end of ends) add(end);
+        const { sandbox } = member.local ?? {};
+        if (sandbox === undefined) continue;
+        this.#locals.push(...ends.slice(0, 1));
+        if (
+          sandbox.gatewayPort === undefined ||
+          (engineNetworkOf(context, sandbox) ?? network.id) !== network.id
+        )
+          continue;
+        for (const address of sandbox.gatewayPort.addresses)
+          add({ address, kind: "container", network, member, isPeer: false });
+      }
+    }
+  }
+
+  /**
+   * Evaluates a connection against the enforced policies, then again including audit-mode ones. If `at` (Unix
+   * time in ms) is given, addresses are attributed to their owners at that time.
+   */
+  evaluate(tuple: ConnectionTuple, at = Number.POSITIVE_INFINITY): Evaluation {
+    const found = this.#endAt(tuple.client, at);
+    // A packet with this host's source IP may have gone to another node and returned via the routing mesh.
+    const isReturned = tuple.isForwarded === true && found.kind === "host" && found.node === undefined;
+    const client: ResolvedEnd = isReturned ? { address: found.address, kind: "external", names: [] } : found;
+    const server = this.#endAt(tuple.server, at, client);
+    const direct = this.#evaluate(client, server, tuple);
+    const behind =
+      direct.verdict === "allowed" && server.kind === "host" ? this.#behindProxy(tuple) : undefined;
+    if (behind === undefined) return direct;
+    // Egress to the host was already allowed, so only the container's ingress remains to be evaluated.
+    return this.#evaluate(client, behind.server, { ...tuple, port: behind.port }, direct.decision.egress);
+  }
+
+  /** Finds a container by IP address or local sandbox ID. */
+  endOf(source: string): ResolvedEnd | undefined {
+    return [...this.#ends.values()].find(
+      (end) =>
+        end.kind === "container" && (end.address === source || end.member.local?.sandbox.id === source),
+    );
+  }
+
+  /** Returns the policies that deny a sandbox's DNS lookup, or undefined if the sandbox is gone. */
+  evaluateLookup(sandbox: Id, name: string): Evaluation | undefined {
+    const subject = this.#locals.filter(({ member }) => member.local?.sandbox.id === sandbox);
+    const [client] = subject;
+    if (client === undefined) return undefined;
+    const policies = subject.flatMap(
+      ({ network, member }) =>
+        isolationOf(enforced(this.#policiesOf(network)), member, "egress")?.policies ?? [],
+    );
+    const server = { address: parseAddress("0.0.0.0"), kind: "external", names: [name] } as const;
+    return {
+      client,
+      server,
+      port: 0,
+      verdict: policies.length > 0 ? "denied" : "allowed",
+      decision: { egress: { ruling: "denied", policies }, ingress: open },
+    };
+  }
+
+  #evaluate(
+    client: ResolvedEnd,
+    server: ResolvedEnd,
+    { protocol, port }: ConnectionTuple,
+    egress?: PolicyDecision["egress"],
+  ): Evaluation {
+    const isExempt = this.#isExempt(client, server, portOf(protocol, port));
+    const decideBy = (choose: (policies: readonly Policy[]) => readonly Policy[]): PolicyDecision => {
+      const inNetworkOf = (subject: ResolvedEnd) =>
+        subject.kind === "container"
+          ? decide(
+              choose(this.#policiesOf(subject.network)),
+              asEnd(client, subject),
+              asEnd(server, subject),
+              portOf(protocol, port),
+            )
+          : undefined;
+      return {
+        egress: egress ?? inNetworkOf(client)?.egress ?? open,
+        ingress: (isExempt ? undefined : inNetworkOf(server)?.ingress) ?? open,
+      };
+    };
+    const isDenied = (decision: PolicyDecision) =>
+      Object.values(decision).some(({ ruling }) => ruling === "denied");
+    const [now, withAudited] = [decideBy(enforced), decideBy((all) => all)];
+    if (isDenied(now)) return { client, server, port, verdict: "denied", decision: now };
+    return {
+      client,
+      server,
+      port,
+      verdict: isDenied(withAudited) ? "audited" : "allowed",
+      decision: withAudited,
+    };
+  }
+
+  /** The host can always reach its containers, and other nodes can reach routing mesh target ports. */
+  #isExempt(client: ResolvedEnd, server: ResolvedEnd, port: Port | undefined): boolean {
+    const { local } = server.kind === "container" ? server.member : {};
+    if (client.kind !== "host" || local === undefined) return false;
+    return (
+      client.node === undefined ||
+      meshedPorts(this.#context, local.endpoint).some((one) => deepEqual(one, port))
+    );
+  }
+
+  #endAt(address: IpAddress, at: number, client?: ResolvedEnd): ResolvedEnd {
+    const departed = this.#departed.get(address) ?? [];
+    const previous =
+      departed.find(({ left }) => left >= at) ?? (this.#ends.has(address) ? undefined : departed.at(-1));
+    if (previous !== undefined)
+      return { address, kind: "container", network: previous.network, member: previous.member, isPeer: true };
+    const sandbox = client?.kind === "container" ? client.member.local?.sandbox.id : undefined;
+    const names = (sandbox && this.#context.policyState.lookups.get(sandbox)?.names.get(address)) ?? [];
+    return this.#ends.get(address) ?? { address, kind: "external", names };
+  }
+
+  /** Finds the local container behind the published host port that a connection targets. */
+  #behindProxy({ server: address, protocol, port: hostPort }: ConnectionTuple) {
+    for (const server of this.#locals) {
+      const { bindings = [], engineBindings = [] } = server.member.local?.sandbox ?? {};
+      const binding = [...bindings, ...engineBindings].find(
+        (one) =>
+          one.hostPort === hostPort &&
+          protocolNumbers[one.protocol] === protocol &&
+          (isUnspecified(one.hostAddress) || one.hostAddress === address),
+      );
+      if (binding !== undefined && !server.network.internal) return { server, port: binding.port };
+    }
+    return undefined;
+  }
+}
+
+const open = { ruling: "open" } as const;
+
+/** Returns one end of a connection as seen by the policies that apply to container `subject`. */
+function asEnd(end: ResolvedEnd, subject: ResolvedEnd & { readonly kind: "container" }): PolicyEnd {
+  const { address } = end;
+  if (end.kind !== "container") return { address, names: end.kind === "external" ? end.names : [] };
+  if (end.network.id !== subject.network.id) return { address };
+  return end === subject || end.isPeer
+    ? { address, container: end.member }
+    : { address, networkAddresses: end.member.addresses };
+}

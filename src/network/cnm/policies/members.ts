@@ -1,0 +1,130 @@
+// Adapts network and container records for policy evaluation.
+
+import {
+  addressPart,
+  contains,
+  type Id,
+  type IpAddress,
+  isNodeMac,
+  type Prefix,
+} from "../../../core/index.ts";
+import { meshPortsOf } from "../../load-balancer/index.ts";
+import {
+  digestsOf,
+  extraAddresses,
+  memoize,
+  type Policy,
+  type PolicyContainer,
+  type Port,
+} from "../../policy-rules/index.ts";
+import type { CnmContext } from "../context.ts";
+import type {
+  EndpointRecord,
+  NetworkRecord,
+  PolicyRecord,
+  RemoteRecord,
+  SandboxRecord,
+} from "../records/records.ts";
+import type { LocalMember, NetworkMember } from "./member.ts";
+
+/** Looks up a network's policies, either as stored or as they would be after a proposed change. */
+export type PoliciesOf = (network: NetworkRecord) => readonly Policy[];
+
+const noPolicies: readonly Policy[] = [];
+
+/** Returns a network's stored policy record, if any. */
+export function policyRecordOf(
+  { tables }: CnmContext,
+  { name, scope }: NetworkRecord,
+): PolicyRecord | undefined {
+  for (const record of tables.policies.all())
+    if (record.network === name && record.scope === scope) return record;
+  return undefined;
+}
+
+/** Returns a lookup function for the stored policies. */
+export function recordedPolicies(context: CnmContext): PoliciesOf {
+  return (network) => policyRecordOf(context, network)?.policies ?? noPolicies;
+}
+
+/** Whether an address is in one of a network's subnets. */
+export function inNetwork({ pools }: NetworkRecord, address: IpAddress): boolean {
+  return pools.some(({ pool }) => contains(pool, address));
+}
+
+/** Returns a sandbox's name and labels as digests. */
+export const containerOf = memoize(
+  ({ containerId, labels }: SandboxRecord): PolicyContainer => ({
+    labels: labels && digestsOf({ container: containerId, labels: labels.given }),
+    imageLabels: labels && digestsOf({ labels: labels.ofImage }),
+  }),
+);
+
+/** Returns the extra addresses that a sandbox's label allows. None if it is invalid; see gaps.ts. */
+export function extraAddressesOf({ labels }: SandboxRecord): readonly Prefix[] {
+  try {
+    return extraAddresses(labels?.given ?? {});
+  } catch {
+    return [];
+  }
+}
+
+/** Memoized on the immutable records, so the planner can skip unchanged members by identity. */
+const localMember = memoize((endpoint: EndpointRecord) =>
+  memoize((sandbox: SandboxRecord): LocalMember => {
+    const addresses = endpoint.addresses.map(({ address }) => addressPart(address));
+    return {
+      id: endpoint.id,
+      name: sandbox.containerId,
+      addresses,
+      ...containerOf(sandbox),
+      local: { endpoint, sandbox },
+    };
+  }),
+);
+const remoteMember = memoize(
+  ({ id, names: [name = ""], addresses, labels, node }: RemoteRecord): NetworkMember => ({
+    id,
+    name,
+    addresses,
+    labels,
+    node,
+  }),
+);
+
+/** Returns the local containers on a network, including those being disconnected. */
+export function localMembers({ tables }: CnmContext, network: Id): readonly LocalMember[] {
+  const members = [];
+  for (const endpoint of tables.endpoints.all()) {
+    const { join } = endpoint;
+    const sandbox =
+      endpoint.network === network && join?.answer !== undefined
+        ? tables.sandboxes.get(join.sandbox)
+        : undefined;
+    if (sandbox !== undefined) members.push(localMember(endpoint)(sandbox));
+  }
+  return members;
+}
+
+/** Returns the endpoint's ports that the routing mesh forwards to. */
+export function meshedPorts({ tables }: CnmContext, endpoint: EndpointRecord): readonly Port[] {
+  const { backend } = endpoint.join ?? {};
+  const service = backend && tables.services.get(backend.service);
+  return service?.network === endpoint.network
+    ? meshPortsOf(service).map(({ protocol, port }) => ({ protocol, number: port }))
+    : [];
+}
+
+/**
+ * Returns the remote containers on a network. A container whose labels are unknown is included only if it is
+ * a service backend, since this host may forward clients to it.
+ */
+export function remoteMembers({ tables }: CnmContext, network: Id): readonly NetworkMember[] {
+  return tables.remotes
+    .of(network)
+    .filter(
+      ({ labels, backend, macAddress }) =>
+        (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress)),
+    )
+    .map(remoteMember);
+}

@@ -1,0 +1,94 @@
+import { addressPart, familyOf, type IpAddress, isLoopback } from "../../../core/index.ts";
+import { parseResolvConf } from "../../../linux/facts/index.ts";
+import { hostNetns } from "../../../linux/kernel/index.ts";
+import type { NameRules } from "../../dns/index.ts";
+import { decide, enforced, isolationOf, namesOf } from "../../policy-rules/index.ts";
+import { attachmentsOf, type CnmContext } from "../context.ts";
+import type { NetworkRecord, SandboxRecord } from "../records/records.ts";
+import type { NetworkMember } from "./member.ts";
+import { containerOf, inNetwork, localMembers, type PoliciesOf, remoteMembers } from "./members.ts";
+
+const dnsPort = { protocol: "udp", number: 53 } as const;
+
+/**
+ * Returns which external names a sandbox may resolve. If any of its networks would let it query one of its
+ * DNS servers directly, all names are allowed. Otherwise only the names in its egress rules are.
+ */
+export function nameRulesOf(context: CnmContext, sandbox: SandboxRecord, policiesOf: PoliciesOf): NameRules {
+  const container = containerOf(sandbox);
+  const networks = attachmentsOf(context, sandbox.id).map(({ network }) => network);
+  const external = networks.filter(({ internal }) => !internal);
+  // A sandbox with only internal networks has a DNS server only if the engine or user configured one.
+  const paths = external.length > 0 ? external : networks;
+  const closures = paths.map((network) => isolationOf(enforced(policiesOf(network)), container, "egress"));
+  const patterns = [...new Set(closures.flatMap((closure) => (closure ? namesOf(closure) : [])))];
+  const decision = (network: NetworkRecord, address: IpAddress) => {
+    const source = sandboxAddress(context, sandbox, network, address);
+    const server = { address, container: memberAt(context, network, address) };
+    return decide(enforced(policiesOf(network)), { address: source, container }, server, dnsPort);
+  };
+  const canQuery = (network: NetworkRecord) =>
+    nameServersOf(sandbox).some((address) => decision(network, address).egress.ruling === "allowed");
+  if (closures.includes(undefined) || paths.some(canQuery)) {
+    const isWatched = networks.some(({ id }) => context.policyState.watchers.has(id));
+    return { patterns, others: isWatched ? "forward and report" : "forward" };
+  }
+  // User-configured servers are normally queried from inside the sandbox, where the policies would drop the
+  // resolver's queries too, so query them from the host instead. The host can reach every container, so skip
+  // servers that the sandbox couldn't reach for other reasons.
+  const acceptsQueries = (address: IpAddress) => {
+    // The host can reach VIPs on an exposed network, which would bypass the backend task's policies.
+    if ([...context.tables.services.all()].some(({ vips }) => vips.includes(address))) return false;
+    const home = [...context.tables.networks.all()].find((network) => inNetwork(network, address));
+    return (
+      home === undefined || (networks.includes(home) && decision(home, address).ingress.ruling !== "denied")
+    );
+  };
+  const servers = sandbox.dns.filter(acceptsQueries).map((address) => ({ address, netns: hostNetns }));
+  const queryFromHost =
+    patterns.length > 0 && external.length > 0 && servers.length > 0 && !sandbox.dns.some(isLoopback);
+  return {
+    patterns,
+    others: container.labels === undefined ? "wait" : "refuse",
+    ...(queryFromHost && { servers }),
+  };
+}
+
+function nameServersOf({
+  dns,
+  handover,
+  machines = [],
+  hostResolvConf,
+}: SandboxRecord): readonly IpAddress[] {
+  if (dns.length > 0) return dns;
+  // For Docker containers, the --dns addresses are only recorded in `machines`.
+  return [
+    ...(handover ? machines : []),
+    ...parseResolvConf(hostResolvConf).nameservers.map(({ address }) => address),
+  ];
+}
+
+/** Returns the source address that a sandbox would use to reach `server` over `network`. */
+function sandboxAddress(
+  { tables }: CnmContext,
+  { id }: SandboxRecord,
+  network: NetworkRecord,
+  server: IpAddress,
+): IpAddress | undefined {
+  const { addresses = [] } = tables.endpointsIn(id).find((one) => one.network === network.id) ?? {};
+  return addresses
+    .map(({ address }) => addressPart(address))
+    .find((one) => familyOf(one) === familyOf(server));
+}
+
+function memberAt(
+  context: CnmContext,
+  network: NetworkRecord,
+  address: IpAddress,
+): NetworkMember | undefined {
+  const { id } = network;
+  if (!inNetwork(network, address)) return undefined;
+  return [...localMembers(context, id), ...remoteMembers(context, id)].find(({ addresses }) =>
+    addresses.includes(address),
+  );
+}

@@ -1,0 +1,60 @@
+import type { Id, IpAddress } from "../../../core/index.ts";
+import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
+import type { PolicyPlan } from "../../policy-rules/index.ts";
+import type { NetworkRecord } from "../records/records.ts";
+import type { NetworkMember } from "./member.ts";
+
+/** In-memory policy and flow state. Not persisted across restarts. */
+export interface PolicyState {
+  /** The number of flow watchers per network. */
+  readonly watchers: Map<Id, number>;
+  /** Keyed by sandbox ID. */
+  readonly lookups: Map<Id, SandboxLookups>;
+  /** Containers that recently left a tracked network, oldest first. Their flows can outlive them. */
+  departed: readonly (LocalMembership & { readonly left: number })[];
+  /** Owner IDs that currently have policy objects. */
+  readonly owners: Set<OwnerId>;
+  planned: CachedPlans | undefined;
+  /** Incremented whenever {@link watchers} changes. */
+  revision: number;
+  /** Set while a policy update is in progress. Never rejects. */
+  changing: Promise<void> | undefined;
+}
+
+/** The most recently computed policy plans. */
+export interface CachedPlans {
+  /** Cache key: the sum of the record and watcher revisions at planning time. */
+  readonly revision: number;
+  readonly wanted: Map<OwnerId, readonly Wanted[]>;
+  readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
+  /** Keyed by endpoint ID. */
+  readonly memberships: ReadonlyMap<Id, LocalMembership>;
+}
+
+/** A local container's membership in a network. */
+export interface LocalMembership {
+  readonly network: NetworkRecord;
+  readonly member: NetworkMember;
+}
+
+/** A sandbox's external DNS lookups. Both maps are ordered oldest first. */
+export interface SandboxLookups {
+  /** The names that resolved to each address. */
+  readonly names: Map<IpAddress, readonly string[]>;
+  /** Per denied name, the count and the time of the first denial (Unix time in ms). */
+  readonly denied: Map<string, { readonly count: number; readonly first: number }>;
+  /** The number of denials that were not recorded. */
+  lost: number;
+}
+
+export function newPolicyState(): PolicyState {
+  return {
+    watchers: new Map(),
+    lookups: new Map(),
+    departed: [],
+    owners: new Set(),
+    planned: undefined,
+    revision: 0,
+    changing: undefined,
+  };
+}

@@ -1,0 +1,112 @@
+import { createHash } from "node:crypto";
+import { deepEqual, type Id, runAll, WeftError } from "../../../core/index.ts";
+import { maxNetworks, type Policy } from "../../policy-rules/index.ts";
+import type { CnmContext } from "../context.ts";
+import type { NetworkRecord, PolicyRecord } from "../records/records.ts";
+import { reopenAddresses } from "./lookups.ts";
+import { type PoliciesOf, policyRecordOf, recordedPolicies } from "./members.ts";
+import { applyPolicies } from "./policy-plans.ts";
+import { startWatch, stopWatch } from "./watch.ts";
+
+type Scope = PolicyRecord["scope"];
+
+/** Serializes changes to policies and flow watchers. */
+export const policyLock = "policies";
+
+/** See Policies.set(). */
+export function setPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): Promise<void> {
+  const { locks, policyState } = context;
+  const set = locks.run(policyLock, () => replacePolicies(context, scope, policies));
+  const changing = set
+    .catch(() => {}) // the caller gets the error
+    .finally(() => {
+      if (policyState.changing === changing) policyState.changing = undefined;
+    });
+  policyState.changing = changing;
+  return set;
+}
+
+async function replacePolicies(
+  context: CnmContext,
+  scope: Scope,
+  policies: readonly Policy[],
+): Promise<void> {
+  const previous = [...context.tables.policies.all()].filter((record) => record.scope === scope);
+  const records = recordsFor(context, scope, policies);
+  if (previous.length === records.length && records.every((record) => previous.includes(record))) return;
+
+  // Conntrack must be enabled before a network's first policy is added and stay on until its last is removed.
+  // Otherwise all traffic would be dropped in between.
+  const policiesOf = proposedPolicies(context, scope, policies);
+  const toggled = [...context.tables.networks.all()].filter(
+    (network) => (policyRecordOf(context, network) === undefined) === policiesOf(network).length > 0,
+  );
+  const watched: NetworkRecord[] = [];
+  try {
+    for (const network of toggled) {
+      watched.push(network);
+      await startWatch(context, network, policiesOf);
+    }
+    await record(context, previous, records);
+    await applyPolicies(context).catch(async (error: unknown) => {
+      await record(context, records, previous);
+      throw error;
+    });
+    await reopenAddresses(context);
+  } finally {
+    await runAll(
+      "change of the policies",
+      watched.map((network) => () => stopWatch(context, network)),
+    );
+  }
+}
+
+/** Returns a policy lookup that behaves as if the policies in `scope` had been replaced. */
+export function proposedPolicies(context: CnmContext, scope: Scope, policies: readonly Policy[]): PoliciesOf {
+  const byName = byNetwork(policies);
+  return (network) =>
+    network.scope === scope ? (byName.get(network.name) ?? []) : recordedPolicies(context)(network);
+}
+
+function byNetwork(policies: readonly Policy[]): ReadonlyMap<string, readonly Policy[]> {
+  const sorted = policies.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+  const names = new Set(sorted.map(({ network }) => network));
+  return new Map([...names].map((name) => [name, sorted.filter(({ network }) => network === name)]));
+}
+
+/** Returns one record per network, reusing the existing object if unchanged. Throws QUOTA_EXCEEDED. */
+function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]): readonly PolicyRecord[] {
+  const taken = new Set([...tables.policies.all()].map(({ number }) => number));
+  const freeNumber = () => {
+    for (let number = 1; number <= maxNetworks; number++)
+      if (taken.size < taken.add(number).size) return number;
+    throw new WeftError(
+      "QUOTA_EXCEEDED",
+      `at most ${maxNetworks} networks can have policies: remove some first`,
+    );
+  };
+  return [...byNetwork(all)].map(([network, policies]) => {
+    const id = createHash("sha256").update(`${scope} ${network}`).digest("hex") as Id; // 64 hexadecimal digits
+    const previous = tables.policies.get(id);
+    return previous && deepEqual(previous.policies, policies)
+      ? previous
+      : { id, scope, network, number: previous?.number ?? freeNumber(), policies };
+  });
+}
+
+async function record(
+  { store, tables }: CnmContext,
+  previous: readonly PolicyRecord[],
+  records: readonly PolicyRecord[],
+): Promise<void> {
+  const [gone, added] = [
+    previous.filter((one) => !records.includes(one)),
+    records.filter((one) => !previous.includes(one)),
+  ];
+  await store.transact((transaction) => {
+    for (const { id } of gone) tables.policies.delete(transaction, id);
+    for (const one of added) tables.policies.put(transaction, one);
+  });
+  for (const { id } of gone) tables.policies.remove(id);
+  for (const one of added) tables.policies.set(one);
+}

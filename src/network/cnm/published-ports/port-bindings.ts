@@ -1,0 +1,241 @@
+import { type Family, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
+import {
+  formatHostPort,
+  type HostPort,
+  hostPortsConflict,
+  isUnspecified,
+  type PortBinding,
+  type PortProtocol,
+  type PortRequest,
+  type PortSpec,
+} from "../../ports/index.ts";
+import type { CnmContext, EndpointAttachment, LostPorts } from "../context.ts";
+import { inGatewayOrder } from "../endpoints/gateway.ts";
+import { applySandbox, type IngressPaths, ingressPaths, targetFamily } from "../plans.ts";
+import type { SandboxRecord } from "../records/records.ts";
+
+const unspecified: Readonly<Record<Family, IpAddress>> = {
+  4: "0.0.0.0" as IpAddress, // these literals are valid addresses
+  6: "::" as IpAddress,
+};
+
+/** A sandbox's record with new port bindings. */
+export interface Rebinding {
+  readonly sandbox: SandboxRecord;
+  /** Releases the newly allocated ports. Call this if the record cannot be written. */
+  readonly undo: () => void;
+}
+
+/**
+ * Allocates the host ports that a sandbox needs with these attachments. Bindings that still match are kept,
+ * and obsolete ones are released when the new plan is applied. Throws PORT_IN_USE or PORTS_EXHAUSTED without
+ * allocating anything.
+ */
+export async function rebind(
+  context: CnmContext,
+  sandbox: SandboxRecord,
+  attachments: readonly EndpointAttachment[],
+): Promise<Rebinding> {
+  if (sandbox.ports.length === 0) return { sandbox, undo: () => {} };
+  const paths = ingressPaths(context, inGatewayOrder(attachments));
+  const requests = portRequests(sandbox, paths);
+  const { kept, missing } = matchBindings(requests, sandbox.bindings);
+  await unpublishBlockingPorts(context, sandbox, kept, missing);
+  const taken =
+    missing.length === 0
+      ? []
+      : context.hostPorts.allocate(sandbox.id, missing, (hostPort) =>
+          isLostByAnother(context.lostPorts, sandbox.id, hostPort),
+        );
+  const bindings = [...kept, ...taken];
+  return {
+    sandbox: sameBindings(bindings, sandbox.bindings) ? sandbox : { ...sandbox, bindings },
+    undo: () => context.hostPorts.releaseAllocated(sandbox.id, taken),
+  };
+}
+
+/** Drops the lost ports that are no longer in the sandbox's record. */
+export function dropStaleLostPorts(lostPorts: LostPorts, { id, bindings }: SandboxRecord): void {
+  const lost = lostPorts.get(id);
+  if (lost === undefined) return;
+  const remaining = [...lost].filter(([, { binding }]) => bindings.includes(binding));
+  if (remaining.length === 0) lostPorts.delete(id);
+  else lostPorts.set(id, new Map(remaining));
+}
+
+/** Whether a sandbox or service other than `requester` lost this port and is waiting to rebind it. */
+export function isLostByAnother(lostPorts: LostPorts, requester: Id, hostPort: HostPort): boolean {
+  for (const [sandbox, lost] of lostPorts)
+    if (
+      sandbox !== requester &&
+      [...lost.values()].some(({ binding }) => hostPortsConflict(binding, hostPort))
+    )
+      return true;
+  return false;
+}
+
+/**
+ * Returns a sandbox's host port requests, with single ports first and ephemeral ports last, so that
+ * `8000:443` gets its port before `8000-8010:80` takes the first free one.
+ */
+function portRequests(sandbox: SandboxRecord, paths: IngressPaths): readonly PortRequest[] {
+  const requests: PortRequest[] = [];
+  // Most specs have no host address, so cache the default addresses per protocol.
+  const defaults = new Map<PortProtocol, readonly IpAddress[]>();
+  for (const spec of sandbox.ports) {
+    let hostAddresses = spec.hostAddress === undefined ? defaults.get(spec.protocol) : undefined;
+    if (hostAddresses === undefined) {
+      hostAddresses = hostAddressesFor(spec, paths, sandbox.ipv6);
+      if (spec.hostAddress === undefined) defaults.set(spec.protocol, hostAddresses);
+    }
+    if (hostAddresses.length > 0) requests.push({ spec, hostAddresses });
+  }
+  return mergeRequests(requests).sort((a, b) => allocationRank(a.spec) - allocationRank(b.spec));
+}
+
+/**
+ * Merges requests that differ only in host address, so that they get the same port number. Requests for the
+ * same address stay separate, since each needs its own port.
+ */
+function mergeRequests(requests: readonly PortRequest[]): PortRequest[] {
+  const groups = new Map<string, PortRequest[]>();
+  for (const request of requests) {
+    const { spec, hostAddresses } = request;
+    const key = `${targetOf(spec)} ${spec.hostPorts?.first} ${spec.hostPorts?.last}`;
+    const group = groups.get(key) ?? [];
+    groups.set(key, group);
+    const other = group.find((one) => !shareAddress(one, request));
+    if (other === undefined) group.push(request);
+    else
+      group[group.indexOf(other)] = { ...other, hostAddresses: [...other.hostAddresses, ...hostAddresses] };
+  }
+  return [...groups.values()].flat();
+}
+
+function shareAddress(a: PortRequest, b: PortRequest): boolean {
+  const at = (hostAddress: IpAddress): HostPort => ({ protocol: a.spec.protocol, hostAddress, hostPort: 0 });
+  return a.hostAddresses.some((one) =>
+    b.hostAddresses.some((other) => hostPortsConflict(at(one), at(other))),
+  );
+}
+
+/** Ranges with a lower upper bound are allocated first, because they have fewer choices. */
+function allocationRank({ hostPorts }: PortSpec): number {
+  if (hostPorts === undefined) return Number.MAX_SAFE_INTEGER;
+  return hostPorts.first === hostPorts.last ? 0 : hostPorts.last;
+}
+
+/** Returns the host addresses on which a port is published, all with the same port number. */
+function hostAddressesFor(
+  { protocol, hostAddress }: Pick<PortSpec, "protocol" | "hostAddress">,
+  paths: IngressPaths,
+  hostHasIpv6: boolean,
+): readonly IpAddress[] {
+  const serves = (family: Family) => targetFamily(family, protocol, paths) !== undefined;
+  if (hostAddress !== undefined) return serves(familyOf(hostAddress)) ? [hostAddress] : [];
+  const configured = paths[4].hostAddress ?? paths[6].hostAddress;
+  if (configured !== undefined && !isUnspecified(configured))
+    return serves(familyOf(configured)) ? [configured] : [];
+  const families = hostHasIpv6 ? ([4, 6] as const) : ([4] as const);
+  return families.filter(serves).map((family) => unspecified[family]);
+}
+
+/**
+ * Unpublishes the sandbox's ports that block the allocation, as when a port moves to another host address. If
+ * the allocation then fails, the caller publishes them again.
+ */
+async function unpublishBlockingPorts(
+  context: CnmContext,
+  sandbox: SandboxRecord,
+  kept: readonly PortBinding[],
+  missing: readonly PortRequest[],
+): Promise<void> {
+  if (missing.length === 0 || sandbox.bindings.length === 0) return;
+  const keptSet = new Set(kept);
+  const isBlocked = sandbox.bindings.some(
+    (binding) => !keptSet.has(binding) && missing.some(({ spec }) => allowsHostPort(spec, binding)),
+  );
+  if (!isBlocked) return;
+  await applySandbox(context, { ...sandbox, bindings: kept });
+}
+
+/** Bindings not yet matched to a request, keyed by container port and then host port. */
+type FreeBindings = ReadonlyMap<string, Map<number, readonly PortBinding[]>>;
+
+/** Finds the existing bindings for each request. Each binding serves only one request. */
+function matchBindings(
+  requests: readonly PortRequest[],
+  bindings: readonly PortBinding[],
+): { readonly kept: readonly PortBinding[]; readonly missing: readonly PortRequest[] } {
+  if (bindings.length === 0) return { kept: [], missing: requests };
+  const free = freeBindings(bindings);
+  const kept: PortBinding[] = [];
+  const missing: PortRequest[] = [];
+  for (const request of requests) {
+    const found = takeMatching(request, free);
+    if (found === undefined) missing.push(request);
+    else kept.push(...found);
+  }
+  return { kept, missing };
+}
+
+function freeBindings(bindings: readonly PortBinding[]): FreeBindings {
+  const free = new Map<string, Map<number, PortBinding[]>>();
+  for (const binding of bindings) {
+    const target = targetOf(binding);
+    const ports = free.get(target) ?? new Map<number, PortBinding[]>();
+    const existing = ports.get(binding.hostPort);
+    if (existing === undefined) ports.set(binding.hostPort, [binding]);
+    else existing.push(binding);
+    free.set(target, ports);
+  }
+  return free;
+}
+
+function targetOf({ protocol, port }: Pick<PortSpec, "protocol" | "port">): string {
+  return `${port}/${protocol}`;
+}
+
+/**
+ * Removes and returns the bindings that serve a request: one for each host address, all with the same host
+ * port. Returns undefined if there are none.
+ */
+function takeMatching(
+  { spec, hostAddresses }: PortRequest,
+  free: FreeBindings,
+): readonly PortBinding[] | undefined {
+  const ports = free.get(targetOf(spec));
+  if (ports === undefined) return undefined;
+  for (const hostPort of allowedPorts(spec, ports)) {
+    const existing = ports.get(hostPort) ?? [];
+    const group = existing.filter(({ hostAddress }) => hostAddresses.includes(hostAddress));
+    if (group.length !== hostAddresses.length) continue;
+    ports.set(
+      hostPort,
+      existing.filter((binding) => !group.includes(binding)),
+    );
+    return group;
+  }
+  return undefined;
+}
+
+/** Filters `ports` to those that the spec allows. */
+function allowedPorts({ hostPorts }: PortSpec, ports: ReadonlyMap<number, unknown>): Iterable<number> {
+  if (hostPorts === undefined) return ports.keys();
+  const { first, last } = hostPorts;
+  // Fast path: there can be thousands of specs with a single host port each.
+  if (first === last) return [first];
+  return [...ports.keys()].filter((port) => first <= port && port <= last);
+}
+
+/** Whether the binding's host port is within the spec's explicit range. */
+function allowsHostPort({ protocol, hostPorts }: PortSpec, binding: PortBinding): boolean {
+  if (hostPorts === undefined || protocol !== binding.protocol) return false;
+  return hostPorts.first <= binding.hostPort && binding.hostPort <= hostPorts.last;
+}
+
+function sameBindings(a: readonly PortBinding[], b: readonly PortBinding[]): boolean {
+  if (a.length !== b.length) return false;
+  const keys = new Set(b.map(formatHostPort));
+  return a.every((binding) => keys.has(formatHostPort(binding)));
+}

@@ -1,0 +1,51 @@
+import { WeftError } from "../../../core/index.ts";
+import {
+  DirStore,
+  type StoreEntry,
+  type StoreKey,
+  type StoreReader,
+  type StoreValue,
+  type Transaction,
+} from "../../../core/store/index.ts";
+import type { Operations } from "../operations.ts";
+import type { LazyStore } from "./lazy-store.ts";
+
+/**
+ * Application data kept under a key prefix in the controller's store, and backed up and purged along with the
+ * controller's records. Keys are relative to the prefix and consist of 1 to about 400 printable ASCII
+ * characters.
+ */
+export class AppRecords implements StoreReader {
+  readonly #records: DirStore;
+  readonly #operations: Operations;
+
+  /** Throws INVALID_NAME. */
+  constructor(store: LazyStore, operations: Operations, name: string) {
+    if (!/^[a-z0-9][a-z0-9-]{0,62}$/.test(name)) {
+      throw new WeftError(
+        "INVALID_NAME",
+        `invalid name of records ${JSON.stringify(name)}: it should be 1 to 63 lower-case letters, digits and hyphens`,
+      );
+    }
+    this.#records = new DirStore(store, `own/${name}/`);
+    this.#operations = operations;
+  }
+
+  /** Returns the value of `key`, or undefined. */
+  get(key: StoreKey): StoreValue | undefined {
+    return this.#records.get(key);
+  }
+
+  /** Returns the entries whose keys begin with `prefix`, in key order. */
+  range(prefix = ""): Iterable<StoreEntry> {
+    return this.#records.range(prefix);
+  }
+
+  /**
+   * Runs `work` in a transaction and resolves once it is durable. `work` must be synchronous; if it throws,
+   * nothing is written. Throws CONTROLLER_CLOSED, STORE or DISK_FULL.
+   */
+  transact<T>(work: (transaction: Transaction) => T): Promise<T> {
+    return this.#operations.run(() => this.#records.transact(work), "own records");
+  }
+}

@@ -1,0 +1,114 @@
+import type { Id } from "../../../core/index.ts";
+import type { OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
+import { type CnmContext, driverOf, endpointOwner, isOnHost, networkOwner } from "../context.ts";
+import { driverNetwork } from "../driver-calls.ts";
+import { endpointPlan, networkPlan } from "../plans.ts";
+import type { EndpointRecord, NetworkRecord } from "../records/records.ts";
+
+/**
+ * Has the drivers refresh the host facts stored in network records, such as a parent link's MTU, and persists
+ * any changes. Plans are not updated. Throws STORE, or KernelError if the host cannot be read.
+ */
+export async function recordChangedFacts(context: CnmContext): Promise<void> {
+  await record(context, changedNetworks(context));
+}
+
+async function record({ tables, store }: CnmContext, changed: readonly NetworkRecord[]): Promise<void> {
+  if (changed.length === 0) return;
+  await store.transact((transaction) => {
+    for (const { id, answer } of changed)
+      tables.networks.change(transaction, id, (current) => ({ ...current, answer }));
+  });
+  for (const network of changed) tables.networks.set(network);
+}
+
+/**
+ * Like {@link recordChangedFacts}, but also updates the desired state of the networks and their endpoints.
+ * The host is not modified, so differences show up as drift. Networks that share a link are updated together,
+ * because they must agree on its settings.
+ */
+export async function stageChangedFacts(context: CnmContext): Promise<void> {
+  await updateChanged(context, "later");
+}
+
+/**
+ * Refreshes a network's host facts before an endpoint joins, in case a change was missed. Otherwise the
+ * kernel could reject the new interface, for example after the parent's MTU changed. The network's own links,
+ * such as a VLAN link, are updated immediately; other endpoints' links wait for the next repair.
+ *
+ * The caller must not hold any locks. Returns undefined if nothing changed, so the caller can skip the await.
+ * Throws STORE, or KernelError if the host cannot be read.
+ */
+export function updateNetworkFacts(context: CnmContext, id: Id): Promise<void> | undefined {
+  const network = context.tables.networks.get(id);
+  if (network === undefined || network.configOnly || network.answer === undefined) return undefined;
+  const driver = driverOf(context, network.driver);
+  // A multi-host network is only set up on this host when its first endpoint joins. Other networks without a
+  // parent link are refreshed whenever the host's links change.
+  const isFirstJoin = driver.capabilities.scope === "global" && !isOnHost(context, id);
+  if (!isFirstJoin && driver.underlay?.parentUse?.(driverNetwork(network)) === undefined) return undefined;
+  return withChangedFacts(context, network) === undefined ? undefined : updateChanged(context, "now");
+}
+
+/** Whether to update the networks' own links immediately or leave them to the next repair. */
+type When = "now" | "later";
+
+async function updateChanged(context: CnmContext, when: When): Promise<void> {
+  let done = false;
+  while (!done)
+    done = await updateWithLocks(context, new Set(changedNetworks(context).map(({ id }) => id)), when);
+}
+
+/** Serializes network creation by built-in drivers, since each call checks all existing networks. */
+export const nativeDriversLock = "native drivers";
+
+/** Updates the given networks under their locks. Returns false if other networks also changed. */
+async function updateWithLocks(context: CnmContext, ids: ReadonlySet<Id>, when: When): Promise<boolean> {
+  if (ids.size === 0) return true;
+  const { locks } = context;
+  // Innermost lock. It prevents the creation of another network that shares a link with these.
+  let work = () => locks.run(nativeDriversLock, () => updateLocked(context, ids, when));
+  // Always acquire multiple network locks in ID order to avoid deadlock.
+  for (const id of [...ids].sort().reverse()) {
+    const inner = work;
+    work = () => locks.run(networkOwner(id), inner);
+  }
+  return work();
+}
+
+async function updateLocked(context: CnmContext, locked: ReadonlySet<Id>, when: When): Promise<boolean> {
+  const changed = changedNetworks(context);
+  if (changed.some(({ id }) => !locked.has(id))) return false;
+  await record(context, changed);
+  const own = (): readonly [OwnerId, readonly Wanted[]][] =>
+    changed.map((network) => [networkOwner(network.id), networkPlan(context, network)]);
+  const joined = (): readonly [OwnerId, readonly Wanted[]][] =>
+    changed
+      .flatMap(({ id }) => joinedEndpoints(context, id))
+      .map((endpoint) => [endpointOwner(endpoint.id), endpointPlan(context, endpoint)]);
+  await context.reconciler.stageAfterPending(() => new Map([...own(), ...joined()]));
+  // A failure here shows up as drift, and the joining endpoint gets its own error.
+  if (when === "now") await context.reconciler.change(new Map(own())).catch(() => {});
+  return true;
+}
+
+function changedNetworks(context: CnmContext): readonly NetworkRecord[] {
+  return [...context.tables.networks.all()].flatMap((network) => withChangedFacts(context, network) ?? []);
+}
+
+/** Returns the network record with refreshed host facts, or undefined if they are unchanged. */
+function withChangedFacts(context: CnmContext, network: NetworkRecord): NetworkRecord | undefined {
+  if (network.state === "deleting" || network.configOnly || network.answer === undefined) return undefined;
+  const answer = driverOf(context, network.driver).refreshState?.(driverNetwork(network));
+  return answer === undefined ? undefined : { ...network, answer };
+}
+
+function joinedEndpoints({ tables }: CnmContext, network: Id): readonly EndpointRecord[] {
+  return [...tables.endpoints.all()].filter(
+    (endpoint) =>
+      endpoint.network === network &&
+      endpoint.state !== "deleting" &&
+      endpoint.join?.answer !== undefined &&
+      endpoint.join.leaving !== true,
+  );
+}

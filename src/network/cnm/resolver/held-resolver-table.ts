@@ -1,0 +1,36 @@
+import type { Id } from "../../../core/index.ts";
+import { holdTable, type Identity, type NftTableObject } from "../../../linux/kernel/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+
+const type = "dns-redirect";
+/** Must differ from the reconciler's table names, or the reconciler would delete it as stale. */
+const tableName = "weft-resolver";
+
+/**
+ * Ties the DNS redirect table to the lifetime of this process. While weft is down, queries then fall through
+ * to the container engine's resolver at the same address.
+ */
+export function heldResolverTable(
+  sandbox: Id,
+  table: NftTableObject,
+  within: readonly Identity[],
+): HeldObject {
+  return { kind: "held", type, id: sandbox, spec: table, within };
+}
+
+/** Returns the handler for {@link heldResolverTable} objects. */
+export function resolverTableHandler(): HeldHandler {
+  const releases = new Map<string, () => Promise<void>>();
+  return {
+    type,
+    rank: heldRanks.view,
+    acquire: async ({ id, spec }) => {
+      const { netns, definition } = spec as NftTableObject; // always built by heldResolverTable
+      releases.set(id, holdTable(netns, { ...definition, table: tableName }));
+    },
+    release: async ({ id }) => {
+      await releases.get(id)?.();
+      releases.delete(id);
+    },
+  };
+}

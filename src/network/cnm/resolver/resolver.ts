@@ -1,0 +1,281 @@
+import {
+  addressPart,
+  type Id,
+  type IpAddress,
+  type Ipv4,
+  parseIpv4,
+  resolverAddress,
+  shortId,
+  stackLabel,
+} from "../../../core/index.ts";
+import { parseResolvConf } from "../../../linux/facts/index.ts";
+import { hostNetns, type KernelObject, type NetnsRef, netnsIdentityOf } from "../../../linux/kernel/index.ts";
+import { type HeldHandler, type HeldObject, heldRanks } from "../../../linux/reconciler/index.ts";
+import {
+  type NameRules,
+  querySourceAddress,
+  type RestartingResolver,
+  type UpstreamServer,
+  type ViewConfig,
+} from "../../dns/index.ts";
+import type { EndpointAttachment } from "../context.ts";
+import type { EndpointRecord, NetworkRecord, SandboxRecord } from "../records/records.ts";
+import { fullHostname, searchDomains } from "../sandboxes/sandbox-files.ts";
+import { heldResolverTable } from "./held-resolver-table.ts";
+import { resolverNatTable, resolverTable } from "./resolver-table.ts";
+
+/** Held object type for a resolver's sockets. */
+export const listenerType = "dns-listener";
+
+/** The listening address of a sandbox's or the host's resolver. */
+export interface ListenerSpec {
+  readonly sandbox: Id;
+  readonly netns: NetnsRef;
+  readonly address: Ipv4;
+  readonly port: number;
+}
+
+/** A sandbox's DNS view: its networks' names, in gateway order, plus its private aliases. */
+export interface ViewSpec extends ViewConfig {
+  readonly sandbox: Id;
+}
+
+/** The upstream DNS servers for names that aren't found on a sandbox's networks. */
+export interface ForwardingSpec {
+  readonly sandbox: Id;
+  /** The sandbox's network namespace. */
+  readonly netns: NetnsRef;
+  /** The `netns` of each server is a NetnsRef here, not a path. */
+  readonly servers: readonly UpstreamServer[];
+  readonly search: readonly string[];
+}
+
+/** The DNS names of an endpoint or service on one network. */
+export interface NameSpec {
+  /** What the names refer to: a remote endpoint, a service or its tasks. Unset for a local endpoint. */
+  readonly of?: "remote" | "service" | "tasks" | "peers";
+  readonly stack?: string | undefined;
+  readonly network: Id;
+  readonly endpoint: Id;
+  readonly names: readonly string[];
+  readonly addresses: readonly IpAddress[];
+}
+
+/**
+ * Plans a sandbox's resolver and its redirect rules. They exist even with no networks, so joining or leaving
+ * a network never changes the rules. `requested` lists the attachments to DNS-enabled networks, in gateway
+ * order.
+ */
+export function resolverPlan(
+  sandbox: SandboxRecord,
+  netns: NetnsRef,
+  attachments: readonly EndpointAttachment[],
+  named: readonly EndpointAttachment[],
+): readonly (KernelObject | HeldObject)[] {
+  const { id, dnsPort: port } = sandbox;
+  const listener: ListenerSpec = { sandbox: id, netns, address: parseIpv4(resolverAddress), port };
+  const view: ViewSpec = {
+    sandbox: id,
+    networks: named.map(({ network }) => ({ id: network.id, name: network.name })),
+    links: [
+      ...named.flatMap(({ endpoint, network }) =>
+        (endpoint.join?.links ?? []).map((link) => ({ ...link, network: network.id })),
+      ),
+      // Applications with their own resolver, such as nginx, do not read /etc/hosts.
+      ...sandbox.extraHosts.map(({ name, address }) => ({ alias: name, address })),
+    ],
+    stacks: stacksOf(
+      sandbox.containerId,
+      named.map(({ network }) => network),
+    ),
+  };
+  const forwarding: ForwardingSpec = {
+    sandbox: id,
+    netns,
+    servers: upstreamServers(sandbox, attachments, netns),
+    search: searchDomains(sandbox),
+  };
+  const within = [netnsIdentityOf(netns)]; // shared, so that all objects are replaced together
+  const table = sandbox.userNamespace === true ? resolverNatTable(netns, port) : resolverTable(netns, port);
+  return [
+    { kind: "held", type: listenerType, id, spec: listener, within },
+    sandbox.handover === true ? heldResolverTable(id, table, within) : table,
+    { kind: "held", type: "dns-view", id, spec: view, within },
+    { kind: "held", type: "dns-forward", id, spec: forwarding, within },
+  ];
+}
+
+/**
+ * Returns the stacks that a sandbox may belong to, most likely first. Task names start with `<stack>_`.
+ * Container engines only report the name after the container starts, so the stacks that own its networks are
+ * included too.
+ */
+export function stacksOf(
+  containerId: string,
+  networks: readonly Pick<NetworkRecord, "labels">[],
+): readonly string[] {
+  const byName = [...containerId.matchAll(/_/g)].map(({ index }) => containerId.slice(0, index)).reverse();
+  const byNetwork = networks.flatMap(({ labels }) => labels[stackLabel] ?? []);
+  // Task shop_eu_api.1 could belong to stack shop or shop_eu. Use its networks to disambiguate.
+  return [...new Set([...byName.filter((stack) => byNetwork.includes(stack)), ...byName, ...byNetwork])];
+}
+
+/**
+ * Returns a sandbox's upstream DNS servers. User-configured servers are queried from the sandbox's namespace.
+ * The host's servers are queried from the host's namespace, so loopback addresses work. As in Docker, a
+ * sandbox without external access cannot use the host's servers, since DNS would bypass its isolation (moby:
+ * daemon/libnetwork/resolver.go, SetForwardingPolicy). A container engine's embedded resolver already covers
+ * the user's servers and the engine's networks, so it replaces all others.
+ */
+function upstreamServers(
+  sandbox: SandboxRecord,
+  attachments: readonly EndpointAttachment[],
+  netns: NetnsRef,
+): readonly UpstreamServer[] {
+  if (sandbox.handover === true)
+    return [{ address: parseIpv4(resolverAddress), netns, source: parseIpv4(querySourceAddress) }];
+  if (sandbox.dns.length > 0) return sandbox.dns.map((address) => ({ address, netns }));
+  if (!attachments.some(({ network }) => !network.internal)) return [];
+  return parseResolvConf(sandbox.hostResolvConf).nameservers.map((server) => ({
+    ...server,
+    netns: hostNetns,
+  }));
+}
+
+/**
+ * Returns an endpoint's DNS names: the container name, the endpoint name and aliases, the short ID, and the
+ * hostname with and without its domain.
+ */
+export function namesOf(network: NetworkRecord, endpoint: EndpointRecord, sandbox: SandboxRecord): NameSpec {
+  const names = [
+    sandbox.containerId,
+    endpoint.name,
+    ...endpoint.aliases,
+    shortId(sandbox.id),
+    sandbox.hostname,
+    fullHostname(sandbox),
+  ];
+  return {
+    network: network.id,
+    endpoint: endpoint.id,
+    names: [...new Set(names)].filter((name) => name !== ""),
+    addresses: endpoint.addresses.map(({ address }) => addressPart(address)),
+  };
+}
+
+/** Returns the held object that publishes DNS names to local sandboxes. */
+export function published(spec: NameSpec): HeldObject {
+  return { kind: "held", type: "dns-name", id: keyOf(spec), spec, within: [] };
+}
+
+/** Held object type for a sandbox's DNS allowlist. */
+const nameRulesType = "dns-rules";
+
+interface NameRulesSpec extends NameRules {
+  readonly sandbox: Id;
+}
+
+/** Returns the held object that restricts which external names a sandbox can resolve. */
+export function restricted(sandbox: Id, rules: NameRules): HeldObject {
+  return {
+    kind: "held",
+    type: nameRulesType,
+    id: sandbox,
+    spec: { sandbox, ...rules } satisfies NameRulesSpec,
+    within: [],
+  };
+}
+
+/**
+ * Remote hosts choose their own endpoint IDs, so keys are namespaced by owner type to stop one type from
+ * overwriting another's names.
+ */
+function keyOf({ of, network, endpoint }: NameSpec): Id {
+  return of === undefined ? endpoint : (`${of} ${network} ${endpoint}` as Id); // resolver keys are opaque
+}
+
+/** Opens the resolver's sockets inside the sandbox. Throws KernelError, such as EADDRINUSE. */
+export type OpenListener = (spec: ListenerSpec) => { readonly udpFd: number; readonly tcpFd: number };
+
+/**
+ * Returns the handlers that pass listeners, networks, upstream servers and names to the resolver's worker
+ * thread. `pathOf` returns the path of a namespace.
+ */
+export function nameHandlers(
+  dns: RestartingResolver,
+  openListener: OpenListener,
+  pathOf: (netns: NetnsRef) => string,
+): readonly HeldHandler[] {
+  const forward = async ({ spec }: HeldObject) => {
+    const { sandbox, netns, servers, search } = spec as ForwardingSpec; // always built by resolverPlan
+    dns.forward(sandbox, {
+      servers: servers.map((server) => ({ ...server, netns: pathOf(server.netns) })),
+      ownNetns: pathOf(netns),
+      search,
+    });
+  };
+  // The resolver replaces views and names atomically, so `change` is the same as `acquire`.
+  const setView = async ({ spec }: HeldObject) => {
+    const { sandbox, ...config } = spec as ViewSpec; // always built by resolverPlan
+    dns.view(sandbox, config); // messages are applied in order, so the view takes effect before any later names
+  };
+  const restrict = async ({ spec }: HeldObject) => {
+    const { sandbox, ...rules } = spec as NameRulesSpec; // always built by restricted()
+    const servers = rules.servers?.map((server) => ({ ...server, netns: pathOf(server.netns) }));
+    dns.restrict(sandbox, { ...rules, servers }); // messages are applied in order, so the rules take effect before the listener starts
+  };
+  const publish = async ({ spec }: HeldObject) => {
+    const named = spec as NameSpec; // always built by published()
+    const { of, network, names, addresses, stack } = named;
+    const isService = of !== undefined && of !== "remote";
+    dns.publish(network, keyOf(named), { names, addresses, isService, stack });
+    await dns.flush();
+  };
+  return [
+    {
+      type: listenerType,
+      rank: heldRanks.listener,
+      // The sockets are opened before the first await, so the worker can start serving later.
+      concurrent: true,
+      acquire: async ({ spec }) => {
+        const listener = spec as ListenerSpec; // always built by resolverPlan
+        await dns.serve(listener.sandbox, () => openListener(listener));
+      },
+      release: async ({ spec }) => dns.stop((spec as ListenerSpec).sandbox), // as above
+    },
+    {
+      type: "dns-view",
+      rank: heldRanks.view,
+      acquire: setView,
+      change: setView,
+      release: async ({ spec }) => dns.view((spec as ViewSpec).sandbox, { networks: [] }), // as above
+    },
+    {
+      type: "dns-forward",
+      rank: heldRanks.view,
+      acquire: forward,
+      change: forward,
+      release: async ({ spec }) => dns.forward((spec as ForwardingSpec).sandbox, { servers: [] }), // as above
+    },
+    {
+      type: nameRulesType,
+      rank: heldRanks.nameFilter,
+      acquire: restrict,
+      change: restrict,
+      release: async ({ spec }) => dns.restrict((spec as NameRulesSpec).sandbox, undefined), // as above
+    },
+    {
+      type: "dns-name",
+      rank: heldRanks.name,
+      // The name is sent to the worker before the first await, so many names can share one acknowledgment.
+      concurrent: true,
+      acquire: publish,
+      change: publish,
+      release: async ({ spec }) => {
+        const named = spec as NameSpec; // as above
+        dns.withdraw(named.network, keyOf(named));
+        await dns.flush();
+      },
+    },
+  ];
+}

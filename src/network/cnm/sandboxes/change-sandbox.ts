@@ -1,0 +1,102 @@
+import type { Id } from "../../../core/index.ts";
+import { clientPlans } from "../balancing/service-plans.ts";
+import {
+  attachmentsOf,
+  type CnmContext,
+  endpointOwner,
+  networkOf,
+  networkOwner,
+  sandboxOf,
+  sandboxOwner,
+} from "../context.ts";
+import { checkName } from "../names.ts";
+import { endpointPlan, sandboxPlan } from "../plans.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+
+/** Runs `work` after locking the sandbox's networks, in ID order, and then the sandbox itself. */
+export async function withAllLocks<T>(
+  context: CnmContext,
+  id: Id,
+  work: (endpoints: readonly EndpointRecord[]) => Promise<T>,
+): Promise<T> {
+  const networks = [...new Set(context.tables.endpointsIn(id).map(({ network }) => network))].sort();
+  const inner = () =>
+    context.locks.run(sandboxOwner(id), async () => {
+      const endpoints = context.tables.endpointsIn(id);
+      const unlocked = endpoints.some(({ network }) => !networks.includes(network));
+      return unlocked ? undefined : { result: await work(endpoints) };
+    });
+  const acquire = ([network, ...others]: readonly Id[]): ReturnType<typeof inner> =>
+    network === undefined ? inner() : context.locks.run(networkOwner(network), () => acquire(others));
+  const done = await acquire(networks);
+  // If the sandbox joined another network while we waited, retry with that network's lock too.
+  return done === undefined ? withAllLocks(context, id, work) : done.result;
+}
+
+/**
+ * Replaces the records of a sandbox and all its endpoints, and reconciles the host. The caller must hold all
+ * their locks. On failure, the previous records are restored.
+ */
+export async function changeSandbox(
+  context: CnmContext,
+  sandbox: SandboxRecord,
+  endpoints: readonly EndpointRecord[],
+): Promise<void> {
+  const { id } = sandbox;
+  const previous = [sandboxOf(context, id), context.tables.endpointsIn(id)] as const;
+  await record(context, sandbox, endpoints);
+  try {
+    await context.reconciler.change(
+      new Map([
+        [sandboxOwner(id), sandboxPlan(context, sandbox, attachmentsOf(context, id))],
+        ...endpoints.map((one) => [endpointOwner(one.id), endpointPlan(context, one)] as const),
+        ...endpoints.flatMap((one) => clientPlans(context, one)),
+      ]),
+    );
+  } catch (error) {
+    await record(context, ...previous);
+    throw error;
+  }
+}
+
+async function record(
+  { store, tables }: CnmContext,
+  sandbox: SandboxRecord,
+  endpoints: readonly EndpointRecord[],
+): Promise<void> {
+  await store.transact((transaction) => {
+    tables.sandboxes.put(transaction, sandbox);
+    for (const endpoint of endpoints) tables.endpoints.put(transaction, endpoint);
+  });
+  tables.sandboxes.set(sandbox);
+  for (const endpoint of endpoints) tables.setEndpoint(endpoint);
+}
+
+/**
+ * Renames a sandbox and all its endpoints, rolling back on failure. Throws INVALID_NAME, SANDBOX_EXISTS,
+ * ENDPOINT_EXISTS or SANDBOX_NOT_FOUND.
+ */
+export async function renameSandbox(context: CnmContext, id: Id, name: string): Promise<void> {
+  const { tables } = context;
+  checkName("container", name);
+  return withAllLocks(context, id, async (endpoints) => {
+    const sandbox = sandboxOf(context, id);
+    if (sandbox.containerId === name) return;
+    tables.claimContainer(name, id);
+    const claimed: EndpointRecord[] = [];
+    try {
+      for (const endpoint of endpoints.filter((one) => one.name !== name)) {
+        tables.claimEndpointName(networkOf(context, endpoint.network), name, endpoint.id);
+        claimed.push(endpoint);
+      }
+      const renamed = endpoints.map((endpoint) => ({ ...endpoint, name }));
+      await changeSandbox(context, { ...sandbox, containerId: name }, renamed);
+    } catch (error) {
+      tables.freeContainer(name, id);
+      for (const { network } of claimed) tables.freeEndpointName(network, name);
+      throw error;
+    }
+    tables.freeContainer(sandbox.containerId, id);
+    for (const endpoint of claimed) tables.freeEndpointName(endpoint.network, endpoint.name);
+  });
+}

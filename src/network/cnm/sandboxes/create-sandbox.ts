@@ -1,0 +1,313 @@
+import { addressPart, type Id, type IpAddress, newId, parseAddress, WeftError } from "../../../core/index.ts";
+import { isKernelError, type KernelError } from "../../../linux/kernel/index.ts";
+import { extraAddresses } from "../../policy-rules/index.ts";
+import { type PortSpec, parseExposed, parseExposedRange, parsePortSpecs } from "../../ports/index.ts";
+import { type CnmContext, networkOf, sandboxOf, sandboxOwner, throwIfAborted } from "../context.ts";
+import { connect } from "../endpoints/connect.ts";
+import {
+  checkEndpoint,
+  checkJoin,
+  type EndpointOptions,
+  type JoinOptions,
+  type OtherJoin,
+  withInterfaceName,
+} from "../endpoints/endpoint-options.ts";
+import { checkHostname, checkName, checkResolverToken } from "../names.ts";
+import { applySandbox } from "../plans.ts";
+import type { ContainerLabels, HostEntry, SandboxRecord } from "../records/records.ts";
+import { deleteSandbox } from "./sandbox.ts";
+import { handoverFacts, type NetnsOptions, netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
+import { sandboxSysctls } from "./sysctl-options.ts";
+
+/** Options for creating a sandbox. */
+export interface SandboxOptions extends NetnsOptions {
+  /** The sandbox ID. A deleted sandbox's ID may be reused. Default: a random ID. */
+  readonly id?: Id;
+  readonly hostname?: string;
+  readonly domainName?: string;
+  /** Extra /etc/hosts entries, keyed by hostname. `host-gateway` expands to the host's address. */
+  readonly extraHosts?: Readonly<Record<string, string | readonly string[]>>;
+  /** Network namespace sysctls in dotted form, such as `net.ipv4.ip_unprivileged_port_start`. */
+  readonly sysctls?: Readonly<Record<string, string>>;
+  /** Name servers, search domains and resolver options. Default: the host's. */
+  readonly dns?: readonly string[];
+  readonly dnsSearch?: readonly string[];
+  readonly dnsOptions?: readonly string[];
+  /** Ports to publish, in Docker's syntax: `8080:80`, `127.0.0.1::53/udp`, `[::1]:8000-8010:80`. */
+  readonly ports?: readonly string[];
+  /** Ports the container listens on, such as `80/tcp`. `publishAll` maps them to free host ports. */
+  readonly exposedPorts?: readonly string[];
+  readonly publishAll?: boolean;
+  /**
+   * Labels for policy selectors. Default: none. With `unknown`, policies block the sandbox's traffic until
+   * Sandbox.setLabels() is called.
+   */
+  readonly labels?: ContainerLabels | "unknown";
+  readonly signal?: AbortSignal;
+}
+
+/** An endpoint that is created together with its sandbox. */
+export interface InitialEndpoint extends EndpointOptions, Omit<JoinOptions, "signal"> {
+  readonly network: Id;
+  /** Defaults to the container name. */
+  readonly name?: string;
+}
+
+/**
+ * Creates a sandbox with its namespace, files and endpoints, rolling back on failure. The sandbox and its
+ * first endpoint are committed in one transaction. Throws SANDBOX_EXISTS, INVALID_NAME, INVALID_ADDRESS,
+ * INVALID_OPTION, KERNEL, or any error from {@link connect}.
+ */
+export async function createSandbox(
+  context: CnmContext,
+  containerId: string,
+  options: SandboxOptions,
+  endpoints: readonly InitialEndpoint[],
+): Promise<SandboxRecord> {
+  const { tables, store, locks } = context;
+  try {
+    throwIfAborted(options.signal);
+    checkName("container", containerId);
+    await waitForPreviousSandboxes(context, options);
+    const draft = draftSandbox(context, containerId, options);
+    const { id } = draft;
+    tables.claimContainer(containerId, id);
+    tables.sandboxes.set(draft); // register now so that no other sandbox can claim the namespace
+    try {
+      for (const { network, name = containerId, ...rest } of endpoints)
+        await connect(context, { network, sandbox: id, endpoint: { ...rest, name }, join: rest });
+      if (endpoints.length === 0)
+        await locks.run(sandboxOwner(id), async () => {
+          await store.transact((transaction) => tables.sandboxes.put(transaction, draft));
+          await applySandbox(context, draft);
+        });
+    } catch (error) {
+      await undoCreation(context, draft);
+      throw error;
+    }
+    // Take the lock, because a concurrent connect also writes this record.
+    return await locks.run(sandboxOwner(id), async () => {
+      const ready: SandboxRecord = { ...sandboxOf(context, id), state: "ready" };
+      tables.sandboxes.set(ready);
+      store.transactLater((transaction) => tables.sandboxes.putReady(transaction, id));
+      return ready;
+    });
+  } catch (error) {
+    throw explainKernelError(error, options);
+  }
+}
+
+/**
+ * Rolls back a failed sandbox creation. If the sandbox was never persisted, it is just dropped from memory.
+ * Failures are reported as events.
+ */
+async function undoCreation(context: CnmContext, { id, containerId }: SandboxRecord): Promise<void> {
+  const { tables, background, locks } = context;
+  try {
+    const isDone = await locks.run(sandboxOwner(id), async () => {
+      const current = tables.sandboxes.get(id);
+      if (current === undefined || current.state === "deleting") return true; // another caller deleted it
+      if (tables.sandboxes.isStored(context.store, id) || tables.endpointsIn(id).length > 0) return false;
+      tables.freeContainer(containerId, id);
+      tables.sandboxes.remove(id);
+      return true;
+    });
+    if (!isDone) await deleteSandbox(context, id, { isRollback: true });
+  } catch (error) {
+    context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
+  }
+  await background.settled(sandboxOwner(id));
+}
+
+/**
+ * Validates sandbox options without creating anything. Throws the subset of {@link createSandbox} errors that
+ * can be detected without allocating resources or modifying the host.
+ */
+export function checkSandbox(
+  context: CnmContext,
+  containerId: string,
+  options: SandboxOptions,
+  endpoints: readonly InitialEndpoint[],
+): void {
+  checkName("container", containerId);
+  try {
+    const draft = draftSandbox(context, containerId, options);
+    const others: OtherJoin[] = [];
+    for (const { network: id, name = containerId, ...endpoint } of endpoints) {
+      const network = networkOf(context, id);
+      const join = withInterfaceName(endpoint, endpoint.options);
+      checkJoin(context, network, draft, others, join);
+      checkEndpoint(context, network, name, endpoint);
+      others.push({ network, ifname: join.interfaceName });
+    }
+  } catch (error) {
+    throw explainKernelError(error, options);
+  }
+}
+
+/** The resolver's port on 127.0.0.11. Above Linux's default ephemeral range, which ends at 60999. */
+const resolverPort = 61053;
+
+function draftSandbox(context: CnmContext, containerId: string, options: SandboxOptions): SandboxRecord {
+  const { id, hostname = "", domainName = "", hostNetns = false, netnsPath } = options;
+  const { labels = { given: {}, ofImage: {} } } = options;
+  if (labels !== "unknown") extraAddresses(labels.given);
+  const existing = id === undefined ? undefined : context.tables.sandboxes.get(id);
+  if (existing !== undefined && existing.state !== "deleting")
+    throw new WeftError(
+      "SANDBOX_EXISTS",
+      `sandbox ${id} already exists, for container ${existing.containerId}`,
+    );
+  checkHostname("hostname", hostname);
+  checkHostname("domain name", domainName);
+  checkNamespaces(options);
+  const extraHosts = extraHostsOf(context, options.extraHosts ?? {});
+  const sysctls = sandboxSysctls(options.sysctls ?? {}, { hostNetns, foreign: netnsPath !== undefined });
+  for (const domain of options.dnsSearch ?? []) checkResolverToken("search domain", domain);
+  for (const option of options.dnsOptions ?? []) checkResolverToken("resolver option", option);
+  return {
+    id: id ?? newId(context.random),
+    containerId,
+    state: "creating",
+    hostname,
+    domainName,
+    hostNetns,
+    externalNetns: netnsPath,
+    ...(options.handover === true ? handoverFacts(context) : netnsFacts(context, options, sysctls)),
+    sysctls,
+    extraHosts,
+    dns: (options.dns ?? []).map(parseAddress),
+    dnsSearch: [...(options.dnsSearch ?? [])],
+    dnsOptions: [...(options.dnsOptions ?? [])],
+    hostResolvConf: context.facts.resolvConf({ hostNetns }),
+    ports: wantedPorts(options),
+    bindings: [],
+    ...(labels !== "unknown" && { labels }),
+    dnsPort: resolverPort,
+  };
+}
+
+/** Throws INVALID_OPTION if the namespace options conflict. */
+function checkNamespaces({
+  hostNetns = false,
+  netnsPath,
+  userNamespace = false,
+  handover,
+}: SandboxOptions): void {
+  if (handover === true && netnsPath === undefined)
+    throw new WeftError("INVALID_OPTION", "a handover needs the path of the engine's network namespace");
+  if (hostNetns && netnsPath !== undefined) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a sandbox can use the host's network namespace or one given by path, not both",
+    );
+  }
+  if (userNamespace && (hostNetns || netnsPath !== undefined)) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      "a sandbox in an existing network namespace cannot have a user namespace of its own",
+    );
+  }
+}
+
+/** Placeholder for the host's address in extra hosts. */
+const hostGateway = "host-gateway";
+
+/** Parses extra /etc/hosts entries. Throws INVALID_NAME, INVALID_ADDRESS or INVALID_OPTION. */
+function extraHostsOf(
+  context: CnmContext,
+  hosts: Readonly<Record<string, string | readonly string[]>>,
+): readonly HostEntry[] {
+  return Object.entries(hosts).flatMap(([name, given]) => {
+    if (name === "") throw new WeftError("INVALID_NAME", "invalid extra host: name is empty");
+    checkHostname("extra host", name);
+    const texts = typeof given === "string" ? [given] : given;
+    const addresses = texts.flatMap((text) =>
+      text === hostGateway ? hostAddresses(context) : [parseAddress(text)],
+    );
+    return addresses.map((address) => ({ name, address }));
+  });
+}
+
+/** Resolves `host-gateway` to the configured addresses, or else the `bridge` network's gateways. */
+function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly IpAddress[] {
+  if (hostGatewayAddresses.length > 0) return hostGatewayAddresses;
+  const pools = tables.predefined("bridge")?.pools ?? [];
+  const gateways = pools.flatMap(({ gateway }) => (gateway === undefined ? [] : [addressPart(gateway)]));
+  if (gateways.length > 0) return gateways;
+  throw new WeftError(
+    "INVALID_OPTION",
+    "unable to derive the IP value for host-gateway: there is no network bridge, and no host-gateway-ips are configured",
+  );
+}
+
+/** Exposed ports come from the image, which must not be able to exhaust the host's ephemeral ports. */
+const maxPublishAll = 1024;
+
+/** Returns `ports`, plus the remaining exposed ports if `publishAll` is set. Throws INVALID_PORT. */
+function wantedPorts({
+  ports = [],
+  exposedPorts = [],
+  publishAll = false,
+}: SandboxOptions): readonly PortSpec[] {
+  const explicit = parsePortSpecs(ports);
+  const count = exposedPorts
+    .map(parseExposedRange)
+    .reduce((sum, { first, last }) => sum + last - first + 1, 0);
+  if (!publishAll) return explicit;
+  if (count > maxPublishAll)
+    throw new WeftError(
+      "INVALID_PORT",
+      `cannot publish all ${count} exposed ports: the limit is ${maxPublishAll}. Publish the ones you need with -p`,
+    );
+  const exposed = exposedPorts.flatMap(parseExposed);
+  const open = new Set(explicit.map(({ protocol, port }) => `${port}/${protocol}`));
+  return [...explicit, ...exposed.filter(({ protocol, port }) => !open.has(`${port}/${protocol}`))];
+}
+
+/**
+ * Converts a kernel error to INVALID_OPTION if an option caused it: an unsupported sysctl or value, or a path
+ * that is not a network namespace. Other errors are returned unchanged.
+ */
+function explainKernelError(error: unknown, { sysctls = {}, netnsPath }: SandboxOptions): unknown {
+  if (!isKernelError(error)) return error;
+  const message = explainSysctlError(error, sysctls) ?? explainNetnsError(error, netnsPath);
+  return message === undefined ? error : new WeftError("INVALID_OPTION", message, { cause: error });
+}
+
+function explainSysctlError(
+  { call, errnoName, details }: KernelError,
+  sysctls: Readonly<Record<string, string>>,
+): string | undefined {
+  if (call !== "write") return undefined;
+  const found = Object.entries(sysctls).find(
+    ([name]) => details.object === `sysctl ${name.replaceAll(".", "/")}`,
+  );
+  if (found === undefined) return undefined;
+  const [name, value] = found;
+  switch (errnoName) {
+    case "ENOENT":
+      return `sysctl ${JSON.stringify(name)} is not allowed: network namespaces of this kernel do not have it`;
+    case "EACCES":
+    case "EPERM":
+      return `sysctl ${JSON.stringify(name)} is not allowed: it cannot be written`;
+    case "EINVAL":
+    case "ERANGE":
+      return `invalid value of sysctl ${name}: the kernel refuses ${JSON.stringify(value)}`;
+    default:
+      return undefined;
+  }
+}
+
+function explainNetnsError(
+  { call, errnoName, details }: KernelError,
+  path: string | undefined,
+): string | undefined {
+  const { object, reason } = details;
+  if (path === undefined || typeof object !== "string") return undefined;
+  const invalid = `invalid network namespace ${JSON.stringify(path)}`;
+  if (object === path && reason !== undefined) return `${invalid}: it is ${reason}`;
+  if (call === "setns" && errnoName === "EINVAL") return `${invalid}: it is not a network namespace`;
+  if (call !== "open" || object !== path) return undefined;
+  return `${invalid}: ${errnoName === "ENOENT" ? "there is no such file" : `it cannot be opened: ${errnoName}`}`;
+}

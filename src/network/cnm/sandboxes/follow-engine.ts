@@ -1,0 +1,63 @@
+import { addressPart, deepEqual, type Id, isIpv6 } from "../../../core/index.ts";
+import type { SandboxLink } from "../../../linux/facts/index.ts";
+import { dockerGatewayBridge } from "../../drivers/index.ts";
+import { awaitsNetns, type CnmContext, sandboxOf } from "../context.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
+import { changeSandbox, withAllLocks } from "./change-sandbox.ts";
+import { netnsFacts, waitForPreviousSandboxes } from "./sandbox-netns.ts";
+
+/**
+ * Checks the container engine's progress after a handover and configures whatever is now possible: the
+ * resolver and VIPs once the namespace exists, and routes and address announcements once the interfaces do.
+ * Returns true when all interfaces are present. Throws SANDBOX_NOT_FOUND or a kernel error.
+ */
+export function followEngine(context: CnmContext, id: Id): Promise<boolean> {
+  return withAllLocks(context, id, async (previous) => {
+    const sandbox = sandboxOf(context, id);
+    const { externalNetns: netnsPath = "", sysctls } = sandbox;
+    const links = context.facts.sandboxLinks(netnsPath);
+    if (links === undefined) return false;
+    const isNew = awaitsNetns(sandbox);
+    if (isNew) await waitForPreviousSandboxes(context, { netnsPath });
+    const facts = isNew && netnsFacts(context, { netnsPath }, sysctls);
+    const found = { ...sandbox, ...facts, gatewayPort: gatewayPortOf(context, sandbox, netnsPath) };
+    const endpoints = previous.map((endpoint) => withInterface(endpoint, links));
+    if (!deepEqual([found, endpoints], [sandbox, previous])) await changeSandbox(context, found, endpoints);
+    return endpoints.every(({ join }) => join?.ifname !== "");
+  });
+}
+
+/** A container with NET_ADMIN can change its IPs, so trust the initial ones while the port exists. */
+function gatewayPortOf(
+  { facts }: CnmContext,
+  { gatewayPort: known }: SandboxRecord,
+  netnsPath: string,
+): SandboxRecord["gatewayPort"] {
+  const isKnown = known !== undefined && known.addresses.length > 0 && facts.link(known.link) !== undefined;
+  return isKnown ? known : facts.portsInto(netnsPath, dockerGatewayBridge)[0];
+}
+
+/** Removes weft's configuration from an interface before the engine moves it out of the sandbox. */
+export function releaseInterface(context: CnmContext, id: Id, endpoint: Id): Promise<void> {
+  return withAllLocks(context, id, (previous) => {
+    const endpoints = previous.map((one) =>
+      one.id === endpoint && one.join !== undefined ? { ...one, join: { ...one.join, ifname: "" } } : one,
+    );
+    return changeSandbox(context, sandboxOf(context, id), endpoints);
+  });
+}
+
+/**
+ * Records the endpoint's interface name once it appears. The engine assigns all addresses before bringing a
+ * link up, so a missing IPv6 address means that the container has IPv6 disabled.
+ */
+function withInterface(endpoint: EndpointRecord, links: readonly SandboxLink[]): EndpointRecord {
+  const { join } = endpoint;
+  if (join?.handover === undefined || join.ifname !== "") return endpoint;
+  const own = endpoint.addresses.map(({ address }) => addressPart(address));
+  const link = links.find(({ addresses }) => addresses.some((address) => own.includes(address)));
+  if (link === undefined) return endpoint;
+  const hasIpv6 = own.some((address) => isIpv6(address) && link.addresses.includes(address));
+  const handover = { ipv6Route: join.handover.ipv6Route && hasIpv6 };
+  return { ...endpoint, join: { ...join, ifname: link.name, handover } };
+}

@@ -1,0 +1,276 @@
+import { deepEqual, type Id, type IpAddress, isWeftError, parseAddress } from "../../../core/index.ts";
+import type { Wanted } from "../../../linux/reconciler/index.ts";
+import { type PortBinding, parsePortSpecs } from "../../ports/index.ts";
+import { asServing, clientPlans } from "../balancing/service-plans.ts";
+import { syncBackends } from "../balancing/sync-backends.ts";
+import {
+  attachmentsOf,
+  type CnmContext,
+  endpointOwner,
+  removedAfter,
+  sandboxOf,
+  sandboxOwner,
+  takeDown,
+} from "../context.ts";
+import { connect } from "../endpoints/connect.ts";
+import { Endpoint } from "../endpoints/endpoint.ts";
+import type { EndpointOptions, JoinOptions } from "../endpoints/endpoint-options.ts";
+import { inGatewayOrder, moveGateway } from "../endpoints/gateway.ts";
+import { remotesAfterLeave } from "../endpoints/remote-endpoints.ts";
+import { finishEndpointLater } from "../endpoints/remove-endpoint.ts";
+import { reachablePorts } from "../plans.ts";
+import type { ContainerLabels, EndpointRecord, SandboxRecord } from "../records/records.ts";
+import { changeSandbox, renameSandbox, withAllLocks } from "./change-sandbox.ts";
+import { followEngine, releaseInterface } from "./follow-engine.ts";
+
+/** A file that the container runtime mounts into the container. */
+export interface SandboxFile {
+  /** The path on the host. The file is updated in place, so bind mounts stay valid. */
+  readonly source: string;
+  readonly target: "/etc/hosts" | "/etc/resolv.conf" | "/etc/hostname";
+}
+
+/** A handle to a container's network namespace and config files. Each call reads current state. */
+export class Sandbox {
+  readonly id: Id;
+  /** The path of the sandbox's network namespace. */
+  readonly key: string;
+  /** The hosts, resolv.conf and hostname files. */
+  readonly files: readonly SandboxFile[];
+  readonly #context: CnmContext;
+  readonly #initialName: string;
+
+  constructor(context: CnmContext, { id, containerId, hostNetns }: SandboxRecord, hostNetnsPath: string) {
+    this.#context = context;
+    this.id = id;
+    this.#initialName = containerId;
+    this.key = hostNetns ? hostNetnsPath : context.paths.netns(id);
+    this.files = (["hosts", "resolv.conf", "hostname"] as const).map((name) => ({
+      source: context.paths.file(id, name),
+      target: `/etc/${name}` as const,
+    }));
+  }
+
+  /** The name of the container. */
+  get containerId(): string {
+    return this.#context.tables.sandboxes.get(this.id)?.containerId ?? this.#initialName;
+  }
+
+  /** Returns the sandbox's record. Throws SANDBOX_NOT_FOUND. */
+  info(): SandboxRecord {
+    return sandboxOf(this.#context, this.id);
+  }
+
+  /**
+   * Creates an endpoint on `network` and connects it to the sandbox, rolling back on failure. The endpoint
+   * name defaults to the container name. Throws any error from `Network.createEndpoint` or
+   * {@link Endpoint.join}.
+   */
+  async connect(
+    network: { readonly id: Id },
+    options: EndpointOptions & JoinOptions & { readonly name?: string } = {},
+  ): Promise<Endpoint> {
+    const name = options.name ?? this.containerId;
+    const record = await this.#context.operations.run(
+      () =>
+        connect(this.#context, {
+          network: network.id,
+          sandbox: this.id,
+          endpoint: { ...options, name },
+          join: options,
+        }),
+      "sandbox connect",
+    );
+    return new Endpoint(this.#context, record);
+  }
+
+  /** Renames the sandbox and its endpoints. Throws INVALID_NAME, SANDBOX_EXISTS or ENDPOINT_EXISTS. */
+  rename(containerId: string): Promise<void> {
+    return this.#context.operations.run(() => renameSandbox(this.#context, this.id, containerId));
+  }
+
+  /** Replaces the sandbox's DNS servers. Throws INVALID_ADDRESS. */
+  async setDns(servers: readonly string[]): Promise<void> {
+    await this.#change({ dns: servers.map(parseAddress) });
+  }
+
+  /** Records the engine's `--dns` and `--add-host` addresses so that subnet allocation avoids them. */
+  async setConfiguredHosts(machines: readonly IpAddress[]): Promise<void> {
+    if (!deepEqual(machines, this.info().machines ?? [])) await this.#change({ machines });
+  }
+
+  /** Sets the labels for policy selectors, and records any engine-managed ports and networks. */
+  async setLabels(
+    labels: ContainerLabels,
+    {
+      engineBindings = [],
+      engineNetworks = [],
+    }: Pick<SandboxRecord, "engineBindings" | "engineNetworks"> = {},
+  ): Promise<void> {
+    const previous = this.info();
+    if (
+      !deepEqual(
+        [labels, engineBindings, engineNetworks],
+        [previous.labels, previous.engineBindings ?? [], previous.engineNetworks ?? []],
+      )
+    )
+      await this.#change({ labels, engineBindings, engineNetworks });
+  }
+
+  /**
+   * Sets the ports to publish on a sandbox whose current networks cannot publish ports. They take effect on
+   * the next connect. Throws INVALID_PORT.
+   */
+  async setPorts(ports: readonly string[]): Promise<void> {
+    await this.#change({ ports: parsePortSpecs(ports) });
+  }
+
+  #change(fields: Partial<SandboxRecord>): Promise<void> {
+    const context = this.#context;
+    return context.operations.run(() =>
+      withAllLocks(context, this.id, (endpoints) =>
+        changeSandbox(context, { ...this.info(), ...fields }, endpoints),
+      ),
+    );
+  }
+
+  /**
+   * For a `handover` sandbox, applies whatever configuration the engine's progress now allows. Poll until it
+   * returns true, which means that all interfaces are in the namespace. Throws SANDBOX_NOT_FOUND or a kernel
+   * error.
+   */
+  followEngine(): Promise<boolean> {
+    return this.#context.operations.run(() => followEngine(this.#context, this.id));
+  }
+
+  /** For a `handover` sandbox, call this before the engine removes an endpoint's interface. */
+  releaseInterface(endpoint: Id): Promise<void> {
+    return this.#context.operations.run(() => releaseInterface(this.#context, this.id, endpoint));
+  }
+
+  /** Returns the sandbox's endpoints in join order. */
+  endpoints(): readonly Endpoint[] {
+    return this.#context.tables.endpointsIn(this.id).map((record) => new Endpoint(this.#context, record));
+  }
+
+  /** Returns the published port bindings (see {@link reachablePorts}). Throws SANDBOX_NOT_FOUND. */
+  ports(): readonly PortBinding[] {
+    return reachablePorts(this.#context, this.info());
+  }
+
+  /**
+   * Deletes the sandbox and its endpoints. Its namespace and addresses are released in the background; use
+   * `Controller.idle()` to wait for that. Throws SANDBOX_NOT_FOUND.
+   */
+  async delete(): Promise<void> {
+    await this.#context.operations.run(() => deleteSandbox(this.#context, this.id), "sandbox delete");
+  }
+}
+
+export interface DeletionOptions {
+  /** Set when rolling back a failed create. No caller would retry, so proceed even on a full disk. */
+  readonly isRollback?: boolean;
+}
+
+/**
+ * Deletes a sandbox and all its endpoints. Resolves once they are no longer visible; the namespace is removed
+ * in the background. A committed deletion always completes, at the next startup if necessary. Throws
+ * SANDBOX_NOT_FOUND.
+ */
+export async function deleteSandbox(
+  context: CnmContext,
+  id: Id,
+  options: DeletionOptions = {},
+): Promise<void> {
+  const { followed: synced } = await withAllLocks(context, id, async (endpoints) => {
+    const previous = inGatewayOrder(attachmentsOf(context, id));
+    const leaving = await recordDeletion(context, sandboxOf(context, id), endpoints, options);
+    const networks = [...new Set(leaving.map(({ network }) => network))];
+    const changes = new Map<string, readonly Wanted[]>([
+      [sandboxOwner(id), []],
+      ...leaving.flatMap((endpoint) => clientPlans(context, endpoint)),
+      ...remotesAfterLeave(context, networks),
+    ]);
+    for (const endpoint of leaving) changes.set(endpointOwner(endpoint.id), []);
+    const takenDown = takeDown(context, changes);
+    // Notify the drivers of the gateway change before calling their leave().
+    const withdrawn = takenDown
+      .then(() => moveGateway(context, previous, []))
+      .catch((error: unknown) => reportRemovalFailure(context, id, error));
+    const ids = leaving.map((endpoint) => endpoint.id);
+    // A task's address must not be reused while any sandbox still load balances to it.
+    const synced = syncBackends(context, leaving.map(asServing));
+    finishSandboxLater(context, id, ids, removedAfter(Promise.all([withdrawn, synced]), takenDown));
+    await withdrawn;
+    return { followed: synced };
+  });
+  await synced; // outside the locks, because it updates every sandbox on the networks
+}
+
+/**
+ * Marks a sandbox and its endpoints as `deleting` and returns the updated endpoint records. This hides them
+ * from users but leaves their kernel objects in place.
+ */
+export async function recordDeletion(
+  context: CnmContext,
+  { id, ...previous }: SandboxRecord,
+  endpoints: readonly EndpointRecord[],
+  { isRollback = false }: DeletionOptions = {},
+): Promise<readonly EndpointRecord[]> {
+  const { store, tables } = context;
+  const sandbox: SandboxRecord = { ...previous, id, state: "deleting" };
+  const leaving = endpoints.map(
+    (endpoint): EndpointRecord => ({
+      ...endpoint,
+      state: "deleting",
+      join: endpoint.join === undefined ? undefined : { ...endpoint.join, leaving: true },
+    }),
+  );
+  try {
+    await store.transact((transaction) => {
+      tables.sandboxes.put(transaction, sandbox);
+      for (const endpoint of leaving) tables.endpoints.put(transaction, endpoint);
+    });
+  } catch (error) {
+    if (!isRollback || !isWeftError(error, "DISK_FULL")) throw error;
+    store.transactLater((transaction) => {
+      tables.sandboxes.putDeleting(transaction, id);
+      for (const endpoint of leaving) tables.endpoints.putDeleting(transaction, endpoint.id);
+    });
+  }
+  tables.sandboxes.set(sandbox);
+  context.lostPorts.delete(id);
+  tables.freeContainer(sandbox.containerId, id);
+  for (const endpoint of leaving) {
+    tables.setEndpoint(endpoint);
+    tables.freeEndpointName(endpoint.network, endpoint.name);
+  }
+  return leaving;
+}
+
+/**
+ * Finishes deleting a sandbox and its endpoints in the background. Waits for `removed`, which resolves once
+ * their objects are gone from the kernel.
+ */
+export function finishSandboxLater(
+  context: CnmContext,
+  id: Id,
+  endpoints: readonly Id[],
+  removed: Promise<void>,
+): void {
+  for (const endpoint of endpoints) finishEndpointLater(context, endpoint, removed);
+  context.background.start(sandboxOwner(id), async () => {
+    await removed;
+    await eraseSandbox(context, id);
+  });
+}
+
+async function eraseSandbox({ store, tables, policyState }: CnmContext, id: Id): Promise<void> {
+  await store.transact((transaction) => tables.sandboxes.delete(transaction, id));
+  tables.sandboxes.remove(id);
+  policyState.lookups.delete(id);
+}
+
+function reportRemovalFailure(context: CnmContext, id: Id, error: unknown): void {
+  context.events.emit({ event: "removal-failed", what: sandboxOwner(id), error });
+}

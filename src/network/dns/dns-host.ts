@@ -1,0 +1,184 @@
+import {
+  deepEqual,
+  type Id,
+  shortId,
+  systemClock,
+  systemRandom,
+  throwAll,
+  WeftError,
+} from "../../core/index.ts";
+import { type DnsCounters, newCounters } from "./counters.ts";
+import { FairShare } from "./fair-share.ts";
+import { discardFd } from "./fd.ts";
+import { defaultForwardLimits, Forwarder, type ForwardStats } from "./forward/forwarder.ts";
+import { linuxSockets } from "./forward/linux-sockets.ts";
+import type { Forwarding } from "./forward/upstream-server.ts";
+import { NameFilter, type NameFilterInit, type NameRules } from "./name-filter.ts";
+import { NameTable, type Publication } from "./name-table.ts";
+import { createView, type NameView, type ViewConfig } from "./name-view.ts";
+import { createResponder, type Forward } from "./responder.ts";
+import { type DnsServer, type ServerFds, serveDns } from "./server.ts";
+import { systemTimer } from "./timers.ts";
+
+/** The current state of the DNS service, and its counters. */
+export interface DnsStats {
+  readonly sandboxes: number;
+  readonly networks: number;
+  readonly endpoints: number;
+  readonly counters: DnsCounters;
+  readonly forwarding: ForwardStats;
+}
+
+/** Maximum TCP connections across all sandboxes. There is also a per-sandbox limit. */
+const maxConnections = 4096;
+
+interface Sandbox {
+  view: NameView;
+  server: Promise<DnsServer> | undefined;
+}
+
+/** The DNS worker thread's state: all endpoint names, plus each sandbox's view and servers. */
+export class DnsHost {
+  readonly #table = new NameTable();
+  readonly #counters = newCounters();
+  readonly #sandboxes = new Map<Id, Sandbox>();
+  readonly #connections = new FairShare<Id>(maxConnections);
+  readonly #forwarder = new Forwarder({
+    sockets: linuxSockets,
+    random: systemRandom,
+    now: systemClock.monotonic,
+    startTimer: systemTimer,
+    counters: this.#counters,
+    limits: defaultForwardLimits,
+  });
+  readonly #forwardings = new Map<Id, Forwarding>();
+  readonly #filters = new Map<Id, NameFilter>();
+  readonly #report: NameFilterInit["report"];
+
+  /** `report` is called for lookups by sandboxes that have {@link NameRules}. */
+  constructor(report: NameFilterInit["report"] = async () => {}) {
+    this.#report = report;
+  }
+
+  /** See {@link NameTable.publish}. */
+  publish(network: Id, endpoint: Id, publication: Publication): void {
+    this.#table.publish(network, endpoint, publication);
+  }
+
+  /** See {@link NameTable.withdraw}. */
+  withdraw(network: Id, endpoint: Id): void {
+    this.#table.withdraw(network, endpoint);
+  }
+
+  /** Sets which names `sandbox` can resolve. Initially none. */
+  view(sandbox: Id, config: ViewConfig): void {
+    this.#sandbox(sandbox).view = createView(this.#table, config);
+  }
+
+  /** See {@link Forwarder.set}. Until the first call, nothing is forwarded. */
+  forward(sandbox: Id, forwarding: Forwarding): void {
+    this.#forwardings.set(sandbox, forwarding);
+    this.#forwarder.set(sandbox, {
+      ...forwarding,
+      servers: this.#filters.get(sandbox)?.rules.servers ?? forwarding.servers,
+    });
+  }
+
+  /** Restricts the external names `sandbox` may resolve (undefined: all). Survives {@link stop}. */
+  restrict(sandbox: Id, rules: NameRules | undefined): void {
+    const filter = this.#filters.get(sandbox);
+    const serversChanged = !deepEqual(filter?.rules.servers, rules?.servers);
+    filter?.set(rules ?? { patterns: [], others: "forward" });
+    if (rules === undefined) this.#filters.delete(sandbox);
+    else if (filter === undefined)
+      this.#filters.set(
+        sandbox,
+        new NameFilter({ sandbox, report: this.#report, now: systemClock.monotonic }, rules),
+      );
+    const forwarding = this.#forwardings.get(sandbox);
+    if (serversChanged && forwarding !== undefined) this.forward(sandbox, forwarding);
+  }
+
+  /** See {@link Forwarder.flushCache}. */
+  flushCache(): void {
+    this.#forwarder.flushCache();
+  }
+
+  /**
+   * Serves DNS for a sandbox on bound UDP and TCP sockets. Takes ownership of the descriptors and closes them
+   * on failure. Rejects with SANDBOX_EXISTS if the sandbox is already served, or KERNEL if a socket is
+   * unusable.
+   */
+  async serve(id: Id, fds: ServerFds): Promise<void> {
+    const sandbox = this.#sandbox(id);
+    if (sandbox.server !== undefined) {
+      discardFd(fds.udpFd);
+      discardFd(fds.tcpFd);
+      throw new WeftError(
+        "SANDBOX_EXISTS",
+        `the DNS server of sandbox ${shortId(id)} is already running: stop it first`,
+      );
+    }
+    const respond = createResponder({
+      view: () => sandbox.view,
+      random: (bound) => Math.floor(Math.random() * bound), // shuffling needs no secure randomness
+      counters: this.#counters,
+      upstreams: () => this.#upstreamsOf(id),
+    });
+    const slots = {
+      take: () => this.#connections.take(id),
+      release: () => this.#connections.release(id),
+    };
+    sandbox.server = serveDns({ ...fds, respond, counters: this.#counters, slots });
+    try {
+      await sandbox.server;
+    } catch (error) {
+      sandbox.server = undefined;
+      throw error;
+    }
+  }
+
+  /** Stops serving a sandbox and drops its view and upstreams. Resolves once its sockets are closed. */
+  async stop(id: Id): Promise<void> {
+    this.#forwarder.remove(id);
+    this.#forwardings.delete(id);
+    const server = this.#sandboxes.get(id)?.server;
+    this.#sandboxes.delete(id);
+    const running = await server?.catch(() => undefined); // the caller of `serve` got this error
+    await running?.close();
+  }
+
+  stats(): DnsStats {
+    let sandboxes = 0;
+    for (const { server } of this.#sandboxes.values()) if (server !== undefined) sandboxes++;
+    return {
+      sandboxes,
+      ...this.#table.size,
+      counters: this.#counters,
+      forwarding: this.#forwarder.stats(),
+    };
+  }
+
+  /** Stops serving all sandboxes, even if some fail, then throws any errors. */
+  async close(): Promise<void> {
+    this.#forwarder.close();
+    const results = await Promise.allSettled([...this.#sandboxes.keys()].map((id) => this.stop(id)));
+    throwAll(
+      "closing the DNS servers",
+      results.flatMap((result) => (result.status === "rejected" ? [result.reason] : [])),
+    );
+  }
+
+  #upstreamsOf(id: Id): Forward | undefined {
+    const [forward, filter] = [this.#forwarder.upstreamsOf(id), this.#filters.get(id)];
+    return forward && filter ? (request) => filter.answer(request, forward) : forward;
+  }
+
+  #sandbox(id: Id): Sandbox {
+    const known = this.#sandboxes.get(id);
+    if (known !== undefined) return known;
+    const sandbox: Sandbox = { view: createView(this.#table, { networks: [] }), server: undefined };
+    this.#sandboxes.set(id, sandbox);
+    return sandbox;
+  }
+}

@@ -1,0 +1,12 @@
+// The embedded DNS server that resolves endpoint names for sandboxes. Runs in a worker thread.
+// Start with restarting-resolver.ts.
+// May import: linux/kernel, core.
+
+export type { DnsStats } from "./dns-host.ts";
+export { querySourceAddress, type UpstreamServer } from "./forward/upstream-server.ts";
+export { nameKey } from "./name.ts";
+export type { NameLookup, NameRules } from "./name-filter.ts";
+export type { ViewConfig } from "./name-view.ts";
+export { localhostQuery, queryServer, type ServerReply } from "./query-server.ts";
+export { ttlSeconds } from "./resolver.ts";
+export { RestartingResolver } from "./restarting-resolver.ts";

@@ -1,0 +1,87 @@
+import { z } from "zod";
+import type { Family, IpAddress } from "../../../core/index.ts";
+import { arrayOf, MacText, recordOf } from "../../../core/store/index.ts";
+import type { HostSubnet } from "../../../linux/facts/index.ts";
+import type { DriverNetwork } from "../contract.ts";
+import { ForwardingState } from "../firewall/forwarding.ts";
+import { type ParentFacts, ParentState } from "../parent/index.ts";
+import { stateReader } from "../results.ts";
+
+/** Host facts that the bridge driver needs to plan a network. */
+export interface BridgeFacts {
+  /** Returns a link's IFLA_INFO_KIND, "device" for hardware, or undefined if it doesn't exist. */
+  linkKind(name: string): string | undefined;
+  /** Whether global forwarding was enabled for `family` before weft first changed it. */
+  forwardedBefore(family: Family): boolean;
+  /**
+   * Returns the links that had `forwarding` enabled while global forwarding was off, including the `default`
+   * entry for new links. Linux overwrites these when the global setting changes. Excludes weft's links.
+   */
+  forwardingLinks(family: Family): readonly string[];
+  /** Returns links with `force_forwarding` (Linux 6.17), which forward IPv6 even if it's globally off. */
+  forcedLinks(): readonly string[];
+  /** Returns the host's bridges that have ports weft didn't create. */
+  bridgesInUse(): readonly string[];
+  /** Returns non-weft bridges that have a physical port or carry the default route. */
+  uplinkBridges(): readonly string[];
+  /** Returns the sorted ports of `bridge` that weft didn't create. Empty if the bridge doesn't exist. */
+  underlayPorts(bridge: string): readonly string[];
+  /** Returns the host's directly connected subnets, excluding those on weft's links. */
+  hostSubnets(): readonly HostSubnet[];
+  /** Returns the host's default gateways on a link. */
+  routersOn(link: string): readonly IpAddress[];
+  /** Returns the links whose MTU is too small for IPv6. They have no IPv6 sysctls. */
+  smallLinks(): readonly string[];
+  /**
+   * Returns the links with an IPv6 default route from a router advertisement. Linux removes these routes when
+   * forwarding is enabled.
+   */
+  linksWithAdvertisedRoute(): readonly string[];
+  /** Whether the kernel has IPv6 enabled. */
+  ipv6Available(): boolean;
+  /** Host facts about candidate parent interfaces. */
+  readonly parents: ParentFacts;
+}
+
+/**
+ * Reads the host's original forwarding settings that are relevant to a network. Per-link settings are omitted
+ * if forwarding was globally on or entirely off.
+ */
+export function readForwarding(
+  { internal, ipv4, ipv6 }: Pick<DriverNetwork, "internal" | "ipv4" | "ipv6">,
+  facts: BridgeFacts,
+): Omit<ForwardingState, "guardedBridges" | "smallLinks"> {
+  const forwardedBefore = { 4: facts.forwardedBefore(4), 6: facts.forwardedBefore(6) };
+  if (internal) return { forwardedBefore, advertisedLinks: [] };
+  const forwardingLinks = {
+    4: ipv4 ? facts.forwardingLinks(4) : [],
+    6: ipv6 ? facts.forwardingLinks(6) : [],
+  };
+  const forcedLinks = ipv6 ? facts.forcedLinks() : [];
+  const any = forwardingLinks[4].length + forwardingLinks[6].length > 0;
+  return {
+    forwardedBefore,
+    ...(any ? { forwardingLinks } : {}),
+    ...(forcedLinks.length > 0 ? { forcedLinks } : {}),
+    advertisedLinks: ipv6 ? facts.linksWithAdvertisedRoute() : [],
+  };
+}
+
+/** The host facts that a bridge network's plans depend on, stored in the network record. */
+export const BridgeState = recordOf({
+  ...ForwardingState.unwrap().shape,
+  bridge: z.string(),
+  /** The bridge's MAC address. Derived from the network ID by default. */
+  mac: MacText.optional(),
+  /** True if the bridge existed before the network, in which case weft never deletes it. */
+  adopted: z.boolean(),
+  ipv6Available: z.boolean(),
+  /** Sorted ports that connect the bridge to the underlay, including those added outside weft. */
+  underlayPorts: arrayOf(z.string()).optional(),
+  /** The underlay port that weft manages. */
+  parent: ParentState.optional(),
+});
+export type BridgeState = z.infer<typeof BridgeState>;
+
+/** Returns a bridge network's stored driver state. */
+export const bridgeStateOf = stateReader(BridgeState);

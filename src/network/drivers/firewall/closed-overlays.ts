@@ -1,0 +1,138 @@
+import { familyOf, type IpAddress, nodeMacPrefix } from "../../../core/index.ts";
+import {
+  closedTableName,
+  elementOf,
+  hostNetns,
+  type KernelObject,
+  type NftTableObject,
+  sandboxMark,
+} from "../../../linux/kernel/index.ts";
+import { nftables } from "../../../linux/kernel/netlink/index.ts";
+import { beforeIp, isNat } from "./filter.ts";
+
+const {
+  accept,
+  concat,
+  drop,
+  goTo,
+  masked,
+  match,
+  meta,
+  payload,
+  payloadBits,
+  priorities,
+  rules,
+  set,
+  setMeta,
+  withBits,
+} = nftables;
+
+const bridgeSets = {
+  /** Bridge ports (sandbox veths and tunnels) of closed networks, which isolate their sandboxes. */
+  closed: { key: ["ifname"] },
+  /** Allowed source addresses for each sandbox's bridge port. */
+  sources4: { key: ["ifname", "ipv4_addr"] },
+  sources6: { key: ["ifname", "ipv6_addr"] },
+} as const;
+/** Each closed network's bridge, as an (input, output) interface pair. */
+const routerSets = { closed: { key: ["ifname", "ifname"] } } as const;
+
+const fromClosedPort = match(meta("iifname"), "in", set("closed"));
+const fromSandbox = [fromClosedPort, match(meta("iifkind"), "!=", "vxlan")] as const;
+
+/**
+ * Lets a sandbox send frames only to hosts. Enforced on the sending host, because the receiver would have to
+ * trust the source address. Bridge port isolation doesn't work here, since the tunnel is a single port that
+ * also carries routing mesh replies.
+ */
+const bridgeTable: NftTableObject = {
+  kind: "nft-table",
+  netns: hostNetns,
+  definition: {
+    family: "bridge",
+    table: closedTableName,
+    sets: bridgeSets,
+    chains: {
+      prerouting: {
+        hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [[...fromSandbox, goTo("source")]]),
+      },
+      // Anti-spoofing: a sandbox could otherwise connect to its own published port with a neighbor's source
+      // address, and have the replies delivered to that neighbor.
+      source: {
+        rules: rules("bridge", [
+          [match(concat(meta("iifname"), payload("ip saddr")), "in", set("sources4")), accept],
+          [match(concat(meta("iifname"), payload("ip6 saddr")), "in", set("sources6")), accept],
+          // Allow ARP and NDP so that the sandbox can resolve its gateway. Hosts never forward them.
+          [match(payload("ether type"), "==", "arp"), accept],
+          [match(payload("ip6 saddr"), "==", "fe80::/10"), match(meta("l4proto"), "==", "icmpv6"), accept],
+          [drop],
+        ]),
+      },
+      forward: {
+        hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [[...fromSandbox, goTo("from-sandbox")]]),
+      },
+      "from-sandbox": {
+        rules: rules("bridge", [
+          [
+            match(meta("oifkind"), "==", "vxlan"),
+            match(payloadBits("link", 0, 32), "==", nodeMacPrefix),
+            accept,
+          ],
+          // With br_netfilter, a frame addressed to this host is bridged after DNAT to a published port.
+          [match(meta("pkttype"), "==", "host"), accept],
+          [drop],
+        ]),
+      },
+      // With br_netfilter, IP rules also see purely bridged frames. This mark identifies routed packets.
+      input: {
+        hook: { type: "filter", hook: "input", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [[fromClosedPort, setMeta("mark", withBits(meta("mark"), sandboxMark))]]),
+      },
+    },
+  },
+};
+
+/** Stops the host from routing a sandbox's packets back into its network, except to published ports. */
+const routerTable: NftTableObject = {
+  kind: "nft-table",
+  netns: hostNetns,
+  definition: {
+    family: "inet",
+    table: closedTableName,
+    sets: routerSets,
+    chains: {
+      forward: {
+        hook: { type: "filter", hook: "forward", priority: priorities.filter - 2, policy: "accept" },
+        rules: rules("inet", [
+          [
+            match(masked(meta("mark"), sandboxMark), "!=", 0),
+            match(concat(meta("iifname"), meta("oifname")), "in", set("closed")),
+            goTo("turning"),
+          ],
+        ]),
+      },
+      turning: { rules: rules("inet", [[isNat, accept], [drop]]) },
+    },
+  },
+};
+
+const portElement = elementOf(closedTableName, bridgeSets, "bridge");
+const routerElement = elementOf(closedTableName, routerSets);
+
+/** Plans sandbox isolation for an overlay network. Each sandbox also needs {@link closedPort}. */
+export function closedNetworkObjects(bridge: string, tunnel: string): readonly KernelObject[] {
+  return [
+    bridgeTable,
+    routerTable,
+    routerElement("closed", [bridge, bridge]),
+    portElement("closed", [tunnel]),
+  ];
+}
+
+/** Plans the objects that isolate one sandbox from the others. `link` is its bridge port. */
+export function closedPort(link: string, addresses: readonly IpAddress[]): readonly KernelObject[] {
+  const sources = addresses.map((address) => portElement(`sources${familyOf(address)}`, [link, address]));
+  return [portElement("closed", [link]), ...sources];
+}

@@ -1,0 +1,278 @@
+import { acceptMark, linkGroup, sandboxMark, tunnelMark } from "../../../linux/kernel/index.ts";
+import { nftables } from "../../../linux/kernel/netlink/index.ts";
+
+const {
+  accept,
+  concat,
+  ct,
+  drop,
+  expressionClause,
+  fib,
+  ret,
+  goTo,
+  jump,
+  masked,
+  match,
+  meta,
+  payload,
+  priorities,
+  rules,
+  set,
+  setMeta,
+  verdictMap,
+  withBits,
+} = nftables;
+
+/** Chain for user rules. weft creates it empty and evaluates it first, but never modifies it. */
+const userChain = "user";
+
+/**
+ * Docker attaches a container on a weft network to this bridge too if it publishes ports. Its unpublished
+ * ports must stay unreachable from other weft networks through this interface.
+ */
+export const dockerGatewayBridge = "docker_gwbridge";
+
+const iifname = meta("iifname");
+const oifname = meta("oifname");
+// "Ours" means one of weft's bridges (the `ifs` set), and "others" means any other interface.
+export const toOurs = match(oifname, "in", set("ifs"));
+export const toOthers = match(oifname, "!=", set("ifs"));
+const fromOurs = match(iifname, "in", set("ifs"));
+const fromOthers = match(iifname, "!=", set("ifs"));
+const toOpenDockerBridge = match(oifname, "in", set("dockers"));
+const fromInternal = match(iifname, "in", set("internal"));
+/**
+ * Matches packets from the underlay, and packets bridged from one port to another. On an uplinked bridge,
+ * {@link sandboxTable} marks only sandbox-to-host packets, so these are the unmarked ones.
+ */
+export const fromUnderlay = [
+  match(iifname, "in", set("uplinked")),
+  match(masked(meta("mark"), sandboxMark), "==", 0),
+] as const;
+/** Matches tunnel packets between cluster hosts, and the inner packets from remote sandboxes. */
+const isFromOtherHost = match(masked(meta("mark"), tunnelMark), "!=", 0);
+/** Reverse path check: matches if the source address isn't routed via the ingress interface. */
+export const isSpoofed = match(fib(["saddr", "iif"], "present"), "==", "missing");
+/**
+ * Matches frames sent to the reserved MACs that bridges never forward (IEEE 802.1Q §8.6.3). Linux delivers
+ * them to the host on the bridge port itself, bypassing every rule that matches on the bridge.
+ */
+export const bypassesBridge = match(payload("ether daddr"), "==", {
+  from: "01:80:c2:00:00:00",
+  to: "01:80:c2:00:00:0f",
+});
+export const notrack = expressionClause({ kind: "unknown", name: "notrack" });
+/** Matches packets that an earlier {@link notrack} rule exempted from conntrack. */
+export const isUntracked = match(ct("state"), "has", "untracked");
+export const isNat = match(ct("status"), "has", "dnat");
+const isEstablished = match(ct("state"), "has", "established");
+const isRelated = match(ct("state"), "has", "related");
+const isInvalid = match(ct("state"), "has", "invalid");
+/** ICMP types used for path MTU discovery (RFC 1191 §4, RFC 4443 §3.2). */
+const tooBigTypes = { icmp: 3, icmpv6: 2 };
+const port = [meta("l4proto"), payload("th dport")] as const;
+
+/**
+ * Filters forwarded packets, just ahead of other firewalls' chains. Packets that weft handles are marked, and
+ * a rule that weft inserts in those chains accepts the mark before their catch-all. A drop here is final.
+ */
+const forward: nftables.ChainDefinition = {
+  hook: { type: "filter", hook: "forward", priority: priorities.filter - 1, policy: "accept" },
+  rules: rules("inet", [
+    [jump(userChain)],
+    [fromOthers, toOthers, goTo("not-ours")],
+    [...fromUnderlay, toOthers, jump("neighbours")],
+    [setMeta("mark", withBits(meta("mark"), acceptMark))],
+    [match(concat(iifname, oifname), "in", set("icc")), accept],
+    [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
+    // Safe because the `raw` chain leaves spoofed packets untracked, so they never match a connection.
+    [isEstablished, accept],
+    [fromOurs, isSpoofed, jump("spoofed")],
+    [isRelated, goTo("related")],
+    [fromInternal, drop],
+    // NAT skips invalid packets, so they would leak out with the sandbox's source address.
+    [fromOurs, isInvalid, drop],
+    // Linux drops inbound packets with a local source address for IPv4, but not for IPv6.
+    [match(fib("saddr", "type"), "==", "local"), drop],
+    [isNat, accept],
+    [match(concat(payload("ip daddr"), ...port), "in", set("open4")), accept],
+    [match(concat(payload("ip6 daddr"), ...port), "in", set("open6")), accept],
+    [match(concat(iifname, payload("ip daddr"), ...port), "in", set("trusted4")), accept],
+    [match(concat(iifname, payload("ip6 daddr"), ...port), "in", set("trusted6")), accept],
+    [match(concat(oifname, meta("nfproto")), "in", set("unprotected")), accept],
+    [
+      match(meta("l4proto"), "==", ["icmp", "icmpv6"]),
+      match(concat(oifname, meta("nfproto")), "in", set("routed")),
+      accept,
+    ],
+    [toOurs, drop],
+    // All that remains is new connections from a sandbox to a non-weft link, not via a published port.
+    [match(oifname, "==", dockerGatewayBridge), drop],
+    [toOpenDockerBridge, drop],
+    // Clear the accept mark for other software's bridges, which may rely on a default drop policy.
+    [
+      match(meta("oifkind"), "==", "bridge"),
+      match(oifname, "!=", set("uplinks")),
+      setMeta("mark", withBits(meta("mark"), 0, acceptMark)),
+    ],
+  ]),
+};
+
+/**
+ * Filters traffic from sandboxes to the host. The source must be in the sandbox's network, and the
+ * destination can't be another network's bridge address. Sandboxes on internal networks can reach only their
+ * own bridge, and no published ports. Remote sandboxes may only ping this host and reply to it.
+ */
+const input: nftables.ChainDefinition = {
+  hook: { type: "filter", hook: "input", priority: priorities.filter, policy: "accept" },
+  rules: rules("inet", [
+    [fromOthers, accept],
+    [isEstablished, accept],
+    // Outer tunnel packets would match the next rule too. They arrive here if the node address is on an
+    // uplinked bridge.
+    [...fromUnderlay, accept],
+    [isFromOtherHost, match(meta("l4proto"), "!=", ["icmp", "icmpv6"]), drop],
+    // Allow the unspecified source address for DHCP and duplicate address detection (RFC 4862 §5.4.2).
+    [match(payload("ip saddr"), "!=", "0.0.0.0"), isSpoofed, drop],
+    [match(payload("ip6 saddr"), "!=", "::"), isSpoofed, drop],
+    [isRelated, goTo("related")],
+    // Even an ICMP error that matches no connection would lower the host's path MTU, including to other
+    // nodes.
+    [match(payload("icmp type"), "==", tooBigTypes.icmp), drop],
+    [match(payload("icmpv6 type"), "==", tooBigTypes.icmpv6), drop],
+    [
+      match(payload("ip daddr"), "in", set("bridges4")),
+      match(fib(["daddr", "iif"], "type"), "!=", "local"),
+      drop,
+    ],
+    [
+      match(payload("ip6 daddr"), "in", set("bridges6")),
+      match(fib(["daddr", "iif"], "type"), "!=", "local"),
+      drop,
+    ],
+    // Every bridge accepts its subnet-router anycast address (RFC 4291 §2.6.1), which the sets above omit.
+    [match(fib(["daddr", "iif"], "type"), "==", "anycast"), drop],
+    [fromInternal, match(fib(["daddr", "iif"], "type"), "==", "unicast"), drop],
+    [fromInternal, match(concat(...port), "in", set("reserved")), drop],
+  ]),
+};
+
+/** Filters ICMP errors. A sandbox may only send errors about connections on its own network. */
+const related: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [fromOthers, accept],
+    [...fromUnderlay, accept],
+    [match(concat(iifname, ct("ip saddr", "original")), "in", set("own4")), accept],
+    [match(concat(iifname, ct("ip saddr", "reply")), "in", set("own4")), accept],
+    [match(concat(iifname, ct("ip6 saddr", "original")), "in", set("own6")), accept],
+    [match(concat(iifname, ct("ip6 saddr", "reply")), "in", set("own6")), accept],
+    [drop],
+  ]),
+};
+
+/**
+ * Restricts 127.0.0.0/8 to host processes, even when a bridge routes it for a published port.
+ *
+ * Also keeps spoofed packets out of conntrack. Otherwise a sandbox could send itself a packet with another
+ * sandbox's source address, and its traffic to that sandbox would then count as replies. Spoofed packets
+ * aren't dropped here, because they are allowed within a single bridge. The same applies to remote sandboxes.
+ */
+const raw: nftables.ChainDefinition = {
+  hook: { type: "filter", hook: "prerouting", priority: priorities.raw, policy: "accept" },
+  rules: rules("inet", [
+    [match(payload("ip daddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+    [match(payload("ip saddr"), "==", "127.0.0.0/8"), match(iifname, "!=", "lo"), drop],
+    // Skip the remaining lookups for tunnel packets and for frames that only cross an overlay bridge.
+    [isUntracked, accept],
+    [bypassesBridge, drop],
+    [fromOthers, goTo("strangers")],
+    [...fromUnderlay, accept],
+    [isSpoofed, notrack],
+  ]),
+};
+
+/**
+ * Drops external packets that spoof a sandbox's source address. This must happen before conntrack, which
+ * would treat them as part of the sandbox's connections and send the host's ICMP errors to the sandbox.
+ */
+const strangers: nftables.ChainDefinition = {
+  rules: rules("inet", [
+    [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
+    // Exempt uplinked subnets: underlay machines share them, and their packets can arrive on any link.
+    [match(fib("saddr", "oifname"), "!=", set("uplinked")), drop],
+  ]),
+};
+
+/** The filter chains of the host table. */
+export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  [userChain]: { rules: [], kept: true },
+  raw,
+  strangers,
+  related,
+  input,
+  forward,
+  // If weft enabled forwarding, limit it to weft's networks. Bridges created since then belong to other
+  // container engines, so their traffic is allowed too.
+  "not-ours": {
+    rules: rules("inet", [
+      [match(meta("iifkind"), "==", "bridge"), match(iifname, "!=", set("guarded")), accept],
+      [goTo("to-others")],
+    ]),
+  },
+  "to-others": {
+    rules: rules("inet", [
+      [toOpenDockerBridge, jump("to-docker")],
+      [match(meta("oifkind"), "==", "bridge"), match(oifname, "!=", set("guarded")), accept],
+      [match(concat(iifname, meta("nfproto")), "in", set("routers")), accept],
+      [verdictMap(meta("nfproto"), "foreign")],
+      [accept],
+    ]),
+  },
+  // If weft hadn't enabled forwarding, Docker would have, and its default policy would drop these packets.
+  "to-docker": {
+    rules: rules("inet", [
+      [isEstablished, ret],
+      [isRelated, ret],
+      [isNat, ret],
+      [verdictMap(meta("nfproto"), "foreign")],
+    ]),
+  },
+  // Underlay machines can't use the host as a router either, but their replies to sandboxes are allowed.
+  neighbours: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
+  spoofed: { rules: rules("inet", [[...fromUnderlay, ret], [drop]]) },
+};
+
+/**
+ * NF_BR_PRI_FILTER_BRIDGED from linux/netfilter_bridge.h. Runs before br_netfilter (priority 0) hands packets
+ * to the IP hooks.
+ */
+export const beforeIp = -200;
+
+/** Also checks the link kind, since weft's link group includes VLAN subinterfaces as well as veths. */
+const fromSandbox = [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "veth")] as const;
+const isTagged = match(payload("ether type"), "==", ["vlan", "8021ad"]);
+
+/**
+ * The chains of {@link sandboxTable}. They mark packets from sandboxes and stop sandboxes from sending
+ * VLAN-tagged frames to the underlay.
+ */
+export const sandboxMarkChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  prerouting: {
+    hook: { type: "filter", hook: "prerouting", priority: beforeIp, policy: "accept" },
+    rules: rules("bridge", [[...fromSandbox, setMeta("mark", withBits(meta("mark"), sandboxMark))]]),
+  },
+  forward: {
+    hook: { type: "filter", hook: "forward", priority: beforeIp, policy: "accept" },
+    rules: rules("bridge", [
+      // Prevent VLAN hopping: on a trunk parent, a tagged frame would enter any VLAN the sandbox chose.
+      [...fromSandbox, isTagged, match(meta("oifgroup"), "!=", linkGroup), drop],
+      [...fromSandbox, isTagged, match(meta("oifkind"), "!=", "veth"), drop],
+      // The bridge has already allowed this port-to-port frame. Clear the mark so that the IP rules accept
+      // it.
+      [
+        match(masked(meta("mark"), sandboxMark), "==", sandboxMark),
+        setMeta("mark", withBits(meta("mark"), 0, sandboxMark)),
+      ],
+    ]),
+  },
+};

@@ -1,0 +1,107 @@
+import { z } from "zod";
+import type { Family } from "../../../core/index.ts";
+import { arrayOf, recordOf } from "../../../core/store/index.ts";
+import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
+import type { DriverNetwork } from "../contract.ts";
+import { element, protocolOf } from "./table.ts";
+
+/** The host's forwarding settings before weft enabled forwarding, stored in network records. */
+export const ForwardingState = recordOf({
+  forwardedBefore: recordOf({ 4: z.boolean(), 6: z.boolean() }),
+  /** Links that had `forwarding` enabled, including the `default` entry. Omitted if empty. */
+  forwardingLinks: recordOf({ 4: arrayOf(z.string()), 6: arrayOf(z.string()) }).optional(),
+  /** Links that had `force_forwarding` enabled (Linux 6.17). Omitted if empty. */
+  forcedLinks: arrayOf(z.string()).optional(),
+  /** The links that had an IPv6 default route from a router advertisement. */
+  advertisedLinks: arrayOf(z.string()),
+  /**
+   * Bridges already in use when weft enabled forwarding. They may carry the host's uplink, so weft doesn't
+   * forward for them. Bridges created later are assumed to belong to a container engine that needs
+   * forwarding.
+   */
+  guardedBridges: arrayOf(z.string()),
+  /** Sorted links whose MTU is too small for IPv6, so they have no IPv6 sysctls. Omitted if empty. */
+  smallLinks: arrayOf(z.string()).optional(),
+});
+export type ForwardingState = z.infer<typeof ForwardingState>;
+
+/** Whether the link's MTU is too small for IPv6, in which case it has no IPv6 sysctls. */
+export function isSmallLink({ smallLinks = [] }: Pick<ForwardingState, "smallLinks">, link: string): boolean {
+  return smallLinks.includes(link);
+}
+
+const forwardingKey: Readonly<Record<Family, string>> = {
+  4: "net/ipv4/ip_forward",
+  6: "net/ipv6/conf/all/forwarding",
+};
+
+/**
+ * Plans IP forwarding for a non-internal network. If forwarding was off before weft, also blocks forwarding
+ * of unrelated traffic.
+ */
+export function hostForwarding(network: DriverNetwork, answer: ForwardingState): KernelObject[] {
+  if (network.internal) return [];
+  const objects: KernelObject[] = [];
+  // Once forwarding is enabled, Linux ignores router advertisements and deletes the default routes learned
+  // from them, unless accept_ra is already 2.
+  for (const link of answer.advertisedLinks) {
+    if (isSmallLink(answer, link)) continue;
+    objects.push({
+      kind: "sysctl",
+      netns: hostNetns,
+      key: `net/ipv6/conf/${link}/accept_ra`,
+      value: "2",
+      link,
+    });
+  }
+  for (const family of familiesOf(network)) {
+    objects.push({
+      kind: "sysctl",
+      netns: hostNetns,
+      key: forwardingKey[family],
+      value: "1",
+      opensTraffic: true,
+    });
+    if (!answer.forwardedBefore[family])
+      objects.push(
+        element("foreign", [protocolOf[family]], { data: { verdict: "drop" } }),
+        ...forwardingByLink(family, answer),
+      );
+  }
+  if (familiesOf(network).some((family) => !answer.forwardedBefore[family]))
+    objects.push(...answer.guardedBridges.map((link) => element("guarded", [link])));
+  // Linux sets this to 0 when forwarding is enabled and to 1 when it is disabled. Include it in the plan so
+  // that the original value is saved and restored.
+  if (network.ipv4 && !answer.forwardedBefore[4])
+    objects.push({ kind: "sysctl", netns: hostNetns, key: "net/ipv4/conf/all/accept_redirects", value: "0" });
+  return objects;
+}
+
+/**
+ * Preserves per-link forwarding that was configured before weft. IPv4 forwards a packet if its ingress link
+ * has `forwarding` enabled; the IPv6 equivalent is `force_forwarding`.
+ *
+ * Toggling the global setting overwrites every link's value, so the plan includes the per-link sysctls and
+ * weft restores them after the global one.
+ */
+function forwardingByLink(family: Family, answer: ForwardingState): KernelObject[] {
+  const { forwardingLinks, forcedLinks = [] } = answer;
+  const kept = (forwardingLinks?.[family] ?? []).filter((one) => family === 4 || !isSmallLink(answer, one));
+  const routers = family === 4 ? kept.filter((name) => name !== "default") : forcedLinks;
+  return [
+    ...kept.map(
+      (name): KernelObject => ({
+        kind: "sysctl",
+        netns: hostNetns,
+        key: `net/ipv${family}/conf/${name}/forwarding`,
+        value: "1",
+        ...(name === "default" ? {} : { link: name }),
+      }),
+    ),
+    ...routers.map((link) => element("routers", [link, protocolOf[family]])),
+  ];
+}
+
+function familiesOf(network: DriverNetwork): Family[] {
+  return [...(network.ipv4 ? [4 as const] : []), ...(network.ipv6 ? [6 as const] : [])];
+}

@@ -1,0 +1,77 @@
+import { nftables } from "../../../linux/kernel/netlink/index.ts";
+import { fromUnderlay, isNat, toOthers, toOurs } from "./filter.ts";
+
+const {
+  accept,
+  concat,
+  dnat,
+  fib,
+  ret,
+  jump,
+  map,
+  masquerade,
+  match,
+  meta,
+  payload,
+  priorities,
+  rules,
+  set,
+  snat,
+} = nftables;
+
+const oifname = meta("oifname");
+
+const port = concat(meta("l4proto"), payload("th dport"));
+const onAddress = (family: "ip" | "ip6") =>
+  concat(payload(`${family} daddr`), meta("l4proto"), payload("th dport"));
+
+/**
+ * DNAT chains for published ports. Packets to ::1 or from link-local addresses are skipped, because replies
+ * would have no return path. They go to the socket that reserves the port instead.
+ */
+const portChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  published: {
+    rules: rules("inet", [
+      [match(payload("ip6 daddr"), "==", "::1"), ret],
+      [match(payload("ip6 saddr"), "==", "fe80::/10"), ret],
+      [match(concat(meta("iifname"), meta("l4proto"), payload("th dport")), "in", set("proxied")), ret],
+      [dnat("ip", map(onAddress("ip"), "ports4"))],
+      [match(meta("nfproto"), "==", "ipv4"), dnat("ip", map(port, "any4"))],
+      [dnat("ip6", map(onAddress("ip6"), "ports6"))],
+      [match(meta("nfproto"), "==", "ipv6"), dnat("ip6", map(port, "any6"))],
+    ]),
+  },
+  prerouting: {
+    hook: { type: "nat", hook: "prerouting", priority: priorities.dstnat, policy: "accept" },
+    rules: rules("inet", [[match(fib("daddr", "type"), "==", "local"), jump("published")]]),
+  },
+  output: {
+    hook: { type: "nat", hook: "output", priority: priorities.dstnat, policy: "accept" },
+    rules: rules("inet", [[match(fib("daddr", "type"), "==", "local"), jump("published")]]),
+  },
+};
+
+/** Source NAT for outbound traffic, and for packets whose replies would otherwise bypass the host. */
+const postrouting: nftables.ChainDefinition = {
+  hook: { type: "nat", hook: "postrouting", priority: priorities.srcnat, policy: "accept" },
+  rules: rules("inet", [
+    [toOurs, isNat, match(fib("saddr", "type"), "==", "local"), masquerade()],
+    [isNat, match(concat(oifname, payload("ip saddr")), "in", set("own4")), masquerade()],
+    [isNat, match(concat(oifname, payload("ip6 saddr")), "in", set("own6")), masquerade()],
+    // The target may also be on the client's network, and without SNAT it would reply directly.
+    [isNat, toOurs, match(payload("ip saddr"), "in", set("pools4")), masquerade()],
+    [isNat, toOurs, match(payload("ip6 saddr"), "in", set("pools6")), masquerade()],
+    // Forward packets from underlay machines without NAT.
+    [...fromUnderlay, toOthers, accept],
+    [toOthers, snat("ip", map(payload("ip saddr"), "snat4"), { data: "address" })],
+    [toOthers, snat("ip6", map(payload("ip6 saddr"), "snat6"), { data: "address" })],
+    [match(payload("ip saddr"), "in", set("masq4")), toOthers, masquerade()],
+    [match(payload("ip6 saddr"), "in", set("masq6")), toOthers, masquerade()],
+  ]),
+};
+
+/** The NAT chains: DNAT for published ports and SNAT for outbound traffic. */
+export const natChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  ...portChains,
+  postrouting,
+};

@@ -1,0 +1,13 @@
+import type { Wanted } from "../../../linux/reconciler/index.ts";
+import { element, hostTable } from "./table.ts";
+
+/** Lets traffic from weft's networks to these bridges bypass other firewalls' catch-all rules. */
+export function planUplinkBridges(bridges: readonly string[]): readonly Wanted[] {
+  // Include the table itself, since an overlay network only creates it while it has a local endpoint.
+  return [hostTable, ...bridges.map((bridge) => element("uplinks", [bridge]))].map((object) => ({ object }));
+}
+
+/** Blocks unpublished ports on Docker bridges that Docker's own firewall leaves unprotected. */
+export function planDockerBridges(bridges: readonly string[]): readonly Wanted[] {
+  return [hostTable, ...bridges.map((bridge) => element("dockers", [bridge]))].map((object) => ({ object }));
+}

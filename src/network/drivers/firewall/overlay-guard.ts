@@ -1,0 +1,374 @@
+import { type Family, familyOf, type IpAddress, type MacAddress } from "../../../core/index.ts";
+import {
+  bridgedMark,
+  elementOf,
+  hostNetns,
+  type KernelObject,
+  linkGroup,
+  type NftTableObject,
+  overlayTableName,
+  tunnelMark,
+  tunnelSourcePorts,
+} from "../../../linux/kernel/index.ts";
+import { nftables } from "../../../linux/kernel/netlink/index.ts";
+import { clusterPortSets, controlChains, etcdChains, fromBridgeToControl, toEtcd } from "./cluster-ports.ts";
+import { beforeIp, bypassesBridge, isSpoofed, isUntracked, notrack } from "./filter.ts";
+
+const {
+  accept,
+  ct,
+  drop,
+  goTo,
+  jump,
+  limit,
+  masked,
+  match,
+  meta,
+  payload,
+  payloadBits,
+  priorities,
+  rules,
+  set,
+  setMeta,
+  withBits,
+} = nftables;
+
+/** The cluster-wide UDP ports for VXLAN tunnels. */
+export interface TunnelPorts {
+  readonly clear: number;
+  /** Accepts only packets that IPsec has decrypted. */
+  readonly encrypted: number;
+}
+
+/** Derives the tunnel ports from the cluster's data path port. */
+export function tunnelPorts(port: number): TunnelPorts {
+  return { clear: port, encrypted: port + 1 };
+}
+
+const sets = {
+  /** The VTEP address of every node, including this one. */
+  nodes4: { key: ["ipv4_addr"] },
+  nodes6: { key: ["ipv6_addr"] },
+  /** The addresses of the other hosts that share a network with this host. */
+  peers4: { key: ["ipv4_addr"] },
+  peers6: { key: ["ipv6_addr"] },
+  /** Bridges of overlay networks. */
+  overlays: { key: ["ifname"] },
+  /** This host's MAC address on the overlay bridges. */
+  macs: { key: ["ether_addr"] },
+  ...clusterPortSets,
+  /** Bridges of internal overlay networks. */
+  internal: { key: ["ifname"] },
+} as const satisfies Readonly<Record<string, nftables.SetType>>;
+
+const element = elementOf(overlayTableName, sets);
+
+/** Matches packets received from a tunnel, or marked by a bridge before entering one. */
+export const isMarked = match(masked(meta("mark"), tunnelMark), "==", tunnelMark);
+/** Sets the mark that {@link isMarked} matches. */
+const addMark = setMeta("mark", withBits(meta("mark"), tunnelMark));
+/**
+ * Matches packets sent directly by a host process. An encapsulated packet keeps the inner packet's socket, so
+ * it is excluded by its mark. Sandbox sockets are in other namespaces and have no owner here.
+ */
+export const isFromHostProcess = [
+  match(meta("skuid"), ">=", 0),
+  match(masked(meta("mark"), tunnelMark), "==", 0),
+] as const;
+
+const fromPeerToNode = (header: "ip" | "ip6", family: Family) => [
+  match(payload(`${header} saddr`), "in", set(`peers${family}`)),
+  match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
+  match(payload("udp sport"), "==", tunnelSourcePorts),
+];
+
+/** Matches a VXLAN header with a nonzero VNI, regardless of protocol and port (RFC 7348 §5). */
+const hasVxlanHeader = [
+  match(payloadBits("transport", 64, 32), "==", 0x0800_0000),
+  match(payloadBits("transport", 96, 24), "!=", 0),
+  match(payloadBits("transport", 120, 8), "==", 0),
+] as const;
+
+const betweenNodes = (header: "ip" | "ip6", family: Family) => [
+  match(payload(`${header} saddr`), "in", set(`nodes${family}`)),
+  match(payload(`${header} daddr`), "in", set(`nodes${family}`)),
+];
+
+/** The VNI reserved for node-to-node probes. */
+export const probeVni = 2 ** 24 - 1;
+/** Matches VXLAN packets that carry the probe VNI. */
+export const hasProbeVni = match(payloadBits("transport", 96, 24), "==", probeVni);
+
+/**
+ * Matches a probe, which any node may send. The size is capped at an encapsulated TCP SYN, so if the kernel
+ * segments the packet, a second segment is too short to hold an IP header.
+ */
+const isProbe = (header: "ip" | "ip6", family: Family) => [
+  ...betweenNodes(header, family),
+  match(payload("udp sport"), "==", tunnelSourcePorts),
+  hasProbeVni,
+  match(meta("length"), "<=", family === 4 ? 110 : 130),
+  limit(probesPerSecond, 1, probesPerSecond),
+];
+/** Rate-limited because the daemon has to process every probe. */
+const probesPerSecond = 2000;
+
+/** Just before defragmentation (NF_IP_PRI_CONNTRACK_DEFRAG in linux/netfilter_ipv4.h). */
+export const beforeReassembly = -401;
+
+/** Chains that filter packets sent to the tunnel ports. Other traffic skips them. */
+const tunnelChains: Readonly<Record<string, nftables.ChainDefinition>> = {
+  arriving: {
+    rules: rules("inet", [
+      [match(payload("ip saddr"), "in", set("nodes4")), goTo("from-node")],
+      [match(payload("ip6 saddr"), "in", set("nodes6")), goTo("from-node")],
+    ]),
+  },
+  "from-node": {
+    rules: rules("inet", [
+      // A container on any bridge, including another engine's, can spoof a node's address.
+      [match(meta("iifkind"), "==", "bridge"), isSpoofed, drop],
+      // The inner packet inherits the mark. Skipping conntrack stops NAT from redirecting it to a sandbox.
+      [addMark, notrack, accept],
+    ]),
+  },
+  // The tunnel listens on every host address, but other hosts only guard traffic to the VTEP. Tracked packets
+  // are rejected because NAT redirected them from another port or address.
+  receiving: {
+    rules: rules("inet", [
+      [isUntracked, ...fromPeerToNode("ip", 4), accept],
+      // An extension header can hide the UDP header from the sending host's rules; see the `forward` chain.
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...fromPeerToNode("ip6", 6), accept],
+      [isUntracked, ...isProbe("ip", 4), accept],
+      [isUntracked, match(payload("ip6 nexthdr"), "==", "udp"), ...isProbe("ip6", 6), accept],
+      [drop],
+    ]),
+  },
+  // A node may route third-party VXLAN traffic between other nodes.
+  "forwarded-vxlan": {
+    rules: rules("inet", [
+      [match(payload("ip saddr"), "in", set("nodes4")), accept],
+      [match(payload("ip6 saddr"), "in", set("nodes6")), accept],
+      [goTo("no-tunnel")],
+    ]),
+  },
+  // These packets would arrive from this host's address and be indistinguishable from real tunnel traffic.
+  "no-tunnel": {
+    rules: rules("inet", [
+      [match(payload("ip daddr"), "in", set("nodes4")), drop],
+      [match(payload("ip6 daddr"), "in", set("nodes6")), drop],
+    ]),
+  },
+};
+
+/**
+ * Drops IPv6 packets that would become tunnel packets if two adjacent bytes of the IPv6 header were
+ * overwritten. Matches on raw offsets because Next Header itself can change. Offsets are in bits (RFC 8200 §3
+ * and §4.5, RFC 7348 §5).
+ */
+function nearVxlanChain({ clear, encrypted }: TunnelPorts): nftables.ChainDefinition {
+  const afterHeader = (offset: number, length: number) => payloadBits("network", 320 + offset, length);
+  const ports = { from: clear, to: encrypted };
+  return {
+    rules: rules("inet", [
+      // A VXLAN datagram, regardless of Next Header and destination address.
+      [match(afterHeader(16, 16), "==", ports), match(afterHeader(64, 32), "==", 0x0800_0000), drop],
+      // The first fragment of a VXLAN datagram. The receiver strips the fragment header before its rules run.
+      [
+        match(afterHeader(80, 16), "==", ports),
+        match(afterHeader(0, 8), "==", 17),
+        match(afterHeader(16, 16), "<", 8),
+        drop,
+      ],
+    ]),
+  };
+}
+
+/** Returns a base filter chain with an accept policy. */
+export function filterChain(
+  hook: nftables.ChainHook["hook"],
+  priority: number,
+  clauses: readonly (readonly nftables.Clause[])[],
+): nftables.ChainDefinition {
+  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
+}
+
+/**
+ * VXLAN is unauthenticated, so this table lets only cluster hosts' tunnels send to the tunnel ports. It never
+ * trusts the VNI, because the kernel may segment a packet after filtering and each segment can carry a
+ * different one.
+ *
+ * These rules run on every packet between hosts, so they are kept to a minimum. VXLAN packets skip conntrack,
+ * which would cost more than all the rules combined.
+ */
+function guardTable({ clear, encrypted }: TunnelPorts): NftTableObject {
+  const toTunnel = match(payload("udp dport"), "==", { from: clear, to: encrypted });
+  const chains = {
+    // A reassembled packet takes the ingress interface of its last fragment, so check each fragment.
+    fragments: filterChain("prerouting", beforeReassembly, [
+      [match(meta("iifkind"), "==", "bridge"), goTo("from-bridge")],
+      [bypassesBridge, drop],
+      // A tunnel that isn't attached to a bridge would deliver its frames to the host's IP stack.
+      [match(meta("iifgroup"), "==", linkGroup), match(meta("iifkind"), "==", "vxlan"), drop],
+    ]),
+    "from-bridge": {
+      rules: rules("inet", [
+        [...betweenNodes("ip", 4), isSpoofed, drop],
+        [...betweenNodes("ip6", 6), isSpoofed, drop],
+      ]),
+    },
+    // Must run before the host table's `raw` chain, which accepts untracked packets.
+    raw: filterChain("prerouting", priorities.raw - 1, [
+      [toTunnel, jump("arriving")],
+      // With br_netfilter, a bridged reply could match one of the host's earlier connections and be NATed
+      // accordingly.
+      [
+        match(meta("iifname"), "in", set("overlays")),
+        match(payload("ether daddr"), "!=", set("macs")),
+        notrack,
+      ],
+    ]),
+    input: filterChain("input", priorities.filter - 2, [
+      [toTunnel, goTo("receiving")],
+      [...fromBridgeToControl, jump("to-control")],
+      // Containers on an internal overlay may only ping their host and reply to it.
+      [
+        match(meta("iifname"), "in", set("internal")),
+        match(ct("state"), "lacks", "established"),
+        match(meta("l4proto"), "!=", ["icmp", "icmpv6"]),
+        drop,
+      ],
+      [...toEtcd, goTo("to-own-etcd")],
+      // Frames sent to a bridge port's MAC are untracked, so they never match `ct state new`.
+      [isUntracked, match(payload("tcp dport"), "in", set("etcd")), goTo("to-own-etcd")],
+    ]),
+    forward: filterChain("forward", priorities.filter - 2, [
+      [...fromBridgeToControl, jump("forwarded-control")],
+      // Sandboxes on other hosts cannot use this host as a router.
+      [
+        match(masked(meta("mark"), tunnelMark | bridgedMark), "==", tunnelMark),
+        match(ct("state"), "has", "new"),
+        drop,
+      ],
+      // A bridge also delivers frames sent to a port's MAC to the host, which would route them without NAT.
+      [
+        isUntracked,
+        match(meta("oifname"), "!=", set("overlays")),
+        match(meta("iifname"), "in", set("overlays")),
+        drop,
+      ],
+      // With NET_RAW, a container controls where checksum offload writes (PACKET_VNET_HDR in packet(7)), so
+      // it can overwrite two bytes after filtering. IPv6 has no header checksum to catch this.
+      [match(meta("nfproto"), "==", "ipv6"), match(ct("state"), "lacks", "untracked"), jump("nearly-tunnel")],
+      // A two-byte overwrite can change the protocol, the port or the VXLAN header, but only one of them.
+      [match(ct("state"), "lacks", "untracked"), ...hasVxlanHeader, goTo("forwarded-vxlan")],
+    ]),
+    output: filterChain("output", priorities.raw, [[toTunnel, notrack]]),
+    // DNAT is complete at this point. Only tracked packets can be masqueraded as this host, so untracked
+    // traffic between other nodes is still forwarded.
+    postrouting: filterChain("postrouting", priorities.srcnat - 1, [
+      [toTunnel, match(ct("state"), "lacks", "untracked"), goTo("no-tunnel")],
+      [...isFromHostProcess, toTunnel, goTo("no-tunnel")],
+      [...toEtcd, goTo("to-other-etcd")],
+    ]),
+    "nearly-tunnel": nearVxlanChain({ clear, encrypted }),
+    ...tunnelChains,
+    ...etcdChains,
+    ...controlChains,
+  };
+  return {
+    kind: "nft-table",
+    netns: hostNetns,
+    definition: { family: "inet", table: overlayTableName, sets, chains },
+  };
+}
+
+/** Marks the host's own tunneled traffic so that {@link guardTable} doesn't treat it as forged. */
+const hostMarkTable: NftTableObject = {
+  kind: "nft-table",
+  netns: hostNetns,
+  definition: {
+    family: "bridge",
+    table: overlayTableName,
+    sets: {},
+    chains: {
+      output: {
+        hook: { type: "filter", hook: "output", priority: beforeIp, policy: "accept" },
+        rules: rules("bridge", [
+          [match(meta("oifgroup"), "==", linkGroup), match(meta("oifkind"), "==", "vxlan"), addMark],
+        ]),
+      },
+    },
+  },
+};
+
+/** The cluster's VTEPs and protected ports, as known to this host. */
+export interface TunnelEnds {
+  /** The cluster's data path port; see {@link tunnelPorts}. */
+  readonly port: number;
+  /** This host's VTEP address. */
+  readonly own: IpAddress;
+  /** The VTEP address of every node, including `own` and nodes with no networks. */
+  readonly all: readonly IpAddress[];
+  /** Set if this host runs an etcd member that needs protecting. */
+  readonly etcd?: EtcdPeers | undefined;
+  /** Control-plane ports that containers can't reach, and the nodes' non-VTEP addresses. */
+  readonly control?: { readonly ports: readonly number[]; readonly addresses: readonly IpAddress[] };
+}
+
+/** The hosts allowed to connect to a manager's etcd. */
+export interface EtcdPeers {
+  /** The TCP port of etcd on all managers. */
+  readonly port: number;
+  /** The addresses of the other managers. */
+  readonly managers: readonly IpAddress[];
+}
+
+/**
+ * Plans the rules that keep external hosts out of the cluster's overlay networks. Needed even on a host with
+ * no networks, because other nodes trust its address. They don't stop a machine that can spoof a node's
+ * address.
+ */
+export function nodeGuardObjects(ends: TunnelEnds, uplinks: readonly string[]): readonly KernelObject[] {
+  const { port, all, etcd, control } = ends;
+  const nodes = [...new Set(all)].map((vtep) => element(`nodes${familyOf(vtep)}`, [vtep]));
+  const managers = [...new Set(etcd?.managers)].map((one) => element(`managers${familyOf(one)}`, [one]));
+  const etcdPort = etcd === undefined ? [] : [element("etcd", [etcd.port])];
+  const hosts = new Set([...all, ...(control?.addresses ?? [])]);
+  const closed = [
+    ...uplinks.map((bridge) => element("uplinks", [bridge])),
+    ...[...hosts].map((one) => element(`hosts${familyOf(one)}`, [one])),
+    ...(control?.ports ?? []).map((one) => element("control", [one])),
+  ];
+  return [guardTable(tunnelPorts(port)), ...closed, ...nodes, ...managers, ...etcdPort];
+}
+
+/** An overlay network on this host. */
+export interface GuardedNetwork {
+  readonly bridge: string;
+  readonly mac: MacAddress;
+  /** The cluster's data path port. */
+  readonly port: number;
+}
+
+/** Plans an overlay network's guard entries. Includes the table, so no tunnel is ever unprotected. */
+export function networkGuardObjects({ bridge, mac, port }: GuardedNetwork): readonly KernelObject[] {
+  return [
+    guardTable(tunnelPorts(port)),
+    hostMarkTable,
+    element("overlays", [bridge]),
+    element("macs", [mac]),
+  ];
+}
+
+/** Returns the set element that blocks an internal overlay's containers from connecting to the host. */
+export const blockHostAccess = (bridge: string): KernelObject => element("internal", [bridge]);
+
+/**
+ * Returns the set element that accepts overlay traffic from the node at `vtep`. Nodes that haven't announced
+ * an endpoint don't get one: they may have been offline since this host joined, in which case their own guard
+ * doesn't cover it.
+ */
+export function allowedPeer(vtep: IpAddress): KernelObject {
+  return element(`peers${familyOf(vtep)}`, [vtep]);
+}

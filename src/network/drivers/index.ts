@@ -1,0 +1,58 @@
+// Network drivers and their shared firewall. They translate records into kernel objects.
+// Start with contract.ts, then bridge/plan.ts.
+// May import: network/ipam, network/load-balancer, network/plugin-client, network/policy-rules,
+// network/ports, linux/facts, linux/kernel, linux/reconciler, core, core/store.
+
+export { type Announcement, announced, announcedEntry, announcementType } from "./announcement.ts";
+export { BridgeDriver } from "./bridge/bridge-driver.ts";
+export type { BridgeFacts } from "./bridge/facts.ts";
+export { bridgeOption } from "./bridge/options.ts";
+export { hostLinkName } from "./bridge/plan.ts";
+export * from "./contract.ts";
+export { connectionLimitObjects, type TrafficSource } from "./firewall/connection-limit.ts";
+export { dockerGatewayBridge } from "./firewall/filter.ts";
+export { droppedFloods, floodLimit, floodTtlMinutes } from "./firewall/flood-limit.ts";
+export { planDockerBridges, planUplinkBridges } from "./firewall/other-bridges.ts";
+export {
+  type EtcdPeers,
+  probeVni,
+  type TunnelEnds,
+  type TunnelPorts,
+  tunnelPorts,
+} from "./firewall/overlay-guard.ts";
+export { reservedPort } from "./firewall/published-ports.ts";
+export { probePort } from "./firewall/wireguard-guard.ts";
+export { ImperativeDriver } from "./imperative-driver.ts";
+export { IpvlanDriver } from "./ipvlan/ipvlan-driver.ts";
+export { type DriverKit, driverKit } from "./kit.ts";
+export { MacvlanDriver } from "./macvlan/macvlan-driver.ts";
+export { NativeDriver } from "./native-driver.ts";
+export { HostDriver, NullDriver } from "./null-driver.ts";
+export { conflictProbeOption, probesForConflicts, rejectMultipleSubnets } from "./options.ts";
+export type { EncryptingHost, EncryptionConfig } from "./overlay/encryption.ts";
+export type { OverlayFacts, OverlayNode } from "./overlay/facts.ts";
+export {
+  checkOverlayMtu,
+  checkOverlayOptions,
+  isEncrypted,
+  isLan,
+  mtuProblem,
+  overlayOption,
+  vniOf,
+} from "./overlay/options.ts";
+export { OverlayDriver } from "./overlay/overlay-driver.ts";
+export { tunnelName } from "./overlay/plan.ts";
+export {
+  directPath,
+  maxWireguardNodes,
+  nodeBlock,
+  type PeerPath,
+  probeBlocks,
+  type Relay,
+  relayBlocks,
+  tunnelAddress,
+  type WireguardConfig,
+} from "./overlay/wireguard.ts";
+export type { ParentFacts, ParentState, ParentUse, ParentUser } from "./parent/index.ts";
+export { RemoteDriver } from "./remote/remote-driver.ts";
+export { DriverState, JoinResult, RemoteEndpoint, type StaticRoute, TableEntry } from "./results.ts";

@@ -1,0 +1,16 @@
+import { parseAddress, parseMac, WeftError } from "../../core/index.ts";
+import { floodMac, hostNetns } from "../../linux/kernel/index.ts";
+import { ImperativeDriver } from "./imperative-driver.ts";
+import { NativeDriver } from "./native-driver.ts";
+
+/** The API passed to driver modules. They can't import weft, as its native code can only load once. */
+export const driverKit = {
+  NativeDriver,
+  ImperativeDriver,
+  WeftError,
+  hostNetns,
+  floodMac,
+  parseAddress,
+  parseMac,
+} as const;
+export type DriverKit = typeof driverKit;

@@ -1,0 +1,258 @@
+import {
+  addressPart,
+  contains,
+  deepEqual,
+  familyOf,
+  type Id,
+  type InterfaceAddress,
+  type IpAddress,
+  ipv4FromMac,
+  isIpv4,
+  isNodeMac,
+  type MacAddress,
+  macFromIpv4,
+  macFromIpv6,
+  nodeMac,
+  WeftError,
+} from "../../../core/index.ts";
+import type { Wanted } from "../../../linux/reconciler/index.ts";
+import { BridgeDriver } from "../bridge/bridge-driver.ts";
+import { type BridgeFacts, readForwarding } from "../bridge/facts.ts";
+import { hostLinkName } from "../bridge/plan.ts";
+import type {
+  AddressingNeeds,
+  DriverBridging,
+  DriverCapabilities,
+  DriverCluster,
+  DriverEndpoint,
+  DriverJoin,
+  DriverNetwork,
+  DriverPorts,
+  EndpointResult,
+  HostPart,
+} from "../contract.ts";
+import { closedPort } from "../firewall/closed-overlays.ts";
+import { nodeGuardObjects } from "../firewall/overlay-guard.ts";
+import { routeLocalnet } from "../firewall/published-ports.ts";
+import { NativeDriver } from "../native-driver.ts";
+import { rejectMultipleSubnets } from "../options.ts";
+import { requireFeature } from "../parent/index.ts";
+import type { JoinResult } from "../results.ts";
+import { planEncryption } from "./encryption.ts";
+import { type OverlayFacts, type OverlayState, overlayStateOf } from "./facts.ts";
+import { checkOverlayOptions, isClosed, isEncrypted } from "./options.ts";
+import { asBridgeNetwork, planRemote, planTunnel } from "./plan.ts";
+import { planPortHolders } from "./port-holders.ts";
+import { planWireguard } from "./wireguard.ts";
+
+/**
+ * The overlay driver. An overlay is a bridge network that spans hosts: each host has a bridge with a VXLAN
+ * link attached, and the host's address on the network is its sandboxes' gateway.
+ *
+ * Every host has a record of every overlay network, but needs the bridge only for local endpoints. The bridge
+ * and tunnel are therefore part of each endpoint's plan, so they are created with the first endpoint and
+ * removed with the last.
+ */
+export class OverlayDriver extends NativeDriver {
+  readonly name = "overlay";
+  readonly capabilities: DriverCapabilities = {
+    scope: "global",
+    needsAddresses: true,
+    single: false,
+    names: true,
+    forwards: true,
+    hostNetns: false,
+    imperative: false,
+  };
+  readonly ports: DriverPorts = {
+    publishing: (network) => this.#bridge.ports.publishing(bridged(network)),
+    plan: (network, publication) => this.#bridge.ports.plan(bridged(network), publication),
+  };
+  readonly bridging: DriverBridging = {
+    bridgeOf: (network) => {
+      const { bridge, node } = overlayStateOf(network);
+      return { name: bridge, nodeMac: nodeMac(node.number) };
+    },
+    portOf: hostLinkName,
+  };
+  readonly cluster: DriverCluster = {
+    planRemoteEndpoint: planRemote,
+    isClosed,
+    enterMesh: (network) => this.#joinHost(network, network.id),
+    leaveMesh: (network) => this.#facts.leaveNetwork(network, network.id),
+    planMesh: (network, hostAddresses) => [
+      ...this.#sharedPlan(network, hostAddresses),
+      { object: routeLocalnet(overlayStateOf(network).bridge) },
+    ],
+    planHost: (part) => this.#planHost(part),
+  };
+  readonly #bridge: BridgeDriver;
+  readonly #host: BridgeFacts;
+  readonly #facts: OverlayFacts;
+  /** Cached bridge and tunnel plans, keyed by network and then by this host's addresses on it. */
+  readonly #sharedPlans = new WeakMap<DriverNetwork, Map<string, readonly Wanted[]>>();
+
+  constructor(host: BridgeFacts, facts: OverlayFacts) {
+    super();
+    this.#bridge = new BridgeDriver(host);
+    this.#host = host;
+    this.#facts = facts;
+  }
+
+  checkNetwork(network: Pick<DriverNetwork, "options" | "ipv4" | "ipv6" | "internal">): AddressingNeeds {
+    checkOverlayOptions(network, this.#facts.node());
+    return { skipGateway: [4, 6] }; // each host is its own gateway
+  }
+
+  /** Throws FEATURE_MISSING or any {@link BridgeDriver.createNetwork} error. */
+  override async createNetwork(
+    network: Omit<DriverNetwork, "answer">,
+    others: readonly DriverNetwork[],
+  ): Promise<OverlayState> {
+    rejectMultipleSubnets(this.name, network);
+    for (const feature of ["vxlan", "nftables bridge"] as const)
+      requireFeature(feature, "an overlay network", this.#host.parents);
+    if (isEncrypted(network)) requireFeature("ESP", "an encrypted network", this.#host.parents);
+    const node = this.#facts.node();
+    const answer = await this.#bridge.createNetwork(asBridgeNetwork(network, node), others);
+    return { ...answer, mac: nodeMac(node.number), node };
+  }
+
+  /** Refreshes the node info, and also the host's forwarding settings until the bridge is created. */
+  refreshState(network: DriverNetwork): OverlayState | undefined {
+    const previous = overlayStateOf(network);
+    const node = this.#facts.node();
+    const hasBridge = this.#host.linkKind(previous.bridge) !== undefined;
+    const forwarding = hasBridge ? previous : this.#refreshForwarding(network, previous);
+    const own = { mac: nodeMac(node.number), node };
+    const answer = { ...forwarding, ...own };
+    const refreshed = this.#bridge.refreshState(asBridgeNetwork({ ...network, answer }, node));
+    const current = { ...(refreshed ?? answer), ...own };
+    return deepEqual(current, previous) ? undefined : current;
+  }
+
+  /** See {@link createEndpoint}. */
+  assignsMac(): boolean {
+    return true;
+  }
+
+  /**
+   * Derives the MAC from the IP address, so that neighbor caches stay valid when another endpoint reuses the
+   * IP. Throws INVALID_MAC.
+   */
+  override async createEndpoint(
+    network: DriverNetwork,
+    { addresses, macAddress }: DriverEndpoint,
+  ): Promise<EndpointResult> {
+    const [first] = addresses.map(addressPart).sort((a, b) => familyOf(a) - familyOf(b));
+    if (macAddress !== undefined) rejectReservedMac(macAddress, network, first);
+    if (macAddress !== undefined || first === undefined) return {};
+    return { macAddress: isIpv4(first) ? macFromIpv4(first) : macFromIpv6(first) };
+  }
+
+  /** For the first local endpoint, throws POOL_OVERLAP if the network would shadow a host subnet. */
+  override async join(network: DriverNetwork, endpoint: DriverEndpoint): Promise<JoinResult> {
+    const hostAddresses = await this.#joinHost(network, endpoint.id);
+    return { ...(await this.#bridge.join(bridged(network, hostAddresses), endpoint)), hostAddresses };
+  }
+
+  override async leave(network: DriverNetwork, { id }: DriverEndpoint): Promise<void> {
+    this.#facts.leaveNetwork(network, id);
+  }
+
+  override endpointInfo(network: DriverNetwork, endpoint: DriverEndpoint) {
+    return this.#bridge.endpointInfo(network, endpoint);
+  }
+
+  planNetwork(): readonly Wanted[] {
+    return [];
+  }
+
+  planEndpoint(
+    network: DriverNetwork,
+    endpoint: DriverEndpoint,
+    join: DriverJoin,
+    { hostAddresses = [] }: JoinResult,
+  ): readonly Wanted[] {
+    const isolation = isClosed(network)
+      ? closedPort(hostLinkName(endpoint.id), endpoint.addresses.map(addressPart))
+      : [];
+    return [
+      ...this.#sharedPlan(network, hostAddresses),
+      ...isolation.map((object) => ({ object })),
+      ...this.#bridge.planEndpoint(bridged(network), endpoint, join),
+    ];
+  }
+
+  /** All nodes install the guard and reserve the tunnel ports. Only encrypted networks need keys. */
+  #planHost(part: HostPart): readonly Wanted[] {
+    if (part === "encryption") {
+      const encryption = this.#facts.encryption();
+      return encryption === undefined ? [] : planEncryption(encryption).map((object) => ({ object }));
+    }
+    if (part === "wireguard") {
+      const wireguard = this.#facts.wireguard();
+      return wireguard === undefined ? [] : planWireguard(wireguard).map((object) => ({ object }));
+    }
+    const ends = this.#facts.tunnelEnds();
+    if (ends === undefined) return [];
+    const objects =
+      part === "guard" ? nodeGuardObjects(ends, this.#host.uplinkBridges()) : planPortHolders(ends);
+    return objects.map((object) => ({ object }));
+  }
+
+  /** Returns this host's addresses on a network. `user` is the endpoint or network ID that needs them. */
+  async #joinHost(network: DriverNetwork, user: Id): Promise<readonly InterfaceAddress[]> {
+    const hostAddresses = await this.#facts.joinNetwork(network, user);
+    const { bridge } = overlayStateOf(network);
+    if (this.#host.linkKind(bridge) === undefined)
+      this.#bridge.checkHostSubnets(bridged(network, hostAddresses), bridge, { isOverlay: true });
+    return hostAddresses;
+  }
+
+  /**
+   * Merges in the host's current forwarding settings. Previously recorded settings are kept, because early in
+   * boot the host may not have enabled forwarding or received a router advertisement yet.
+   */
+  #refreshForwarding(network: DriverNetwork, previous: OverlayState): OverlayState {
+    const { forwardingLinks: _links, forcedLinks: _forced, ...rest } = previous;
+    const { forwardedBefore: current, advertisedLinks, ...links } = readForwarding(network, this.#host);
+    const before = previous.forwardedBefore;
+    const remaining = previous.advertisedLinks.filter((link) => this.#host.linkKind(link) !== undefined);
+    return {
+      ...rest,
+      ...links,
+      forwardedBefore: { 4: before[4] || current[4], 6: before[6] || current[6] },
+      advertisedLinks: [...new Set([...remaining, ...advertisedLinks])],
+    };
+  }
+
+  /** Returns the bridge and tunnel objects shared by the network's local endpoints. Memoized. */
+  #sharedPlan(network: DriverNetwork, hostAddresses: readonly InterfaceAddress[]): readonly Wanted[] {
+    const parts = this.#sharedPlans.get(network) ?? new Map<string, readonly Wanted[]>();
+    this.#sharedPlans.set(network, parts);
+    const key = hostAddresses.join(" ");
+    const part = parts.get(key) ?? [
+      ...this.#bridge.planNetwork(bridged(network, hostAddresses)),
+      ...planTunnel(network, hostAddresses),
+    ];
+    parts.set(key, part);
+    return part;
+  }
+}
+
+/** Rejects a MAC reserved for a node or another endpoint, since other hosts would ignore it. */
+function rejectReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAddress | undefined): void {
+  const origin = ipv4FromMac(mac);
+  const isDerived =
+    origin !== undefined && origin !== own && pools.some(({ pool }) => contains(pool, origin));
+  if (!isNodeMac(mac) && !isDerived) return;
+  throw new WeftError(
+    "INVALID_MAC",
+    `invalid MAC address ${mac}: this overlay network keeps it for ${isDerived ? `the container with the address ${origin}` : "a node"}: choose another one`,
+  );
+}
+
+function bridged(network: DriverNetwork, hostAddresses?: readonly InterfaceAddress[]): DriverNetwork {
+  return asBridgeNetwork(network, overlayStateOf(network).node, hostAddresses);
+}

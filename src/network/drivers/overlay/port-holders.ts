@@ -1,0 +1,26 @@
+import { hostNetns, type KernelObject } from "../../../linux/kernel/index.ts";
+import { type TunnelEnds, tunnelPorts } from "../firewall/overlay-guard.ts";
+
+/** Never assigned to a network. */
+const unusedVni = 0;
+
+/**
+ * Reserves each tunnel port with a placeholder VXLAN link. Otherwise any user could bind the port while the
+ * host has no tunnels and prevent them from coming up. The kernel keeps these sockets open while the daemon
+ * is down and shares them with the real tunnels.
+ */
+export function planPortHolders({ port, own }: TunnelEnds): readonly KernelObject[] {
+  return Object.values(tunnelPorts(port)).flatMap((held: number): readonly KernelObject[] => {
+    const name = `weft-udp${held}`;
+    return [
+      {
+        kind: "link",
+        netns: hostNetns,
+        name,
+        spec: { type: "vxlan", vni: unusedVni, local: own, port: held },
+        alias: "weft holds this port for overlay networks",
+      },
+      { kind: "up", netns: hostNetns, link: name },
+    ];
+  });
+}

@@ -1,0 +1,143 @@
+import { minMtu, WeftError } from "../../../core/index.ts";
+import type { HostLink } from "../../../linux/facts/index.ts";
+import type { DriverNetwork } from "../contract.ts";
+import { belowIpv6Mtu } from "../ipv6-sysctls.ts";
+import type { ParentFacts, ParentRequest, ParentState, ParentUse, ParentUser } from "./parent.ts";
+
+/** Maps each link kind that receives its parent's frames to the driver that implements it. */
+const familyOfKind: Readonly<Record<string, "macvlan" | "ipvlan">> = {
+  macvlan: "macvlan",
+  macvtap: "macvlan",
+  ipvlan: "ipvlan",
+  ipvtap: "ipvlan",
+};
+
+/**
+ * Throws PARENT_IN_USE if another network or other software makes conflicting use of the link.
+ *
+ * A link has a single rx_handler (netdev_rx_handler_register in net/core/dev.c), so it can serve macvlans,
+ * ipvlans or a bridge, but not a mix. A passthru macvlan takes all frames. All ipvlans on a link share one
+ * mode and flag (drivers/net/ipvlan/ipvlan_main.c), so adding a different one would change the rest.
+ */
+export function checkParentFree(
+  link: HostLink | string,
+  { use, spec }: Pick<ParentRequest, "use" | "spec">,
+  facts: ParentFacts,
+): void {
+  const name = typeof link === "string" ? link : link.name;
+  const user = facts.users().find((one) => one.parent.link === name && !canShareParent(one.use, use));
+  if (user !== undefined)
+    throw new WeftError(
+      "PARENT_IN_USE",
+      `network ${user.network} is already using parent interface ${name}${conflictReason(user, use)}`,
+    );
+  if (typeof link !== "string") checkForeignUse(link, { use, spec }, facts);
+}
+
+function canShareParent(existing: ParentUse, requested: ParentUse): boolean {
+  return existing === "macvlan" && requested === "macvlan";
+}
+
+function conflictReason({ use }: ParentUser, requested: ParentUse): string {
+  if (use === requested) return `: an interface can serve only one ${requested} network`;
+  if (requested === "macvlan passthru") return ": mode passthru needs the interface for itself";
+  if (use === "macvlan passthru") return " in mode passthru, which excludes other networks";
+  return ` (${use}): it cannot serve ${requested} at the same time`;
+}
+
+/** Throws PARENT_IN_USE on a conflict with a non-weft link. Only checks the host namespace. */
+export function checkForeignUse(
+  link: HostLink,
+  { use, spec }: Pick<ParentRequest, "use" | "spec">,
+  facts: Pick<ParentFacts, "link" | "linksOn">,
+): void {
+  const master = link.master === undefined ? undefined : facts.link(link.master);
+  // A VRF doesn't consume its members' frames, but a link has only one master, so bridging it would remove it
+  // from the VRF.
+  if (link.master !== undefined && (master?.kind !== "vrf" || use === "bridge port")) {
+    const reason =
+      master?.kind === "vrf"
+        ? `is a member of VRF ${link.master}, which it would leave: remove it from the VRF first`
+        : `is a port of ${link.master}, which gets its frames: use ${link.master} as parent, or remove the port first`;
+    throw new WeftError("PARENT_IN_USE", `parent interface ${link.name} ${reason}`);
+  }
+  for (const other of facts.linksOn(link.name)) {
+    const conflict = conflictWith(other, use, spec);
+    if (conflict !== undefined)
+      throw new WeftError(
+        "PARENT_IN_USE",
+        `parent interface ${link.name} has ${other.name} on it, ${conflict}`,
+      );
+  }
+}
+
+/** Explains why an existing child link conflicts with `use`, or returns undefined if it doesn't. */
+function conflictWith(
+  { kind, onParent }: HostLink,
+  use: ParentUse,
+  spec: ParentRequest["spec"],
+): string | undefined {
+  const family = familyOfKind[kind];
+  if (family === undefined) return undefined;
+  if (family !== use) return `of kind ${kind}: it cannot serve ${use} at the same time`;
+  if (family === "macvlan" && onParent?.mode === "passthru")
+    return "in mode passthru, which excludes other networks";
+  if (spec?.type !== "ipvlan" || (onParent?.mode === spec.mode && onParent.flag === spec.flag))
+    return undefined;
+  const { mode = "unknown", flag = "unknown" } = onParent ?? {};
+  return (
+    `of kind ${kind}, mode ${mode} and flag ${flag}: all ipvlans of a parent have one mode and flag, ` +
+    `so it would be changed to ${spec.mode} and ${spec.flag}`
+  );
+}
+
+/**
+ * Throws PARENT_HAS_ADDRESSES if the host has addresses on a link that a network would take over, since they
+ * would become unreachable. `alternative` completes the message "remove them first and …".
+ */
+export function checkNoAddresses(
+  parent: string,
+  alternative: string,
+  facts: Pick<ParentFacts, "addressesOn">,
+): void {
+  const addresses = facts.addressesOn(parent);
+  if (addresses.length === 0) return;
+  throw new WeftError(
+    "PARENT_HAS_ADDRESSES",
+    `parent interface ${parent} has addresses of its own, which the host would lose: ${addresses.join(", ")}: ` +
+      `remove them first and ${alternative}`,
+  );
+}
+
+/** Throws INVALID_OPTION if `mtu` exceeds the parent's, or the parent's is too small for IPv6. */
+export function checkParentMtu(
+  network: Pick<DriverNetwork, "ipv6">,
+  { mtu }: { readonly mtu: number | undefined },
+  parent: Pick<ParentState, "link" | "mtu">,
+): void {
+  const { link, mtu: max } = parent;
+  if (mtu !== undefined && mtu > max) {
+    throw new WeftError(
+      "INVALID_OPTION",
+      `invalid MTU number: ${mtu}: parent interface ${link} has ${max}, and a link on it cannot have more`,
+    );
+  }
+  checkIpv6Mtu(network, parent);
+}
+
+/**
+ * Throws INVALID_OPTION if the network has IPv6 and the parent's MTU is too small for it. Also checked on
+ * join, because the parent's MTU may have been lowered since. A join doesn't recheck the configured MTU,
+ * which is simply capped at the parent's.
+ */
+export function checkIpv6Mtu(
+  { ipv6 }: Pick<DriverNetwork, "ipv6">,
+  { link, mtu }: Pick<ParentState, "link" | "mtu">,
+): void {
+  if (ipv6 && belowIpv6Mtu(mtu)) throw ipv6MtuError(`parent interface ${link}`, mtu);
+}
+
+/** Builds the INVALID_OPTION error for an MTU too small for IPv6. `link` is e.g. "bridge br0". */
+export function ipv6MtuError(link: string, mtu: number): WeftError {
+  return new WeftError("INVALID_OPTION", `${link} has an MTU of ${mtu}: IPv6 needs at least ${minMtu.ipv6}`);
+}

@@ -1,0 +1,94 @@
+import { z } from "zod";
+import type { InterfaceAddress } from "../../../core/index.ts";
+import { recordOf } from "../../../core/store/index.ts";
+import type { HostLink } from "../../../linux/facts/index.ts";
+import type { IpvlanSpec, MacvlanSpec } from "../../../linux/kernel/index.ts";
+
+/** The parent interface that a network requests through its `parent` option. */
+export interface ParentRequest {
+  /** The name of the driver, for error messages. */
+  readonly driver: string;
+  /** The interface name as the user gave it. */
+  readonly parent: string;
+  readonly use: ParentUse;
+  /** The link spec for endpoints on this parent. Unset for a bridge port. */
+  readonly spec?: MacvlanSpec | IpvlanSpec | undefined;
+}
+
+/** How a network receives frames from its parent. The kernel allows one kind of receiver per link. */
+export type ParentUse = "macvlan" | "macvlan passthru" | "ipvlan" | "bridge port";
+
+/** A VLAN subinterface that weft creates for its first network and deletes with its last. */
+const VlanParent = recordOf({
+  origin: z.literal("created"),
+  link: z.string(),
+  /** Inherited from the underlying link. */
+  mtu: z.number(),
+  vlan: recordOf({ parent: z.string(), id: z.number() }),
+  /** False if IPv6 is disabled in the kernel. */
+  ipv6Available: z.boolean(),
+});
+export type VlanParent = z.infer<typeof VlanParent>;
+
+/** A link that weft did not create. weft uses it, but never changes or deletes it. */
+const AdoptedParent = recordOf({
+  origin: z.literal("adopted"),
+  link: z.string(),
+  mtu: z.number(),
+  /** Present if the link is a VLAN sub-interface; see HostVlan. */
+  vlan: recordOf({
+    parent: z.string().optional(),
+    id: z.number(),
+    protocol: z.enum(["802.1Q", "802.1ad"]),
+  }).optional(),
+});
+export type AdoptedParent = z.infer<typeof AdoptedParent>;
+
+/** A dummy link with no connectivity. Each network without a parent gets its own. */
+const DummyParent = recordOf({
+  origin: z.literal("dummy"),
+  link: z.string(),
+  mtu: z.number(),
+  ipv6Available: z.boolean(),
+});
+export type DummyParent = z.infer<typeof DummyParent>;
+
+/** A network's parent interface, as stored in its record. `mtu` caps the MTU of child links. */
+export const ParentState = z.discriminatedUnion("origin", [VlanParent, AdoptedParent, DummyParent]);
+export type ParentState = z.infer<typeof ParentState>;
+
+/** A network that uses a parent interface, including one that is being deleted. */
+export interface ParentUser {
+  /** The network name. */
+  readonly network: string;
+  readonly use: ParentUse;
+  readonly parent: ParentState;
+}
+
+/** Host facts used to decide whether a link can be a network's parent. */
+export interface ParentFacts {
+  /** Looks up a host link by name. */
+  link(name: string): HostLink | undefined;
+  /** Returns the child links of `name` that are in the host namespace. */
+  linksOn(name: string): readonly HostLink[];
+  /** Returns a host link's addresses, excluding IPv6 link-local ones. */
+  addressesOn(link: string): readonly InterfaceAddress[];
+  /** Returns the kernel module needed for `feature`, or undefined if it is already available. */
+  missingModule(
+    feature: "802.1Q" | "dummy" | "macvlan" | "ipvlan" | "nftables bridge" | "vxlan" | "ESP",
+  ): string | undefined;
+  /** Whether the kernel has IPv6 enabled. */
+  ipv6Available(): boolean;
+  /** Whether the kernel has ra_defrtr_metric (Linux 5.12), the metric for advertised default routes. */
+  hasRaMetric(): boolean;
+  /** Returns all networks that use a parent interface, across all drivers. */
+  users(): readonly ParentUser[];
+}
+
+/** Describes an existing link as a parent. Omits undefined fields to match the stored record. */
+export function adoptedParent({ name: link, mtu, vlan }: HostLink): AdoptedParent {
+  if (vlan === undefined) return { origin: "adopted", link, mtu };
+  const { parent, id, protocol } = vlan;
+  const own = parent === undefined ? { id, protocol } : { parent, id, protocol };
+  return { origin: "adopted", link, mtu, vlan: own };
+}

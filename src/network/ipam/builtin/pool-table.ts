@@ -1,0 +1,191 @@
+import {
+  type Family,
+  familyOf,
+  firstAddress,
+  lastAddress,
+  lengthOf,
+  overlaps,
+  type Prefix,
+  WeftError,
+} from "../../../core/index.ts";
+import { type AddressRange, AddressSet, type PoolPosition } from "./address-set.ts";
+import type { AddressPool } from "./address-spaces.ts";
+import { bitsOfPrefix, type PrefixBits, PrefixTrie, prefixFromBits } from "./prefix-trie.ts";
+
+/** An allocated subnet and its used addresses, shared by all of its sub-pools. */
+export interface Pool {
+  readonly prefix: Prefix;
+  readonly addresses: AddressSet;
+  readonly reserved: readonly PoolPosition[];
+}
+
+/** A pool and the range within it that addresses are allocated from. Each pool ID maps to one slice. */
+export interface PoolSlice {
+  readonly pool: Pool;
+  readonly range: AddressRange;
+  /** The most recently allocated address. Serial allocation resumes after it. */
+  cursor: PoolPosition | undefined;
+}
+
+interface Predefined {
+  readonly base: PrefixBits;
+  readonly size: number;
+}
+
+interface Entry {
+  readonly pool: Pool;
+  readonly bits: PrefixBits;
+  /** Set if the entire pool is allocated, rather than just sub-pools. */
+  whole: PoolSlice | undefined;
+  readonly children: Map<Prefix, PoolSlice>;
+}
+
+/**
+ * The pools of one address family in one address space. A pool exists as long as it or any of its sub-pools
+ * is allocated.
+ *
+ * Overlap rules follow Docker (moby: daemon/libnetwork/ipams/defaultipam/address_space.go, allocateSubnetL).
+ * A request without a sub-pool must not overlap any pool. A request with a sub-pool is rejected only if that
+ * exact sub-pool is already allocated. Sub-pools share their parent's address set.
+ */
+export class PoolTable {
+  readonly #family: Family;
+  readonly #predefined: readonly Predefined[];
+  readonly #taken = new PrefixTrie();
+  readonly #entries = new Map<Prefix, Entry>();
+
+  /** `predefined` must match `family` and be sorted, as returned by {@link parseAddressPools}. */
+  constructor(family: Family, predefined: readonly AddressPool[]) {
+    this.#family = family;
+    this.#predefined = predefined.map(({ base, size }) => ({ base: bitsOfPrefix(base), size }));
+  }
+
+  /** Allocates `prefix`, or just `subPool` within it. Throws POOL_OVERLAP. */
+  allocate(prefix: Prefix, subPool: Prefix | undefined): PoolSlice {
+    const bits = bitsOfPrefix(prefix);
+    const conflict = subPool === undefined ? this.#taken.overlaps(bits) : this.find(prefix, subPool);
+    if (conflict) {
+      throw new WeftError(
+        "POOL_OVERLAP",
+        "invalid pool request: Pool overlaps with other one on this address space",
+        { details: { pool: prefix, subPool } },
+      );
+    }
+    return this.#add(prefix, bits, subPool);
+  }
+
+  /**
+   * Allocates the lowest predefined subnet that overlaps no allocated pool and nothing in `exclude` or
+   * `avoid`. Failing that, it uses part (never all) of the broadest `avoid` prefix with free space. `size` is
+   * the prefix length, and defaults to each block's configured size. Throws POOLS_EXHAUSTED if no subnet is
+   * free, or INVALID_POOL if no block is large enough for `size`.
+   */
+  allocateAny(size: number | undefined, exclude: readonly Prefix[], avoid: readonly Prefix[]): PoolSlice {
+    const pools = this.#predefined.filter(({ base }) => size === undefined || base.length <= size);
+    if (size !== undefined && pools.length === 0)
+      throw new WeftError(
+        "INVALID_POOL",
+        `invalid address pool: no default pool has room for a /${size}: ask for a smaller subnet, or name one`,
+      );
+    const [excluded, avoided] = [this.#bitsOf(exclude), this.#bitsOf(avoid)];
+    const lengths = new Set([0, ...avoided.map(({ length }) => length).sort((a, b) => a - b)]);
+    for (const ignoreUpTo of lengths)
+      for (const pool of pools) {
+        const wanted = size ?? pool.size;
+        const kept = avoided.filter(({ length }) => length > ignoreUpTo || length >= wanted);
+        const bits = this.#taken.lowestFree(pool.base, wanted, [...excluded, ...kept]);
+        if (bits !== undefined) return this.#add(prefixFromBits(bits), bits, undefined);
+      }
+    const bases = pools.map(({ base }) => prefixFromBits(base));
+    const blocking = [...exclude, ...avoid].filter((prefix) => bases.some((base) => overlaps(base, prefix)));
+    const cause = blocking.length === 0 ? "" : `, because the host uses ${listOf(blocking)} already`;
+    throw new WeftError(
+      "POOLS_EXHAUSTED",
+      `all predefined address pools have been fully subnetted${cause}: choose a subnet, or add others to default-address-pools`,
+      { details: { pools: bases, excluded: blocking } },
+    );
+  }
+
+  /**
+   * Restores a pool allocation after a restart. Skips the overlap check, whose result depends on allocation
+   * order. Throws POOL_OVERLAP if the exact same pool is already allocated.
+   */
+  restore(prefix: Prefix, subPool: Prefix | undefined): PoolSlice {
+    if (this.find(prefix, subPool) !== undefined) return this.allocate(prefix, subPool);
+    return this.#add(prefix, bitsOfPrefix(prefix), subPool);
+  }
+
+  /** Returns the slice for `prefix` and `subPool`, or undefined when it is not allocated. */
+  find(prefix: Prefix, subPool: Prefix | undefined): PoolSlice | undefined {
+    const entry = this.#entries.get(prefix);
+    return subPool === undefined ? entry?.whole : entry?.children.get(subPool);
+  }
+
+  /** Releases a slice, and its pool if no slices remain. Returns false if the slice wasn't allocated. */
+  release(prefix: Prefix, subPool: Prefix | undefined): boolean {
+    const entry = this.#entries.get(prefix);
+    if (entry === undefined || this.find(prefix, subPool) === undefined) return false;
+    if (subPool === undefined) entry.whole = undefined;
+    else entry.children.delete(subPool);
+    if (entry.whole === undefined && entry.children.size === 0) {
+      this.#entries.delete(prefix);
+      this.#taken.delete(entry.bits);
+    }
+    return true;
+  }
+
+  #bitsOf(prefixes: readonly Prefix[]): readonly PrefixBits[] {
+    return prefixes.filter((prefix) => familyOf(prefix) === this.#family).map(bitsOfPrefix);
+  }
+
+  #add(prefix: Prefix, bits: PrefixBits, subPool: Prefix | undefined): PoolSlice {
+    const entry = this.#entries.get(prefix) ?? this.#newEntry(prefix, bits);
+    const slice = { pool: entry.pool, range: rangeOf(entry.pool, subPool), cursor: undefined };
+    if (subPool === undefined) entry.whole = slice;
+    else entry.children.set(subPool, slice);
+    return slice;
+  }
+
+  #newEntry(prefix: Prefix, bits: PrefixBits): Entry {
+    const entry: Entry = { pool: newPool(prefix), bits, whole: undefined, children: new Map() };
+    this.#entries.set(prefix, entry);
+    this.#taken.add(bits);
+    return entry;
+  }
+}
+
+/** Formats the five largest prefixes for an error message. */
+function listOf(prefixes: readonly Prefix[]): string {
+  const sorted = [...new Set(prefixes)].sort((a, b) => lengthOf(a) - lengthOf(b));
+  const more = sorted.length > 5 ? ` and ${sorted.length - 5} more subnets` : "";
+  return `${sorted.slice(0, 5).join(", ")}${more}`;
+}
+
+function newPool(prefix: Prefix): Pool {
+  const addresses = new AddressSet(prefix);
+  const reserved = reservedPositions(prefix, addresses.range);
+  for (const position of reserved) addresses.add(position);
+  return { prefix, addresses, reserved };
+}
+
+/**
+ * Returns the addresses that can't be assigned: the first address in the subnet (the IPv4 network address, or
+ * the IPv6 subnet-router anycast address, RFC 4291 §2.6.1) and the IPv4 broadcast address. Subnets with one
+ * or two addresses reserve none (RFC 3021 for IPv4, RFC 6164 for IPv6).
+ */
+function reservedPositions(prefix: Prefix, { first, last }: AddressRange): readonly PoolPosition[] {
+  if (first.region === last.region && last.low - first.low < 2) return [];
+  return familyOf(prefix) === 4 ? [first, last] : [first];
+}
+
+function rangeOf(pool: Pool, subPool: Prefix | undefined): AddressRange {
+  if (subPool === undefined) return pool.addresses.range;
+  const first = pool.addresses.position(firstAddress(subPool));
+  const last = pool.addresses.position(lastAddress(subPool));
+  if (first === undefined || last === undefined) {
+    throw new WeftError("INVALID_POOL", "invalid address subpool", {
+      details: { pool: pool.prefix, subPool },
+    });
+  }
+  return { first, last };
+}

@@ -1,0 +1,8 @@
+// nftables rules that load-balance connections across a service's tasks.
+// Start with plan.ts.
+// May import: linux/kernel, core, core/store.
+
+export { addressForProxy, hasMeshPorts, meshPortsOf } from "./mesh-ports.ts";
+export { planMeshReplies } from "./mesh-replies.ts";
+export { planMeshPort, planVip } from "./plan.ts";
+export { Backend, type BalancerTarget, MeshPort, OpenMeshPort, VirtualService } from "./virtual-service.ts";

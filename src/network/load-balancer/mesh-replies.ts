@@ -1,0 +1,77 @@
+import { nodeMacPrefix } from "../../core/index.ts";
+import { type KernelObject, meshTableName, type NetnsRef } from "../../linux/kernel/index.ts";
+import { nftables } from "../../linux/kernel/netlink/index.ts";
+
+const { ct, expressionClause, masked, match, meta, payloadBits, priorities, rules, setMeta, withBits } =
+  nftables;
+
+/** Byte offsets in the Ethernet header of a node MAC's two parts: the prefix and the node number. */
+const destination = { prefix: 0, number: 4 } as const;
+const source = { prefix: 6, number: 10 } as const;
+
+/**
+ * Upper half of a reply's fwmark, "we" in ASCII. The lower half is the node number. The tag is needed because
+ * workloads such as VPNs set their own marks, and the `egress` hook can't use conntrack to identify replies.
+ */
+const replyTag = { bits: 0x7765_0000, mask: 0xffff_0000 } as const;
+/** Just before NF_IP_PRI_CONNTRACK_CONFIRM, so the task's routes and rules see its original mark. */
+const afterAllRules = 2 ** 31 - 2;
+
+const isHost = ({ prefix }: { readonly prefix: number }) =>
+  match(payloadBits("link", prefix * 8, 32), "==", nodeMacPrefix);
+
+/**
+ * Plans the rules that send a task's replies back through the ingress node. The routing mesh preserves the
+ * client IP, so normal routing would send replies to the task's own node, which has no NAT state for the
+ * connection.
+ *
+ * The ingress node's number is saved as the conntrack zone. On replies, it is copied to the fwmark and from
+ * there into the destination MAC. `link` is the task's default route interface. The `egress` hook requires
+ * Linux 5.16.
+ */
+export function planMeshReplies(netns: NetnsRef, link: string): readonly KernelObject[] {
+  const remember = [
+    match(meta("iifname"), "==", link),
+    isHost(source),
+    expressionClause({ kind: "payload", base: "link", offset: source.number, length: 2, into: 0 }),
+    expressionClause({ kind: "ct-set", key: "zone", direction: "original", from: 0 }),
+  ];
+  const zone = ct("zone", "original");
+  const mark = [
+    match(ct("direction"), "==", "reply"),
+    match(zone, "!=", 0),
+    match(meta("oifname"), "==", link),
+    setMeta("mark", withBits(zone, replyTag.bits, replyTag.mask)),
+  ];
+  const redirect = [
+    match(masked(meta("mark"), replyTag.mask), "==", replyTag.bits),
+    isHost(destination),
+    expressionClause({ kind: "meta", key: "mark", into: 0 }),
+    expressionClause({ kind: "payload-set", base: "link", offset: destination.number, length: 2, from: 0 }),
+  ];
+  const filter = { type: "filter", policy: "accept" } as const;
+  const chains = {
+    remember: {
+      hook: { ...filter, hook: "prerouting", priority: priorities.raw },
+      rules: rules("inet", [remember]),
+    },
+    answer: {
+      hook: { ...filter, hook: "postrouting", priority: afterAllRules },
+      rules: rules("inet", [mark]),
+    },
+    // A client may reuse a source port via two ingress nodes. An empty NAT chain makes the kernel remap the
+    // second one.
+    ports: { hook: { type: "nat", hook: "input", priority: priorities.srcnat, policy: "accept" }, rules: [] },
+  } as const;
+  const egress = {
+    hook: { ...filter, hook: "egress", priority: priorities.filter, devices: [link] },
+    rules: rules("netdev", [redirect]),
+  } as const;
+  const table = { table: meshTableName, sets: {} };
+  return [
+    { kind: "nft-table", netns, definition: { ...table, family: "inet", chains } },
+    { kind: "nft-table", netns, definition: { ...table, family: "netdev", chains: { egress } } },
+    // With early demux, Linux 6.1 would pick the socket before remapping the port.
+    { kind: "sysctl", netns, key: "net/ipv4/ip_early_demux", value: "0" },
+  ];
+}

@@ -1,0 +1,185 @@
+import type { Family } from "../../core/index.ts";
+import {
+  boundTableName,
+  exposedTableName,
+  type NftTableObject,
+  serviceTableName,
+} from "../../linux/kernel/index.ts";
+import { nftables } from "../../linux/kernel/netlink/index.ts";
+import { slotCountFor, slotCounts } from "./slots.ts";
+
+const {
+  accept,
+  concat,
+  dnat,
+  expressionClause,
+  fib,
+  goTo,
+  jhash,
+  map,
+  match,
+  meta,
+  numgen,
+  payload,
+  priorities,
+  reject,
+  rules,
+  verdictMap,
+} = nftables;
+
+/**
+ * An nftables load-balancing table. The `services` map dispatches a connection to the chain for the service's
+ * slot count. That chain picks a slot, and the `slots` map resolves it to a task. Only a connection's first
+ * packet traverses the rules.
+ */
+export type BalancerTable = NftTableObject["definition"] & {
+  readonly sets: Readonly<Record<"services" | "slots", nftables.SetType>>;
+};
+
+type TableFamily = "ip" | "ip6";
+
+/** Returns the name of the round-robin chain for `filled` slots. */
+export function chainFor(filled: number): string {
+  return filled === 0 ? "no-task" : `one-of-${slotCountFor(filled)}`;
+}
+
+/** The routing mesh's session affinity chain, which picks a slot by hashing the client IP. */
+export const byClient = { chain: "by-client", slots: 420 } as const;
+
+/**
+ * Services with the same slot count share a counter, so a client alternating between two 2-task services
+ * would always hit the same tasks. To break that lockstep, every Nth connection skips the counter and picks a
+ * random slot.
+ */
+const shiftEvery = 17;
+/**
+ * Random retries for large slot counts. Up to half the slots are empty, so at most 1 in 32 connections falls
+ * through to the next chain.
+ */
+const randomTries = 4;
+/** All nodes share this seed, so a client reaches the same task through any of them. */
+const clientSeed = 0x77656674;
+/** ICMP "port unreachable" codes (RFC 792, RFC 4443 §3.1). */
+const portUnreachable = { ip: 3, ip6: 4 } as const;
+const addressType = { ip: "ipv4_addr", ip6: "ipv6_addr" } as const;
+const slotType = { integer: 32, order: "host" } as const;
+const slotField = { numgen: "inc", modulus: 1 } as const;
+
+/** DNAT tables for VIPs in a client's namespace. They cover all protocols and forwarded packets. */
+export const vipTables: Readonly<Record<Family, BalancerTable>> = {
+  4: vipTable("ip", { isHosts: false }),
+  6: vipTable("ip6", { isHosts: false }),
+};
+
+/** Like {@link vipTables}, for host processes. Forwarded packets are skipped to keep other hosts out. */
+export const exposedTables: Readonly<Record<Family, BalancerTable>> = {
+  4: vipTable("ip", { isHosts: true }),
+  6: vipTable("ip6", { isHosts: true }),
+};
+
+/** DNAT tables that send routing mesh ports to tasks, preserving the client IP. */
+export const meshTables: Readonly<Record<Family, BalancerTable>> = {
+  4: meshTable("ip", { isBound: false }),
+  6: meshTable("ip6", { isBound: false }),
+};
+
+/** Like {@link meshTables}, for ports bound to one address, which is the first field of each key. */
+export const boundTables: Readonly<Record<Family, BalancerTable>> = {
+  4: meshTable("ip", { isBound: true }),
+  6: meshTable("ip6", { isBound: true }),
+};
+
+function vipTable(family: TableFamily, { isHosts: forHost }: { readonly isHosts: boolean }): BalancerTable {
+  const [address, field] = [addressType[family], `${family} daddr` as const];
+  const vip = payload(field);
+  const entry = rules(family, [[verdictMap(vip, "services")]]);
+  return {
+    family,
+    table: forHost ? exposedTableName : serviceTableName,
+    sets: {
+      services: { key: [address], data: "verdict" },
+      slots: {
+        key: [address, slotType],
+        data: [address],
+        typeof: { key: [field, slotField], data: [field] },
+      },
+    },
+    chains: {
+      ...(!forHost && { prerouting: { hook: natHook("prerouting"), rules: entry } }),
+      output: { hook: natHook("output"), rules: entry },
+      ...slotChains(family, (slot) => dnat(family, map(concat(vip, slot), "slots"), { data: "address" })),
+    },
+  };
+}
+
+function meshTable(family: TableFamily, { isBound }: { readonly isBound: boolean }): BalancerTable {
+  const fields = isBound ? ([`${family} daddr`] as const) : [];
+  const key = [...(isBound ? [addressType[family]] : []), "inet_proto", "inet_service"] as const;
+  const port = [...fields.map((field) => payload(field)), meta("l4proto"), payload("th dport")];
+  const translate = (slot: nftables.Term) => dnat(family, map(concat(...port, slot), "slots"));
+  // Tasks can't reply to IPv6 loopback or link-local addresses, so leave those to the proxy.
+  const proxied = [match(payload("ip6 daddr"), "==", "::1"), match(payload("ip6 saddr"), "==", "fe80::/10")];
+  const entry = [
+    ...(family === "ip6" ? proxied.map((condition) => [condition, accept]) : []),
+    [match(fib("daddr", "type"), "==", "local"), verdictMap(concat(...port), "services")],
+  ];
+  // Skip packets for 127.0.0.0/8 crafted by another host on the LAN. Local traffic is translated in `output`.
+  const fromWire =
+    isBound && family === "ip" ? [[match(payload("ip daddr"), "==", "127.0.0.0/8"), accept]] : [];
+  const client = jhash(payload(`${family} saddr`), byClient.slots, { seed: clientSeed });
+  return {
+    family,
+    table: isBound ? boundTableName : serviceTableName,
+    sets: {
+      services: { key, data: "verdict" },
+      slots: {
+        key: [...key, slotType],
+        data: [addressType[family], "inet_service"],
+        typeof: {
+          key: [...fields, { meta: "l4proto" }, "th dport", slotField],
+          data: [`${family} daddr`, "th dport"],
+        },
+      },
+    },
+    chains: {
+      prerouting: { hook: natHook("prerouting"), rules: rules(family, [...fromWire, ...entry]) },
+      output: { hook: natHook("output"), rules: rules(family, entry) },
+      [byClient.chain]: { rules: rules(family, [[translate(client)], [goTo(chainFor(1))]]) },
+      ...slotChains(family, translate),
+    },
+  };
+}
+
+function natHook(hook: "prerouting" | "output"): nftables.ChainHook {
+  return { type: "nat", hook, priority: priorities.dstnat, policy: "accept" };
+}
+
+/**
+ * Builds one chain per slot count. A connection that hits only empty slots falls through to the next smaller
+ * chain. For small counts this only happens briefly during scale-down, when slots are removed before the
+ * service switches chains.
+ */
+function slotChains(
+  family: TableFamily,
+  translate: (slot: nftables.Term) => nftables.Clause,
+): Readonly<Record<string, nftables.ChainDefinition>> {
+  const clausesFor = (count: number): nftables.Clause[][] => {
+    if (count === 0)
+      return [
+        [match(meta("l4proto"), "==", "tcp"), reject("tcp-reset")],
+        [expressionClause({ kind: "reject", with: "icmp", code: portUnreachable[family] })],
+      ];
+    if (count === 1) return [[translate(numgen("inc", 1))], [goTo(chainFor(0))]];
+    const smaller = slotCounts.findLast((other) => other < count) ?? 0;
+    return [
+      [match(numgen("inc", shiftEvery), "!=", shiftEvery - 1), translate(numgen("inc", count))],
+      ...Array.from({ length: count === smaller + 1 ? 1 : randomTries }, () => [
+        translate(numgen("random", count)),
+      ]),
+      [goTo(chainFor(smaller))],
+    ];
+  };
+  return Object.fromEntries(
+    [0, ...slotCounts].map((count) => [chainFor(count), { rules: rules(family, clausesFor(count)) }]),
+  );
+}

@@ -1,0 +1,64 @@
+import { z } from "zod";
+import type { IpAddress } from "../../core/index.ts";
+import { AddressText, arrayOf, IdText, recordOf } from "../../core/store/index.ts";
+
+/** A port published through the routing mesh. */
+export const MeshPort = recordOf({
+  protocol: z.enum(["tcp", "udp", "sctp"]),
+  hostPort: z.number(),
+  /** The target port in the container. */
+  port: z.number(),
+});
+export type MeshPort = z.infer<typeof MeshPort>;
+
+/** A routing mesh port on one host. Without `hostAddress`, it listens on all addresses. */
+export const OpenMeshPort = recordOf({ ...MeshPort.unwrap().shape, hostAddress: AddressText.optional() });
+export type OpenMeshPort = z.infer<typeof OpenMeshPort>;
+
+/** A service on one network, as its clients see it: names, virtual IPs (VIPs) and ports. */
+export const VirtualService = recordOf({
+  /** A service has a different ID on each of its networks. */
+  id: IdText,
+  network: IdText,
+  name: z.string(),
+  aliases: arrayOf(z.string()),
+  /** Containers in this stack prefer this service over others with the same alias. */
+  stack: z.string().optional(),
+  /** One per address family. If empty, DNS returns the task IPs directly. */
+  vips: arrayOf(AddressText),
+  /** `client` enables session affinity by source IP. */
+  balance: z.enum(["round-robin", "client"]),
+  /**
+   * Ports that every node forwards to the task IPs on this network. While an update moves the tasks' default
+   * route to another network, both networks list the same ports.
+   */
+  ports: arrayOf(MeshPort),
+  /**
+   * Ports published only on the addresses selected by `on`. Kept separate from `ports` because older nodes
+   * would ignore `on` and publish them on all addresses. meshPortsOf() returns both lists.
+   */
+  boundPorts: arrayOf(recordOf({ ...MeshPort.unwrap().shape, on: z.string() })).optional(),
+});
+export type VirtualService = z.infer<typeof VirtualService>;
+
+/** An endpoint's service membership. Received via gossip, so it is bounded and drops unknown fields. */
+export const Backend = z
+  .object({
+    /** ID of the {@link VirtualService}. */
+    service: IdText,
+    /** Load-balancing weight from 1 to 100, or 0 while draining, which keeps existing connections. */
+    weight: z.int().min(0).max(100),
+    /** Set if the task's default route is on another network, so this endpoint can't serve the mesh. */
+    secondary: z.literal(true).optional(),
+    /** Set, with weight 0, until the task is ready. It gets no traffic even if it is the only task. */
+    isStarting: z.literal(true).optional(),
+  })
+  .readonly();
+export type Backend = z.infer<typeof Backend>;
+
+/** A backend address that is eligible for new connections. */
+export interface BalancerTarget {
+  readonly address: IpAddress;
+  /** A positive integer. */
+  readonly weight: number;
+}

@@ -1,0 +1,106 @@
+// The kernel does a single lookup per port, so a container's rules are compiled into grants with
+// non-overlapping ports.
+
+import { createHash } from "node:crypto";
+import type { PrefixRange } from "../../core/index.ts";
+import { hasPort, type Port } from "./decide.ts";
+import type { LabelDigests } from "./labels.ts";
+import { merged, type PortRange, portProtocols } from "./ranges.ts";
+import { type Isolation, memoize, type PeerMatch, patternsOf } from "./rules.ts";
+
+/** A set of peers identified by one group number in nftables. */
+export interface PeerGroup {
+  /** Groups with the same key share a group number. */
+  readonly key: string;
+  /** A 32-bit hash of the key. */
+  readonly hash: number;
+  readonly peers: readonly PeerMatch[];
+  readonly selectors: readonly LabelDigests[];
+  readonly ranges: readonly PrefixRange[];
+  readonly patterns: readonly string[];
+}
+
+/** A port range and all the peers that any rule allows on it. */
+export interface Grant {
+  readonly ports: PortRange;
+  readonly group: PeerGroup;
+}
+
+/** The compiled rules for containers that share an {@link Isolation}. */
+export interface Grants {
+  /** Peers from rules with no port list. This group's number also identifies the {@link Isolation}. */
+  readonly onAllPorts: PeerGroup;
+  /** Single ports are looked up first, so their groups also include the peers of enclosing ranges. */
+  readonly onSomePorts: readonly Grant[];
+}
+
+/** Builds a peer group. By default, the key is derived from the peers. */
+function groupOf(
+  peers: readonly PeerMatch[],
+  key = [...new Set(peers.map((peer) => peer.key))].sort().join(),
+): PeerGroup {
+  return {
+    key,
+    hash: createHash("sha256").update(key).digest().readUInt32BE(),
+    peers,
+    selectors: [...new Set(peers.flatMap((peer) => (peer.kind === "containers" ? peer.selector : [])))],
+    ranges: merged(peers.flatMap((peer) => (peer.kind === "addresses" ? peer.ranges : []))),
+    patterns: patternsOf(peers),
+  };
+}
+
+/** Returns the group of all peers allowed on a port. */
+export function groupOn({ rules }: Isolation, port: Port): PeerGroup {
+  return groupOf(rules.filter((rule) => hasPort(rule, port)).flatMap(({ peers }) => peers));
+}
+
+/** A port range and the peers that a single rule allows on it. */
+type Opening = PortRange & { readonly peers: readonly PeerMatch[] };
+
+/** Compiles the rules of an {@link Isolation} into grants. */
+export const grantsOf = memoize(({ key, rules }: Isolation): Grants => {
+  const peers = rules.filter(({ ports }) => ports === undefined).flatMap((rule) => rule.peers);
+  const openings = rules.flatMap((rule) =>
+    (rule.ports ?? []).map((ports): Opening => ({ ...ports, peers: rule.peers })),
+  );
+  const groups = new Map<string, PeerGroup>();
+  const onSomePorts = portProtocols
+    .flatMap((protocol) => disjoint(openings.filter((one) => one.protocol === protocol)))
+    .map(({ peers: own, ...ports }) => {
+      const keys = own.map((peer) => peer.key).join();
+      const group = groups.get(keys) ?? groupOf(own);
+      groups.set(keys, group);
+      return { ports, group };
+    });
+  // Keep the group number stable across rule changes, so that a change does not rewrite every container's
+  // entry. DNS patterns are the exception: learned addresses stay valid as long as the number does, so
+  // changing the patterns must change the number.
+  return { onAllPorts: groupOf(peers, `${key} ${patternsOf(peers)}`), onSomePorts };
+});
+
+/** Splits one protocol's port ranges into disjoint pieces and merges the peers of each single port. */
+function disjoint(openings: readonly Opening[]): readonly Opening[] {
+  const ranges = openings.filter(({ from, to }) => from < to).sort((a, b) => b.from - a.from);
+  const edges = [...new Set(ranges.flatMap(({ from, to }) => [from, to + 1]))].sort((a, b) => a - b);
+  const pieces: Opening[] = [];
+  let active: readonly Opening[] = [];
+  for (const [at, from] of edges.entries()) {
+    active = active.filter(({ to }) => to >= from);
+    while (ranges.at(-1)?.from === from) active = [...active, ...ranges.splice(-1)];
+    const [first] = active;
+    if (first !== undefined)
+      pieces.push({
+        ...first,
+        from,
+        to: (edges[at + 1] ?? 0) - 1,
+        peers: active.flatMap(({ peers }) => peers),
+      });
+  }
+  const singles = new Map(pieces.filter(({ from, to }) => from === to).map((piece) => [piece.from, piece]));
+  for (const opening of openings.filter(({ from, to }) => from === to)) {
+    const others =
+      singles.get(opening.from) ?? pieces.find(({ from, to }) => from <= opening.from && opening.from <= to);
+    singles.set(opening.from, { ...opening, peers: [...(others?.peers ?? []), ...opening.peers] });
+  }
+  return [...singles.values(), ...pieces.filter(({ from, to }) => from < to)];
+}

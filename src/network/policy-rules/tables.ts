@@ -1,0 +1,311 @@
+// The nftables table that enforces policies. See docs/internals/policy.md for a packet walkthrough.
+
+import { type Family, familyOf, type IpAddress } from "../../core/index.ts";
+import {
+  allowedMark,
+  bridgedMark,
+  elementOf,
+  hostNetns,
+  type NftElementObject,
+  type NftTableObject,
+  policyTableName,
+} from "../../linux/kernel/index.ts";
+import { nftables } from "../../linux/kernel/netlink/index.ts";
+import { neighbourDiscovery } from "./source-guard.ts";
+import { zoneRules } from "./zones.ts";
+
+const {
+  accept,
+  concat,
+  ct,
+  drop,
+  ret,
+  goTo,
+  insert,
+  jump,
+  map,
+  match,
+  meta,
+  payload,
+  priorities,
+  rules,
+  set,
+  setMeta,
+  withBits,
+} = nftables;
+
+/** How long an address learned from DNS stays allowed after the lookup or the last packet. */
+const learnedSeconds = 3600;
+/** How long the kernel keeps a record of a denied connection. */
+export const denialSeconds = 600;
+/** Per-source rate limit on new denial records, so that one flood cannot crowd out other sources. */
+const denialLimit = { kind: "limit", of: "packets", rate: 30n, perSeconds: 60n, burst: 200 } as const;
+
+const dynamicSet = { dynamic: true, size: 262_144, timeoutMs: denialSeconds * 1000 } as const;
+
+/** Defines one family's sets. A `classid` identifies a rule set or a peer group (see grants.ts). */
+function setsOf<Address extends "ipv4_addr" | "ipv6_addr">(address: Address) {
+  return {
+    /** Maps each container isolated in this direction, on any host, to its rule set. */
+    egress: { key: [address], data: ["classid"] },
+    ingress: { key: [address], data: ["classid"] },
+    /** Peer group members: single addresses, address ranges, and per-client addresses learned from DNS. */
+    peers: { key: ["classid", address] },
+    blocks: { key: ["classid", address], interval: true },
+    learnt: { key: ["classid", address, address], ...dynamicSet, timeoutMs: learnedSeconds * 1000 },
+    /** Addresses on Docker's gateway bridge that are excluded from a group's ranges. */
+    excepted: { key: ["classid", address] },
+    /** The peer group allowed on an isolated container's published port, for one host address or all. */
+    proxied: { key: [address, "inet_proto", "inet_service"], data: ["classid"] },
+    any: { key: ["inet_proto", "inet_service"], data: ["classid"] },
+    /** Each local container address paired with itself, since nftables cannot compare two fields directly. */
+    same: { key: [address, address] },
+    /** Other nodes' overlay addresses, and the local task ports that back the routing mesh. */
+    nodes: { key: [address] },
+    meshed: { key: [address, "inet_proto", "inet_service"] },
+    /** Bridge and subnet of each network where a container has extra addresses. See zones.ts. */
+    routers: { key: ["ifname", address], interval: true },
+    /** The subnets of the networks with policies. */
+    subnets: { key: [address], interval: true },
+    /** Recently denied connections (client, server, protocol, port), each with a counter. */
+    refused: { key: [address, address, "inet_proto", "inet_service"], ...dynamicSet },
+    /** Per-source state for {@link denialLimit}, and the number of packets that exceeded it. */
+    quota: { key: [address], ...dynamicSet },
+    lost: { key: [address], ...dynamicSet },
+    /** Like `quota` and `lost`, but shared by all external clients of a server. */
+    outerQuota: { key: [address], ...dynamicSet },
+    outerLost: { key: [address], ...dynamicSet },
+  } as const satisfies Readonly<Record<string, nftables.SetType>>;
+}
+
+/** Appends the address family (4 or 6) to each key of an object. */
+function numbered<Members extends object, F extends Family>(family: F, members: Members) {
+  const entries = Object.entries(members).map(([name, member]) => [`${name}${family}`, member]);
+  return Object.fromEntries(entries) as {
+    readonly [Name in keyof Members & string as `${Name}${F}`]: Members[Name];
+  }; // as computed above
+}
+
+const sets = {
+  /** The bridges of the networks with policies. */
+  bridges: { key: ["ifname"] },
+  /** Maps a rule set and port to the peer group allowed on that port. */
+  ports: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"] },
+  ranges: { key: ["classid", "inet_proto", "inet_service"], data: ["classid"], interval: true },
+  /** See zones.ts. */
+  overlays: { key: ["ifname"] },
+  macs: { key: ["ether_addr"] },
+  ...numbered(4, setsOf("ipv4_addr")),
+  ...numbered(6, setsOf("ipv6_addr")),
+} as const satisfies Readonly<Record<string, nftables.SetType>>;
+
+/**
+ * The packet priority serves as a scratch register for the rule set number and then the group number, because
+ * nft cannot list rules that chain two lookups.
+ */
+const number = meta("priority");
+const lookUp = (key: nftables.Term, name: string) => setMeta("priority", map(key, name, ["classid"]));
+const port = [ct("protocol"), ct("proto-src", "reply")] as const;
+
+/**
+ * Returns expressions for a connection's client and post-NAT server. They work for packets in either
+ * direction, so policy changes also apply to established connections.
+ */
+function endsIn(family: Family) {
+  const header = family === 4 ? "ip" : "ip6";
+  return {
+    client: ct(`${header} saddr`, "original"),
+    server: ct(`${header} saddr`, "reply"),
+    source: payload(`${header} saddr`),
+    destination: payload(`${header} daddr`),
+    isOfFamily: match(meta("nfproto"), "==", `ipv${family}`),
+  };
+}
+
+type Chains = Readonly<Record<string, readonly (readonly nftables.Clause[])[]>>;
+
+/** Rules that return from the chain if `address` is in the peer group selected for the packet. */
+function memberRules(family: Family, address: nftables.Term): readonly nftables.Clause[][] {
+  const key = concat(number, address);
+  return [
+    [match(key, "in", set(`peers${family}`)), ret],
+    [match(key, "in", set(`blocks${family}`)), match(key, "!=", set(`excepted${family}`)), ret],
+  ];
+}
+
+/** The chains that evaluate ingress or egress. They return if a rule allows the connection. */
+function directionChains(family: Family, direction: "egress" | "ingress"): Chains {
+  const { client, server } = endsIn(family);
+  const [own, peer] = direction === "egress" ? [client, server] : [server, client];
+  const name = `${direction}${family}`;
+  const learnt = concat(number, server, client);
+  const isMember = [
+    ...memberRules(family, peer),
+    ...(direction === "egress"
+      ? [[match(learnt, "in", set(`learnt${family}`)), insert("update", `learnt${family}`, learnt), ret]]
+      : []),
+  ];
+  // Allow routing mesh traffic from other nodes. The sending node has already checked the real client, and
+  // uses its own source address for its proxy, processes and containers.
+  const isByMesh = [
+    match(client, "in", set(`nodes${family}`)),
+    match(concat(server, ...port), "in", set(`meshed${family}`)),
+    ret,
+  ];
+  return {
+    [name]: [
+      [lookUp(concat(number, ...port), "ports"), goTo(`${name}-port`)],
+      [lookUp(concat(number, ...port), "ranges"), goTo(`${name}-port`)],
+      [goTo(`${name}-peer`)],
+    ],
+    [`${name}-port`]: [...isMember, [lookUp(own, name), goTo(`${name}-peer`)], [drop]],
+    [`${name}-peer`]: [
+      ...isMember,
+      ...(direction === "ingress" ? [isByMesh] : []),
+      [goTo(`refuse${family}`)],
+    ],
+  };
+}
+
+/** The TCP SYN flag (RFC 9293 §3.1), and the ports below Linux's ephemeral range (ip(7)). */
+const synFlag = 0x02;
+const serverPorts = { from: 0, to: 32_767 } as const;
+
+/** The chains for one address family. */
+function familyChains(family: Family): Chains {
+  const { client, server, source, destination } = endsIn(family);
+  const of = (name: string) => `${name}${family}`;
+  const record = insert("add", of("refused"), concat(client, server, ...port), { kind: "counter" });
+  const recordFor = (key: nftables.Term, quota: string, lost: string) => [
+    [insert("update", of(quota), key, denialLimit), record, drop],
+    [insert("update", of(lost), key, { kind: "counter" })],
+    [drop],
+  ];
+  return {
+    [of("judge")]: [
+      [match(ct("state"), "lacks", ["new", "established"]), jump(of("unusual"))],
+      // A client can clear a blocked connection from conntrack by sending RST. The server's next packet must
+      // not recreate the entry with the roles reversed.
+      [
+        match(ct("state"), "has", "new"),
+        match(payload("tcp flags"), "lacks", synFlag),
+        match(payload("th sport"), "==", serverPorts),
+        lookUp(source, of("ingress")),
+        drop,
+      ],
+      [lookUp(client, of("egress")), jump(of("egress"))],
+      [lookUp(server, of("ingress")), jump(of("ingress"))],
+      [goTo("allow")],
+    ],
+    [of("unusual")]: [
+      [match(ct("state"), "has", "related"), goTo(of("related"))],
+      // Routing would have decremented the hop limit by now, so matching packets cannot leave their bridge.
+      ...(family === 6 ? neighbourDiscovery.map((kind) => [...kind, goTo("allow")]) : []),
+      [lookUp(source, of("egress")), drop],
+      [lookUp(destination, of("ingress")), drop],
+    ],
+    // ICMP errors can carry data, so a container may send them only for its own connections.
+    [of("related")]: [
+      [match(concat(source, source), "!=", set(of("same"))), ret],
+      [match(concat(source, client), "in", set(of("same"))), ret],
+      [match(concat(source, server), "in", set(of("same"))), ret],
+      [drop],
+    ],
+    ...directionChains(family, "egress"),
+    ...directionChains(family, "ingress"),
+    [of("proxy")]: [...memberRules(family, source), [goTo(of("refuse"))]],
+    [of("refuse")]: [
+      [match(concat(client, server, ...port), "in", set(of("refused"))), record, drop],
+      [match(client, "!=", set(of("subnets"))), goTo(of("refuse-outsider"))],
+      ...recordFor(client, "quota", "lost"),
+    ],
+    // An external host can spoof any number of addresses, so a server's external clients share one limit.
+    [of("refuse-outsider")]: recordFor(server, "outerQuota", "outerLost"),
+  };
+}
+
+const fromBridges = match(meta("iifname"), "in", set("bridges"));
+const families = [4, 6] as const;
+
+/**
+ * The proxy connects from the host, which is always allowed, so its clients are checked before they reach it.
+ * These rules match on packet headers rather than conntrack state, because sockets accept some packets that
+ * conntrack considers invalid.
+ */
+function proxiedRules(family: Family): readonly nftables.Clause[][] {
+  const { isOfFamily, destination } = endsIn(family);
+  const target = [meta("l4proto"), payload("th dport")] as const;
+  return [
+    [isOfFamily, lookUp(concat(destination, ...target), `proxied${family}`), jump(`proxy${family}`)],
+    [isOfFamily, lookUp(concat(...target), `any${family}`), jump(`proxy${family}`)],
+  ];
+}
+
+const chains: Chains = {
+  judge: families.map((family) => [endsIn(family).isOfFamily, goTo(`judge${family}`)]),
+  allow: [[setMeta("priority", 0), setMeta("mark", withBits(meta("mark"), allowedMark)), accept]],
+  ...familyChains(4),
+  ...familyChains(6),
+};
+
+function filterChain(
+  hook: nftables.ChainHook["hook"],
+  priority: number,
+  clauses: Chains[string],
+): nftables.ChainDefinition {
+  return { hook: { type: "filter", hook, priority, policy: "accept" }, rules: rules("inet", clauses) };
+}
+
+/** The static policy table. It runs before weft's other tables and can only restrict traffic. */
+export const policyTable: NftTableObject = {
+  kind: "nft-table",
+  netns: hostNetns,
+  definition: {
+    family: "inet",
+    table: policyTableName,
+    sets,
+    chains: {
+      zone: filterChain("prerouting", priorities.raw - 2, zoneRules),
+      forward: filterChain("forward", priorities.filter - 4, [
+        [
+          match(meta("oifname"), "in", set("overlays")),
+          match(ct("zone"), "!=", 0),
+          setMeta("mark", withBits(meta("mark"), bridgedMark)),
+        ],
+        [fromBridges, goTo("judge")],
+        [match(meta("oifname"), "in", set("bridges")), goTo("judge")],
+      ]),
+      input: filterChain("input", priorities.filter - 4, [
+        [match(meta("iifname"), "==", "lo"), accept],
+        ...families.map((family) => [
+          fromBridges,
+          endsIn(family).isOfFamily,
+          match(ct("state"), "has", "related"),
+          jump(`related${family}`),
+        ]),
+        ...families.flatMap(proxiedRules),
+        // Host processes can reach every local container, so accept the replies.
+        [match(ct("direction"), "==", "reply"), accept],
+        [fromBridges, goTo("judge")],
+      ]),
+      ...Object.fromEntries(
+        Object.entries(chains).map(([name, clauses]) => [name, { rules: rules("inet", clauses) }]),
+      ),
+    },
+  },
+};
+
+/** Builds an element for one of the sets in {@link policyTable}. */
+export const element = elementOf(policyTableName, sets);
+
+/** Returns the element that adds a resolved address to a group, only for the client that resolved it. */
+export function learnedAddress(group: number, server: IpAddress, client: IpAddress): NftElementObject {
+  return element(`learnt${familyOf(server)}`, [group, server, client]);
+}
+
+/** The sets that record denied connections, represented as elements with an empty key. */
+export const denialSets = {
+  refused: families.map((family) => element(`refused${family}`, [])),
+  lost: families.map((family) => element(`lost${family}`, [])),
+  outerLost: families.map((family) => element(`outerLost${family}`, [])),
+} as const;

@@ -1,0 +1,55 @@
+import { Events, WeftError } from "../../core/index.ts";
+import { newProxyCounters, type PortProxies, type PortProxy, type ProxyStats } from "./port-proxies.ts";
+
+/** A fake {@link PortProxies} for tests. It records the proxies but forwards no traffic. */
+export class MemoryPortProxies implements PortProxies {
+  readonly failures = new Events<WeftError>();
+  readonly #served = new Map<string, PortProxy>();
+  #closeReason: WeftError | undefined;
+
+  /** The active proxies, keyed by ID. */
+  get served(): ReadonlyMap<string, PortProxy> {
+    return this.#served;
+  }
+
+  async serve(proxies: readonly PortProxy[]): Promise<void> {
+    this.#requireOpen();
+    const started = new Map<string, PortProxy>();
+    for (const proxy of proxies) {
+      if (this.#served.has(proxy.id) || started.has(proxy.id))
+        throw new WeftError(
+          "OBJECT_CONFLICT",
+          `the port proxy ${proxy.id} is already running: stop it first`,
+        );
+      started.set(proxy.id, proxy);
+    }
+    for (const [id, proxy] of started) this.#served.set(id, proxy);
+  }
+
+  async stop(ids: readonly string[]): Promise<void> {
+    this.#requireOpen();
+    for (const id of ids) this.#served.delete(id);
+  }
+
+  async stats(): Promise<ProxyStats> {
+    this.#requireOpen();
+    return { ports: this.#served.size, openConnections: 0, openSessions: 0, counters: newProxyCounters() };
+  }
+
+  async close(): Promise<void> {
+    this.#closeReason ??= new WeftError("CONTROLLER_CLOSED", "the proxy service is closed");
+    this.#served.clear();
+  }
+
+  /** Simulates a crash of the worker thread. */
+  crash(): void {
+    const error = new WeftError("INTERNAL", "the proxies crashed, as the test requested");
+    this.#closeReason = error;
+    this.#served.clear();
+    this.failures.emit(error);
+  }
+
+  #requireOpen(): void {
+    if (this.#closeReason !== undefined) throw this.#closeReason;
+  }
+}

@@ -1,0 +1,104 @@
+import type { PolicyReport } from "../api/index.ts";
+import { deepEqual, WeftError } from "../core/index.ts";
+import { type NetworkRecord, optionBlockerOf } from "../network/cnm/index.ts";
+import {
+  failedTests,
+  type Policy,
+  type PolicyIssue,
+  unmatchedSelectors,
+} from "../network/policy-rules/index.ts";
+import { applyChange, type PolicyChange } from "./cluster-policies.ts";
+import type { PolicySurvey } from "./survey.ts";
+
+/** Returns the networks affected by a policy change. */
+export function networksOf(previous: readonly Policy[], { put, remove }: PolicyChange): readonly string[] {
+  const names = new Set([...put.map(({ name }) => name), ...remove]);
+  return [
+    ...new Set([...previous.filter(({ name }) => names.has(name)), ...put].map(({ network }) => network)),
+  ];
+}
+
+/** Validates a policy change and returns its effects and any warnings. Throws POLICY_REJECTED. */
+export function checkChange(
+  previous: readonly Policy[],
+  change: PolicyChange,
+  survey: PolicySurvey,
+): Pick<PolicyReport, "Changes" | "Warnings"> {
+  const { put, remove } = change;
+  const after = applyChange(previous, change);
+  const containersOn = (network: string) => survey.containers.filter((one) => one.network === network);
+  throwOnIssues([
+    ...put.flatMap(({ name: policy, network }, at) => [
+      ...(put.findIndex(({ name }) => name === policy) < at
+        ? [{ policy, path: "name", text: "two policies have this name" }]
+        : []),
+      ...survey.obstacles
+        .filter((one) => one.network === network)
+        .map(({ text }) => ({ policy, path: "network", text })),
+    ]),
+    ...networksOf(previous, change).flatMap((name) =>
+      failedTests(
+        after.filter(({ network }) => network === name),
+        containersOn(name),
+      ),
+    ),
+  ]);
+
+  const before = new Map(previous.map((policy) => [policy.name, policy]));
+  const moves = put.flatMap(({ name: policy, network }) => {
+    const left = before.get(policy)?.network ?? network;
+    return left === network
+      ? []
+      : { policy, path: "network", text: `the policy with this name no longer holds on network ${left}` };
+  });
+  const actionOf = (policy: Policy) =>
+    !before.has(policy.name)
+      ? "created"
+      : deepEqual(before.get(policy.name), policy)
+        ? "unchanged"
+        : "updated";
+  return {
+    Changes: [
+      ...remove.map((Name) => ({ Name, Action: "removed" }) as const),
+      ...put.map((policy) => ({ Name: policy.name, Action: actionOf(policy) }) as const),
+    ],
+    Warnings: [
+      ...[
+        ...moves,
+        ...put.flatMap((policy) =>
+          survey.unreachable.length > 0 ? [] : unmatchedSelectors(policy, containersOn(policy.network)),
+        ),
+      ].map(formatIssue),
+      ...survey.warnings,
+    ],
+  };
+}
+
+/** Throws POLICY_REJECTED if any policy targets a network whose options rule out policies. */
+export function checkPolicySupport(
+  put: readonly Policy[],
+  networks: readonly Pick<NetworkRecord, "name" | "driver" | "options">[],
+): void {
+  throwOnIssues(
+    put.flatMap(({ name: policy, network }) => {
+      const found = networks.find(({ name }) => name === network);
+      const obstacle = found && optionBlockerOf(found);
+      return obstacle === undefined
+        ? []
+        : { policy, path: "network", text: `${obstacle.text}: ${obstacle.advice}` };
+    }),
+  );
+}
+
+/** Throws POLICY_REJECTED unless the list of problems is empty. */
+export function throwOnIssues(issues: readonly PolicyIssue[]): void {
+  const problems = issues.map(formatIssue);
+  const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
+  if (problems.length > 0)
+    throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems } });
+}
+
+/** The CLI parses this format to locate the offending line in the policy file. */
+function formatIssue({ policy, path, text }: PolicyIssue): string {
+  return `policy ${policy}: ${path}: ${text}`;
+}

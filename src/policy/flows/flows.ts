@@ -1,0 +1,142 @@
+// Implements `weft flows`. Nodes poll their kernel tables only while a client is requesting flows.
+
+import { z } from "zod";
+import { type Flow, type FlowQuery, FlowReport } from "../../api/index.ts";
+import { type ClusterNode, isResponsive, question } from "../../cluster/index.ts";
+import { type Clock, type Id, isWeftError, runAll } from "../../core/index.ts";
+import type { Controller } from "../../network/cnm/index.ts";
+import { flowFilter } from "./flow-filter.ts";
+import { FlowSampler, type SamplerDeps } from "./flow-sampler.ts";
+
+/** Daemon dependencies of the policy and flow operations. */
+export interface PolicyDeps {
+  readonly controller: Controller;
+  readonly node: ClusterNode;
+  readonly clock: Clock;
+}
+
+const FilterValue = z.string().max(300).optional();
+const FlowsBody = z.object({
+  follow: z.boolean(),
+  isAlone: z.boolean(),
+  /** The requesting node. Its own stream sends `complete` after each sample, which acts as a timer tick. */
+  reader: z.string(),
+  denied: z.boolean(),
+  network: FilterValue,
+  from: FilterValue,
+  to: FilterValue,
+  port: FilterValue,
+});
+const flowsRpc = question({ name: "flows", body: FlowsBody, item: FlowReport });
+
+/** Minimum interval between samples. Conntrack keeps closed connections for at least 10 s. */
+const sampleIntervalMs = 1000;
+/** Idle timeout for a node's response. Does not apply in follow mode. */
+const idleTimeoutMs = 15_000;
+
+export function samplerDeps({ controller, node: { questions }, clock }: PolicyDeps): SamplerDeps {
+  return { controller, clock, hostnameOf: (id = questions.own) => questions.hostnameOf(id) };
+}
+
+/** Registers the RPC handler that streams this host's flows. */
+export function serveFlows(deps: PolicyDeps): void {
+  deps.node.questions.answer(flowsRpc, async (body, signal, send) => {
+    const { controller, clock } = deps;
+    const sampler = new FlowSampler(samplerDeps(deps), body);
+    const isWanted = flowFilter(body);
+    const watches = new Map<Id, () => Promise<void>>();
+    try {
+      for (let isFirst = true; isFirst || body.follow; isFirst = false) {
+        if (body.follow) await watchNetworks(controller, body.network, watches);
+        const start = clock.monotonic();
+        const reports = await sampler.sample();
+        const tookMs = clock.monotonic() - start;
+        for (const report of reports) if (report.Type !== "flow" || isWanted(report)) await send(report);
+        if (isFirst || body.reader === deps.node.questions.own) await send({ Type: "complete", Node: "" });
+        if (body.follow) await clock.sleep(Math.max(sampleIntervalMs, 4 * tookMs), signal); // back off so a large table cannot hog the CPU
+      }
+      return [];
+    } finally {
+      await runAll("end of the flows", [...watches.values()]);
+    }
+  });
+}
+
+/** Starts watching any matching networks that are not yet in `watches`. */
+async function watchNetworks(
+  controller: Controller,
+  wanted: string | undefined,
+  watches: Map<Id, () => Promise<void>>,
+): Promise<void> {
+  for (const { id, name, driver } of controller.networks()) {
+    if (watches.has(id) || (wanted ?? name) !== name || controller.policies.blocker(driver) !== undefined)
+      continue;
+    try {
+      watches.set(id, await controller.policies.watch(id));
+    } catch (error) {
+      if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error; // removed concurrently
+    }
+  }
+}
+
+/** Implements `PolicyOperations.flows`. Throws NETWORK_NOT_FOUND and INVALID_OPTION. */
+export function queryFlows(
+  { controller, node }: PolicyDeps,
+  { signal, ...query }: FlowQuery,
+): AsyncIterable<FlowReport> {
+  const network = query.network === undefined ? undefined : controller.network(query.network);
+  const body = {
+    ...query,
+    network: network?.name,
+    reader: node.questions.own,
+    isAlone: !node.isManager || network?.info().scope === "local",
+  };
+  const obstacle = controller.policies.blocker(network?.driver ?? "bridge");
+  const gaps: FlowReport[] = [];
+  if (obstacle !== undefined)
+    gaps.push(missing(node.questions.hostnameOf(body.reader), `${obstacle.text}: ${obstacle.advice}`));
+  if (body.isAlone && network?.info().scope === "global")
+    gaps.push(missing("the other nodes", "only a manager can ask them"));
+  return readFlows(node, body, gaps, flowFilter(body), signal);
+}
+
+async function* readFlows(
+  node: ClusterNode,
+  body: z.infer<typeof FlowsBody>,
+  gaps: readonly FlowReport[],
+  isWanted: (flow: Flow) => boolean,
+  signal: AbortSignal,
+): AsyncIterable<FlowReport> {
+  const { questions, records } = node;
+  const [complete, down] = [new Set<Id>(), new Set<Id>()];
+  // Follow mode has no timeout, so unreachable nodes must be reported explicitly.
+  const newlyDown = () =>
+    (body.follow && !body.isAlone && node.isManager ? records.nodes : []).flatMap(({ id }) => {
+      const status = node.manager.statusOf(id);
+      if (isResponsive(status)) down.delete(id);
+      if (isResponsive(status) || down.has(id)) return [];
+      down.add(id);
+      return missing(questions.hostnameOf(id), `it is ${status.state}`);
+    });
+  yield* [...gaps, ...newlyDown()];
+  const options = {
+    nodes: body.isAlone ? [questions.own] : "all",
+    silenceMs: body.follow ? Number.POSITIVE_INFINITY : idleTimeoutMs,
+    signal,
+  } as const;
+  for await (const { node: id, items, failure } of questions.ask(flowsRpc, body, options)) {
+    const Node = questions.hostnameOf(id); // don't trust a node's own name or its filtering
+    for (const item of items)
+      if (item.Type === "complete" && complete.has(id))
+        yield* id === questions.own ? newlyDown() : [missing(Node, "its daemon has restarted")];
+      else if (item.Type !== "flow" || isWanted(item)) {
+        if (item.Type === "complete") complete.add(id);
+        yield { ...item, Node };
+      }
+    if (failure !== undefined) yield missing(Node, failure);
+  }
+}
+
+function missing(Node: string, Reason: string): FlowReport {
+  return { Type: "missing", Node, Reason };
+}

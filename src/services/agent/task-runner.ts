@@ -1,0 +1,354 @@
+import { type ClusterNode, isManagerUnavailable, weightOf } from "../../cluster/index.ts";
+import { canonicalName } from "../../containers/images/index.ts";
+import { HealthChecker, listenersIn, listenProblem, resolveCheck } from "../../containers/index.ts";
+import {
+  type Clock,
+  type ConcurrencyLimit,
+  deepEqual,
+  isWeftError,
+  type KeyedLock,
+  messageOf,
+  unlessAborted,
+  waitUntil,
+} from "../../core/index.ts";
+import { ttlSeconds } from "../../network/dns/index.ts";
+import type { VirtualService } from "../../network/load-balancer/index.ts";
+import { fetchLogin } from "../manager/routes.ts";
+import { gatewayNetworkOf } from "../model/gateway-network.ts";
+import type { FilledTask } from "../model/placeholders.ts";
+import { maxClosed, type TaskReport } from "../model/protocol.ts";
+import {
+  digestOf,
+  hasEnded,
+  isBeingPrepared,
+  isWriter,
+  mayReturn,
+  publishedPorts,
+  virtualIdOf,
+  virtualTable,
+} from "../model/records.ts";
+import type { SecretFiles } from "../secrets/index.ts";
+import type { Executor, TaskContainer } from "./executor.ts";
+import { localTask } from "./local-tasks.ts";
+import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
+import { withSecrets } from "./task-secrets.ts";
+import { prepareMounts, unmountedVolumes } from "./task-storage.ts";
+
+type Status = Omit<TaskReport, "Task">;
+
+/** Dependencies for running one task. */
+export interface TaskContext {
+  readonly node: Pick<ClusterNode, "records" | "managers"> & {
+    readonly networks: Pick<ClusterNode["networks"], "catchUp">;
+  };
+  readonly secretFiles: Pick<SecretFiles, "write" | "remove">;
+  readonly executor: Executor;
+  readonly addressesOf: AddressesOf;
+  readonly clock: Clock;
+  /** Limits concurrent task starts on this host. */
+  readonly starts: ConcurrencyLimit;
+  /** Held while an image is being pulled or garbage-collected. Keyed by canonical image name. */
+  readonly pulls: KeyedLock;
+  /** Called with the PID of a running task, even if a previous daemon started it. */
+  readonly onRun?: ((task: FilledTask, pid: number) => void) | undefined;
+  /** Lists a namespace's listening sockets. Defaults to querying the kernel. */
+  readonly listenersIn?: typeof listenersIn | undefined;
+  /** Queues a status report, which is sent as soon as a manager is reachable. */
+  readonly report: (status: Status) => void;
+  /** Aborted on daemon shutdown. The container keeps running. */
+  readonly signal: AbortSignal;
+  /** Aborted on host shutdown, which stops tasks that write persistent data. */
+  readonly hostShutdown: AbortSignal;
+}
+
+/** Drain period, which lets other nodes learn of the backend's removal and short requests finish. */
+const drainMs = 2000;
+/** Polling interval and timeout for a starting task's networks and ports to become ready. */
+const startPollMs = 100;
+const readyTimeoutMs = 30_000;
+/** How often to recheck a task's listening ports, depending on whether any is missing. */
+const listenerPollMs = { missing: 2000, present: 60_000 } as const;
+
+/**
+ * Drives a task's lifecycle from start to container removal. Every step is idempotent, so this can be called
+ * again after an error or crash. A container with no task record is stopped and removed.
+ */
+export async function runTask(context: TaskContext, id: string): Promise<void> {
+  const { node, executor, signal, hostShutdown } = context;
+  const record = () => localTask(node.records, id);
+  const shouldRun = (task = record()) =>
+    task?.spec.desiredState === "running" &&
+    (!hasEnded(task) || mayReturn(task)) &&
+    !(hostShutdown.aborted && isWriter(task));
+
+  const task = record();
+  const shutdown = new AbortController();
+  let end: Status = { State: "shutdown", Message: "" };
+  if (task !== undefined && shouldRun()) {
+    const stop = () => shutdown.abort();
+    until(context, () => !shouldRun(), AbortSignal.any([signal, shutdown.signal])).then(stop, stop);
+    try {
+      end = await serve(context, task, shutdown.signal);
+    } catch (error) {
+      if (shouldRun() || signal.aborted) throw error;
+    } finally {
+      stop();
+    }
+  }
+
+  if (end.State === "rejected") context.report(end); // report now, in case the next engine call fails too
+  const container = await executor.find(id);
+  if (container?.pid !== undefined) {
+    await drain(context, container);
+    await container.stop(signal);
+  }
+  context.secretFiles.remove(id);
+  context.report(end);
+
+  await until(context, () => record() === undefined, signal); // keep the logs readable until the record is deleted
+  if (container !== undefined) await container.remove();
+}
+
+/** Starts a task if needed and routes traffic to it once ready. Returns when it exits or fails. */
+async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<Status> {
+  const { executor } = context;
+  // A previous daemon may have started the container. In that case the task must not be marked rejected,
+  // which would imply that it never ran.
+  const hasStarted = task.status.state === "ready" && (await executor.find(task.id)) !== undefined;
+  if (isBeingPrepared(task) && !hasStarted) {
+    try {
+      await prepareAndStart(context, task, signal);
+    } catch (error) {
+      // These errors are not the task's fault. A node with a full disk reports it, and the manager
+      // reschedules the task.
+      if (isManagerUnavailable(error) || isWeftError(error, "DISK_FULL") || signal.aborted) throw error;
+      return { State: "rejected", Message: messageOf(error) };
+    }
+  }
+  const container = await executor.find(task.id);
+  if (container === undefined) return { State: "failed", Message: "somebody removed its container" };
+  const exited = untilExit(container, signal);
+  if (container.pid === undefined) return exited;
+  context.onRun?.(task, container.pid);
+  const broken = whileHealthy(context, task, container, signal).then(
+    (Message): Status => ({ State: "failed", Message }),
+  );
+  return Promise.race([exited, broken]);
+}
+
+/** Does all slow or fallible setup first, waits for any predecessor to stop, then starts the container. */
+async function prepareAndStart(context: TaskContext, task: FilledTask, signal: AbortSignal): Promise<void> {
+  const { node, executor, starts, report } = context;
+  if (task.status.state !== "ready") report({ State: "preparing", Message: "" });
+  await pullImage(context, task, signal);
+  const Storage = await unlessAborted(
+    signal,
+    prepareMounts(task, executor, node.records.own?.hostname ?? ""),
+  );
+  const prepare = async () => {
+    signal.throwIfAborted();
+    await node.networks.catchUp(task.container.Networks.map(({ Network }) => Network));
+    return withSecrets(withHostAddresses(task, context.addressesOf), node.managers, context.secretFiles);
+  };
+  const prepared = task.spec.isHeld && (await starts.run(prepare));
+  if (prepared) {
+    report({ State: "ready", Message: "", Storage });
+    await until(context, () => localTask(node.records, task.id)?.spec.isHeld === undefined, signal);
+  }
+  await starts.run(async () => {
+    if ((await executor.find(task.id)) !== undefined) return;
+    signal.throwIfAborted();
+    await executor.start(prepared ?? (await prepare()));
+  });
+}
+
+/** Pulls a task's image. A slow registry blocks only tasks using that image, and never their shutdown. */
+async function pullImage({ node, executor, pulls }: TaskContext, task: FilledTask, signal: AbortSignal) {
+  const { Image } = task.container.Command;
+  if (Image === undefined) return;
+  const pull = async () => {
+    signal.throwIfAborted();
+    const response = task.spec.hasLogin ? await node.managers.call(fetchLogin, { Task: task.id }) : undefined;
+    await executor.pull(Image, response?.AuthConfig, signal);
+  };
+  await unlessAborted(signal, pulls.run(canonicalName(Image), pull));
+}
+
+/** Waits for a container to exit, and returns the task's final status. */
+async function untilExit(container: TaskContainer, signal: AbortSignal): Promise<Status> {
+  const code = await container.wait(signal);
+  if (code === null)
+    return { State: "failed", Message: "stopped without an exit code, possibly because the node rebooted" };
+  if (code === 0) return { State: "complete", Message: "exited with code 0" };
+  // 137 means SIGKILL. Podman 4.3 with conmon 2.1.6 never reports an OOM kill, so it cannot be ruled out.
+  const hint = code === 137 ? " (killed, possibly out of memory)" : "";
+  const cause = (await container.wasOomKilled()) ? " (out of memory)" : hint;
+  return { State: "failed", Message: `exited with code ${code}${cause}` };
+}
+
+/** Keeps a container in its service's backend pool while it is healthy. Returns the failure reason. */
+async function whileHealthy(
+  context: TaskContext,
+  task: FilledTask,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<string> {
+  const check = resolveCheck(task.health, container.health);
+  const health = check && new HealthChecker(container, check, context.clock);
+  if (task.status.state !== "running" && !mayReturn(task)) {
+    context.report({ State: "starting", Message: "" });
+    const isConnected = () =>
+      container.endpoints().filter((endpoint) => endpoint.record().state === "ready").length >=
+      task.container.Networks.length;
+    const times = { timeoutMs: readyTimeoutMs, intervalMs: startPollMs, signal };
+    if (!(await waitUntil(context.clock, times, isConnected)))
+      return "its engine has not connected it to weft's networks";
+    if (health !== undefined || portsOf(context, task).length > 0) await joinPeers(task, container);
+    const failure = await health?.untilHealthy(signal);
+    if (failure !== undefined) return failure;
+    await untilListening(context, task, container, signal);
+  }
+  return Promise.race([
+    serveTraffic(context, task, container, signal),
+    ...(health ? [health.untilUnhealthy(signal)] : []),
+  ]);
+}
+
+/**
+ * Waits until the task listens on its published ports. After a timeout it counts as running anyway, unless it
+ * is replacing a task that does listen. In that case it receives no traffic and the update fails.
+ */
+async function untilListening(
+  context: TaskContext,
+  task: FilledTask,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<void> {
+  const { clock, report } = context;
+  const start = clock.monotonic();
+  for (;;) {
+    const { Message, Listeners, isReady, noListeners } = checkListeners(context, task, container);
+    const isOptional = Listeners.closed.every((port) => task.spec.mustListen?.except.includes(port) ?? true);
+    const waitedMs = clock.monotonic() - start;
+    const isLate = waitedMs >= readyTimeoutMs;
+    if (isReady || (isLate && isOptional)) return;
+    if (isLate) report({ State: "starting", Message, IsUnreachable: true });
+    else if (!noListeners && waitedMs >= listenerPollMs.missing) report({ State: "starting", Message });
+    // Poll less often for servers that are slow to start.
+    await clock.sleep(isLate ? listenerPollMs.missing : startPollMs * (waitedMs < 10_000 ? 1 : 5), signal);
+  }
+}
+
+function checkListeners(context: TaskContext, task: FilledTask, container: TaskContainer) {
+  const listeners = (context.listenersIn ?? listenersIn)(`/proc/${container.pid}/ns/net`);
+  const ports = portsOf(context, task);
+  const endpoints = container.endpoints();
+  const { why, closed, isReady, noListeners } = listenProblem(ports, endpoints, listeners);
+  // An exiting container loses its endpoints before weft sees the exit. Treating it as ready would let a
+  // rolling update stop its predecessor.
+  const isGone = ports.length > 0 && endpoints.length === 0;
+  const Listeners = { checked: digestOf(ports), closed: closed.slice(0, maxClosed) };
+  return {
+    isReady: isReady && !isGone,
+    noListeners: noListeners || isGone,
+    Listeners,
+    Message: why === "" ? "" : `it ${why}`,
+  };
+}
+
+/** Makes a starting container discoverable by other tasks. Existing backends are left unchanged. */
+async function joinPeers(task: FilledTask, container: TaskContainer): Promise<void> {
+  for (const endpoint of container.endpoints()) {
+    if (endpoint.record().join?.backend !== undefined) continue;
+    const service = virtualIdOf(task.service, endpoint.networkId);
+    await endpoint.setBackend({ service, weight: 0, isStarting: true });
+  }
+}
+
+/** Registers a container as a service backend and tracks the node's weight. Rejects on abort. */
+async function serveTraffic(
+  context: TaskContext,
+  task: FilledTask,
+  container: TaskContainer,
+  signal: AbortSignal,
+): Promise<never> {
+  const weightNow = () => weightOf(context.node.records.own ?? { labels: {} });
+  const gateway = gatewayNetworkOf(task.container, context.node.records.networks);
+  for (;;) {
+    signal.throwIfAborted();
+    const weight = weightNow();
+    await Promise.all(
+      container.endpoints().map((endpoint) =>
+        endpoint.setBackend({
+          service: virtualIdOf(task.service, endpoint.networkId),
+          weight,
+          ...(gateway && gateway.id !== endpoint.networkId && { secondary: true }),
+        }),
+      ),
+    );
+    await reportRunning(context, task, container, () => weightNow() !== weight, signal);
+  }
+}
+
+/** Reports the task as running, with its listener status, until `isDone` is true. Rejects on abort. */
+async function reportRunning(
+  context: TaskContext,
+  task: FilledTask,
+  container: TaskContainer,
+  isDone: () => boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  do {
+    const ports = portsOf(context, task);
+    const { Message, Listeners } = checkListeners(context, task, container);
+    const UnmountedVolumes = unmountedVolumes(task, container.imageVolumes);
+    context.report({ State: "running", Message, Listeners, UnmountedVolumes });
+    const done = new AbortController();
+    const waiting = AbortSignal.any([signal, done.signal]);
+    const pauseMs = listenerPollMs[Message === "" ? "present" : "missing"];
+    await Promise.race([
+      until(context, () => isDone() || !deepEqual(ports, portsOf(context, task)), waiting),
+      ...(ports.length === 0 ? [] : [context.clock.sleep(pauseMs, waiting)]),
+    ]).finally(() => done.abort());
+  } while (!isDone());
+}
+
+/** Removes a container from DNS and load balancing, then waits for clients to stop selecting it. */
+async function drain({ node, clock, signal }: TaskContext, container: TaskContainer): Promise<void> {
+  const services: VirtualService[] = [];
+  for (const endpoint of container.endpoints()) {
+    const backend = endpoint.record().join?.backend;
+    if (backend === undefined || backend.isStarting) continue;
+    await endpoint.setBackend({ ...backend, weight: 0 });
+    services.push(...[...node.records.all(virtualTable).values()].filter(({ id }) => id === backend.service));
+  }
+  // Without a VIP, clients may keep using the task's address until the DNS TTL expires.
+  const cachedMs = services.some(({ vips }) => vips.length === 0) ? ttlSeconds * 1000 : 0;
+  if (services.length > 0) await clock.sleep(drainMs + cachedMs, signal);
+}
+
+function portsOf({ node }: TaskContext, task: FilledTask) {
+  return publishedPorts(node.records.all(virtualTable).values(), task);
+}
+
+/** Waits for `condition`, rechecking it whenever the node's records change. Rejects on abort. */
+function until(
+  { node, hostShutdown }: TaskContext,
+  condition: () => boolean,
+  signal: AbortSignal,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const check = () => {
+      if (!signal.aborted && !condition()) return;
+      unsubscribe();
+      signal.removeEventListener("abort", check);
+      hostShutdown.removeEventListener("abort", check);
+      if (signal.aborted) reject(signal.reason);
+      else resolve();
+    };
+    const unsubscribe = node.records.changes.subscribe(check);
+    signal.addEventListener("abort", check);
+    hostShutdown.addEventListener("abort", check);
+    check();
+  });
+}

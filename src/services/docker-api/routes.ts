@@ -1,0 +1,103 @@
+// The Docker API routes (docs.docker.com/reference/api/engine) used by the Swarm providers in Traefik and
+// Prometheus.
+
+import type { IncomingMessage } from "node:http";
+import { z } from "zod";
+import { type FilterKeys, filterBy, hasLabel } from "../../api/index.ts";
+import { WeftError, weftVersion } from "../../core/index.ts";
+import type { Swarm } from "./swarm.ts";
+import { withVipLabel } from "./traefik-labels.ts";
+
+/** The advertised API version. Any version prefix is accepted: Traefik up to 3.6.0 hardcodes 1.24. */
+export const apiVersion = "1.44";
+
+/** Returns a response body (text or JSON). Throws for an invalid request or if `readSwarm` fails. */
+export async function handleRequest(
+  { method, url = "", headers }: Pick<IncomingMessage, "method" | "url" | "headers">,
+  readSwarm: () => Promise<Swarm>,
+): Promise<unknown> {
+  const [path = "", query] = url.split("?", 2);
+  const [, kind = "", id] = /^(?:\/v1\.\d+)?\/(\w+)(?:\/([\w.-]+))?$/.exec(path) ?? [];
+  if (method !== "GET" && method !== "HEAD")
+    throw new WeftError("METHOD_NOT_ALLOWED", "weft's discovery socket is read-only");
+  if (kind === "_ping") return "OK";
+  if (kind === "version")
+    return { Version: weftVersion, ApiVersion: apiVersion, MinAPIVersion: "1.24", Os: "linux" };
+  if (!["services", "tasks", "networks", "nodes"].includes(kind))
+    throw new WeftError(
+      "ROUTE_NOT_FOUND",
+      "weft's discovery socket has only services, tasks, networks and nodes",
+    );
+  const { services, tasks, networks, nodes } = await readSwarm();
+  const select = selector(id, new URLSearchParams(query).get("filters"));
+  if (kind === "services")
+    return select(
+      services.map((service) => withVipLabel(service, headers["user-agent"])),
+      ({ ID, Spec }) => ({ id: ID, name: Spec.Name, labels: Spec.Labels }),
+      { mode: ({ Spec }, value) => Object.keys(Spec.Mode).some((mode) => mode.toLowerCase() === value) },
+    );
+  if (kind === "networks")
+    return select(networks, ({ Id, Name, Labels }) => ({ id: Id, name: Name, labels: Labels }), {
+      scope: (_, value) => value === "swarm",
+      driver: ({ Driver }, value) => Driver === value,
+    });
+  if (kind === "nodes")
+    return select(
+      nodes,
+      ({ ID, Description, Spec }) => ({ id: ID, name: Description.Hostname, labels: Spec.Labels }),
+      {
+        role: ({ Spec }, value) => Spec.Role === value,
+        membership: (_, value) => value === "accepted",
+        "node.label": ({ Spec }, value) => hasLabel(Spec.Labels, value),
+      },
+    );
+  const serviceNames = new Map<string, string>(services.map(({ ID, Spec }) => [ID, Spec.Name]));
+  const nodeNames = new Map<string, string>(nodes.map(({ ID, Description }) => [ID, Description.Hostname]));
+  return select(tasks, ({ ID, Name, Labels }) => ({ id: ID, name: Name, labels: Labels }), {
+    service: ({ ServiceID }, value) => value === ServiceID || value === serviceNames.get(ServiceID),
+    node: ({ NodeID }, value) => value === NodeID || value === nodeNames.get(NodeID),
+    "desired-state": ({ DesiredState }, value) => DesiredState === value,
+  });
+}
+
+/** The fields that the `id`, `name` and `label` filters match against. */
+interface FilterFields {
+  readonly id: string;
+  readonly name: string;
+  readonly labels: Readonly<Record<string, string>>;
+}
+
+/** Clients encode filter values either as an array or as the keys of an object. */
+const DockerFilters = z.record(
+  z.string(),
+  z.union([z.array(z.string()), z.record(z.string(), z.boolean()).transform(Object.keys)]),
+);
+
+/** Returns a function that selects one item by `id` or, with no ID, all that match the filters. */
+function selector(id: string | undefined, filters: string | null) {
+  return <Item>(items: readonly Item[], fieldsOf: (item: Item) => FilterFields, keys: FilterKeys<Item>) => {
+    if (id !== undefined) {
+      const found = items.find((item) => [fieldsOf(item).id, fieldsOf(item).name].includes(id));
+      if (found === undefined) throw new WeftError("ROUTE_NOT_FOUND", `${id} not found`);
+      return found;
+    }
+    // Match by prefix. weft's own API accepts regexes, but untrusted clients could use those for ReDoS.
+    const matches = filterBy<Item>(parseFilters(filters), {
+      id: (item, value) => fieldsOf(item).id.startsWith(value),
+      name: (item, value) => fieldsOf(item).name.startsWith(value),
+      label: (item, value) => hasLabel(fieldsOf(item).labels, value),
+      ...keys,
+    });
+    return items.filter(matches);
+  };
+}
+
+function parseFilters(text: string | null) {
+  try {
+    return DockerFilters.parse(JSON.parse(text || "{}"));
+  } catch (cause) {
+    throw new WeftError("INVALID_REQUEST", 'invalid filters: they should be like {"name":{"web":true}}', {
+      cause,
+    });
+  }
+}

@@ -1,0 +1,154 @@
+// Converts cluster state to Docker API types. Fields are copied explicitly, so that a newly added service
+// field cannot leak to clients.
+
+import type { ServicePort } from "../../api/index.ts";
+import {
+  type ClusterNetwork,
+  type ClusterNode,
+  managerPort,
+  type NodeEndpoint,
+  type NodeRecord,
+} from "../../cluster/index.ts";
+import { type IpAddress, isIpv4, lengthOf, timeText, WeftError } from "../../core/index.ts";
+import { type FilledTask, type ServiceRecord, Services, serviceTable, virtualTable } from "../index.ts";
+
+/** The cluster state exposed on the Docker API socket. */
+export type Swarm = Awaited<ReturnType<typeof readSwarm>>;
+
+/** Takes a snapshot of the cluster. Throws NOT_A_MANAGER or NOT_IN_CLUSTER. */
+export async function readSwarm(node: ClusterNode) {
+  if (node.member !== undefined && !node.isManager)
+    throw new WeftError(
+      "NOT_A_MANAGER",
+      "this node is not a manager: give the service the constraint node.role==manager",
+    );
+  const { manager } = node;
+  const { store } = manager;
+  const networks = new Map(manager.networks().map((overlay) => [overlay.id, overlay]));
+  const virtuals = virtualTable.list(store);
+  // Task addresses are only available through gossip.
+  const used = [...new Set(virtuals.map(({ network }) => network))];
+  const endpoints = (await Promise.all(used.map((network) => node.networks.endpoints(network)))).flat();
+  const taskEndpoints = new Map<string, NodeEndpoint[]>();
+  for (const endpoint of endpoints)
+    for (const key of endpoint.names.map((name) => `${endpoint.node} ${name}`))
+      taskEndpoints.set(key, [...(taskEndpoints.get(key) ?? []), endpoint]);
+
+  const services = new Map(serviceTable.list(store).map((service) => [service.id, service]));
+  const vipsOf = ({ id }: ServiceRecord) =>
+    virtualTable
+      .list(store, id)
+      .flatMap(({ network, vips }) =>
+        primaryCidr(vips, networks.get(network)).map((Addr) => ({ NetworkID: network, Addr })),
+      );
+  const attachmentsOf = (task: FilledTask) =>
+    (taskEndpoints.get(`${task.node} ${task.name}`) ?? []).map(({ network, addresses }) => ({
+      Network: { ID: network, Spec: { Name: networks.get(network)?.name } },
+      Addresses: primaryCidr(addresses, networks.get(network)),
+    }));
+  return {
+    networks: Array.from(networks.values(), networkOf),
+    nodes: manager.nodes().map((one) => nodeOf(one, manager.statusOf(one.id).state)),
+    services: Array.from(services.values(), (service) => serviceOf(service, vipsOf(service))),
+    // Prometheus can't handle tasks that have no node or whose service was removed.
+    tasks: Services.of(manager)
+      .tasks()
+      .flatMap((record) => {
+        const task = Services.of(manager).filled(record);
+        const service = services.get(task.service);
+        return service === undefined || task.node === undefined
+          ? []
+          : { ...taskOf(task, task.node, service), NetworksAttachments: attachmentsOf(task) };
+      }),
+  };
+}
+
+/** Returns one CIDR address, preferring IPv4. With two, Prometheus would scrape each task twice. */
+function primaryCidr(addresses: readonly IpAddress[], network: ClusterNetwork | undefined): string[] {
+  const address = addresses.find(isIpv4) ?? addresses[0];
+  const subnet = network?.subnets.find(
+    ({ family }) => family === (address && isIpv4(address) ? 4 : 6),
+  )?.subnet;
+  return address === undefined || subnet === undefined ? [] : [`${address}/${lengthOf(subnet)}`];
+}
+
+function networkOf({ id, name, driver, internal, labels }: ClusterNetwork) {
+  return {
+    Id: id,
+    Name: name,
+    Scope: "swarm",
+    Driver: driver,
+    Internal: internal,
+    Ingress: false,
+    Labels: labels,
+  };
+}
+
+function nodeOf(
+  { id, hostname, role, availability, labels, address, machine, version }: NodeRecord,
+  state: string,
+) {
+  return {
+    ID: id,
+    Spec: { Role: role, Availability: availability, Labels: labels },
+    Description: {
+      Hostname: hostname,
+      Platform: { OS: "linux", Architecture: machine?.architecture },
+      Engine: { EngineVersion: version },
+    },
+    Status: { State: state === "down" ? "down" : "ready", Addr: address },
+    ...(role === "manager" && {
+      ManagerStatus: { Addr: `${isIpv4(address) ? address : `[${address}]`}:${managerPort}` },
+    }),
+  };
+}
+
+function serviceOf(
+  { id, version, created, updated, spec }: ServiceRecord,
+  VirtualIPs: readonly { readonly NetworkID: string; readonly Addr: string }[],
+) {
+  const { Name, Labels, Mode, Replicas, EndpointMode, Ports, Container } = spec;
+  const EndpointSpec = { Mode: EndpointMode, Ports: Ports.map(portOf) };
+  return {
+    ID: id,
+    Version: { Index: version },
+    CreatedAt: timeText(created),
+    UpdatedAt: timeText(updated),
+    Spec: {
+      Name,
+      Labels,
+      Mode: Mode === "global" ? { Global: {} } : { Replicated: { Replicas } },
+      TaskTemplate: { ContainerSpec: containerOf(Container) },
+      EndpointSpec,
+    },
+    Endpoint: { Spec: EndpointSpec, Ports: EndpointSpec.Ports, VirtualIPs },
+  };
+}
+
+function taskOf(task: FilledTask, NodeID: string, { spec }: ServiceRecord) {
+  return {
+    ID: task.id,
+    Name: task.name,
+    Labels: spec.Labels,
+    ServiceID: task.service,
+    NodeID,
+    Slot: task.slot,
+    DesiredState: task.spec.desiredState,
+    Status: {
+      State: task.status.state,
+      Timestamp: timeText(task.status.changed),
+      PortStatus: { Ports: task.ports.map(portOf) },
+    },
+    Spec: { ContainerSpec: containerOf(task.container) },
+  };
+}
+
+function containerOf({ Command, Hostname, Labels }: FilledTask["container"]) {
+  return { Image: Command.Image ?? "", Hostname, Labels };
+}
+
+/** Docker's service ports have no host address, so borrow `HostIp` from container port bindings. */
+function portOf({ Protocol, Target, Published, Mode, HostAddress }: ServicePort) {
+  const port = { Protocol, TargetPort: Target, PublishedPort: Published, PublishMode: Mode };
+  return HostAddress === undefined ? port : { ...port, HostIp: HostAddress };
+}

@@ -1,0 +1,68 @@
+import type { Duplex } from "node:stream";
+import { z } from "zod";
+import type { ChannelOperations, UpgradeHandler } from "../../api/index.ts";
+import { acceptStreams, type ClusterNode, openStream, streamQuestion } from "../../cluster/index.ts";
+import { splice, withErrorContext } from "../../core/index.ts";
+import { runningTask } from "../index.ts";
+import { type ContainerParts, containerTarget } from "./container-target.ts";
+import { type ChannelTarget, serveChannel } from "./serve-channel.ts";
+import { type TaskTargetDeps, taskTarget } from "./task-target.ts";
+
+export type HostChannelsInit = ContainerParts & TaskTargetDeps & { readonly node: ClusterNode };
+
+/** RPC that opens a channel to a task on another node. The session is not recorded in the store. */
+const channelRpc = streamQuestion("channel", z.object({ task: z.string() }));
+
+/** Opens channels for local clients, and serves those requested by managers. */
+export class HostChannels implements ChannelOperations {
+  readonly #init: HostChannelsInit;
+  readonly #served = new Set<Duplex>();
+  #isClosed = false;
+
+  constructor(init: HostChannelsInit) {
+    this.#init = init;
+    acceptStreams(init.node, channelRpc, async ({ task }) => this.#serverOf(await taskTarget(init, task)));
+  }
+
+  containerStream(reference: string): UpgradeHandler {
+    const record = this.#init.registry.find(reference);
+    return { peer: `sandbox ${record.name}`, take: this.#serverOf(containerTarget(this.#init, record)) };
+  }
+
+  async taskStream(reference: string, signal: AbortSignal): Promise<UpgradeHandler> {
+    const { manager, questions } = this.#init.node;
+    const { id, name, node } = runningTask(manager, reference);
+    const peer = `task ${name} on ${questions.hostnameOf(node)}`;
+    if (node === questions.own) return { peer, take: this.#serverOf(await taskTarget(this.#init, id)) };
+    const toNode = await openStream({ manager, questions }, channelRpc, {
+      node,
+      body: { task: id },
+      signal,
+    }).catch((error: unknown) =>
+      withErrorContext("task", name, () => {
+        throw error;
+      }),
+    );
+    const take = (toClient: Duplex) =>
+      splice(toClient, toNode, () => {
+        toClient.destroy();
+        toNode.destroy();
+      });
+    return { peer, take };
+  }
+
+  /** Closes all channels to local containers, which terminates their exec processes. */
+  close(): void {
+    this.#isClosed = true;
+    for (const connection of this.#served) connection.destroy();
+  }
+
+  #serverOf(target: ChannelTarget): (connection: Duplex) => void {
+    return (connection) => {
+      if (this.#isClosed) connection.destroy(); // requests can still arrive during shutdown
+      if (connection.destroyed) return;
+      this.#served.add(connection.once("close", () => this.#served.delete(connection)));
+      serveChannel(connection, target, this.#init.clock);
+    };
+  }
+}

@@ -1,0 +1,43 @@
+import type { ClusterNode } from "../../cluster/index.ts";
+import { identityOf, processState } from "../../containers/runtime/index.ts";
+import { WeftError } from "../../core/index.ts";
+import { type Executors, executorFor, localTask } from "../index.ts";
+import { connectPort } from "./connect-port.ts";
+import type { ChannelTarget } from "./serve-channel.ts";
+
+export interface TaskTargetDeps {
+  readonly node: Pick<ClusterNode, "records">;
+  readonly executors: Executors;
+}
+
+/** Wraps a local task as a channel target. Any call may throw TASK_NOT_RUNNING or an executor error. */
+export async function taskTarget({ node, executors }: TaskTargetDeps, id: string): Promise<ChannelTarget> {
+  const task = localTask(node.records, id);
+  const container = task && (await executorFor(executors, task).find(id));
+  const notRunning = () => new WeftError("TASK_NOT_RUNNING", `task ${task?.name ?? id} has stopped`);
+  if (task === undefined || container?.pid === undefined) throw notRunning();
+  // Guard against PID reuse, since a channel can outlive its task.
+  let identity: ReturnType<typeof identityOf>;
+  try {
+    identity = identityOf(container.pid);
+  } catch {
+    throw notRunning(); // the process just exited
+  }
+  const requireRunning = () => {
+    const shouldRun = localTask(node.records, id)?.spec.desiredState === "running";
+    if (!shouldRun || processState(identity).state !== "running") throw notRunning();
+  };
+  return {
+    async exec(request, terminal) {
+      requireRunning();
+      return container.execAttached(request, terminal);
+    },
+    async attach() {
+      throw new WeftError("INVALID_REQUEST", `cannot attach to task ${task.name}: use weft service logs -f`);
+    },
+    async connect(port) {
+      requireRunning();
+      return connectPort(`/proc/${identity.pid}/ns/net`, port, `task ${task.name}`);
+    },
+  };
+}

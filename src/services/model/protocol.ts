@@ -1,0 +1,112 @@
+// Task messages between nodes and managers. The rules in src/cluster/protocol.ts also apply here.
+
+import { z } from "zod";
+import { AuthConfig, TaskOutput, TaskState } from "../../api/index.ts";
+import { listOf, question, StatusMessage } from "../../cluster/index.ts";
+import { IdText } from "../../core/store/index.ts";
+
+/** Maximum closed ports listed in one task report. */
+export const maxClosed = 32;
+
+/** What backs a mount: a local or network volume, a bind-mounted directory, or disposable data. */
+export const StorageKind = z.enum(["local", "network", "directory", "disposable"]);
+export type StorageKind = z.infer<typeof StorageKind>;
+
+/** Maximum mounts per service. */
+export const maxMounts = 256;
+
+/** A node's status report for one task. */
+export const TaskReport = z.object({
+  /** The task ID. */
+  Task: IdText,
+  State: TaskState,
+  Message: StatusMessage.default(""),
+  /** A digest of the published ports checked, and those with no listener, such as `80/tcp`. */
+  Listeners: z
+    .object({ checked: z.string().max(16), closed: listOf(z.string().max(16), maxClosed) })
+    .optional(),
+  /** Set if the task did not start listening on its published ports in time. */
+  IsUnreachable: z.literal(true).optional(),
+  /** In state `ready`: the storage kind of each mount, in order. */
+  Storage: listOf(StorageKind, maxMounts).optional(),
+  /** In state `running`: the image's `VOLUME` paths with no persistent mount, comma-separated. */
+  UnmountedVolumes: StatusMessage.optional(),
+  /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
+  IsUnconfirmed: z.literal(true).optional(),
+});
+export type TaskReport = z.infer<typeof TaskReport>;
+
+/** A routing mesh port that a node failed to open. `Service` is a VirtualService ID. */
+export const ClosedPort = z.object({
+  Service: IdText,
+  Message: StatusMessage,
+  /** The `HostAddress` that matched no local address. Only a problem if it matches on no node. */
+  Lacks: z.string().max(64).optional(),
+});
+export type ClosedPort = z.infer<typeof ClosedPort>;
+
+/** Maximum tasks or ports per {@link TaskReports} message. */
+export const maxReports = 40;
+
+/** A batch of task status changes. `ClosedPorts`, if set, replaces the node's previous list. */
+export const TaskReports = z.object({
+  Tasks: listOf(TaskReport, maxReports),
+  ClosedPorts: listOf(ClosedPort, maxReports).optional(),
+});
+export type TaskReports = z.infer<typeof TaskReports>;
+
+/** A node's request for a task's secret or config. The response data is base64. */
+export const SecretRequest = z.object({ Task: IdText, Secret: IdText });
+export const SecretResponse = z.object({ Data: z.string() });
+
+/** A node's request for the registry credentials to pull a task's image. */
+export const LoginRequest = z.object({ Task: IdText });
+export const LoginResponse = z.object({ AuthConfig: AuthConfig.optional() });
+
+/** The request that `weft service logs` sends to nodes. */
+const LogRequest = z.object({
+  service: IdText,
+  /** Number of lines to return from the end of each task's log. */
+  tail: z.number().optional(),
+  /** In Unix ms. */
+  since: z.number().optional(),
+  follow: z.boolean(),
+});
+export type LogRequest = z.infer<typeof LogRequest>;
+
+/** Maximum characters in one {@link LogLine}. */
+export const maxLineLength = 8192;
+
+/** One line of a task's log. `Task` is the task ID. */
+const LogLine = z.object({
+  Task: IdText,
+  Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
+  Stream: TaskOutput.shape.Stream,
+  Text: z.string().max(maxLineLength),
+});
+export type LogLine = z.infer<typeof LogLine>;
+
+/** RPC that streams the logs of a service's tasks from a node. */
+export const logsRpc = question({ name: "logs", body: LogRequest, item: LogLine });
+
+/** A volume as reported by its node. Options are omitted because they may contain a password. */
+const NodeVolume = z.object({
+  Name: StatusMessage,
+  Labels: z.record(z.string(), z.string()),
+  Engine: z.enum(["weft", "docker", "podman"]),
+  /** Whether this is the engine that runs image-based tasks on the node. */
+  RunsImages: z.boolean(),
+  Kind: StorageKind,
+  IsEmpty: z.boolean(),
+  /** When the volume's directory was created, in Unix ms, if known. */
+  Created: z.number().optional(),
+  UsedBy: z.array(StatusMessage),
+});
+export type NodeVolume = z.infer<typeof NodeVolume>;
+
+/** RPC that lists a node's volumes, optionally by name. The total response size is limited. */
+export const volumesRpc = question({
+  name: "volumes",
+  body: z.object({ names: z.array(z.string()).optional() }),
+  item: NodeVolume,
+});

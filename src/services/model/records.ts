@@ -1,0 +1,353 @@
+import { createHash } from "node:crypto";
+import { z } from "zod";
+import {
+  HealthCheck,
+  Reservations,
+  ServicePort,
+  ServiceSpec,
+  TaskContainer,
+  TaskState,
+} from "../../api/index.ts";
+import { ClusterTable, type NodeRecords } from "../../cluster/index.ts";
+import { deepEqual, type Id, shortId } from "../../core/index.ts";
+import { arrayOf, IdText, mapOf, recordOf } from "../../core/store/index.ts";
+import { meshPortsOf, VirtualService } from "../../network/load-balancer/index.ts";
+import { SecretFile } from "../secrets/index.ts";
+import { ClosedPort, StorageKind, type TaskReport } from "./protocol.ts";
+
+/** The progress of a rolling update or rollback. */
+const UpdateProgress = recordOf({
+  state: z.enum(["updating", "paused", "completed", "rolling-back", "rolled-back"]),
+  message: z.string(),
+  /** The service version that started the update. Not a timestamp, since manager clocks differ. */
+  since: z.number(),
+  /** The new task that failed, and the service version then. Survives an automatic rollback. */
+  failure: recordOf({ task: z.string(), version: z.number() }).optional(),
+  /** When this state was entered, in Unix ms. */
+  changed: z.number(),
+});
+export type UpdateProgress = z.infer<typeof UpdateProgress>;
+
+const ServiceRecord = recordOf({
+  id: IdText,
+  /** Creation and last update times, in Unix ms. */
+  created: z.number(),
+  updated: z.number(),
+  /** Incremented on every change. */
+  version: z.number(),
+  /** The last version that changed the task settings. Tasks of other versions get replaced. */
+  taskVersion: z.number(),
+  spec: ServiceSpec,
+  /** The rollback target. */
+  previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
+  /** Unset until the first rolling update. */
+  update: UpdateProgress.optional(),
+});
+export type ServiceRecord = z.infer<typeof ServiceRecord>;
+
+/** Services, keyed by ID. The name index is lowercase because DNS is case-insensitive. */
+export const serviceTable = new ClusterTable({
+  name: "services",
+  schema: ServiceRecord,
+  audience: "managers",
+  indexes: { name: ({ spec }) => spec.Name.toLowerCase() },
+});
+
+/**
+ * The service settings that cannot change on a running task. Templates can be kilobytes in size, so tasks
+ * with the same settings share one record.
+ */
+const TaskTemplate = recordOf({
+  /** The {@link shortServiceId} plus a digest of the other fields, so templates are immutable. */
+  id: IdText,
+  service: IdText,
+  /** The container spec, with placeholders unexpanded. Aliases are omitted, being per service. */
+  container: TaskContainer,
+  /** IDs of the container's networks. */
+  networks: arrayOf(IdText),
+  /** The service labels that placeholders reference. */
+  labels: mapOf(z.string()),
+  /** Host-mode ports published on all addresses. Use {@link hostPortsOf} for the full list. */
+  ports: arrayOf(ServicePort),
+  /** Host-mode ports with a `HostAddress`. Kept separate because older nodes ignore that field. */
+  boundPorts: arrayOf(ServicePort).optional(),
+  /** References to secrets and configs. The node fetches their data from a manager. */
+  secrets: arrayOf(SecretFile).optional(),
+  reserved: Reservations.optional(),
+  health: HealthCheck.optional(),
+  constraints: arrayOf(z.string()),
+});
+export type TaskTemplate = z.infer<typeof TaskTemplate>;
+
+/** Returns all of a template's host-mode ports. */
+export function hostPortsOf({
+  ports,
+  boundPorts,
+}: Pick<TaskTemplate, "ports" | "boundPorts">): readonly ServicePort[] {
+  return boundPorts === undefined ? ports : [...ports, ...boundPorts];
+}
+
+/** Templates by ID. Sent only to nodes that run them, since arguments and env may hold secrets. */
+export const templateTable = new ClusterTable({
+  name: "task-templates",
+  schema: TaskTemplate,
+  audience: "subscribers",
+});
+
+/** Returns the first half of a service ID, which prefixes its template and virtual service IDs. */
+export function shortServiceId(service: Id): string {
+  return service.slice(0, 32);
+}
+
+/** A task's desired state, as set by the managers. */
+const TaskSpec = recordOf({
+  /** The ID of the task's {@link TaskTemplate}. */
+  template: IdText,
+  /** Set if the managers have registry credentials for the task's image. */
+  hasLogin: z.literal(true).optional(),
+  /** The service's `taskVersion` when the task was created. */
+  version: z.number(),
+  /** The service's `version` when the task was created. */
+  serviceVersion: z.number(),
+  desiredState: z.enum(["running", "shutdown"]),
+  /** The task is not scheduled before this time, in Unix ms. */
+  notBefore: z.number(),
+  /** While set, the node prepares the task but must not start it; see scheduler/handover.ts. */
+  isHeld: z.literal(true).optional(),
+  /** Volumes that must already exist on the node. If one is missing, the node rejects the task. */
+  requiredVolumes: arrayOf(z.string()).optional(),
+  /** The number of consecutive failures in the slot before this task. */
+  failures: z.number(),
+  /**
+   * Set during an update: the task gets no traffic until it listens on its published ports, except those that
+   * were already closed on the old task.
+   */
+  mustListen: recordOf({ except: arrayOf(z.string()) }).optional(),
+});
+export type TaskSpec = z.infer<typeof TaskSpec>;
+
+/** A task's observed state, from its node and the scheduler. Times are in Unix ms. */
+const TaskStatus = recordOf({
+  state: TaskState,
+  message: z.string(),
+  /** When the task entered its current state. */
+  changed: z.number(),
+  /** The service version at which the task was blocked. Any later version invalidates the message. */
+  blockedVersion: z.number().optional(),
+  /** When the start and stop timeouts began. They run only while the node is ready. */
+  startRequested: z.number().optional(),
+  stopRequested: z.number().optional(),
+  /** The result of the node's last check of the published ports. */
+  listeners: recordOf({ checked: z.string(), closed: arrayOf(z.string()) }).optional(),
+  /** Set while a task with `mustListen` is late opening its ports. */
+  isUnreachable: z.literal(true).optional(),
+  /** The number of reports that changed the message but not the state. */
+  remarks: z.number().optional(),
+  /** When the task entered the `running` state. */
+  runningSince: z.number().optional(),
+  /** As in {@link TaskReport}. */
+  storage: arrayOf(StorageKind).optional(),
+  unmountedVolumes: z.string().optional(),
+  /** Set if the task is treated as finished without confirmation that its container stopped. */
+  presumedEnd: recordOf({
+    /** `manager-isolated`: the manager lost all nodes, so a returning task beats its replacement. */
+    cause: z.enum(["node-down", "manager-isolated", "timeout"]),
+    /** Set once the node has reported that the task is still running. */
+    isRefuted: z.literal(true).optional(),
+  }).optional(),
+});
+export type TaskStatus = z.infer<typeof TaskStatus>;
+
+/**
+ * One container of a service. Records of finished tasks are kept for a while, so that users can see why they
+ * stopped.
+ */
+const TaskRecord = recordOf({
+  id: IdText,
+  /** Also the name of the container on the node. */
+  name: z.string(),
+  service: IdText,
+  /** The replica number, from 1. A task and its replacements share a slot. 0 for global services. */
+  slot: z.number(),
+  /** The only node that may run the task. Set for global services. */
+  onlyNode: IdText.optional(),
+  /** The node that the task is assigned to. */
+  node: IdText.optional(),
+  /** In Unix ms. */
+  created: z.number(),
+  spec: TaskSpec,
+  status: TaskStatus,
+});
+export type TaskRecord = z.infer<typeof TaskRecord>;
+
+/** Tasks, keyed by {@link taskKey}. */
+export const taskTable = new ClusterTable({
+  name: "tasks",
+  schema: TaskRecord,
+  audience: "one node",
+  topicOf: ({ spec }) => spec.template,
+});
+
+/** Builds a task name, such as web.1.0123456789ab. */
+export function taskName(service: string, slot: number, id: Id): string {
+  return `${service}.${slot === 0 ? "" : `${slot}.`}${shortId(id)}`;
+}
+
+/** Extracts the service name, which has no dots, from a task name. Works for removed services. */
+export function serviceNameOf({ name }: Pick<TaskRecord, "name">): string {
+  return name.slice(0, name.indexOf("."));
+}
+
+/** Identifies a replica within a service: its slot number, or its node ID for a global service. */
+export type SlotKey = number | Id;
+
+export function slotKey({ slot, onlyNode }: Pick<TaskRecord, "slot" | "onlyNode">): SlotKey {
+  return onlyNode ?? slot;
+}
+
+/** Returns a task's store key: `NODE/TASK`, or `waiting/TASK` while unassigned. */
+export function taskKey({ id, node }: { readonly id: string; readonly node?: Id | undefined }): string {
+  return `${node ?? "waiting"}/${id}`;
+}
+
+/** Service discovery and load balancing records for all nodes, keyed by `SERVICE/NETWORK`. */
+export const virtualTable = new ClusterTable({
+  name: "virtual-services",
+  schema: VirtualService,
+  audience: "all nodes",
+});
+
+/** Routing mesh ports that each node failed to open, keyed by node ID. */
+export const closedPortTable = new ClusterTable({
+  name: "closed-ports",
+  schema: arrayOf(ClosedPort),
+  audience: "managers",
+  deleteWithNode: true,
+});
+
+/** How many of a service's tasks on a node should be running, and how many are stopping. */
+const TaskCounts = recordOf({ serving: z.number(), stopping: z.number() });
+export type TaskCounts = z.infer<typeof TaskCounts>;
+
+/** Task counts by {@link backendKey}. A network's nodes use them to cap each other's backends. */
+export const backendTable = new ClusterTable({
+  name: "backends",
+  schema: TaskCounts,
+  audience: "subscribers",
+});
+
+/** Returns the store key for {@link TaskCounts}. `service` may be a {@link VirtualService} ID. */
+export function backendKey(network: Id, service: Id, node: Id): string {
+  return `${network}/${shortServiceId(service)}/${node}`;
+}
+
+/** Returns the number of a service's tasks that should be running on each node. */
+export function nodesWithTasks(
+  records: Pick<NodeRecords, "get" | "nodes">,
+  { id: service, network }: Pick<VirtualService, "id" | "network">,
+): ReadonlyMap<Id, number> {
+  return new Map(
+    records.nodes.flatMap(({ id }) => {
+      const counts = records.get(backendTable, backendKey(network, service, id));
+      return counts === undefined ? [] : [[id, counts.serving] as const];
+    }),
+  );
+}
+
+/** Returns a service's per-network (virtual service) ID. */
+export function virtualIdOf(service: Id, network: Id): Id {
+  return `${shortServiceId(service)}${network.slice(0, 32)}` as Id; // still 64 hexadecimal digits
+}
+
+/** Whether a task is in a terminal state. */
+export function hasEnded({ status }: TaskRecord): boolean {
+  return isTerminal(status.state);
+}
+
+export function isTerminal(state: TaskState): boolean {
+  return !["pending", "assigned", "preparing", "ready", "starting", "running"].includes(state);
+}
+
+/** Whether a task is orphaned but can be reinstated if its node comes back. */
+export function mayReturn({ spec, status }: TaskRecord): boolean {
+  return status.state === "orphaned" && spec.desiredState === "running";
+}
+
+/** Whether a task's node has yet to start its container. */
+export function isBeingPrepared({ status: { state } }: TaskRecord): boolean {
+  return state === "assigned" || state === "preparing" || state === "ready";
+}
+
+/** Whether a task was allowed to start, and its node has not confirmed that it has stopped. */
+export function mayBeRunning(task: TaskRecord): boolean {
+  if (task.node === undefined || task.spec.isHeld) return false;
+  return !hasEnded(task) || task.status.presumedEnd !== undefined;
+}
+
+/** Whether a report confirms that a task presumed to have stopped really has. */
+export function confirmsEnd({ status }: TaskRecord, { State, IsUnconfirmed }: TaskReport): boolean {
+  return status.presumedEnd !== undefined && isTerminal(State) && !IsUnconfirmed;
+}
+
+/**
+ * Whether a task has a writable named volume or bind-mounted directory. Known once its node has prepared it.
+ */
+export function isWriter({ status }: TaskRecord): boolean {
+  return status.storage?.some((kind) => kind !== "disposable") === true;
+}
+
+/** Whether a task writes to storage that other nodes may mount too. */
+export function writesSharedStorage({ status }: TaskRecord): boolean {
+  return status.storage?.some((kind) => kind === "network" || kind === "directory") === true;
+}
+
+/** Whether a task failed to start or exited with an error. */
+export function hasFailed({ status: { state } }: TaskRecord): boolean {
+  return state === "failed" || state === "rejected";
+}
+
+/** Caps same-state status updates per task, since each one is a cluster write. */
+const maxRemarks = 20;
+
+/** Whether a same-state report should be stored. Clearing the message is always allowed. */
+export function isNewRemark(
+  task: TaskRecord,
+  { State, Message, IsUnreachable, Listeners }: TaskReport,
+): boolean {
+  if (State !== "starting" && State !== "running") return false;
+  if (IsUnreachable && !task.status.isUnreachable) return State === "starting";
+  if (Message === "" && task.status.message !== "") return true;
+  const isKnown =
+    Message === task.status.message && deepEqual(Listeners ?? unchecked, task.status.listeners ?? unchecked);
+  return !isKnown && (task.status.remarks ?? 0) < maxRemarks;
+}
+
+const unchecked = { checked: "", closed: [] };
+
+/** Returns the container ports behind a task's published ports. `virtuals` can be unfiltered. */
+export function publishedPorts(
+  virtuals: Iterable<VirtualService>,
+  template: Pick<TaskTemplate, "service" | "ports" | "boundPorts">,
+) {
+  const [{ service }, ports] = [template, hostPortsOf(template)];
+  const mesh = [...virtuals]
+    .filter(({ id, network }) => id === virtualIdOf(service, network))
+    .flatMap(meshPortsOf);
+  return [...mesh, ...ports.map(({ Protocol, Target }) => ({ protocol: Protocol, port: Target }))];
+}
+
+/** Returns a short hash of a set of ports, or an empty string if there are none. */
+export function digestOf(ports: ReturnType<typeof publishedPorts>): string {
+  const text = [...new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`))].sort().join();
+  return text && createHash("sha256").update(text).digest("hex").slice(0, 12);
+}
+
+/** Whether the node has yet to report a listener check for the ports identified by `digest`. */
+export function awaitsCheck({ status: { listeners, remarks = 0 } }: TaskRecord, digest: string): boolean {
+  return listeners !== undefined && remarks < maxRemarks && listeners.checked !== digest;
+}
+
+/** Whether a starting task failed to listen on its published ports in time. */
+export function isStuck({ status: { state, isUnreachable } }: TaskRecord): boolean {
+  return state === "starting" && isUnreachable === true;
+}

@@ -1,0 +1,127 @@
+// Keeps tasks on the node that has their data.
+//
+// A local volume exists on only one node. When a task first starts with one, the managers record a *binding*
+// of its slot to that node. Bindings are keyed by service name, so they outlive the service, and only the
+// operator removes them. For data that predates a service, the managers query the nodes and record *claims*.
+// Claims only affect placement until there is a binding.
+
+import { z } from "zod";
+import type { Mount } from "../../api/index.ts";
+import { ClusterTable, type NodeRecord, nodeTable } from "../../cluster/index.ts";
+import { isDiscoverySocket, isDockerSocket } from "../../core/index.ts";
+import { arrayOf, IdText, recordOf, type StoreReader, type Transaction } from "../../core/store/index.ts";
+import { fillForSlot } from "./placeholders.ts";
+import type { StorageKind } from "./protocol.ts";
+import type { ServiceRecord } from "./records.ts";
+
+/** A volume with this label set to `true` does not pin tasks to its node. */
+export const disposableLabel = "weft.disposable";
+
+const Binding = recordOf({
+  volume: z.string(),
+  /** The service's name. */
+  service: z.string(),
+  slot: z.number(),
+  /** The hostname is kept for messages after the node is removed. */
+  node: recordOf({ id: IdText, hostname: z.string() }),
+  /** The task that created the binding. */
+  task: IdText,
+});
+export type Binding = z.infer<typeof Binding>;
+
+/** Volume bindings, keyed by {@link bindingKey}. */
+export const bindingTable = new ClusterTable({
+  name: "volume-bindings",
+  schema: Binding,
+  audience: "managers",
+  indexes: { volume: ({ volume }) => volume },
+});
+
+/** Returns the key of a binding. Without a volume, returns the prefix of a slot's bindings. */
+export function bindingKey(service: string, slot: number, volume = ""): string {
+  return `${service}/${slot}/${volume}`;
+}
+
+const Claim = recordOf({
+  node: IdText,
+  /** `released`: a stale copy that the operator abandoned. `unknown`: the node did not respond. */
+  content: z.enum(["data", "empty", "network", "released", "unknown"]),
+  /** Creation time, to distinguish a released copy from a new volume with the same name. */
+  created: z.number().optional(),
+});
+export type Claim = z.infer<typeof Claim>;
+
+/** The nodes that last reported having a volume, by volume name. */
+export const claimTable = new ClusterTable({
+  name: "volume-claims",
+  schema: arrayOf(Claim),
+  audience: "managers",
+});
+
+/** Returns the nodes whose claim on a volume matches one of `contents`. */
+export function claimants(
+  reader: StoreReader,
+  volume: string,
+  ...contents: readonly Claim["content"][]
+): readonly NodeRecord[] {
+  const claims = (claimTable.get(reader, volume) ?? []).filter(({ content }) => contents.includes(content));
+  return claims.flatMap(({ node }) => nodeTable.get(reader, node) ?? []);
+}
+
+/** Claims collected from the nodes, by volume name. */
+export type Claims = ReadonlyMap<string, readonly Claim[]>;
+
+/** Replaces the stored claims for the given volumes. */
+export function putClaims(transaction: Transaction, claims: Claims): void {
+  for (const [volume, list] of claims)
+    if (list.length === 0) claimTable.delete(transaction, volume);
+    else claimTable.put(transaction, volume, list);
+}
+
+const networkFilesystem = /^(nfs4?|cifs|smb3|ceph|glusterfs|lustre|9p|virtiofs|fuse\..+)$/;
+
+/** Classifies a volume of the local driver by its options and labels. */
+export function volumeKind(settings: Mount["Volume"]): StorageKind {
+  const type = settings?.Options.type ?? "";
+  if (networkFilesystem.test(type)) return "network";
+  return type === "tmpfs" || settings?.Labels[disposableLabel] === "true" ? "disposable" : "local";
+}
+
+/** Whether a mount might hold persistent, writable data. Only the task's node knows for sure. */
+export function mayPersistWrites({ Type, Source, ReadOnly, Volume }: Mount): boolean {
+  if (isDockerSocket(Source) || isDiscoverySocket(Source)) return false;
+  return Type !== "tmpfs" && Source !== "" && !ReadOnly && volumeKind(Volume) !== "disposable";
+}
+
+/** A named volume that appears to be node-local, judging by the service spec. */
+export interface LocalVolume {
+  readonly name: string;
+  readonly isWritable: boolean;
+  /** Whether several replicas write to this name, so that each node gets its own copy. */
+  readonly isPerNode: boolean;
+}
+
+/** Returns the local volumes of a slot. Without `node`, names keep their node placeholders. */
+export function localVolumes(
+  service: Pick<ServiceRecord, "id" | "spec">,
+  slot: number,
+  node?: Pick<NodeRecord, "id" | "hostname">,
+): readonly LocalVolume[] {
+  const { Container, Replicas } = service.spec;
+  return Container.Command.Mounts.filter(
+    ({ Type, Source, Volume }) => Type === "volume" && Source !== "" && volumeKind(Volume) === "local",
+  )
+    .filter(({ Source }) => !/\.Task\.(ID|Name)/.test(Source)) // no later task would mount the same volume
+    .map(({ Source, ReadOnly }) => ({
+      name: fillForSlot(Source, service, slot, node),
+      isWritable: !ReadOnly,
+      isPerNode: !ReadOnly && Replicas > 1 && !Source.includes(".Task.Slot"),
+    }));
+}
+
+/** Returns the slots that local volumes can pin to a node. */
+export function statefulSlots(service: Pick<ServiceRecord, "id" | "spec">): readonly number[] {
+  const { Mode, Replicas } = service.spec;
+  if (Mode === "global" || localVolumes(service, 1).length === 0) return [];
+  return Array.from({ length: Replicas }, (_, index) => index + 1);
+}

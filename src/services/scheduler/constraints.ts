@@ -1,0 +1,75 @@
+import type { NodeRecord } from "../../cluster/index.ts";
+import { architectureOf, isId, shortId, WeftError } from "../../core/index.ts";
+import type { ServiceRecord } from "../model/records.ts";
+
+/** A placement constraint, such as `node.labels.zone==a`. */
+interface Constraint {
+  readonly read: (node: NodeRecord, isEqual: boolean) => string | undefined;
+  readonly isEqual: boolean;
+  readonly value: string;
+}
+
+const fields = new Map<string, Constraint["read"]>([
+  ["node.id", ({ id }) => shortId(id)],
+  // A host that joins with another node's name must not receive that node's tasks.
+  [
+    "node.hostname",
+    ({ hostname, hasNameCollision }, isEqual) => (hasNameCollision && isEqual ? undefined : hostname),
+  ],
+  ["node.role", ({ role }) => role],
+  ["node.platform.os", () => "linux"],
+  ["node.platform.arch", ({ machine }) => machine?.architecture],
+]);
+const labelPrefix = "node.labels.";
+/** Accepted for Docker compatibility. weft nodes have no engine labels, so only `!=` matches. */
+const engineLabelPrefix = "engine.labels.";
+
+/** Cached because placement evaluates the same constraints for every node. */
+const parsed = new WeakMap<readonly string[], readonly Constraint[]>();
+
+/** Parses a placement constraint. Throws INVALID_REQUEST. */
+export function parseConstraint(text: string): Constraint {
+  const [, key = "", operator, value = ""] = /^\s*([^=!\s]+)\s*(==|!=)\s*(.+?)\s*$/.exec(text) ?? [];
+  const field = key.toLowerCase();
+  const read = readerOf(key);
+  if (operator === undefined || read === undefined)
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with ${[...fields.keys()].join(", ")} or node.labels.KEY, and == or !=`,
+    );
+  return { read, isEqual: operator === "==", value: normalize(field, value) };
+}
+
+function readerOf(key: string): Constraint["read"] | undefined {
+  const has = (prefix: string) => key.toLowerCase().startsWith(prefix) && key.length > prefix.length;
+  if (has(labelPrefix)) return ({ labels }) => labels[key.slice(labelPrefix.length)];
+  return has(engineLabelPrefix) ? () => undefined : fields.get(key.toLowerCase());
+}
+
+function normalize(field: string, value: string): string {
+  if (field === "node.id") return isId(value) ? shortId(value) : value; // `weft node ls` prints short IDs
+  if (field === "node.platform.arch") return architectureOf(value.toLowerCase());
+  return field === "node.role" || field === "node.platform.os" ? value.toLowerCase() : value;
+}
+
+/** Whether a node satisfies a service's constraints and is not drained. */
+export function mayRunOn({ spec }: ServiceRecord, node: NodeRecord): boolean {
+  return isEligible(node, spec.Constraints);
+}
+
+/** Whether a node satisfies `constraints` and is not drained. */
+export function isEligible(node: NodeRecord, constraints: readonly string[]): boolean {
+  return node.availability !== "drain" && matches(node, constraints);
+}
+
+/** Whether a node matches constraints, regardless of its availability. */
+export function matches(node: NodeRecord, constraints: readonly string[]): boolean {
+  if (!parsed.has(constraints)) parsed.set(constraints, constraints.map(parseConstraint));
+  const all = parsed.get(constraints) ?? [];
+  return all.every(({ read, isEqual, value }) => (read(node, isEqual) === value) === isEqual);
+}
+
+/** Whether new tasks of a service can be scheduled on a node. */
+export function acceptsTasks(service: ServiceRecord, node: NodeRecord): boolean {
+  return node.availability === "active" && mayRunOn(service, node);
+}

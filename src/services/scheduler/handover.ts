@@ -1,0 +1,156 @@
+// Prepare, then stop, then start.
+//
+// A task that may write persistent data, or that must not overlap with its predecessor, is assigned *held*.
+// Its node pulls the image, checks mounts and secrets, and reports `ready`. Only then are the predecessors
+// stopped, and only when they are gone is the hold lifted. Every replacement passes through here, whatever
+// caused it, so this is the one place that keeps two writers apart.
+
+import type { NodeRecord } from "../../cluster/index.ts";
+import { WeftError } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { taskAddresses } from "../model/fixed-addresses.ts";
+import {
+  hasEnded,
+  isWriter,
+  mayBeRunning,
+  mayReturn,
+  type TaskRecord,
+  taskTable,
+  writesSharedStorage,
+} from "../model/records.ts";
+import { isWanted, ServiceSlot, type Slot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import { isUnacked } from "./unresponsive-nodes.ts";
+import { isUpdating } from "./update.ts";
+import { newBindings } from "./volume-placement.ts";
+
+/** How a predecessor affects a held task. Unlike `stopping`, `blocked` may need an operator. */
+type Verdict =
+  | { readonly kind: "clear" | "stopping" }
+  | { readonly kind: "blocked"; readonly message: string };
+
+/** Stops the predecessors of a slot's prepared task, and lets that task start once they are gone. */
+export function handOver(board: TaskBoard, slot: ServiceSlot): void {
+  const { service } = slot;
+  const task = slot.wanted.at(-1);
+  if (task === undefined || !isPrepared(slot, task)) return;
+  const predecessors = predecessorsOf(slot, task);
+  if (!task.spec.isHeld) {
+    for (const old of predecessors.filter(isWanted)) slot.stop(old); // the order was changed to stop-first mid-update
+    return;
+  }
+
+  const leftovers = writersOfRemovedServices(board, task);
+  if (leftovers.length > 0) slot.waitsFor += "a removed service\n";
+  const verdicts = [...predecessors, ...leftovers].map((old) => evaluate(slot, old));
+  const blocked = verdicts.find((verdict) => verdict.kind === "blocked");
+  slot.setStatus(task, { message: blocked?.message ?? "", blockedVersion: blocked && service.version });
+  if (blocked !== undefined) return;
+
+  for (const old of predecessors) slot.stop(old);
+  if (verdicts.some(({ kind }) => kind === "stopping")) return;
+
+  for (const other of slot.wanted.slice(0, -1)) if (other.spec.isHeld) slot.stop(other);
+  board.bindings.push(...newBindings(slot, task));
+  slot.setSpec(task, { isHeld: undefined });
+}
+
+function isPrepared(slot: ServiceSlot, { node, spec, status }: TaskRecord): boolean {
+  const { cluster, service } = slot;
+  if (!["ready", "starting", "running"].includes(status.state) || !cluster.isReady(node)) return false;
+  const isSuperseded = isUpdating(service) && spec.version !== service.taskVersion;
+  return !isSuperseded && !awaitsOrphan(slot);
+}
+
+/** Whether a node has just reconnected and has yet to report on its orphaned task in this slot. */
+export function awaitsOrphan({ cluster, tasks }: Slot): boolean {
+  return tasks.some((task) => mayReturn(task) && cluster.isReady(task.node));
+}
+
+/** Whether a task must be confirmed stopped before it is replaced. */
+export function isExclusive(slot: Slot, task: TaskRecord): boolean {
+  return isWriter(task) || (slot instanceof ServiceSlot && slot.service.spec.Failover === "manual");
+}
+
+/** Returns the tasks of a slot that must stop before `task` starts. */
+export function predecessorsOf(slot: ServiceSlot, task: TaskRecord): readonly TaskRecord[] {
+  const { cluster, service } = slot;
+  const isStopFirst = service.spec.Update.Order === "stop-first";
+  return slot.tasks.filter((old) => {
+    if (old.id === task.id || !mayBeRunning(old)) return false;
+    // start-first permits a brief overlap, but not with a task that cannot be stopped.
+    if (isExclusive(slot, old) && (isStopFirst || hasEnded(old) || !cluster.isReady(old.node))) return true;
+    if (hasEnded(old)) return false;
+    if (taskAddresses(service.spec.Container).length > 0) return true;
+    // For other tasks, stop-first only applies to updates. A drain starts the new task first so that no
+    // requests are dropped.
+    if (isWanted(old)) return isStopFirst && old.spec.version !== task.spec.version;
+    return isUpdating(service) && (isStopFirst || old.status.state !== "running");
+  });
+}
+
+/**
+ * A service that is removed and created again has a new ID, but its old tasks may still be writing to the
+ * same data.
+ */
+function writersOfRemovedServices(board: TaskBoard, task: TaskRecord): readonly TaskRecord[] {
+  const mounts = board.writtenMounts(task);
+  if (mounts.length === 0) return [];
+  const isSameReplica = (old: TaskRecord) =>
+    old.node === task.node || (task.slot > 0 && old.slot === task.slot);
+  const sharesData = (old: TaskRecord) =>
+    board.writtenMounts(old).some(({ source }) => mounts.some((mount) => mount.source === source));
+  return board
+    .tasksOfRemovedServices()
+    .filter((old) => mayBeRunning(old) && isSameReplica(old) && sharesData(old));
+}
+
+function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
+  const { cluster, service } = slot;
+  const node = cluster.node(old.node);
+  if (node === undefined) return { kind: "clear" }; // by removing the node, the operator vouches that it is off
+  const { state, reason, code } = cluster.statusOf(node.id);
+  const isUnreachable = code === "host-unreachable";
+  if (!isExclusive(slot, old))
+    return { kind: state === "ready" && !isUnacked(old, cluster) ? "stopping" : "clear" };
+
+  const blocked = (advice: string): Verdict => ({
+    kind: "blocked",
+    message: `task ${old.name} may still be running on node ${node.hostname}, which ${advice}`,
+  });
+  const { presumedEnd, storage = [] } = old.status;
+  if (state === "ready")
+    return presumedEnd?.cause === "timeout"
+      ? blocked("has failed to stop it. Run weft doctor there")
+      : { kind: "stopping" };
+
+  // Once the slot has failed over, the old task no longer blocks restarts or updates.
+  const hasTakenOver = ({ created, status }: TaskRecord) =>
+    created > old.created && status.runningSince !== undefined;
+  if (hasEnded(old) && slot.tasks.some(hasTakenOver)) return { kind: "clear" };
+
+  const { Replicas, Failover } = service.spec;
+  const failover = Failover ?? (Replicas === 1 && storage.includes("network") ? "manual" : "auto");
+  if (failover === "auto" && (isUnreachable || !writesSharedStorage(old))) return { kind: "clear" };
+  return blocked(
+    `is ${state} (${reason}). Bring the node back, or power it off and run weft node rm --force ${node.hostname}`,
+  );
+}
+
+/**
+ * Throws NODE_IN_USE if removing a node would let a second writer start. A removed node's containers keep
+ * running.
+ */
+export function assertNoWriters(
+  reader: StoreReader,
+  { id, hostname }: Pick<NodeRecord, "id" | "hostname">,
+): void {
+  const writer = taskTable
+    .list(reader, `${id}/`)
+    .find((task) => task.slot > 0 && mayBeRunning(task) && writesSharedStorage(task));
+  if (writer !== undefined)
+    throw new WeftError(
+      "NODE_IN_USE",
+      `task ${writer.name} may still be writing to shared storage from node ${hostname}. Drain the node, or power it off and use --force`,
+    );
+}

@@ -1,0 +1,52 @@
+import type { NodeRecord } from "../../cluster/index.ts";
+import { byteSizeText } from "../../core/index.ts";
+import { hostPortsOf, type ServiceRecord, type TaskTemplate } from "../model/records.ts";
+import type { NodeLoad } from "./node-load.ts";
+import type { ServiceSpread } from "./service-spread.ts";
+
+/** A task's requirements, and the current node load to check them against. */
+export interface Demand {
+  readonly service: ServiceRecord;
+  readonly template: TaskTemplate;
+  readonly load: NodeLoad;
+  readonly spread: Pick<ServiceSpread, "count">;
+  /** The maximum number of replicas per node while the cluster recovers from an outage. */
+  readonly recoveryShare?: number | undefined;
+}
+
+/** Returns undefined if the node passes, or the unmet requirement, worded to follow "no node". */
+type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
+
+const hasFreePorts: Filter = ({ id }, { template, load }) =>
+  hostPortsOf(template).some((port) => load.hasPort(id, port)) ? "has its published ports free" : undefined;
+
+const isBelowLimit: Filter = ({ id }, { service, spread }) => {
+  const max = service.spec.MaxReplicasPerNode;
+  return max > 0 && spread.count(id) >= max ? `is below the limit of ${max} replicas per node` : undefined;
+};
+
+const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
+  recoveryShare !== undefined && spread.count(id) >= recoveryShare
+    ? "needs another replica yet: waiting up to two minutes for the other nodes to boot"
+    : undefined;
+
+const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>
+  reserved && machine && load.reserved(id, "memory") + reserved.Memory > machine.memory
+    ? `has ${byteSizeText(reserved.Memory)} of memory left to reserve`
+    : undefined;
+
+const hasCpus: Filter = ({ id, machine }, { template: { reserved }, load }) =>
+  reserved && machine && load.reserved(id, "processors") + reserved.NanoCpus > machine.cpus * 1e9
+    ? `has ${reserved.NanoCpus / 1e9} CPUs left to reserve`
+    : undefined;
+
+/** Returns the first requirement a node fails. Adding load never makes a failing node pass. */
+export function unmetRequirement(node: NodeRecord, demand: Demand): string | undefined {
+  return (
+    hasFreePorts(node, demand) ??
+    isBelowLimit(node, demand) ??
+    hasMemory(node, demand) ??
+    hasCpus(node, demand) ??
+    isBelowShare(node, demand)
+  );
+}

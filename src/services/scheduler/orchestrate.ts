@@ -1,0 +1,144 @@
+import { hasEnded, mayBeRunning, mayReturn, type TaskRecord } from "../model/records.ts";
+import { acceptsTasks, isEligible, mayRunOn } from "./constraints.ts";
+import { handOver, isExclusive } from "./handover.ts";
+import { place } from "./placement.ts";
+import { ServiceSlot, type Slot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import {
+  markOrphans,
+  moveWaiting,
+  orphanUnstopped,
+  rejectUnstarted,
+  settleOrphans,
+} from "./unresponsive-nodes.ts";
+import { cancelPausedStep, continueUpdate } from "./update.ts";
+
+/** Task history limit per slot. */
+const historyLimit = 4;
+/** Bounds of the exponential restart backoff, in ms. */
+const minDelay = 100;
+const maxDelay = 300_000;
+/** Delay before replacing a task that its node stopped without being asked, in ms. */
+const selfStopDelay = 1000;
+
+/**
+ * Creates, stops and schedules tasks to bring each slot on the board to its desired state. It keeps no state
+ * of its own, so a manager can resume after a crash at any point. `WorkQueue` selects the slots.
+ */
+export function orchestrate(board: TaskBoard): void {
+  for (const slot of board.slots) markOrphans(slot);
+  for (const slot of board.serviceSlots) {
+    cancelPausedStep(slot);
+    settleOrphans(slot);
+    moveWaiting(slot);
+    moveFromDrained(slot);
+    replaceEnded(slot);
+    scaleSlot(slot);
+  }
+  for (const service of board.completeServices) continueUpdate(board, service);
+  for (const slot of board.serviceSlots) {
+    if (!board.endedUpdates.has(slot.service.id)) handOver(board, slot);
+    stopReplaced(slot);
+  }
+  for (const slot of board.slots) {
+    stopRemoved(slot);
+    orphanUnstopped(slot);
+  }
+  place(board);
+  for (const slot of board.serviceSlots) {
+    rejectUnstarted(slot);
+    pruneHistory(slot);
+  }
+}
+
+/** Moves tasks off drained or ineligible nodes. A slot's oldest task serves until it is replaced. */
+function moveFromDrained(slot: ServiceSlot): void {
+  const { cluster, service, wanted } = slot;
+  const isMisplaced = (task: TaskRecord) => {
+    const node = cluster.node(task.node);
+    if (node === undefined || hasEnded(task) || mayRunOn(service, node)) return false;
+    return !isEligible(node, cluster.templateOf(task).constraints); // updates handle new constraints
+  };
+  const [oldest, newest] = [wanted.at(0), wanted.at(-1)];
+  if (oldest === undefined || newest === undefined) return;
+  const isUnplaced = newest.status.state === "pending" && newest.status.blockedVersion === service.version;
+  const isSuccessorStuck = newest !== oldest && (isUnplaced || hasEnded(newest) || newest.spec.failures > 0);
+  for (const task of wanted.filter(isMisplaced))
+    if (task.onlyNode !== undefined) slot.stop(task);
+    else if (task !== oldest || isSuccessorStuck) slot.stop(task);
+  if (newest.onlyNode === undefined && isMisplaced(newest)) slot.add(newest);
+}
+
+/** Applies the restart policy to a task that exited, backing off on repeated failures. */
+function replaceEnded(slot: ServiceSlot): void {
+  const { Condition, Delay, MaxAttempts } = slot.service.spec.Restart;
+  const task = slot.wanted.at(-1);
+  if (task === undefined || !hasEnded(task)) return;
+  if (task.status.state === "shutdown") {
+    slot.stop(task);
+    // The node stopped the task unprompted. Delay the restart so that it cannot cause constant churn.
+    slot.add(task, { notBefore: task.status.changed + selfStopDelay });
+    return;
+  }
+  const hasFailed = task.status.state !== "complete";
+  if (Condition === "none" || (Condition === "on-failure" && !hasFailed)) return;
+  // Reset the backoff if the task ran long enough.
+  const ranLong = task.status.changed - Math.max(task.created, task.spec.notBefore) > maxDelay;
+  const failures = hasFailed && !ranLong ? task.spec.failures + 1 : 0;
+  if (MaxAttempts > 0 && failures > MaxAttempts) return;
+  const delay = Math.min(
+    Math.max(Delay * 1000, minDelay) * 2 ** Math.max(0, failures - 1),
+    Math.max(Delay * 1000, maxDelay),
+  );
+  slot.stop(task);
+  slot.add(task, { failures, notBefore: task.status.changed + delay });
+}
+
+/** Adds a task to an empty slot, or stops the tasks in a slot that is no longer needed. */
+function scaleSlot(slot: ServiceSlot): void {
+  const { wanted } = slot;
+  if (!needsTask(slot)) for (const task of wanted) slot.stop(task);
+  else if (wanted.length === 0) slot.add(slot.tasks.findLast(mayReturn));
+}
+
+function needsTask({ cluster, service, key, wanted }: ServiceSlot): boolean {
+  if (typeof key === "number")
+    return service.spec.Mode !== "global" && key >= 1 && key <= service.spec.Replicas;
+  const [node, { state }] = [cluster.node(key), cluster.statusOf(key)];
+  if (node === undefined) return false;
+  const hasTask = wanted.some((task) => task.node !== undefined);
+  return hasTask
+    ? state !== "down" && mayRunOn(service, node)
+    : state === "ready" && acceptsTasks(service, node);
+}
+
+/** Stops tasks once their replacement is running. */
+function stopReplaced(slot: Slot): void {
+  const { wanted } = slot;
+  if (wanted.at(-1)?.status.state === "running") for (const task of wanted.slice(0, -1)) slot.stop(task);
+}
+
+/** Stops and deletes the tasks of a removed service. */
+function stopRemoved(slot: Slot): void {
+  if (slot instanceof ServiceSlot) return;
+  for (const task of slot.tasks)
+    if (isPrunable(slot, task) || task.node === undefined) slot.remove(task);
+    else slot.stop(task);
+}
+
+/** Deletes finished tasks, keeping recent history for slots that still exist. */
+function pruneHistory(slot: ServiceSlot): void {
+  const { cluster, service, key } = slot;
+  const stopped = slot.tasks.filter(({ spec }) => spec.desiredState === "shutdown");
+  for (const task of stopped) if (task.node === undefined && !hasEnded(task)) slot.remove(task); // it never ran
+  const ended = stopped.filter((task) => isPrunable(slot, task));
+  const exists = typeof key === "number" ? key <= service.spec.Replicas : cluster.node(key) !== undefined;
+  for (const task of exists ? ended.slice(0, -historyLimit) : ended) slot.remove(task);
+}
+
+/** Keeps the record of a writer that may still be running, since it blocks a second writer. */
+function isPrunable(slot: Slot, task: TaskRecord): boolean {
+  const isGuarding =
+    isExclusive(slot, task) && mayBeRunning(task) && slot.cluster.node(task.node) !== undefined;
+  return hasEnded(task) && !isGuarding;
+}

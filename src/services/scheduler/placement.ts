@@ -1,0 +1,209 @@
+import type { NodeRecord } from "../../cluster/index.ts";
+import { Heap, type Id } from "../../core/index.ts";
+import { hasEnded, type TaskRecord } from "../model/records.ts";
+import { mayPersistWrites } from "../model/storage.ts";
+import { acceptsTasks } from "./constraints.ts";
+import { awaitsOrphan, predecessorsOf } from "./handover.ts";
+import { type Demand, unmetRequirement } from "./node-filters.ts";
+import type { KnownNode } from "./node-index.ts";
+import { NodeLoad } from "./node-load.ts";
+import { recoveryMs, recoveryShare } from "./recovery.ts";
+import { ServiceSpread } from "./service-spread.ts";
+import type { ServiceSlot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import { byAge } from "./task-index.ts";
+import { nodesForVolumes, requiredVolumes, whyStranded } from "./volume-placement.ts";
+
+/** Assigns each pending task to the node with the fewest tasks of its service, then overall. */
+export function place(board: TaskBoard): void {
+  const waiting = board.serviceSlots.flatMap((slot) =>
+    slot.tasks.filter((task) => mayStart(slot, task)).map((task) => ({ slot, task })),
+  );
+  const spreads = new Map<Id, ServiceSpread>();
+  const rankings = new Map<string, Ranking>();
+  for (const { slot, task } of waiting.sort((a, b) => byAge(a.task, b.task))) {
+    const { service } = slot;
+    const spread = spreads.get(service.id) ?? new ServiceSpread(board.tasksBySlot(service.id), board);
+    spreads.set(service.id, spread);
+    const template = board.templateOf(task);
+    const allowed = task.onlyNode === undefined ? nodesForVolumes(board, slot, task) : [task.onlyNode];
+    const mayBeRecovering = allowed === undefined && slot.tasks.length > 1;
+    const kind = `${template.id} ${task.spec.version} ${allowed} ${mayBeRecovering}`;
+    const ranking =
+      rankings.get(kind) ??
+      new Ranking(board, task, allowed, {
+        service,
+        template,
+        load: board.load,
+        spread,
+        recoveryShare: mayBeRecovering ? recoveryShare(board, service) : undefined,
+      });
+    rankings.set(kind, ranking);
+
+    const predecessors = predecessorsOf(slot, task);
+    const node = ranking.best(vacancyOf(slot, predecessors))?.id;
+    if (node === undefined) {
+      const stranded = task.onlyNode === undefined ? whyStranded(slot, task) : undefined;
+      const message = stranded ?? ranking.whyNone() + remedyFor(slot);
+      if (mayBeRecovering) slot.requeueAt(board.facts.leadsSince + recoveryMs);
+      slot.setStatus(task, { message, blockedVersion: service.version });
+      slot.waitsFor += `${task.spec.template} ${message}\n`;
+      continue;
+    }
+    const assigned = slot.assign(task, node, {
+      hasLogin: board.hasLogin(service.id) || undefined,
+      isHeld:
+        predecessors.length > 0 || template.container.Command.Mounts.some(mayPersistWrites) || undefined,
+      requiredVolumes: requiredVolumes(slot, task, node),
+    });
+    spread.add(assigned, slot.tasks);
+  }
+}
+
+/** Whether a task is ready to be scheduled. */
+function mayStart(slot: ServiceSlot, task: TaskRecord): boolean {
+  const { cluster } = slot;
+  if (task.status.state !== "pending" || task.spec.desiredState !== "running") return false;
+  if (awaitsOrphan(slot)) return false;
+  slot.requeueAt(task.spec.notBefore);
+  return task.spec.notBefore <= cluster.now;
+}
+
+/** The node of the task that is being replaced, and the load without that task. */
+interface Vacancy {
+  readonly node: Id;
+  readonly load: NodeLoad;
+}
+
+/**
+ * A new task can reuse the ports and reservations of tasks that stop before it starts, or that will never
+ * start.
+ */
+function vacancyOf(
+  { cluster, tasks }: ServiceSlot,
+  predecessors: readonly TaskRecord[],
+): Vacancy | undefined {
+  const leaving = [...predecessors, ...tasks.filter(({ spec }) => spec.isHeld)].filter(
+    (task) => !hasEnded(task),
+  );
+  const node = leaving[0]?.node;
+  if (node === undefined) return undefined;
+  const load = new NodeLoad(cluster.load);
+  for (const task of leaving) load.count(task, cluster.templateOf(task), -1);
+  return { node, load };
+}
+
+function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
+  const isBlocking = (task: TaskRecord) => {
+    const node = cluster.node(task.node);
+    return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && acceptsTasks(service, node);
+  };
+  return service.spec.Update.Order === "start-first" && wanted.some(isBlocking)
+    ? ", and the task that it replaces still runs: use --update-order stop-first"
+    : "";
+}
+
+/** A node and its rank. Ranks are compared lexicographically, and lower is better. */
+interface Candidate {
+  readonly node: NodeRecord;
+  readonly rank: readonly number[];
+}
+
+/** Ranks the eligible nodes for a group of equivalent tasks. */
+class Ranking {
+  readonly #version: number;
+  readonly #demand: Demand & { readonly spread: ServiceSpread };
+  /** A paused or drained node that the task is pinned to. */
+  readonly #inactive: NodeRecord | undefined;
+  /** Active nodes that satisfy the constraints. */
+  readonly #eligible: readonly KnownNode[];
+  /** Ranks only worsen during a pass, so stale entries are updated lazily when they reach the top. */
+  readonly #heap = new Heap<Candidate>((a, b) => compareRanks(a.rank, b.rank));
+  #whyNone: string | undefined;
+
+  /** `allowed` limits the ranking to these nodes. */
+  constructor(
+    board: TaskBoard,
+    task: TaskRecord,
+    allowed: readonly Id[] | undefined,
+    demand: Demand & { readonly spread: ServiceSpread },
+  ) {
+    this.#version = task.spec.version;
+    this.#demand = demand;
+    this.#inactive = allowed
+      ?.flatMap((id) => board.node(id) ?? [])
+      .find(({ availability }) => availability !== "active");
+    const { all } = board.index.nodes;
+    const nodes = allowed?.flatMap((id) => all.get(id) ?? []) ?? [...all.values()];
+    this.#eligible = nodes.filter(({ node }) => acceptsTasks(demand.service, node));
+    for (const { node } of this.#eligible.filter(isReady))
+      this.#heap.push({ node, rank: this.#rankOf(node) });
+  }
+
+  /**
+   * Returns the best node that passes all filters. A task is replaced in place unless another node spreads
+   * the service better.
+   */
+  best(vacancy: Vacancy | undefined): NodeRecord | undefined {
+    const best = this.#bestInHeap();
+    const same =
+      vacancy && this.#eligible.find((known) => known.node.id === vacancy.node && isReady(known))?.node;
+    if (!vacancy || !same || unmetRequirement(same, { ...this.#demand, load: vacancy.load }) !== undefined)
+      return best;
+    const spreadRank = (node: NodeRecord) => this.#rankOf(node).slice(0, 2);
+    return best !== undefined && compareRanks(spreadRank(best), spreadRank(same)) < 0 ? best : same;
+  }
+
+  #bestInHeap(): NodeRecord | undefined {
+    for (let first = this.#heap.min; first !== undefined; first = this.#heap.min) {
+      const { node } = first;
+      const [rank, passes] = [this.#rankOf(node), unmetRequirement(node, this.#demand) === undefined];
+      if (passes && compareRanks(rank, first.rank) === 0) return node;
+      this.#heap.pop();
+      if (passes) this.#heap.push({ node, rank });
+    }
+    return undefined;
+  }
+
+  /** Explains why {@link best} found no node. */
+  whyNone(): string {
+    this.#whyNone ??= this.#explain();
+    return this.#whyNone;
+  }
+
+  #explain(): string {
+    if (this.#inactive !== undefined && this.#eligible.length === 0) {
+      const { hostname, availability } = this.#inactive;
+      return `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
+    }
+    const [first] = this.#eligible.toSorted((a, b) => a.node.number - b.node.number);
+    if (first === undefined) return "no node that takes tasks fulfils its constraints";
+    const unmet = new Set(
+      this.#eligible.filter(isReady).map(({ node }) => unmetRequirement(node, this.#demand)),
+    );
+    if (unmet.size > 0) return `no node that takes tasks ${[...unmet].sort().join(" and ")}`;
+    const { node, status } = first;
+    return `no node that fulfils its constraints is ready: node ${node.hostname} is ${status.state}: ${status.reason}`;
+  }
+
+  #rankOf({ id, number }: NodeRecord): Candidate["rank"] {
+    const { spread, load } = this.#demand;
+    const version = this.#version;
+    return [
+      Number(spread.isAvoided(id, version)),
+      spread.count(id),
+      spread.rejectedAt(id, version),
+      load.tasks(id),
+      number,
+    ];
+  }
+}
+
+function isReady({ status }: KnownNode): boolean {
+  return status.state === "ready";
+}
+
+function compareRanks(a: Candidate["rank"], b: Candidate["rank"]): number {
+  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return (a[at] ?? 0) - (b[at] ?? 0);
+  return 0;
+}

@@ -1,0 +1,142 @@
+// The orchestrate() steps that handle tasks on unresponsive nodes.
+import type { NodeRecord } from "../../cluster/index.ts";
+import { resolveCheck } from "../../containers/index.ts";
+import {
+  hasEnded,
+  isBeingPrepared,
+  mayReturn,
+  type TaskRecord,
+  type TaskTemplate,
+} from "../model/records.ts";
+import type { ClusterView } from "./cluster-view.ts";
+import { mayRunOn } from "./constraints.ts";
+import type { ServiceSlot, Slot } from "./slot.ts";
+
+/** Task start timeout, excluding the health check. Pulling a large image can take minutes. */
+const startTimeoutMs = 1_800_000;
+/** Upper bound for an image-defined health check. Only the node knows and enforces the real one. */
+const imageCheckMs = 86_400_000;
+/** Extra time to stop beyond the grace period, since connections drain before the stop signal. */
+const stopMarginMs = 30_000;
+
+/** Orphans tasks on down or removed nodes so they get replaced. Running ones may still recover. */
+export function markOrphans(slot: Slot): void {
+  for (const task of slot.tasks) {
+    if (task.node === undefined || hasEnded(task)) continue;
+    const node = slot.cluster.node(task.node);
+    const { state, reason, isDoubtful } = slot.cluster.statusOf(task.node);
+    if (node !== undefined && state !== "down") continue;
+    slot.setStatus(task, {
+      state: "orphaned",
+      message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
+      presumedEnd: { cause: isDoubtful ? "manager-isolated" : "node-down" },
+    });
+    if (task.status.state !== "running") slot.stop(task);
+  }
+}
+
+/** Reinstates an orphaned task if its node returns before a replacement runs, or else stops it. */
+export function settleOrphans(slot: ServiceSlot): void {
+  const { cluster, service } = slot;
+  for (const orphan of slot.tasks.filter(mayReturn)) {
+    const node = cluster.node(orphan.node);
+    const successors = slot.wanted;
+    const isOutdated = orphan.spec.version !== service.taskVersion && service.update?.state !== "paused";
+    const { presumedEnd } = orphan.status;
+    const outranksSuccessor = presumedEnd?.cause === "manager-isolated" && !isOutdated;
+    const isReplaced = !outranksSuccessor && successors.some(({ status }) => status.state === "running");
+    const isEligible = node !== undefined && mayRunOn(service, node) && orphan.slot <= service.spec.Replicas;
+    if (!isEligible || isReplaced) slot.stop(orphan);
+    else if (presumedEnd?.isRefuted && cluster.statusOf(node.id).state !== "down") {
+      slot.setStatus(orphan, { state: "running", message: "", presumedEnd: undefined });
+      // An orphan that has missed an update keeps serving until its replacement is prepared.
+      if (!isOutdated) for (const successor of successors) slot.stop(successor);
+      else if (successors.length === 0) slot.add(orphan);
+    }
+  }
+}
+
+/** Reschedules a task that its node is not starting. Global service tasks cannot move. */
+export function moveWaiting(slot: ServiceSlot): void {
+  const task = slot.wanted.at(-1);
+  const node = slot.cluster.node(task?.node);
+  if (task === undefined || node === undefined || task.onlyNode !== undefined) return;
+  const why = whyStuck(slot, task, node);
+  if (why === undefined) return;
+  slot.stop(task);
+  slot.setStatus(task, { message: `node ${node.hostname} ${why}` });
+  slot.add(task, { failures: task.spec.failures });
+}
+
+function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | undefined {
+  const { cluster } = slot;
+  if (!isBeingPrepared(task)) return undefined;
+  const { state, reason } = cluster.statusOf(node.id);
+  if (state !== "ready") return `is ${state}: ${reason}`;
+  if (task.status.state !== "assigned") return undefined;
+  const { assignedMs } = cluster;
+  const due = Math.max(task.status.changed, cluster.facts.leadsSince) + assignedMs;
+  slot.requeueAt(due);
+  return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
+}
+
+/** Rejects tasks that don't start in time, so a bad worker or hung pull can't stall an update. */
+export function rejectUnstarted(slot: Slot): void {
+  const { cluster } = slot;
+  for (const task of slot.tasks) {
+    if (task.spec.desiredState !== "running" || task.status.state === "running" || hasEnded(task)) continue;
+    const node = cluster.node(task.node);
+    if (node === undefined) continue;
+    const isWaiting = task.spec.isHeld && task.status.state === "ready";
+    const startRequested =
+      cluster.isReady(node.id) && !isWaiting ? (task.status.startRequested ?? cluster.now) : undefined;
+    const timeoutMs = startTimeoutMs + healthCheckMs(task, cluster.templateOf(task));
+    const due = Math.max(startRequested ?? Number.POSITIVE_INFINITY, cluster.facts.leadsSince) + timeoutMs;
+    slot.requeueAt(due);
+    const minutes = Math.round(timeoutMs / 60_000);
+    if (cluster.now >= due)
+      slot.setStatus(task, {
+        state: "rejected",
+        message: `node ${node.hostname} has not started it within ${minutes} minutes`,
+        presumedEnd: { cause: "timeout" },
+      });
+    else if (startRequested !== task.status.startRequested) slot.setStatus(task, { startRequested });
+  }
+}
+
+/** Returns how long a health check may delay a task's `running` state. */
+function healthCheckMs({ status: { state } }: TaskRecord, { health, container }: TaskTemplate): number {
+  const check = resolveCheck(health);
+  if (container.Command.Image === undefined || health?.Args?.length === 0)
+    return check === undefined
+      ? 0
+      : (check.StartPeriod + (check.Interval + check.Timeout) * check.Retries) * 1000;
+  return state === "starting" ? imageCheckMs : 0; // the image supplies any timings the service omits
+}
+
+/** Orphans tasks that don't stop in time, so a worker can't keep its backends or stall an update. */
+export function orphanUnstopped(slot: Slot): void {
+  const { cluster } = slot;
+  for (const task of slot.tasks) {
+    if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
+    const stopRequested = cluster.isReady(task.node) ? (task.status.stopRequested ?? cluster.now) : undefined;
+    const { StopTimeout } = cluster.templateOf(task).container;
+    const due = (stopRequested ?? Number.POSITIVE_INFINITY) + StopTimeout * 1000 + stopMarginMs;
+    slot.requeueAt(due);
+    if (task.status.state === "assigned") slot.requeueAt(task.status.changed + cluster.assignedMs); // see isUnacked()
+    if (cluster.now >= due)
+      slot.setStatus(task, {
+        state: "orphaned",
+        message: "its node has not stopped it in time",
+        presumedEnd: { cause: "timeout" },
+      });
+    else if (stopRequested !== task.status.stopRequested) slot.setStatus(task, { stopRequested });
+  }
+}
+
+/** Whether a task is being stopped and its node failed to acknowledge it within the timeout. */
+export function isUnacked(task: TaskRecord, { now, assignedMs }: ClusterView): boolean {
+  const { state, changed } = task.status;
+  const { desiredState } = task.spec;
+  return state === "assigned" && desiredState === "shutdown" && now >= changed + assignedMs;
+}

@@ -1,0 +1,119 @@
+import {
+  hasEnded,
+  hasFailed,
+  isStuck,
+  type ServiceRecord,
+  slotKey,
+  type TaskRecord,
+} from "../model/records.ts";
+import { isWanted, type ServiceSlot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+import { byAge } from "./task-index.ts";
+
+/** A pseudo-slot with no tasks, used to queue service-wide work. */
+export const wholeService = 0;
+
+/** Whether a rolling update or rollback is in progress. */
+export function isUpdating({ update }: Pick<ServiceRecord, "update">): boolean {
+  return update?.state === "updating" || update?.state === "rolling-back";
+}
+
+/**
+ * Advances a rolling update by replacing outdated tasks in batches. If a new task fails, applies the
+ * service's failure action. Scans all of the service's slots.
+ */
+export function continueUpdate(board: TaskBoard, service: ServiceRecord): void {
+  const { update, taskVersion, spec } = service;
+  if (update === undefined || !isUpdating(service)) return;
+  const { Parallelism, Delay, FailureAction, Monitor } = spec.Update;
+  const { leadsSince, maxSlots } = board.facts;
+  const isRollback = update.state === "rolling-back";
+  const isNew = ({ spec: { version, serviceVersion } }: TaskRecord) =>
+    version === taskVersion && serviceVersion >= update.since;
+  const slots = board.tasksBySlot(service.id);
+
+  // With restart condition `any`, the task should keep running, so exit code 0 is a failure too.
+  const isFailure = (task: TaskRecord) =>
+    hasFailed(task) ||
+    isStuck(task) ||
+    (task.status.state === "complete" && spec.Restart.Condition === "any");
+  const failures = slots.flatMap((tasks) => tasks.filter((task) => isNew(task) && isFailure(task)));
+  // Restart the monitor period on a new leader, since failures may have gone unreported.
+  const monitoredUntil = ({ status }: TaskRecord) =>
+    Math.max(status.runningSince ?? Number.POSITIVE_INFINITY, leadsSince) + Monitor * 1000;
+  const [failed] = failures.filter((task) => task.status.changed <= monitoredUntil(task)).sort(byAge);
+  const outcome = failed && {
+    message: `task ${failed.name} failed: ${failed.status.message}`,
+    failure: { task: failed.name, version: service.version },
+  };
+  if (failed !== undefined && (isRollback || FailureAction !== "continue")) {
+    const state = FailureAction === "rollback" && !isRollback ? "rolling-back" : "paused";
+    board.endUpdate(service, { ...update, ...outcome, state });
+    return;
+  }
+
+  const newest = slots.flatMap((tasks) => tasks.findLast(isWanted) ?? []);
+  // When a paused update resumes, slots that failed earlier are either retried or monitored.
+  const isBetweenAttempts = (task: TaskRecord) =>
+    isFailure(task) || (task.status.state === "pending" && task.spec.notBefore > 0);
+  const isOutdated = (task: TaskRecord) =>
+    task.spec.version !== taskVersion || (!isNew(task) && isBetweenAttempts(task));
+  const outdated = newest.filter(isOutdated);
+  const watched = newest.filter((task) => !isOutdated(task) && (isNew(task) || task.spec.failures > 0));
+
+  const failedSlots = new Set(failures.map(slotKey));
+  const waitMs = (Monitor + (outdated.length === 0 ? 0 : Delay)) * 1000;
+  const doneAt = (task: TaskRecord) => {
+    if (task.status.state === "running")
+      return Math.max(task.status.changed + waitMs, leadsSince + Monitor * 1000);
+    const isOver = task.status.state === "complete" || failedSlots.has(slotKey(task));
+    return isOver ? board.now : Number.POSITIVE_INFINITY;
+  };
+  const busy = watched.filter((task) => doneAt(task) > board.now);
+  const whole = board.slot(service, wholeService);
+  for (const task of busy) whole.requeueAt(doneAt(task));
+  if (outdated.length + busy.length === 0)
+    board.endUpdate(service, { ...update, ...outcome, state: isRollback ? "rolled-back" : "completed" });
+
+  // Slots with no running task are updated immediately, regardless of parallelism.
+  const serving = new Set(
+    slots
+      .flat()
+      .filter((task) => isWanted(task) && task.status.state === "running")
+      .map(slotKey),
+  );
+  const due = dueFirst(board, outdated, busy.length > 0);
+  const running = due.filter((task) => serving.has(slotKey(task)));
+  const idle = due.filter((task) => !serving.has(slotKey(task)));
+  const free = Parallelism === 0 ? running.length : Math.max(0, Parallelism - busy.length - idle.length);
+  for (const task of [...idle, ...running.slice(0, free)].slice(0, maxSlots)) {
+    const slot = board.slot(service, slotKey(task));
+    if (task.status.state !== "running") slot.stop(task);
+    if (slot.wanted.at(-1)?.spec.version !== taskVersion) slot.add(task); // a rollback may find the old task still running
+  }
+}
+
+/**
+ * Orders the outdated tasks that can be replaced now: failed attempts first, then the oldest. A global
+ * service's tasks on paused or absent nodes would stall the update, so they wait until everything else is
+ * done.
+ */
+function dueFirst(board: TaskBoard, outdated: readonly TaskRecord[], isBusy: boolean): readonly TaskRecord[] {
+  const available = outdated.filter(
+    ({ onlyNode }) =>
+      onlyNode === undefined || (board.isReady(onlyNode) && board.node(onlyNode)?.availability === "active"),
+  );
+  const rank = ({ status }: TaskRecord) => Number(status.state === "running");
+  return (available.length > 0 || isBusy ? available : outdated).toSorted(
+    (a, b) => rank(a) - rank(b) || byAge(a, b),
+  );
+}
+
+/** When an update pauses, cancels the new tasks that have not taken over from the old ones. */
+export function cancelPausedStep(slot: ServiceSlot): void {
+  const { update, taskVersion } = slot.service;
+  if (update?.state !== "paused") return;
+  const [old, task] = [slot.wanted.at(-2), slot.wanted.at(-1)];
+  if (old === undefined || old.spec.version === taskVersion || task?.spec.version !== taskVersion) return;
+  if (task.node === undefined || task.spec.isHeld || hasEnded(task)) slot.stop(task);
+}

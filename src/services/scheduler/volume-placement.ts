@@ -1,0 +1,213 @@
+// Volume-aware scheduling. See ../model/storage.ts for bindings and claims.
+
+import { nodeTable } from "../../cluster/index.ts";
+import type { Id } from "../../core/index.ts";
+import type { StoreReader } from "../../core/store/index.ts";
+import { hasEnded, type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
+import {
+  type Binding,
+  bindingKey,
+  bindingTable,
+  type Claim,
+  claimants,
+  type LocalVolume,
+  localVolumes,
+  statefulSlots,
+} from "../model/storage.ts";
+import { matches } from "./constraints.ts";
+import { isWanted, type ServiceSlot } from "./slot.ts";
+import type { TaskBoard } from "./task-board.ts";
+
+/** The nodes that have one of a slot's volumes. */
+export interface VolumeLocation extends LocalVolume {
+  /** How the location is known: this slot's binding, another slot's binding, or a claim. */
+  readonly evidence: "bound" | "shared" | Claim["content"];
+  /** Never empty. */
+  readonly nodes: readonly Binding["node"][];
+}
+
+/** Locates a slot's volumes, omitting those not known to exist on any eligible node. */
+export function locateVolumes(
+  reader: StoreReader,
+  service: Pick<ServiceRecord, "id" | "spec">,
+  slot: number,
+): readonly VolumeLocation[] {
+  const { Name, Constraints } = service.spec;
+  const own = bindingTable.list(reader, bindingKey(Name, slot));
+  const isEligible = ({ id }: Binding["node"]) => {
+    const node = nodeTable.get(reader, id);
+    return node === undefined || matches(node, Constraints); // removing a node does not release its data
+  };
+  return localVolumes(service, slot).flatMap((volume, at): VolumeLocation | [] => {
+    const bound = own.find(
+      (binding) => localVolumes(service, slot, binding.node)[at]?.name === binding.volume,
+    );
+    if (bound !== undefined) return { ...volume, name: bound.volume, evidence: "bound", nodes: [bound.node] };
+
+    const bindings = bindingTable.find(reader, "volume", volume.name);
+    const claimed = (...contents: Claim["content"][]) => claimants(reader, volume.name, ...contents);
+    const isTaken = ({ id }: Binding["node"]) =>
+      volume.isPerNode && bindings.some((binding) => binding.service === Name && binding.node.id === id);
+    const strongestFirst = [
+      ["shared", [...new Map(bindings.map(({ node }) => [node.id, node])).values()]],
+      // If local data exists, a network volume with the same name is just another copy.
+      ["data", claimed("data").some(isEligible) ? claimed("data", "network") : []],
+      ["network", claimed("network")],
+      ["empty", volume.isWritable ? claimed("empty") : []],
+    ] as const;
+    for (const [evidence, holders] of strongestFirst) {
+      const nodes = holders.filter((node) => isEligible(node) && !isTaken(node));
+      if (nodes.length > 0) return { ...volume, evidence, nodes };
+    }
+    return [];
+  });
+}
+
+/** Whether the task must run at this location to reach its data, rather than just preferring it. */
+export function isRequired({ evidence, isPerNode }: VolumeLocation): boolean {
+  return evidence === "bound" || evidence === "network" || (evidence !== "empty" && !isPerNode);
+}
+
+/** Whether the volume is present on `node`. */
+export function isOn({ nodes }: VolumeLocation, node: Id): boolean {
+  return nodes.some(({ id }) => id === node);
+}
+
+/** Formats a location's hostnames, such as `node1, node2`. */
+export function nodeNames(reader: StoreReader, { nodes }: VolumeLocation): string {
+  return nodes
+    .map((node) => (nodeTable.get(reader, node.id) ?? node).hostname)
+    .sort()
+    .join(", ");
+}
+
+/** Returns the volumes that pin a service's tasks to a single node, by node ID. */
+export function boundNodes(reader: StoreReader, service: ServiceRecord): Record<string, string[]> {
+  const bound: Record<string, string[]> = {};
+  for (const { name, nodes } of statefulSlots(service)
+    .flatMap((slot) => locateVolumes(reader, service, slot))
+    .filter(isRequired))
+    for (const { id } of nodes.length === 1 ? nodes : []) bound[id] = [...new Set(bound[id]).add(name)];
+  return bound;
+}
+
+/** Returns the nodes a task's volumes allow, even unavailable ones. Undefined if it has no local volumes. */
+export function nodesForVolumes(
+  board: TaskBoard,
+  slot: ServiceSlot,
+  task: TaskRecord,
+): readonly Id[] | undefined {
+  const service = serviceAsOf(slot, task);
+  if (localVolumes(service, task.slot).length === 0) return undefined;
+  const locations = locateVolumes(board.reader, service, task.slot);
+  let nodes = Array.from(board.index.nodes.all.values(), ({ node }) => node)
+    .filter((node) => matches(node, service.spec.Constraints))
+    .filter(({ id }) => locations.filter(isRequired).every((location) => isOn(location, id)));
+  if (nodes.length <= 1) return nodes.map(({ id }) => id);
+
+  const prefer = (isPreferred: (node: (typeof nodes)[number]) => boolean) => {
+    if (nodes.some(isPreferred)) nodes = nodes.filter(isPreferred);
+  };
+  const nodesOf = ({ id }: ServiceRecord) => {
+    const others = board
+      .tasksBySlot(id)
+      .filter((tasks) => tasks !== slot.tasks)
+      .flat();
+    return new Set(others.filter((other) => isWanted(other) && !hasEnded(other)).map(({ node }) => node));
+  };
+  // Colocate services that share volumes: prefer nodes where any has data or a task, then nodes that satisfy
+  // all their constraints.
+  const group = sharingGroup(board.reader, service);
+  for (const location of group.flatMap((member) => locateVolumes(board.reader, member, 1)).filter(isRequired))
+    prefer(({ id }) => isOn(location, id));
+  for (const used of group.map(nodesOf)) prefer(({ id }) => used.has(id));
+  for (const { spec } of group) prefer((node) => matches(node, spec.Constraints));
+  for (const { name } of [service, ...group].flatMap((member) => localVolumes(member, task.slot)))
+    prefer(({ id }) => !claimants(board.reader, name, "released").some((node) => node.id === id));
+  // Each existing copy gets a replica before a new copy is created.
+  for (const location of locations.filter((one) => !isRequired(one))) {
+    const used = location.isPerNode ? nodesOf(service) : undefined;
+    prefer(({ id }) => isOn(location, id) && !used?.has(id));
+  }
+  return nodes.map(({ id }) => id);
+}
+
+/**
+ * Returns the services to colocate with `service`, including itself: single-replica writers and their
+ * readers, linked directly or indirectly by local volumes.
+ */
+function sharingGroup(reader: StoreReader, service: ServiceRecord): readonly ServiceRecord[] {
+  const volumesOf = (member: ServiceRecord) =>
+    localVolumes(member, 1).filter(({ name }) => claimants(reader, name, "network").length === 0);
+  const fitsOneNode = (member: ServiceRecord) =>
+    member.spec.Mode === "replicated" &&
+    (member.spec.Replicas <= 1 || !volumesOf(member).some(({ isWritable }) => isWritable));
+  const share = (a: ServiceRecord, b: ServiceRecord) =>
+    volumesOf(a).some((one) =>
+      volumesOf(b).some((other) => one.name === other.name && (one.isWritable || other.isWritable)),
+    );
+  if (!fitsOneNode(service)) return [];
+  const others = serviceTable.list(reader).filter((other) => other.id !== service.id && fitsOneNode(other));
+  const group = new Set([service]);
+  for (const member of group) for (const other of others) if (share(member, other)) group.add(other);
+  return group.size > 1 ? [...group] : [];
+}
+
+/** Returns a status message if the task is blocked on the node that has its data. */
+export function whyStranded(slot: ServiceSlot, task: TaskRecord): string | undefined {
+  const { cluster, service } = slot;
+  const obstacleOf = ({ id }: Binding["node"]) => {
+    const [node, { state, reason }] = [cluster.node(id), cluster.statusOf(id)];
+    if (node === undefined) return "was removed. Rejoin it or restore the volume on another node, then run";
+    if (state !== "ready")
+      return `is ${state} (${reason}). Bring the node back, or leave the data behind with`;
+    if (node.availability !== "active")
+      return `is set to ${node.availability}. Run weft node update --availability active ${node.hostname}, or leave the data behind with`;
+    if (matches(node, service.spec.Constraints)) return undefined;
+    return "does not match the service's constraints. Fix them or the node's labels, or leave the data behind with";
+  };
+  for (const location of locateVolumes(cluster.reader, serviceAsOf(slot, task), task.slot)) {
+    const obstacles = location.nodes.map(obstacleOf);
+    if (obstacles.includes(undefined)) continue;
+    const node = nodeNames(cluster.reader, { ...location, nodes: location.nodes.slice(0, 1) });
+    return `volume ${location.name} is on node ${node}, which ${obstacles[0]} weft volume release --node ${node} ${location.name}`;
+  }
+  return undefined;
+}
+
+/** Returns the task's volumes that are bound to `node` and so must already exist there. */
+export function requiredVolumes(
+  slot: ServiceSlot,
+  task: TaskRecord,
+  node: Id,
+): readonly string[] | undefined {
+  const service = serviceAsOf(slot, task);
+  if (localVolumes(service, task.slot).length === 0) return undefined;
+  const { reader } = slot.cluster;
+  const isBoundHere = (name: string) =>
+    bindingTable.find(reader, "volume", name).some((binding) => binding.node.id === node);
+  return localVolumes(service, task.slot, slot.cluster.node(node))
+    .map(({ name }) => name)
+    .filter(isBoundHere);
+}
+
+/** Returns the bindings to record before a task starts, as its next report may never arrive. */
+export function newBindings(slot: ServiceSlot, task: TaskRecord): readonly Binding[] {
+  const { cluster } = slot;
+  const [node, service] = [cluster.node(task.node), slot.service.spec.Name];
+  if (node === undefined || task.onlyNode !== undefined) return [];
+  const { id, hostname } = node;
+  const written = cluster.writtenMounts(task);
+  return localVolumes(serviceAsOf(slot, task), task.slot, node)
+    .filter(
+      ({ name, isWritable }) =>
+        isWritable && written.some(({ source, kind }) => source === name && kind === "local"),
+    )
+    .filter(({ name }) => !bindingTable.has(cluster.reader, bindingKey(service, task.slot, name)))
+    .map(({ name }) => ({ volume: name, service, slot: task.slot, node: { id, hostname }, task: task.id }));
+}
+
+/** Returns the service with the task's own container spec, which may be an earlier version. */
+function serviceAsOf({ cluster, service }: ServiceSlot, task: TaskRecord): ServiceRecord {
+  return { ...service, spec: { ...service.spec, Container: cluster.templateOf(task).container } };
+}

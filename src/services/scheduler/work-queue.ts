@@ -1,0 +1,224 @@
+import { fabricTable } from "../../cluster/index.ts";
+import { Heap, type Id, isId, type Unsubscribe } from "../../core/index.ts";
+import type { Store } from "../../core/store/index.ts";
+import {
+  hasEnded,
+  mayBeRunning,
+  type SlotKey,
+  serviceTable,
+  slotKey,
+  type TaskRecord,
+  taskTable,
+  templateTable,
+} from "../model/records.ts";
+import { bindingTable, claimTable } from "../model/storage.ts";
+import { heartbeatTimeoutIn } from "./cluster-view.ts";
+import type { Slot } from "./slot.ts";
+import { SlotMap } from "./slot-map.ts";
+import type { DueSlots } from "./task-board.ts";
+import type { TaskChange, TaskIndex } from "./task-index.ts";
+import { wholeService } from "./update.ts";
+
+/** Size limits for one orchestration pass. */
+export interface BatchLimits {
+  readonly slots: number;
+  /** Maximum node evaluations per pass. Placing a service evaluates every node. */
+  readonly nodeVisits: number;
+  /** How many tasks blocked for the same reason to retry per batch. More follow if any progresses. */
+  readonly retries: number;
+}
+
+/** A pass of this size takes about 25 ms. */
+export const defaultBatchLimits: BatchLimits = { slots: 250, nodeVisits: 20_000, retries: 50 };
+
+/** A timer that requeues a slot at `time`, in Unix ms. */
+interface Timer {
+  readonly time: number;
+  readonly service: Id;
+  readonly key: SlotKey;
+}
+
+/**
+ * The orchestrator's work queue of slots that need reconciling:
+ *
+ * - A task change queues its slot.
+ * - A service change queues all of its slots.
+ * - A node change queues its tasks' slots, and its slot in every global service.
+ * - A change to nodes, load, or volume location or sharing queues unschedulable tasks.
+ * - An expired timer queues its slot. Timers depend on the heartbeat timeout, so changing it queues every
+ *   slot.
+ *
+ * A new queue starts with every slot queued, so it does not need to be persisted.
+ */
+export class WorkQueue {
+  readonly #store: Store;
+  readonly #index: TaskIndex;
+  readonly #limits: BatchLimits;
+  readonly #stops: readonly Unsubscribe[];
+  /** Queued slots, in FIFO order. */
+  readonly #due = new SlotMap<true>();
+  /** Each slot's current timer. The heap also contains superseded timers. */
+  readonly #timers = new SlotMap<Timer>();
+  readonly #byTime = new Heap<Timer>((a, b) => a.time - b.time);
+  /** Slots with an unschedulable task; see Slot.waitsFor. A global slot waits for its own node. */
+  readonly #unplaced = new SlotMap<string>();
+  /** Nodes whose load or records have changed since the last pass. */
+  readonly #changedNodes = new Set<Id>();
+  /** Services whose unschedulable tasks should be retried. */
+  readonly #retried = new Set<Id>();
+  readonly #globalServices = new Set<Id>();
+
+  /** Watches the store until {@link close}. */
+  constructor(store: Store, index: TaskIndex, limits: BatchLimits) {
+    this.#store = store;
+    this.#index = index;
+    this.#limits = limits;
+    this.#onAll();
+    let timeout = heartbeatTimeoutIn(store);
+    this.#stops = [
+      index.changes.subscribe((change) => this.#onTask(change)),
+      index.nodes.changes.subscribe((id) => this.#onNode(id)),
+      serviceTable.watch(store, (keys) => {
+        for (const id of keys.filter(isId)) this.#onService(id);
+      }),
+      ...[serviceTable, bindingTable, claimTable].map((table) =>
+        table.watch(store, () => {
+          for (const service of this.#unplaced.services) this.#retried.add(service);
+        }),
+      ),
+      fabricTable.watch(store, () => {
+        if (heartbeatTimeoutIn(store) !== timeout) this.#onAll();
+        timeout = heartbeatTimeoutIn(store);
+      }),
+    ];
+  }
+
+  close(): void {
+    for (const stop of this.#stops) stop();
+  }
+
+  /** Returns when the next pass is due, in Unix ms: `now` if work is queued, or Infinity if idle. */
+  nextDecision(now: number): number {
+    this.#fireTimers(now);
+    this.#retryUnplaced();
+    return this.#due.services.length > 0 ? now : (this.#byTime.min?.time ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** Dequeues a batch of slots. Does not read the store, so it is safe to call in a transaction. */
+  take(now: number): readonly DueSlots[] {
+    this.nextDecision(now);
+    const { slots, nodeVisits } = this.#limits;
+    const taken: DueSlots[] = [];
+    let remaining = slots;
+    for (const service of this.#due.services.slice(
+      0,
+      Math.ceil(nodeVisits / (this.#index.nodes.all.size + 1)),
+    )) {
+      if (remaining === 0) break;
+      const keys = this.#due.takeFirst(service, remaining);
+      remaining -= keys.length;
+      taken.push({ service, keys, isComplete: this.#due.of(service).size === 0 });
+    }
+    return taken;
+  }
+
+  /** Requeues the slots of a failed pass, which may or may not have been committed. */
+  requeue(taken: readonly DueSlots[]): void {
+    for (const { service, keys } of taken) for (const key of keys) this.#due.set(service, key, true);
+  }
+
+  /** Records a slot's next timer and blocking reason after a committed pass. */
+  track(slot: Slot): void {
+    const { serviceId: service, key, due: time } = slot;
+    const waitedFor = this.#unplaced.of(service).get(key);
+    this.#unplaced.delete(service, key);
+    if (slot.waitsFor !== "") this.#unplaced.set(service, key, slot.waitsFor);
+    if (waitedFor !== undefined && (waitedFor !== slot.waitsFor || slot.tasks !== slot.stored))
+      this.#retried.add(service);
+    if (time === Number.POSITIVE_INFINITY) this.#timers.delete(service, key);
+    else if (time !== this.#timers.of(service).get(key)?.time) {
+      const timer = { time, service, key };
+      this.#timers.set(service, key, timer);
+      this.#byTime.push(timer);
+    }
+  }
+
+  #fireTimers(now: number): void {
+    for (let timer = this.#byTime.min; timer !== undefined; timer = this.#byTime.min) {
+      const { time, service, key } = timer;
+      const isCurrent = this.#timers.of(service).get(key) === timer;
+      if (isCurrent && time > now) return;
+      this.#byTime.pop();
+      if (isCurrent && this.#timers.delete(service, key)) this.#due.set(service, key, true);
+    }
+  }
+
+  #retryUnplaced(): void {
+    const services = this.#changedNodes.size > 0 ? this.#unplaced.services : this.#retried;
+    for (const service of services) {
+      const waiting = this.#unplaced.of(service);
+      const keys = this.#globalServices.has(service)
+        ? [...this.#changedNodes].filter((node) => waiting.has(node))
+        : sampleByReason(waiting, this.#limits.retries);
+      for (const key of keys) this.#due.set(service, key, true);
+    }
+    this.#changedNodes.clear();
+    this.#retried.clear();
+  }
+
+  /** Queues every service, including removed ones that still have templates. */
+  #onAll(): void {
+    const withTemplates = templateTable.list(this.#store).map(({ service }) => service);
+    for (const id of new Set([
+      ...serviceTable.list(this.#store).map((service) => service.id),
+      ...withTemplates,
+    ]))
+      this.#onService(id);
+  }
+
+  #onTask({ before, after }: TaskChange): void {
+    const task = after ?? before;
+    if (task === undefined) return;
+    this.#due.set(task.service, slotKey(task), true);
+    if (loadOf(before) === loadOf(after)) return;
+    // A new task also stops its predecessors from being counted; see ServiceSpread.
+    for (const { node } of [task, ...(this.#index.slotsOf(task.service).get(slotKey(task)) ?? [])])
+      if (node !== undefined) this.#changedNodes.add(node);
+  }
+
+  #onService(id: Id): void {
+    const spec = serviceTable.get(this.#store, id)?.spec;
+    if (spec?.Mode === "global") this.#globalServices.add(id);
+    else this.#globalServices.delete(id);
+    const wanted =
+      spec?.Mode === "global"
+        ? this.#index.nodes.all.keys()
+        : Array.from({ length: spec?.Replicas ?? 0 }, (_, i) => i + 1);
+    for (const key of [...wanted, ...this.#index.slotsOf(id).keys(), wholeService])
+      this.#due.set(id, key, true);
+  }
+
+  #onNode(id: Id): void {
+    this.#changedNodes.add(id);
+    for (const task of taskTable.list(this.#store, `${id}/`))
+      this.#due.set(task.service, slotKey(task), true);
+    for (const service of this.#globalServices) this.#due.set(service, id, true);
+  }
+}
+
+/** Returns up to `count` slots for each blocking reason. */
+function sampleByReason(waiting: ReadonlyMap<SlotKey, string>, count: number): readonly SlotKey[] {
+  const chosen = new Map<string, SlotKey[]>();
+  for (const [key, what] of waiting) {
+    const keys = chosen.get(what) ?? [];
+    if (keys.length < count) chosen.set(what, [...keys, key]);
+  }
+  return [...chosen.values()].flat();
+}
+
+/** Returns a key that changes only when a task starts or stops consuming node capacity. */
+function loadOf(task: TaskRecord | undefined): string {
+  if (task === undefined) return "";
+  if (hasEnded(task)) return mayBeRunning(task) ? "unconfirmed" : "";
+  return task.spec.desiredState;
+}

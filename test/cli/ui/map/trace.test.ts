@@ -1,0 +1,124 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TraceHop } from "../../../../src/api/index.ts";
+import { likelyPort, targetOf, traceRequestOf } from "../../../../src/cli/ui/map/trace-form.ts";
+import { tracePathOf } from "../../../../src/cli/ui/map/trace-path.ts";
+import { sampleNetwork, sampleSummary } from "../../../api/fake-service.ts";
+import { fabricOf, sampleCluster, withFaults } from "../sample-cluster.ts";
+
+test("converts the trace form to a request or returns a validation error", () => {
+  const withPort = (port: string) => traceRequestOf({ from: " a", to: "b ", port });
+  assert.deepEqual([" ", "1", " 65535/UDP"].map(withPort), [
+    { From: "a", To: "b", Protocol: "tcp" },
+    { From: "a", To: "b", Protocol: "tcp", Port: 1 },
+    { From: "a", To: "b", Protocol: "udp", Port: 65_535 },
+  ]);
+  for (const port of ["0", "65536", "http", "80/sctp", "-1", "1e3"])
+    assert.match(String(withPort(port)), /should look like/);
+  for (const ends of [
+    { from: "", to: "b" },
+    { from: "a", to: " " },
+  ])
+    assert.match(String(traceRequestOf({ ...ends, port: "" })), /needs a start and a target/);
+});
+
+test("suggests a port the client has used, falling back to one allowed for other clients", () => {
+  const cluster = sampleCluster();
+  const flows = cluster.flows.map((flow) => ({
+    ...flow,
+    ...(flow.Verdict === "denied" && { Port: 53, Protocol: "udp" }),
+    ...(flow.Port === 6379 && { Port: undefined, Protocol: "icmp" }),
+  }));
+  const fabric = fabricOf({ ...cluster, flows });
+  const item = (name: string) => fabric.items.find((one) => one.name === `shop_${name}`) ?? assert.fail();
+  for (const [client, server, port] of [
+    ["report", "db.1", "53/udp"],
+    ["proxy.1", "db", "5432"],
+    ["app", "cache", ""],
+    ["db", "proxy", ""],
+  ] as const)
+    assert.equal(likelyPort(fabric, item(client), item(server)), port);
+});
+
+test("maps each trace hop to its card or its node's card, and draws no edges for the return path", () => {
+  const cardOf = new Map([
+    ["container:web@a", "web"],
+    ["container:web@b", "other web"],
+    ["container:b@b", "namesake"],
+    ["node:a", "a"],
+    ["node:b", "b"],
+  ]);
+  const hops = "web@a web@a a@a b@b gone@b a@a".split(" ").map((text): TraceHop => {
+    const [Namespace = "", Node = ""] = text.split("@");
+    return { Namespace, Node, Direction: "forward", Step: "sent", Text: "", Rules: [] };
+  });
+  const { cards, lines, last } = tracePathOf(hops, { cardOf });
+  assert.deepEqual(
+    [cards, lines.map(({ from, to }) => `${from}>${to}`), last],
+    [["web", "a", "b"], ["web>a", "a>b"], "a"],
+  );
+});
+
+test("resolves the selected card to a probe target or explains why there is none", () => {
+  const cluster = sampleCluster();
+  const networks = {
+    local: ["loc"],
+    client: ["loc"],
+    dryRun: ["shop_back"],
+    both: ["loc", "shop_back"],
+    agent: ["host"],
+  };
+  const containers = cluster.containers.map(({ Node, Items }, at) => ({
+    Node,
+    Items: [
+      ...Items,
+      ...Object.entries(networks).map(([Name, Networks]) => ({
+        ...sampleSummary,
+        Name,
+        Networks,
+        IPAddresses: [`10.9.9.${at + 1}`],
+      })),
+    ],
+  }));
+  const fabric = fabricOf({ ...cluster, containers });
+  const item = (name: string) => fabric.items.find(({ id }) => id.endsWith(`:${name}`));
+  for (const [client, server, expected] of [
+    ["shop_app", "shop_db", /^shop_db$/],
+    ["typed", "shop_db", /^shop_db$/],
+    ["node1", "node2", /^192.0.2.2$/],
+    ["node1", "shop_db", /^10.0.0.2$/],
+    ["agent@node1", "local@node1", /^10.9.9.1$/],
+    ["node1", "local@node2", /only on local networks of node2/],
+    ["node1", "both@node2", /no fitting address/],
+    ["client@node1", "local@node1", /^local$/],
+    ["client@node1", "local@node2", /only on local networks of node2/],
+    ["shop_app", "twin@node3", /^10.9.9.3$/],
+    ["shop_app", "both@node2", /no fitting address/],
+    ["shop_app", "agent@node2", /^192.0.2.2$/],
+    ["node1", "agent@node2", /^192.0.2.2$/],
+    ["node2", "agent@node2", /^127.0.0.1$/],
+    ["shop_app", "loc@node2", /no fitting address/],
+  ] as const)
+    assert.match(
+      Object.values(targetOf(fabric, item(client), item(server) ?? assert.fail())).join(),
+      expected,
+      `${client} ${server}`,
+    );
+});
+
+test("a probe from a node to a service targets a running task", () => {
+  const fabric = fabricOf(withFaults(sampleCluster({ replicas: 2 })));
+  const item = (name: string) => fabric.items.find((one) => one.name === name) ?? assert.fail();
+  for (const items of [fabric.items, fabric.items.toReversed()])
+    assert.deepEqual(targetOf({ ...fabric, items }, item("node1"), item("shop_cache")), { to: "10.0.0.7" });
+});
+
+test("on a standalone host, a probe to the host targets the client's gateway", () => {
+  const fabric = fabricOf({
+    ...sampleCluster({ nodes: 0, stacks: 0 }),
+    networks: [sampleNetwork],
+    containers: [{ Node: "node1", Items: [sampleSummary] }],
+  });
+  const [host = assert.fail(), , client] = fabric.items;
+  assert.deepEqual(targetOf(fabric, client, host), { to: "172.18.0.1" });
+});

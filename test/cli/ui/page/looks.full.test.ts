@@ -1,0 +1,224 @@
+// Tests the real `weft ui` in Chromium against a fake daemon. Screenshots are saved to dist/screenshots for
+// manual review.
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import { WeftError } from "../../../../src/core/index.ts";
+import {
+  type AllOperations,
+  fakeService,
+  sampleEvent,
+  sampleFlow,
+  sampleNetwork,
+  sampleSummary,
+} from "../../../api/fake-service.ts";
+import { withServer } from "../../../api/http-fixture.ts";
+import { until } from "../../../e2e/until.ts";
+import { repositoryDir } from "../../../support/fixture-file.ts";
+import { startUi } from "../running-ui.ts";
+import { daemonOf, openStream, sampleCluster, withFaults } from "../sample-cluster.ts";
+import { type MapPage, withMap } from "./map-page.ts";
+
+function withMapOf(daemon: Partial<AllOperations>, work: (map: MapPage) => Promise<void>): Promise<void> {
+  return withServer(fakeService(daemon).service, async ({ socketPath }) => {
+    const ui = await startUi(["ui", "--no-open"], { WEFT_HOST: socketPath });
+    await withMap(ui.url, async (map) => {
+      await map.panel.getByText("have not arrived").first().waitFor({ state: "detached" });
+      await work(map);
+    }).finally(ui.stop);
+  });
+}
+
+const viewports = { narrow: { width: 390, height: 844 }, wide: { width: 1440, height: 900 } };
+
+/** Checks the layout at both viewport sizes, and takes light and dark screenshots of each. */
+async function assertReadable(map: MapPage, name: string): Promise<void> {
+  for (const [size, viewport] of Object.entries(viewports)) {
+    await map.page.setViewportSize(viewport);
+    for (const colorScheme of ["light", "dark"] as const) {
+      await map.page.emulateMedia({ colorScheme });
+      await map.page.screenshot({
+        path: join(repositoryDir(), `dist/screenshots/${name}-${size}-${colorScheme}.png`),
+      });
+    }
+    assert.deepEqual(await map.layoutErrors(), [], `${name}, ${size}`);
+  }
+}
+
+for (const size of [
+  { nodes: 3, stacks: 1, replicas: 1 },
+  { nodes: 4, stacks: 2, replicas: 5 },
+  { nodes: 20, stacks: 10, replicas: 20 },
+]) {
+  const cluster = withFaults(sampleCluster(size));
+  const { length } = cluster.tasks;
+  test(`no labels overlap or are clipped with ${length} containers`, () =>
+    withMapOf(
+      daemonOf(() => cluster),
+      async (map) => {
+        await map.panel.getByText(`${length} containers`).waitFor();
+        assert.equal(
+          await map.page.locator(".card").count(),
+          Math.min(4, size.nodes) + cluster.services.length,
+        );
+        await map.card("shop_cache").getByRole("img", { name: "problem" }).waitFor();
+        await assertReadable(map, `${length}-by-network`);
+        await map.button("By node").click();
+        await map.card("shop_cache", ".problem").first().click();
+        await map.panel.getByText("see weft service ps shop_cache").waitFor();
+        assert.ok((await map.page.locator(".card").count()) < 170);
+        await assertReadable(map, `${length}-by-node`);
+      },
+    ));
+}
+
+const loneHost: Partial<AllOperations> = {
+  ...daemonOf(() => sampleCluster({ stacks: 0 })),
+  nodes: () => Promise.reject(new WeftError("NOT_IN_CLUSTER", "this host is in no cluster")),
+  networks: () => [{ ...sampleNetwork, Name: "bridge" }],
+  containers: () => [],
+};
+
+test("shows getting-started instructions on an empty host", () =>
+  withMapOf(loneHost, async (map) => {
+    await map.page.getByText("weft network create app").waitFor();
+    await assertReadable(map, "empty");
+  }));
+
+test("collapses 1000 standalone containers but still finds them by search", () => {
+  const containers = Array.from({ length: 1000 }, (_, at) => ({ ...sampleSummary, Name: `job-${at + 1}` }));
+  return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
+    const positions = await map.positions();
+    assert.equal(positions["job-777"], undefined);
+    await map.page.getByLabel("Search").fill("JOB-777");
+    assert.deepEqual(Object.keys(await map.positions()), ["job-777"]);
+    await map.page.getByLabel("Search").fill("nobody");
+    await map.page.getByText("Nothing matches").waitFor();
+    await map.page.getByLabel("Search").fill("");
+    assert.deepEqual(await map.positions(), positions);
+    await map.card("881 more").click();
+    await map.card("job-777").waitFor();
+  });
+});
+
+test("supports search, selection, tracing and tables with only the keyboard", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    const { keyboard } = map.page;
+    const press = async (keys: string) => {
+      for (const key of keys.split(" ")) await keyboard.press(key);
+      return map.page.locator(":focus").textContent();
+    };
+    await map.button("Tidy up").press("Enter");
+    await press("/");
+    await keyboard.type("report");
+    assert.deepEqual(Object.keys(await map.positions()), ["shop_report", "shop_db"]);
+    assert.match((await press("Escape Tab Tab Tab Tab Tab Tab")) ?? "", /^node1/);
+    assert.equal(await press("ArrowDown"), "shop_front");
+    await press("ArrowDown Enter");
+    await map.panel.getByRole("heading", { name: "shop_proxy" }).waitFor();
+    await press("t ArrowRight Enter");
+    await map.card("node2", ".failed").getByText("ends here").waitFor();
+    const form = await Promise.all(
+      ["From", "To", "Port"].map((name) => map.panel.getByLabel(name, { exact: true }).inputValue()),
+    );
+    assert.deepEqual(form, ["shop_proxy", "shop_app", "8000"]);
+    await assertReadable(map, "trace");
+    assert.equal(await press("Escape Tab Tab Tab Enter"), "Node pairs");
+    await map.page.getByRole("cell", { name: "1500" }).first().waitFor();
+  }));
+
+test("renders HTML in names and messages as plain text", () => {
+  const script = `"><img src=x onerror=alert(1)></title></svg><script>alert(2)</script>`;
+  const daemon: Partial<AllOperations> = {
+    ...loneHost,
+    containers: () => [
+      {
+        ...sampleSummary,
+        Name: script,
+        Image: script,
+        Networks: [script],
+        Labels: { [script]: `\u202e${script}` },
+      },
+    ],
+    doctor: async () => [
+      { Code: "disk", Subject: "", Check: script, Level: "problem", Found: script, Advice: script },
+    ],
+    events: ({ signal }) =>
+      openStream([{ ...sampleEvent(1), Actor: { Id: "", Name: script, Attributes: { script } } }], signal),
+    flows: () =>
+      openStream(
+        [
+          {
+            ...sampleFlow,
+            Node: "node1",
+            Reason: script,
+            From: { Kind: "container", Name: script, Address: "", Network: script },
+            To: { Kind: "external", Name: script, Address: "" },
+          },
+        ],
+        AbortSignal.abort(),
+      ),
+    trace: () => Promise.reject(new WeftError("CONTAINER_NOT_FOUND", script)),
+  };
+  return withMapOf(daemon, async (map) => {
+    await map.line("allowed", script, script).waitFor({ state: "attached" });
+    const cards = map.page.locator(".card", { hasText: "<img" });
+    await cards.filter({ hasText: "running" }).click();
+    await map.panel.getByText(`${script}=\ufffd${script}`).waitFor();
+    await (await map.rowsOf("Events")).getByText(script, { exact: true }).waitFor();
+    await map.button("Trace from here").click();
+    await cards.first().click();
+    await map.panel.getByRole("status").getByText(script).waitFor();
+    assert.equal(await map.page.locator("main img, main script").count(), 0);
+  });
+});
+
+test("keeps long names distinct and readable, and lets the user hide the tables", () => {
+  const names = ["payment", "invoice"].map(
+    (word) => `customer-portal-production-${word}-worker-eu-central-1`,
+  );
+  const containers = [...names, "monitoring_node-exporter", names.join()].map((Name) => ({
+    ...sampleSummary,
+    Name,
+    Networks: [`${Name}_backend`],
+  }));
+  return withMapOf({ ...loneHost, containers: () => containers }, async (map) => {
+    await map.button("Hide").click();
+    await map.page.getByRole("region", { name: "Flows" }).waitFor({ state: "detached" });
+    for (const name of names) await map.card(name).click();
+    await assertReadable(map, "long-names");
+  });
+});
+
+test("expands a service's tasks without moving other cards, and filters them from the menu", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    const positions = await map.positions();
+    await map.card("shop_db").click();
+    await map.button("Unfold the tasks").click();
+    const { "shop_db.1": task, ...others } = await map.positions();
+    assert.deepEqual([typeof task, others], ["string", positions]);
+    await map.button("Close").click();
+    await map.page.getByLabel("Filter").selectOption("engine podman");
+    assert.deepEqual(Object.keys(await map.positions()), ["shop_db.1"]);
+  }));
+
+test("disconnects from the daemon after the tab is hidden for five minutes, and reconnects when shown", () => {
+  const streams: AbortSignal[] = [];
+  const events: AllOperations["events"] = ({ signal }) => {
+    streams.push(signal);
+    return openStream([], signal);
+  };
+  return withMapOf({ ...loneHost, events }, async ({ page }) => {
+    const hide = (value: boolean) =>
+      page.evaluate(
+        `Object.defineProperty(document, "hidden", { value: ${value}, configurable: true }).dispatchEvent(new Event("visibilitychange"))`,
+      );
+    await page.clock.install();
+    await hide(true);
+    await page.clock.fastForward("05:00");
+    await until("the stream is closed", () => streams[0]?.aborted === true);
+    await hide(false);
+    await page.getByRole("alert").waitFor({ state: "detached" });
+    await until("a new stream is opened", () => streams.length === 2);
+  });
+});

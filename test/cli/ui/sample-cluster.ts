@@ -1,0 +1,205 @@
+// Generates fake daemon responses for a cluster of any size.
+import { once } from "node:events";
+import type {
+  ContainerSummary,
+  Flow,
+  FlowEnd,
+  FlowReport,
+  Network,
+  NodeList,
+  Task,
+} from "../../../src/api/index.ts";
+import { emptyFabric, type Fabric } from "../../../src/cli/ui/fabric.ts";
+import { itemsOf } from "../../../src/cli/ui/watch/items.ts";
+import { problemsOf } from "../../../src/cli/ui/watch/problems.ts";
+import type { DaemonRecords } from "../../../src/cli/ui/watch/records.ts";
+import { trafficOf } from "../../../src/cli/ui/watch/traffic.ts";
+import { groupBy } from "../../../src/core/index.ts";
+import {
+  type AllOperations,
+  sampleFlow,
+  sampleNetwork,
+  sampleNode,
+  sampleSummary,
+  sampleTask,
+  sampleWebService,
+} from "../../api/fake-service.ts";
+
+/** A manager's records, plus the containers and flows reported by its nodes. */
+export interface SampleCluster extends DaemonRecords {
+  readonly containers: readonly NodeList<ContainerSummary>[];
+  readonly flows: readonly Flow[];
+}
+
+const stackNames = [
+  "shop",
+  "blog",
+  "billing",
+  "wiki",
+  "mail",
+  "search",
+  "chat",
+  "photos",
+  "monitoring",
+  "git",
+];
+/** The services of each stack, with their networks. */
+const roles = { proxy: ["front"], app: ["front", "back"], db: ["back"], cache: ["back"], report: ["back"] };
+/** Each row is [client, server, port, bytes]. The last one is denied by a policy. */
+const connections = [
+  ["proxy", "app", 8000, 4e6],
+  ["app", "db", 5432, 1e5],
+  ["app", "cache", 6379, 900],
+  ["report", "db", 5432, 0],
+] as const;
+
+/** Returns a cluster with five services per stack. Task placement and node engines are round-robin. */
+export function sampleCluster({
+  nodes: nodeCount = 3,
+  stacks: stackCount = 1,
+  replicas = 1,
+} = {}): SampleCluster {
+  const stacks = stackNames.slice(0, stackCount);
+  const nodes = Array.from({ length: nodeCount }, (_, at) => ({
+    ...sampleNode,
+    Hostname: `node${at + 1}`,
+    Address: `192.0.2.${at + 1}`,
+    Role: at === 0 ? sampleNode.Role : ("worker" as const),
+  }));
+  const tasks = stacks
+    .flatMap((stack) =>
+      Object.entries(roles).map(([role, networks]) => ({
+        Service: `${stack}_${role}`,
+        Networks: networks.map((name) => `${stack}_${name}`),
+      })),
+    )
+    .flatMap((service) => Array.from({ length: replicas }, (_, at) => ({ ...service, Slot: at + 1 })))
+    .map(
+      (task, at): Task => ({
+        ...sampleTask,
+        ...task,
+        Name: `${task.Service}.${task.Slot}.0123456789ab`,
+        Node: `node${(at % nodeCount) + 1}`,
+      }),
+    );
+  const ofService = groupBy(tasks, ({ Service }) => Service);
+  const addressOf = (task: Task) => `10.0.${tasks.indexOf(task) >> 8}.${tasks.indexOf(task) & 255}`;
+  const containerOf = (task: Task, node: number): ContainerSummary => ({
+    ...sampleSummary,
+    Name: task.Name,
+    Networks: task.Networks,
+    IPAddresses: [addressOf(task)],
+    Labels: { "weft.service": task.Service },
+    Engine: ([undefined, "docker", "podman"] as const)[node % 3],
+  });
+  const endsOf = (Service: string): readonly FlowEnd[] =>
+    (ofService.get(Service) ?? []).map((task) => ({
+      Kind: "container",
+      Name: task.Name,
+      Service,
+      Address: addressOf(task),
+      Network: task.Networks[0],
+    }));
+  const flowsOf = (stack: string) =>
+    connections.flatMap(([client, server, Port, Bytes]) =>
+      endsOf(`${stack}_${client}`).flatMap((From) =>
+        endsOf(`${stack}_${server}`).map(
+          (To): Flow => ({
+            ...sampleFlow,
+            From,
+            To,
+            Port,
+            Bytes,
+            Node: "node1",
+            ...(Bytes === 0 && { Verdict: "denied", Reason: "ingress denied by db" }),
+          }),
+        ),
+      ),
+    );
+  return {
+    info: { Name: "node1", StartedAt: sampleNode.Joined },
+    scope: "cluster",
+    policies: [],
+    nodes,
+    networks: [...new Set(tasks.flatMap(({ Networks }) => Networks))].map(
+      (Name): Network => ({ ...sampleNetwork, Name, Scope: "global", Driver: "overlay" }),
+    ),
+    services: [...ofService.keys()].map((Name) => ({
+      ...sampleWebService,
+      Spec: { ...sampleWebService.Spec, Name },
+      Running: replicas,
+      Desired: replicas,
+    })),
+    tasks,
+    containers: nodes.map(({ Hostname }, at) => ({
+      Node: Hostname,
+      Items: tasks.filter(({ Node }) => Node === Hostname).map((task) => containerOf(task, at)),
+    })),
+    flows: stacks.flatMap(flowsOf),
+  };
+}
+
+/** Returns a copy of the cluster with one failing service and the last node disconnected. */
+export function withFaults(cluster: SampleCluster): SampleCluster {
+  const [failing] = cluster.tasks.filter(({ Service }) => Service === "shop_cache");
+  const Problems = [`task ${failing?.Name} does not run: it ended with status 1`];
+  return {
+    ...cluster,
+    nodes: cluster.nodes.map((node) =>
+      node === cluster.nodes.at(-1)
+        ? { ...node, Status: "disconnected", Message: "no manager hears it" }
+        : node,
+    ),
+    services: cluster.services.map((one) =>
+      one.Spec.Name === failing?.Service ? { ...one, Running: one.Running - 1, Problems } : one,
+    ),
+    tasks: cluster.tasks.map((task) => (task === failing ? { ...task, State: "failed" } : task)),
+  };
+}
+
+/** Builds the map's data model directly from a sample cluster, without a daemon. */
+export function fabricOf(cluster: SampleCluster): Fabric {
+  const flows = cluster.flows.map((flow) => ({ flow, count: flow.Count, bytesPerSecond: flow.Bytes ?? 0 }));
+  return {
+    ...emptyFabric,
+    host: cluster.info.Name,
+    problems: problemsOf(cluster, [], []),
+    ...trafficOf(flows, itemsOf(cluster, cluster.containers), cluster.scope !== "node"),
+  };
+}
+
+/** Yields `items`, then stays open until aborted, like a real daemon stream. */
+export async function* openStream<T>(items: readonly T[], signal: AbortSignal): AsyncGenerator<T> {
+  yield* items;
+  if (!signal.aborted) await once(signal, "abort");
+}
+
+/** Returns fake daemon operations that serve the cluster returned by `current`. */
+export function daemonOf(current: () => SampleCluster): Partial<AllOperations> {
+  return {
+    info: () => ({
+      ...current().info,
+      Pid: 1,
+      RootDir: "/",
+      RunDir: "/",
+      Networks: 0,
+      Containers: 0,
+      ContainersRunning: 0,
+      MemoryBytes: 0,
+      StoreRevision: 0,
+    }),
+    nodes: async () => current().nodes,
+    networks: () => current().networks,
+    services: async () => current().services,
+    policies: () => current().policies,
+    clusterTasks: async () => current().tasks,
+    clusterContainers: async () => current().containers,
+    clusterDoctor: async () => [],
+    events: ({ signal }) => openStream([], signal),
+    flows: ({ follow, signal }) =>
+      openStream<FlowReport>(
+        [{ Type: "complete", Node: "node1" }, ...current().flows],
+        follow ? signal : AbortSignal.abort(),
+      ),
+  };
+}

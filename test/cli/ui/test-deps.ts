@@ -1,0 +1,52 @@
+import type { UiDeps } from "../../../src/cli/ui/watch/call-daemon.ts";
+import { type Clock, systemRandom, unlessAborted } from "../../../src/core/index.ts";
+import { type AllOperations, type Call, fakeService } from "../../api/fake-service.ts";
+import { withServer } from "../../api/http-fixture.ts";
+import { until } from "../../e2e/until.ts";
+
+/**
+ * A clock whose sleeps resolve only when the test selects them by duration. This lets a test distinguish
+ * event-driven updates from periodic polling.
+ */
+class SelectiveClock implements Clock {
+  #time = 0;
+  readonly #sleepers = new Map<() => void, number>();
+  readonly now = () => this.#time++;
+  readonly monotonic = this.now;
+
+  sleep(ms: number, signal: AbortSignal = new AbortController().signal): Promise<void> {
+    return unlessAborted(signal, new Promise((resolve) => this.#sleepers.set(resolve, ms)));
+  }
+
+  /** Whether a sleep of exactly `ms` is pending. */
+  hasSleep(ms: number): boolean {
+    return [...this.#sleepers.values()].includes(ms);
+  }
+
+  /** Resolves sleeps of up to 2 s, and those with a duration in `longer`, until `isDone` returns true. */
+  until(what: string, isDone: () => boolean, ...longer: readonly number[]): Promise<void> {
+    return until(what, () => {
+      if (isDone()) return true;
+      for (const [wake, ms] of this.#sleepers)
+        if ((ms <= 2000 || longer.includes(ms)) && this.#sleepers.delete(wake)) wake();
+      return false;
+    });
+  }
+}
+
+/** Test dependencies for `weft ui`, with a fake daemon on a real socket. */
+export interface TestDeps extends UiDeps {
+  readonly clock: SelectiveClock;
+  readonly calls: readonly Call[];
+}
+
+/** Runs `work` against a fake daemon that implements `operations`. */
+export function withDeps(
+  operations: Partial<AllOperations>,
+  work: (deps: TestDeps) => Promise<void>,
+): Promise<void> {
+  const { service, calls } = fakeService(operations);
+  return withServer(service, ({ socketPath }) =>
+    work({ daemon: () => ({ socketPath }), clock: new SelectiveClock(), random: systemRandom, calls }),
+  );
+}

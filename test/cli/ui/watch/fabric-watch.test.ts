@@ -1,0 +1,262 @@
+import assert from "node:assert/strict";
+import { EventEmitter, on } from "node:events";
+import { test } from "node:test";
+import type { Event, FlowReport } from "../../../../src/api/index.ts";
+import type { Fabric } from "../../../../src/cli/ui/fabric.ts";
+import { FabricWatch } from "../../../../src/cli/ui/watch/fabric-watch.ts";
+import { WeftError } from "../../../../src/core/index.ts";
+import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../../api/fake-service.ts";
+import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
+import { type TestDeps, withDeps } from "../test-deps.ts";
+
+interface Fixture extends TestDeps {
+  readonly watch: FabricWatch;
+  /** Updates the fake cluster and emits an event of the given type. */
+  readonly change: (type: Event["Type"], fields?: Partial<SampleCluster>) => void;
+  /** Waits until the JSON of a snapshot field matches `pattern`. */
+  readonly shows: (field: keyof Fabric, pattern: RegExp, ...longerSleeps: readonly number[]) => Promise<void>;
+}
+
+function withWatch(
+  overrides: Partial<AllOperations>,
+  work: (fixture: Fixture) => Promise<void>,
+): Promise<void> {
+  let cluster = sampleCluster();
+  const emitter = new EventEmitter();
+  const events: AllOperations["events"] = async function* ({ signal }) {
+    for await (const [event] of on(emitter, "event", { signal })) yield event;
+  };
+  return withDeps({ ...daemonOf(() => cluster), events, ...overrides }, async (deps) => {
+    const done = new AbortController();
+    const watch = new FabricWatch(deps, done.signal);
+    const change: Fixture["change"] = (Type, fields) => {
+      cluster = { ...cluster, ...fields };
+      emitter.emit("event", { ...sampleEvent(1), Type });
+    };
+    const shows: Fixture["shows"] = (field, pattern, ...longer) =>
+      deps.clock.until(
+        `${field} has ${pattern}`,
+        () => pattern.test(JSON.stringify(watch.snapshot()[field])),
+        ...longer,
+      );
+    try {
+      await deps.clock.until("the watch subscribes to events", () => emitter.listenerCount("event") === 1);
+      await work({ ...deps, watch, change, shows });
+    } finally {
+      done.abort();
+    }
+    await deps.clock.until("all streams are closed", () => emitter.listenerCount("event") === 0);
+  });
+}
+
+const none = /^(\[\]|"")$/;
+const never = () => new Promise<never>(() => {});
+
+test("makes only read-only calls and refreshes immediately on an event", () =>
+  withWatch({}, async ({ watch, change, shows, calls }) => {
+    await watch.untilComplete();
+    assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings.length], [[], 2]);
+    await shows("traffic", /"bytesPerSecond":4000000/);
+    change("container", { containers: [{ Node: "node2", Items: [sampleSummary] }] });
+    await shows("items", /container:db@node2/);
+    change("policy", {
+      flows: [],
+      policies: [true, false].map((HasNetwork) => ({
+        Name: `${HasNetwork}`,
+        Scope: "swarm",
+        HasNetwork,
+        Spec: { name: "", network: "app", select: {} },
+      })),
+    });
+    await shows("traffic", none);
+    await shows("policies", /^\[{"network":"app","names":\["true"\]}\]$/);
+    await shows("events", /policy.*sandbox/);
+    assert.equal(
+      [...new Set(calls.map(([name]) => name))].sort().join(" "),
+      "clusterDoctor clusterContainers clusterTasks events flows info networks nodes pingNodes policies services",
+    );
+    assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
+  }));
+
+test("a node event reruns the probes and doctor checks early", () =>
+  withWatch({}, async ({ change, clock, calls }) => {
+    change("node");
+    for (const wanted of ["pingNodes", "clusterDoctor"])
+      await clock.until(wanted, () => calls.filter(([name]) => name === wanted).length > 1, 5000);
+  }));
+
+test("a hung node does not delay service updates, and the map reports the missing data", () =>
+  withWatch({ clusterContainers: never }, async ({ change, shows }) => {
+    change("service", sampleCluster({ replicas: 2 }));
+    await shows("items", /shop_db\.2/);
+    await shows("gaps", /^\["the containers have not arrived yet"\]$/);
+    await shows("gaps", /^\["cannot read the containers: the daemon has not answered for 45 s/, 45_000);
+  }));
+
+test("keeps showing the containers of an unresponsive node", () =>
+  withWatch({}, async ({ watch, change, shows }) => {
+    await watch.untilComplete();
+    change("node", { containers: [{ Node: "node2", Items: [], Failure: "it is away" }] });
+    await shows("gaps", /node2 has not told its containers: it is away/);
+    await shows("items", /"state":"its node is silent"/);
+  }));
+
+test("keeps the last map during an outage and reopens streams after a daemon restart", () => {
+  let [isDown, hasRestarted] = [false, false];
+  const policies = () => {
+    if (isDown) throw new WeftError("DAEMON_UNREACHABLE", "it is gone");
+    return [];
+  };
+  return withWatch(
+    { policies, clusterContainers: async () => (hasRestarted ? never() : sampleCluster().containers) },
+    async ({ watch, change, shows, clock, calls }) => {
+      await watch.untilComplete();
+      const { items } = watch.snapshot();
+      isDown = true;
+      change("daemon", { info: { Name: "node1", StartedAt: "2027-01-01T00:00:00Z" } });
+      await shows("outage", /it is gone/);
+      assert.deepEqual(watch.snapshot().items, items);
+      [isDown, hasRestarted] = [false, true];
+      await shows("outage", none);
+      await clock.until(
+        "the event stream reopens",
+        () => calls.filter(([name]) => name === "events").length === 2,
+      );
+      assert.deepEqual(watch.snapshot().items, items);
+    },
+  );
+});
+
+for (const [code, gaps, pings] of [
+  ["NOT_IN_CLUSTER", none, 0],
+  ["NOT_A_MANAGER", /one node's view/, 2],
+  ["NODE_CLONED", /one node's view/, 2],
+  ["NO_QUORUM", /one node's view/, 2],
+] as const)
+  test(`falls back to the local host's view when the daemon returns ${code}`, () =>
+    withWatch({ nodes: () => Promise.reject(new WeftError(code, "no")) }, async ({ watch, shows, calls }) => {
+      await watch.untilComplete();
+      await shows("items", /container:db@node1/);
+      await shows("gaps", gaps);
+      assert.equal(
+        watch.snapshot().items.some(({ id }) => id === "service:shop_db"),
+        code !== "NOT_IN_CLUSTER",
+      );
+      assert.equal(watch.snapshot().pings.length, pings);
+      assert.ok(calls.some(([name]) => name === "doctor"));
+    }));
+
+test("reports missing flows until they recover, and excludes historical bytes from the rate", () => {
+  let reports: FlowReport[] = [
+    { Type: "missing", Node: "node2", Reason: "it is down" },
+    { Type: "lost", Node: "node1", Source: "scanner", Count: 9 },
+  ];
+  const flows: AllOperations["flows"] = ({ follow, signal }) =>
+    follow ? openStream([sampleFlow], signal) : openStream(reports, AbortSignal.abort());
+  return withWatch({ flows }, async ({ shows }) => {
+    await shows("gaps", /flows of node2 are missing: it is down.*node1 are missing: scanner has too many/);
+    await shows("traffic", /"bytesPerSecond":0/);
+    reports = [];
+    await shows("gaps", none, 30_000);
+  });
+});
+
+test("reopens streams after a node is renamed and resolves its address to the new name", () =>
+  withWatch({}, async ({ change, shows }) => {
+    const nodes = sampleCluster().nodes.map((node) => ({
+      ...node,
+      Hostname: node.Hostname.replace("node2", "renamed"),
+    }));
+    change("node", {
+      nodes,
+      flows: [{ ...sampleFlow, Node: "node1", To: { Kind: "external", Name: "", Address: "192.0.2.2" } }],
+    });
+    await shows("traffic", /"to":"node:renamed"[^}]*"bytesPerSecond":2048/);
+  }));
+
+test("rechecks a new problem with exponential backoff", () => {
+  let runs = 0;
+  const clusterDoctor = async () => [
+    {
+      Node: "node1",
+      Items: [
+        {
+          Code: "cluster-quorum",
+          Subject: "",
+          Check: "etcd",
+          Level: ++runs < 3 ? "problem" : "ok",
+          Found: `run ${runs}`,
+          Advice: "",
+        } as const,
+      ],
+    },
+  ];
+  return withWatch({ clusterDoctor }, async ({ shows, clock }) => {
+    await shows("problems", /run 2/, 5000);
+    await clock.until("the interval doubles", () => clock.hasSleep(4000), 5000);
+    await shows("problems", none, 5000, 4000);
+    await clock.until("the interval resets", () => clock.hasSleep(60_000), 5000);
+    assert.equal(runs, 3);
+  });
+});
+
+test("reports a restarting container, missing checks and flow aggregation on the map", () =>
+  withWatch(
+    { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
+    async ({ change, shows }) => {
+      change("node", {
+        containers: [{ Node: "node2", Items: [{ ...sampleSummary, State: "restarting" }] }],
+        flows: sampleCluster({ replicas: 23 }).flows,
+      });
+      await shows("problems", /container:db@node2/);
+      await shows("gaps", /node2 has not told its checks: it is away.*summed up by service/);
+    },
+  ));
+
+test("starts probing once the host joins a cluster as a worker", () => {
+  let error = new WeftError("NOT_IN_CLUSTER", "no");
+  return withWatch({ nodes: () => Promise.reject(error) }, async ({ change, shows }) => {
+    error = new WeftError("NOT_A_MANAGER", "no");
+    change("node");
+    await shows("pings", /From/);
+  });
+});
+
+test("picks up a node's new address without reopening the stream", () =>
+  withWatch({}, async ({ change, shows }) => {
+    const Address = "198.51.100.7";
+    change("service", {
+      nodes: sampleCluster().nodes.map((node) => (node.Hostname === "node2" ? { ...node, Address } : node)),
+    });
+    await shows("items", /198\.51\.100\.7/);
+    change("policy", { flows: [{ ...sampleFlow, To: { Kind: "external", Name: Address, Address } }] });
+    await shows("traffic", /"to":"node:node2"/);
+  }));
+
+test("keeps the last 200 events sorted by time, and refreshes early when the stream ends", () => {
+  const all = Array.from({ length: 201 }, (_, at) => ({
+    ...sampleEvent(at),
+    Time: new Date(1000 - at).toISOString(),
+  }));
+  const waiting: Event[] = [];
+  const events = () => openStream(waiting.splice(0), AbortSignal.abort());
+  return withDeps({ ...daemonOf(sampleCluster), events }, async (deps) => {
+    const done = new AbortController();
+    const watch = new FabricWatch(deps, done.signal);
+    const ids = () => watch.snapshot().events.map(({ Id }) => Id);
+    try {
+      await deps.clock.until(
+        "the watch refreshes",
+        () => deps.calls.filter(([name]) => name === "info").length > 1,
+      );
+      waiting.push(...all);
+      await deps.clock.until("all events arrive", () => ids().includes("200"));
+      assert.deepEqual(
+        ids(),
+        all.slice(1).map(({ Id }) => Id),
+      );
+    } finally {
+      done.abort();
+    }
+  });
+});

@@ -1,0 +1,204 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type ContainerSummary, ServiceSpec, type Task } from "../../../../src/api/index.ts";
+import { itemsOf } from "../../../../src/cli/ui/watch/items.ts";
+import {
+  sampleNetwork,
+  sampleNode,
+  sampleSummary,
+  sampleTask,
+  sampleWebService,
+} from "../../../api/fake-service.ts";
+import { type SampleCluster, sampleCluster } from "../sample-cluster.ts";
+
+const empty = sampleCluster({ nodes: 0, stacks: 0 });
+const itemsIn = (parts: Partial<SampleCluster>) => itemsOf({ ...empty, ...parts }, parts.containers ?? []);
+const taskSummary: ContainerSummary = {
+  ...sampleSummary,
+  Name: sampleTask.Name,
+  Labels: { "weft.service": "web", "weft.task": sampleTask.Id },
+};
+
+const cases: readonly (readonly [
+  what: string,
+  task: Partial<Task> | undefined,
+  container: ContainerSummary | undefined,
+  failure: string | undefined,
+  shown: string,
+])[] = [
+  ["a task that its node lists", {}, taskSummary, undefined, "web.1 running weft"],
+  [
+    "a task that is not healthy yet",
+    { State: "starting" },
+    taskSummary,
+    undefined,
+    "web.1 starting weft waiting",
+  ],
+  ["an unscheduled task", { State: "pending", Node: "" }, undefined, undefined, "web.1 pending waiting"],
+  ["a failed task", { State: "failed" }, taskSummary, undefined, "web.1 failed waiting"],
+  ["a completed task", { State: "complete" }, undefined, undefined, ""],
+  [
+    "a stopped task that its node still lists",
+    { State: "shutdown", DesiredState: "shutdown" },
+    taskSummary,
+    undefined,
+    "",
+  ],
+  ["a task on a worker", undefined, taskSummary, undefined, "web.1 running weft"],
+  [
+    "a container with task labels on a down node",
+    undefined,
+    { ...taskSummary, Name: "miner" },
+    "it is down",
+    "miner its node is silent weft",
+  ],
+  ["a deleted task on a down node", undefined, taskSummary, "it is down", ""],
+  ["a container on a down node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
+  [
+    "a Docker container",
+    undefined,
+    { ...sampleSummary, Engine: "docker", State: "created" },
+    undefined,
+    "db running docker",
+  ],
+  [
+    "a sandbox without a command",
+    undefined,
+    { ...sampleSummary, State: "created" },
+    undefined,
+    "db created weft",
+  ],
+  [
+    "a restarting container",
+    undefined,
+    { ...sampleSummary, State: "restarting" },
+    undefined,
+    "db restarting weft waiting",
+  ],
+];
+for (const [what, task, container, Failure, shown] of cases)
+  test(`${what} is shown as "${shown}"`, () => {
+    const items = itemsIn({
+      tasks: task ? [{ ...sampleTask, ...task }] : [],
+      containers: [{ Node: "east", Items: container ? [container] : [], Failure }],
+    });
+    const words = items
+      .filter(({ kind }) => kind === "container")
+      .flatMap(({ name, state, engine, isWaiting }) => [name, state, engine, isWaiting && "waiting"]);
+    assert.equal(words.filter(Boolean).join(" "), shown);
+  });
+
+test("keeps same-named containers and local networks separate per node, but merges cluster networks", () => {
+  const items = itemsIn({
+    networks: [
+      sampleNetwork,
+      { ...sampleNetwork, Name: "app", Scope: "global", Internal: true },
+      { ...sampleNetwork, Name: "settings", ConfigOnly: true },
+    ],
+    containers: ["node1", "node2"].map((Node) => ({
+      Node,
+      Items: [{ ...sampleSummary, Networks: ["web", "app"] }],
+    })),
+  });
+  assert.deepEqual(
+    items.map(({ id, state, networks, traceFrom }) =>
+      [id, state, traceFrom, ...networks].filter(Boolean).join(" "),
+    ),
+    [
+      "node:node1 this host node1",
+      "network:web@node1 bridge",
+      "network:app bridge, internal",
+      "container:db@node1 running db@node1 network:web@node1 network:app",
+      "container:db@node2 running db@node2 network:web@node2 network:app",
+      "network:web@node2",
+    ],
+  );
+});
+
+test("shows nodes with duplicate hostnames separately, and marks drained nodes", () => {
+  const items = itemsIn({
+    nodes: [
+      { ...sampleNode, Availability: "drain" },
+      { ...sampleNode, UniqueName: "east.abababababab", Status: "down", Availability: "drain" },
+    ],
+  });
+  assert.deepEqual(
+    items.map(({ name, state, traceTo }) => `${name} ${state} ${traceTo}`),
+    ["east manager, drain 192.0.2.1", "east.abababababab manager, down 192.0.2.1"],
+  );
+});
+
+test("infers services from local tasks on a worker", () => {
+  const items = itemsIn({ scope: "node", containers: [{ Node: "node1", Items: [taskSummary] }] });
+  assert.deepEqual(items.find(({ id }) => id === "service:web")?.networks, ["network:web@node1"]);
+});
+
+test("omits commands and environment variables, and truncates long labels", () => {
+  const Spec = ServiceSpec.parse({
+    Name: "web",
+    Labels: { long: "x".repeat(9000), own: "1" },
+    Ports: [{ Published: 8080, Target: 80 }],
+    Container: { Command: { Image: "nginx:1@sha256:ab", Args: ["s3cret"], Env: ["KEY=s3cret"] } },
+  });
+  const items = itemsIn({
+    services: [{ ...sampleWebService, Spec }],
+    containers: [{ Node: "east", Items: [{ ...sampleSummary, Command: "s3cret" }] }],
+  });
+  assert.doesNotMatch(JSON.stringify(items), /s3cret/);
+  const { state, networks, addresses, details } =
+    items.find(({ kind }) => kind === "service") ?? assert.fail();
+  assert.deepEqual([state, networks, addresses], ["2/3 tasks", ["network:app"], ["10.0.0.2"]]);
+  assert.deepEqual(Object.fromEntries(details), {
+    Image: "nginx:1",
+    Mode: "replicated",
+    Ports: "8080->80/tcp",
+    Labels: `own=1\nlong=${"x".repeat(195)}…`,
+  });
+});
+
+test("a container cannot pose as a task through image labels or from another node", () => {
+  for (const Name of ["miner", "web.miner", sampleTask.Name.replace("web", "other")])
+    assert.doesNotMatch(
+      JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [{ ...taskSummary, Name }] }] })),
+      /service:/,
+    );
+  const spoofed = {
+    ...taskSummary,
+    Name: "web.miner",
+    Labels: { ...taskSummary.Labels, "weft.task": "miner" },
+  };
+  assert.doesNotMatch(
+    JSON.stringify(itemsIn({ containers: [{ Node: "east", Items: [spoofed] }] })),
+    /service:/,
+  );
+  const items = itemsIn({
+    tasks: [sampleTask],
+    containers: [{ Node: "west", Items: [{ ...taskSummary, Labels: {} }] }],
+  });
+  assert.deepEqual(
+    items.filter(({ service }) => service !== undefined).map(({ node }) => node),
+    ["east"],
+  );
+});
+
+test("shows a container's image, and its status only if weft runs it and the node responds", () => {
+  for (const [Engine, Failure, status] of [
+    [undefined, undefined, { Status: "Up 3 minutes" }],
+    ["docker", undefined, {}],
+    [undefined, "it is down", {}],
+  ] as const) {
+    const Items = [{ ...sampleSummary, Engine, Image: "nginx" }];
+    const [, container] = itemsIn({ containers: [{ Node: "east", Items, Failure }] });
+    assert.deepEqual(Object.fromEntries(container?.details ?? []), { ...status, Image: "nginx" });
+  }
+});
+
+test("an unscheduled task has no node in its ID", () => {
+  assert.equal(itemsIn({ tasks: [{ ...sampleTask, Node: "" }] }).at(-1)?.id, `container:${sampleTask.Name}`);
+});
+
+test("shows at most 100 networks per container", () => {
+  const Networks = Array.from({ length: 101 }, (_, at) => `${at}`);
+  const items = itemsIn({ containers: [{ Node: "east", Items: [{ ...sampleSummary, Networks }] }] });
+  assert.equal(items.filter(({ kind }) => kind === "network").length, 100);
+});

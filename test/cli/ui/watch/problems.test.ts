@@ -1,0 +1,164 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { checkOf, type Finding, type NodePing } from "../../../../src/api/index.ts";
+import { problemsOf } from "../../../../src/cli/ui/watch/problems.ts";
+import { sampleNode, sampleSummary } from "../../../api/fake-service.ts";
+import { sampleCluster, withFaults } from "../sample-cluster.ts";
+
+const [healthy, faulty] = [sampleCluster(), withFaults(sampleCluster())];
+const finding = (code: Finding["Code"], subject = "", Level: Finding["Level"] = "problem"): Finding => ({
+  ...checkOf(code, subject),
+  Level,
+  Found: "bad",
+  Advice: "mend it",
+});
+const failed = (from: number, to: number, ...Problems: NodePing["Problems"]): NodePing => ({
+  From: `node${from}`,
+  To: `node${to}`,
+  Problems,
+});
+const answered = (from: number, to: number): NodePing => ({ ...failed(from, to), RoundTripMs: 1 });
+
+test("explains a disconnected node and a failing service before the doctor checks have run", () => {
+  assert.deepEqual(problemsOf(healthy, [], []), []);
+  const [node = "", service = ""] = problemsOf(faulty, [], []).map(
+    ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
+  );
+  assert.match(node, /^node:node3 it is disconnected.*no manager hears it see whether/);
+  assert.match(service, /^service:shop_cache task .* does not run.*weft service logs shop_cache$/);
+});
+
+for (const [what, pings, lost] of [
+  [
+    "a blocked port",
+    [
+      failed(2, 1, { Code: "packet-loss", Message: "4789/udp is lost" }),
+      failed(1, 2, { Code: "packet-loss", Message: "4789/udp is lost" }),
+    ],
+    ["node:node1,node:node2 4789/udp is lost"],
+  ],
+  [
+    "a ready node that does not answer",
+    [failed(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
+    ["node:node1,node:node2 node2 does not answer"],
+  ],
+  ["a single failed probe", [failed(1, 2), answered(3, 2)], []],
+  [
+    "a dead node",
+    [
+      failed(1, 3, { Code: "no-response", Message: "node3 does not answer" }),
+      failed(2, 3),
+      failed(3, 1, { Code: "not-probed", Message: "node3 was not asked: it is down" }),
+    ],
+    [],
+  ],
+  [
+    "a node that only the manager cannot reach",
+    [failed(1, 3), answered(2, 3)],
+    ["node:node1,node:node3 node3 does not answer node1, although it answers other nodes"],
+  ],
+  [
+    "a blocked manager port",
+    [failed(1, 3, { Code: "packet-loss", Message: "2377/tcp is lost" })],
+    ["node:node1,node:node3 2377/tcp is lost"],
+  ],
+] as const)
+  test(`${what} yields ${lost.length} connectivity problems`, () => {
+    assert.deepEqual(
+      problemsOf(faulty, pings, [])
+        .filter(({ isLoss }) => isLoss)
+        .map(({ about, Found }) => `${about} ${Found}`),
+      lost,
+    );
+  });
+
+test("uses the doctor's advice for a connectivity loss once it is available", () => {
+  const adviceWith = (...Items: Finding[]) =>
+    problemsOf(
+      healthy,
+      [failed(1, 2, { Code: "packet-loss", Channel: "ESP", Message: "ESP is lost" })],
+      [
+        { Node: "liar", Items: [finding("cluster-probes", "ESP")] },
+        { Node: "node1", Items },
+      ],
+    )
+      .map(({ Advice }) => Advice)
+      .join();
+  assert.match(adviceWith(), /^see whether the two hosts/);
+  assert.equal(adviceWith(finding("cluster-probes", "ESP")), "mend it");
+});
+
+test("attaches findings to their node or container, merges duplicates and drops stale ones", () => {
+  const old = [
+    finding("service", "shop_db"),
+    finding("cluster-reachability"),
+    finding("cluster-probes"),
+    finding("cluster-node-state", "node3"),
+  ];
+  const checks = [
+    {
+      Node: "node1",
+      Items: [finding("disk", "", "warning"), finding("kernel-feature", "ESP", "note"), ...old],
+    },
+    {
+      Node: "node2",
+      Items: [
+        finding("disk", "", "warning"),
+        finding("container", "web"),
+        finding("cluster-node-warning", "node1"),
+      ],
+    },
+  ];
+  assert.deepEqual(
+    problemsOf(healthy, [], checks).map(({ Check, about }) => `${Check} - ${about}`),
+    [
+      "container web - container:web@node2",
+      "cluster: node node1 - node:node2",
+      "disk - node:node1,node:node2",
+    ],
+  );
+});
+
+test("reports restarting and unhealthy containers, and lists quorum loss first", () => {
+  const Items = [
+    sampleSummary,
+    { ...sampleSummary, Name: "loop", State: "restarting" as const },
+    { ...sampleSummary, Name: "sick", Health: "unhealthy" as const },
+  ];
+  const problems = problemsOf(
+    healthy,
+    [],
+    [{ Node: "node1", Items: [finding("cluster-quorum")] }],
+    [
+      { Node: "node2", Items },
+      { Node: "node3", Items, Failure: "it is down" },
+    ],
+  );
+  assert.deepEqual(
+    problems.map(({ about, Found }) => `${about} ${Found}`),
+    [
+      "node:node1 bad",
+      "container:loop@node2 it has ended, and waits for its restart",
+      "container:sick@node2 its health check fails",
+    ],
+  );
+});
+
+test("keeps problems separate for nodes with the same hostname", () => {
+  const nodes = (["down", "away"] as const).map((Status) => ({
+    ...sampleNode,
+    Status,
+    UniqueName: Status === "away" ? "east.1f1f1f1f1f1f" : undefined,
+  }));
+  assert.deepEqual(
+    problemsOf({ ...healthy, nodes }, [], []).map(({ about }) => about),
+    [["node:east"], ["node:east.1f1f1f1f1f1f"]],
+  );
+});
+
+test("does not prioritize a quorum problem reported by another node", () => {
+  assert.equal(
+    problemsOf(faulty, [], [{ Node: "node2", Items: [finding("cluster-quorum")] }]).at(-1)?.Check,
+    "cluster: managers",
+  );
+});

@@ -1,7 +1,0 @@
-import { needsKernel } from "../../needs-kernel.ts";
-import { newestDocker } from "../../peers/docker-releases.ts";
-import { dockerForServices, imageServiceTests } from "../image-services.ts";
-
-needsKernel("vxlan", "nftables bridge");
-
-imageServiceTests(dockerForServices(newestDocker));

@@ -1,8 +1,0 @@
-import { needsKernel } from "../../needs-kernel.ts";
-import { newestDocker } from "../../peers/docker-releases.ts";
-import { runDockerTests } from "./docker-scene.ts";
-import { dockerTests } from "./docker-tests.ts";
-
-needsKernel("vxlan", "nftables bridge");
-
-runDockerTests(newestDocker, dockerTests);

@@ -1,0 +1,141 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Heartbeats, type HeartbeatsInit } from "../../../src/cluster/liveness/heartbeats.ts";
+import {
+  type EntryText,
+  Heartbeat,
+  maxEndpoints,
+  ShutdownNotice,
+  shutdownNoticeBytes,
+} from "../../../src/cluster/protocol.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+import { ClusterTime } from "../simulation/cluster-time.ts";
+import { DaemonLife } from "../simulation/daemon-life.ts";
+
+/** Creates a heartbeat sender with a 12 s timeout. `state` controls the node and the fake manager. */
+function setUp() {
+  const time = new ClusterTime();
+  const { clock } = new DaemonLife(time);
+  const state = { heartbeatTimeout: 12_000, NotReadyReason: "", answerMs: 0, fails: false };
+  const beats: (Heartbeat & { readonly at: number })[] = [];
+  const shutdownNotices: ShutdownNotice[] = [];
+  const respond = async () => {
+    await clock.sleep(state.answerMs);
+    if (state.fails) throw new Error("no manager");
+  };
+  const call = (route: unknown, body: unknown) => {
+    if (route === managerRoutes.shutdownNotice) shutdownNotices.push(ShutdownNotice.parse(body));
+    else beats.push({ ...Heartbeat.parse(body), at: time.monotonic() });
+    return respond();
+  };
+  const end = new AbortController();
+  const jobs = testJobs(clock).group(end.signal);
+  const stream = jobs.add("manager");
+  const fake: unknown = {
+    records: { fabric: { times: state } },
+    managers: { call },
+    jobs,
+    stream,
+    clock,
+    random: systemRandom,
+    payload: () => ({ KeysRevision: 0, CasRevision: 0, Released: [], NotReadyReason: state.NotReadyReason }),
+  };
+  const heartbeats = new Heartbeats(fake as HeartbeatsInit); // the fake covers everything that Heartbeats uses
+  return {
+    time,
+    state,
+    beats,
+    shutdownNotices,
+    end,
+    stream,
+    heartbeats,
+    times: () => beats.map(({ at }) => at),
+  };
+}
+
+test("sends six heartbeats per timeout regardless of latency, and retries a failure within a second", async () => {
+  for (const [change, expected] of [
+    [{}, [0, 2000, 4000]],
+    [{ answerMs: 1500 }, [0, 2000, 4000]],
+    [{ fails: true }, [0, 1000, 2000, 3000, 4000]],
+    [{ fails: true, heartbeatTimeout: 4800 }, [0, 800, 1600, 2400, 3200, 4000]],
+  ] as const) {
+    const { time, state, heartbeats, times } = setUp();
+    Object.assign(state, change);
+    heartbeats.run();
+    await time.run(4100);
+    assert.deepEqual(times(), expected, JSON.stringify(change));
+  }
+});
+
+test("sends an early heartbeat only when the status or timeout changes, and none after stopping", async () => {
+  const { time, state, end, heartbeats, times } = setUp();
+  heartbeats.run();
+  for (const change of [{}, { NotReadyReason: "disk full" }, {}, { heartbeatTimeout: 6000 }, {}]) {
+    await time.run(100);
+    Object.assign(state, change);
+    heartbeats.sendIfChanged();
+  }
+  end.abort();
+  await time.run(5000);
+  assert.deepEqual(times(), [0, 200, 400]);
+});
+
+test("sends a status change right after the in-flight heartbeat completes", async () => {
+  const { time, state, heartbeats, times } = setUp();
+  state.answerMs = 300;
+  heartbeats.run();
+  await time.run(100);
+  state.NotReadyReason = "disk full";
+  heartbeats.sendIfChanged();
+  await time.run(1000);
+  assert.deepEqual(times(), [0, 300]);
+});
+
+test("a shutdown notice carries the heartbeat run ID and times out after 2.5 s", async () => {
+  for (const [answerMs, expected] of [
+    [2400, true],
+    [2600, false],
+  ] as const) {
+    const { time, state, beats, shutdownNotices, heartbeats } = setUp();
+    heartbeats.run();
+    state.answerMs = answerMs;
+    const [isConfirmed] = await Promise.all([heartbeats.shutdownNotice("restart", []), time.run(3000)]);
+    assert.deepEqual(
+      [isConfirmed, shutdownNotices],
+      [expected, [{ Run: beats[0]?.Run, Reason: "restart", Endpoints: [] }]],
+    );
+  }
+});
+
+test("truncates the endpoints in a shutdown notice to the manager's limits", async () => {
+  for (const valueBytes of [0, 8000]) {
+    const { time, shutdownNotices, heartbeats } = setUp();
+    const entry: EntryText = {
+      Network: newId(systemRandom),
+      Key: newId(systemRandom),
+      Value: "x".repeat(valueBytes),
+    };
+    const entries = Array.from({ length: maxEndpoints + 1 }, () => entry);
+    await Promise.all([heartbeats.shutdownNotice("restart", entries), time.run(1)]);
+    const fitting = Math.floor(shutdownNoticeBytes / JSON.stringify(entry).length);
+    assert.equal(ShutdownNotice.parse(shutdownNotices[0]).Endpoints.length, Math.min(maxEndpoints, fitting));
+  }
+});
+
+test("the first successful heartbeat after an outage cancels the record stream's backoff", async () => {
+  const { time, state, stream, heartbeats } = setUp();
+  const attempts: number[] = [];
+  void stream.repeat({ delayMs: 60_000 }, () => {
+    attempts.push(time.monotonic());
+    throw new Error("no manager");
+  });
+  state.fails = true;
+  heartbeats.run();
+  await time.run(2500);
+  state.fails = false;
+  await time.run(10_000);
+  assert.deepEqual(attempts, [0, 3000]);
+});

@@ -1,0 +1,200 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createSigningRequest } from "../../../src/cluster/certificates/index.ts";
+import { HostProbes, type ProbeResult } from "../../../src/cluster/liveness/host-probes.ts";
+import { Manager } from "../../../src/cluster/manager/manager.ts";
+import { nodeTable } from "../../../src/cluster/records/records.ts";
+import { type Id, newId, parseAddress, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { heartbeat, nodeInfo } from "../manager/manager-fixture.ts";
+
+/** Simulated node behavior: where it sends heartbeats, or else how its host responds to probes. */
+type Behavior = "beats" | "beats elsewhere" | "accepts" | "refuses" | "nothing";
+
+const { request: SigningRequest } = await createSigningRequest();
+
+/** Creates a manager with two workers that have just sent heartbeats. */
+async function setUp() {
+  let now = 0;
+  const manager = new Manager(new MemoryStore(), { ...systemClock, monotonic: () => now }, systemRandom, [
+    serviceFeature,
+  ]);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  const join = async (number: number) =>
+    (
+      await manager.authority.join(manager.authority.joinToken("worker"), {
+        SigningRequest,
+        Node: nodeInfo(number),
+      })
+    ).Node;
+  const [self, one, other] = [await join(1), await join(2), await join(3)];
+  const results = { accepts: "accepted", refuses: "refused" } as const;
+  const behavior = new Map<Id, Behavior>();
+  const probes = new HostProbes({ monotonic: () => now }, async ({ address }) => {
+    const node = manager.nodes().find((one) => one.address === address);
+    const what = node && behavior.get(node.id);
+    return what === "accepts" || what === "refuses" ? results[what] : "silent";
+  });
+  /** Advances time and returns the first worker's state. */
+  const pass = async (seconds: number, first: Behavior, second: Behavior = "beats", leadership = {}) => {
+    behavior.set(one, first).set(other, second);
+    for (const end = now + seconds * 1000; now < end; ) {
+      now += 500;
+      for (const [Node, what] of behavior) {
+        if (what === "beats") manager.liveness.markSeen(Node);
+        if (what === "beats elsewhere") manager.liveness.mergeLastSeen([{ Node, Ago: 1000 }]);
+      }
+      await manager.liveness.check({ self, hasQuorum: true, isLeader: true, probes, ...leadership });
+    }
+    const { state, isDoubtful } = manager.statusOf(one);
+    return isDoubtful ? `${state}?` : state;
+  };
+  await pass(20, "beats");
+  const Run = newId(systemRandom);
+  return {
+    pass,
+    stall: (seconds: number) => {
+      now += seconds * 1000;
+    },
+    shutdownNotice: (Reason: "restart" | "shutdown") =>
+      manager.shutdownNotice(one, { Run, Reason, Endpoints: [] }),
+    beat: (isSameRun: boolean, NotReadyReason = "") =>
+      manager.heartbeat(one, { ...heartbeat, ...(isSameRun && { Run }), NotReadyReason }),
+  };
+}
+
+test("the state of a node that misses heartbeats depends on its shutdown notice and probe results", async () => {
+  // Expected states after 8 s, 9 s, 300 s and 301 s.
+  const cases = [
+    [undefined, "beats elsewhere", "ready ready ready ready"],
+    [undefined, "accepts", "ready disconnected disconnected down"],
+    [undefined, "refuses", "ready disconnected down down"],
+    [undefined, "nothing", "ready down down down"],
+    ["restart", "refuses", "away away away down"],
+    ["restart", "nothing", "away down down down"],
+    ["shutdown", "refuses", "down down down down"],
+  ] as const;
+  for (const [reason, behavior, expected] of cases) {
+    const { pass, shutdownNotice, beat } = await setUp();
+    if (reason !== undefined) await shutdownNotice(reason);
+    const states: string[] = [];
+    for (const seconds of [8, 1, 291, 1]) states.push(await pass(seconds, behavior));
+    assert.equal(states.join(" "), expected, `${reason} ${behavior}`);
+    if (behavior !== "beats elsewhere")
+      assert.equal(await pass(10, "accepts"), "down", "only a heartbeat brings a node back");
+    await beat(false);
+    assert.equal(await pass(0.5, "beats"), "ready");
+  }
+});
+
+test("a daemon that exits right after a partition still gets the full timeout", async () => {
+  for (const cutSeconds of [1, 3, 5, 7]) {
+    const { pass } = await setUp();
+    await pass(cutSeconds, "nothing");
+    assert.equal(await pass(8, "refuses"), "disconnected", `after ${cutSeconds} s`);
+    assert.equal(await pass(4, "refuses"), "down");
+  }
+});
+
+test("a shutdown notice is cleared by the restarted daemon's heartbeat, but not by a delayed one", async () => {
+  const { pass, shutdownNotice, beat } = await setUp();
+  await shutdownNotice("restart");
+  await beat(true);
+  assert.equal(await pass(60, "refuses"), "away");
+  await beat(false, "its disk is full");
+  assert.equal(await pass(2, "refuses"), "unready");
+});
+
+test("a manager that reaches no nodes waits for the grace period before marking them down", async () => {
+  const { pass } = await setUp();
+  assert.equal(await pass(200, "nothing", "nothing"), "disconnected?");
+  assert.equal(
+    await pass(7, "nothing"),
+    "disconnected?",
+    "other nodes get a full timeout after the first one reconnects",
+  );
+  assert.equal(await pass(2, "nothing"), "down");
+  await pass(1, "beats");
+  assert.equal(await pass(315, "nothing", "nothing"), "down?");
+  await pass(1, "beats");
+  assert.equal(
+    await pass(13, "nothing", "refuses"),
+    "down",
+    "a refused connection proves that the manager is not partitioned",
+  );
+});
+
+test("a manager marks no nodes down after a stall, without quorum, or as a follower", async () => {
+  const { pass, stall } = await setUp();
+  stall(20);
+  assert.equal(await pass(8, "nothing"), "ready");
+  assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, isLeader: false }), "ready");
+  assert.equal(await pass(8, "nothing"), "ready");
+  assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
+  assert.equal(await pass(0.5, "nothing"), "down", "failover does not reset the heartbeat timer");
+});
+
+test("ignores refused probes from an earlier outage", async () => {
+  const { pass } = await setUp();
+  await pass(7, "refuses");
+  await pass(20, "beats");
+  assert.equal(await pass(9, "refuses"), "disconnected");
+});
+
+/** Creates a manager with one healthy worker and 1,000 workers whose probes return `result`. */
+async function largeCluster(heartbeatTimeout: number, result: ProbeResult) {
+  let now = 0;
+  const clock = { ...systemClock, monotonic: () => now };
+  const manager = new Manager(new MemoryStore(), clock, systemRandom, []);
+  await manager.create({ pools: [], dataPort: 4789, gossipPort: 7946 });
+  await manager.update({ heartbeatTimeout });
+  for (const Node of [nodeInfo(1), nodeInfo(2)])
+    await manager.authority.join(manager.authority.joinToken("worker"), { SigningRequest, Node });
+  const [self = assert.fail(), healthy = assert.fail()] = manager.nodes();
+  const workers = Array.from({ length: 1000 }, (_, at) => {
+    const address = parseAddress(`198.18.${at >> 8}.${at & 255}`);
+    return { ...self, id: newId(systemRandom), number: at + 3, address };
+  });
+  await manager.store.transact((transaction) => {
+    for (const node of workers) nodeTable.put(transaction, node.id, node);
+  });
+  let sent = 0;
+  const probes = new HostProbes(clock, async () => {
+    sent++;
+    return result;
+  });
+  return {
+    /** Advances time by `ms`, runs a liveness check, and returns the number of probes sent. */
+    check: async (ms: number, { allAlive = false } = {}) => {
+      [now, sent] = [now + ms, 0];
+      for (const { id } of allAlive ? manager.nodes() : [healthy]) manager.liveness.markSeen(id);
+      await manager.liveness.check({ self: self.id, hasQuorum: true, isLeader: true, probes });
+      return sent;
+    },
+    states: () => [...new Set(workers.map(({ id }) => manager.statusOf(id).state))].sort(),
+  };
+}
+
+for (const [timeout, intervalMs, batchSize, result, state] of [
+  [60_000, 500, 100, "accepted", "disconnected"],
+  [60_000, 2250, 150, "accepted", "disconnected"],
+  [8000, 500, 250, "accepted", "disconnected"],
+  [8000, 1500, 750, "accepted", "disconnected"],
+  [8000, 500, 250, "refused", "down"],
+  [8000, 500, 250, "silent", "down"],
+] as const)
+  test(`probes 1,000 hosts in batches (${result}, timeout ${timeout} ms, interval ${intervalMs} ms)`, async () => {
+    const { check, states } = await largeCluster(timeout, result);
+    for (const ms of [0, 500]) await check(ms, { allAlive: true }); // the first check always counts as a stall
+    const counts: number[] = [];
+    for (let passed = 0; passed < 2 * timeout; passed += intervalMs) counts.push(await check(intervalMs));
+    assert.deepEqual([Math.max(...counts), states()], [batchSize, [state]]);
+  });
+
+test("does not mark a host down before probing it", async () => {
+  const { check, states } = await largeCluster(3000, "accepted");
+  await check(0, { allAlive: true });
+  for (const ms of [1400, 2000]) await check(ms);
+  assert.deepEqual(states(), ["ready"]);
+});

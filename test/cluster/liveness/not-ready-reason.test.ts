@@ -1,0 +1,27 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { notReadyReasonOf } from "../../../src/cluster/liveness/not-ready-reason.ts";
+import { WeftError } from "../../../src/core/index.ts";
+
+test("a node is not ready on disk errors, rejected node info or a prolonged record stream outage", () => {
+  const healthy = {
+    freeBytes: 2 ** 20,
+    saveFailure: undefined,
+    infoFailure: undefined,
+    streamFailure: undefined,
+    streamDownMs: 8000,
+    heartbeatTimeout: 8000,
+  };
+  const full = new WeftError("DISK_FULL", "no room");
+  const cases = [
+    [{}, /^$/],
+    [{ streamFailure: full }, /^$/],
+    [{ infoFailure: full }, /^$/],
+    [{ infoFailure: new WeftError("INVALID_REQUEST", "taken") }, /wrong record of it: taken$/],
+    [{ freeBytes: 2 ** 20 - 1 }, /^its disk is full/],
+    [{ saveFailure: full }, /^its disk is full/],
+    [{ saveFailure: new Error("x".repeat(600)) }, /^it cannot write its records: x{471}$/],
+    [{ streamDownMs: 8001, streamFailure: new Error("cut") }, /^it does not get the managers' records: cut$/],
+  ] as const;
+  for (const [condition, text] of cases) assert.match(notReadyReasonOf({ ...healthy, ...condition }), text);
+});

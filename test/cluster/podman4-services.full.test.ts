@@ -1,7 +1,0 @@
-import { needsKernel } from "../needs-kernel.ts";
-import { podman4Release } from "./engines.ts";
-import { imageServiceTests, podmanForServices } from "./image-services.ts";
-
-needsKernel("vxlan", "nftables bridge");
-
-imageServiceTests(podmanForServices(podman4Release));

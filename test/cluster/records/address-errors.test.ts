@@ -1,0 +1,88 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  assertAssignable,
+  fixedForOther,
+  inUse,
+  isAssignable,
+  shortageError,
+  subnetWith,
+} from "../../../src/cluster/records/address-errors.ts";
+import { ClusterNetwork } from "../../../src/cluster/records/records.ts";
+import { newId, parseAddress, parsePrefix, shortId, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+
+const subnetOf = (text: string, more = {}) => ({
+  family: text.includes(":") ? (6 as const) : (4 as const),
+  subnet: parsePrefix(text),
+  range: parsePrefix(text),
+  reserved: {},
+  ...more,
+});
+
+const lan = subnetOf("10.0.0.0/24", { gateway: "10.0.0.1", reserved: { printer: "10.0.0.9" } });
+const network = ClusterNetwork.parse({
+  id: newId(systemRandom),
+  name: "app",
+  internal: false,
+  subnets: [lan, subnetOf("fd00::/64")],
+  options: {},
+  labels: {},
+  created: 0,
+  recalls: 0,
+});
+
+test("all addresses in a subnet are assignable except the reserved ones", () => {
+  const cases = [
+    [lan, ["10.0.0.2", "10.0.0.254"], ["10.0.0.0", "10.0.0.1", "10.0.0.9", "10.0.0.255", "10.0.1.2"]],
+    [subnetOf("10.0.0.0/30"), ["10.0.0.1"], ["10.0.0.0", "10.0.0.3"]],
+    [subnetOf("10.0.0.0/31"), ["10.0.0.0", "10.0.0.1"], []],
+    [subnetOf("fd00::/126"), ["fd00::1", "fd00::3"], ["fd00::"]],
+    [subnetOf("fd00::/127"), ["fd00::", "fd00::1"], []],
+  ] as const;
+  for (const [subnet, allowed, refused] of cases) {
+    const found = [...allowed, ...refused].filter((one) => isAssignable(subnet, parseAddress(one)));
+    assert.deepEqual(found, allowed, subnet.subnet);
+  }
+  assertAssignable(network, lan, parseAddress("10.0.0.2"));
+  assert.throws(() => assertAssignable(network, lan, parseAddress("10.0.0.1")), {
+    message: "address 10.0.0.1 is not an address for containers of network app",
+  });
+});
+
+test("rejects an address outside the network and lists the valid subnets", () => {
+  assert.equal(subnetWith(network, parseAddress("fd00::5")).subnet, "fd00::/64");
+  assert.throws(() => subnetWith(network, parseAddress("10.1.0.1")), {
+    message: "address 10.1.0.1 is outside network app: choose one of 10.0.0.0/24 or fd00::/64",
+  });
+});
+
+test("address conflict errors report the owner, and include the network ID only if reclaiming could help", () => {
+  const [address, owner] = [parseAddress("10.0.0.5"), newId(systemRandom)];
+  const recall = { network: network.id };
+  const cases = [
+    [inUse(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
+    [inUse(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
+    [fixedForOther(network, address, owner, () => "service web"), "is fixed for service web", {}],
+    [fixedForOther(network, address, network.id), "a container that still has it", recall],
+  ] as const;
+  for (const [error, text, details] of cases) {
+    assert.ok(error.message.includes(text), error.message);
+    assert.deepEqual({ ...error.details }, details);
+  }
+});
+
+test("address exhaustion errors include the allocation request only for IPAM plugin networks", () => {
+  const withPlugin = { ...network, ipam: { driver: "acme", options: {} } };
+  const any = { subnet: lan.subnet, chosen: [], count: 2 };
+  assert.deepEqual(shortageError(network, any).details, { network: network.id });
+  assert.deepEqual(shortageError(withPlugin, any).details, { network: network.id, ...any });
+  assert.equal(
+    shortageError(withPlugin, any).message,
+    "subnet 10.0.0.0/24 of network app has no free address",
+  );
+  assert.equal(
+    shortageError(withPlugin, { ...any, chosen: [parseAddress("10.0.0.5")] }).message,
+    "plugin acme has not given address 10.0.0.5 of network app",
+  );
+});

@@ -1,0 +1,102 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import { NodeRecords } from "../../../src/cluster/records/node-records.ts";
+import { removedManagerTable } from "../../../src/cluster/records/records.ts";
+import { type Id, parseAddress } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+
+const [network, one, two] = ["1", "2", "3"].map((digit) => digit.repeat(64)) as [Id, Id, Id]; // 64 hexadecimal digits
+
+test("isRemoved still works after the store closes, for in-flight TLS handshakes", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  await records.apply({ Complete: true, Records: { [`removed-managers/${one}`]: true } });
+  await store.close();
+  assert.deepEqual([records.isRemoved(one), records.isRemoved(two)], [true, false]);
+});
+
+test("tracks address ownership in memory, even when updates arrive out of order", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  const address = parseAddress("10.0.0.1");
+  const assign = (node: Id, value: object | null) =>
+    records.apply({
+      Complete: false,
+      Records: {
+        [`assigned/${network}/${node}/10.0.0.0/24`]: value && {
+          network,
+          holder: node,
+          revision: 1,
+          ...value,
+        },
+      },
+    });
+  await assign(one, { addresses: [address] });
+  await assign(two, { addresses: [address] });
+  await assign(one, { addresses: [] });
+  assert.deepEqual(
+    [records.addresses.holderOf(network, address), records.addresses.holds(one, network)],
+    [two, false],
+  );
+  await assign(two, null);
+  assert.deepEqual([records.addresses.holderOf(network, address), store.revision], [undefined, 0]);
+});
+
+test("rejects a whole message with an invalid record, and ignores unknown tables", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  await records.apply({
+    Complete: true,
+    Records: { [`removed-managers/${one}`]: true, "new-table/x": 1, "cluster/settings": {} },
+  });
+  const assigned = { network, holder: one, revision: 1, addresses: ["10.0.0.1"] };
+  for (const [key, value, message] of [
+    [
+      `nodes/${two}`,
+      { id: two },
+      /^this node cannot read the record nodes\/3+, because its field number is invalid: see whether/,
+    ],
+    [`assigned/${network}/${two}/x`, { ...assigned, addresses: ["x"] }, /its field addresses.0 is invalid/],
+  ] as const) {
+    const Records = {
+      [`assigned/${network}/${one}/x`]: assigned,
+      [`removed-managers/${two}`]: true,
+      [key]: value,
+    };
+    await assert.rejects(records.apply({ Complete: true, Records }), { code: "INVALID_RESPONSE", message });
+  }
+  assert.deepEqual(
+    [records.isRemoved(one), records.isRemoved(two), records.addresses.holds(one, network)],
+    [true, false, false],
+  );
+  assert.deepEqual([...store.range("")], [{ key: `copies/removed-managers/${one}`, value: true }]);
+});
+
+test("keeps cached records sorted, replaces them on a full sync, and reloads them after a restart", async () => {
+  const store = new MemoryStore();
+  const records = new NodeRecords(store, tablesWith([]));
+  const take = (Complete: boolean, id: Id, value: true | null) =>
+    records.apply({ Complete, Records: { [`removed-managers/${id}`]: value } });
+  const known = () =>
+    [records, new NodeRecords(store, tablesWith([]))].map((one) => [...one.all(removedManagerTable).keys()]);
+  await take(true, two, true);
+  await take(false, one, true);
+  assert.deepEqual(known(), [
+    [one, two],
+    [one, two],
+  ]);
+  await take(false, two, null);
+  assert.deepEqual(known(), [[one], [one]]);
+  await take(true, network, true);
+  assert.deepEqual(known(), [[network], [network]]);
+});
+
+test("rejects records written by an earlier build", async () => {
+  const store = new MemoryStore();
+  await store.transact((transaction) => transaction.put("member", {}));
+  assert.throws(
+    () => new NodeRecords(store, tablesWith([])),
+    /from an earlier build of weft: start that build/,
+  );
+});

@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  addressLeaseTable,
+  asFailure,
+  leasedIn,
+  leasesOf,
+} from "../../../src/cluster/records/plugin-records.ts";
+import { newId, parseAddress, parsePrefix, systemRandom, WeftError } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+
+test("leasedIn returns a network's granted, unreleased endpoint leases in address order", async () => {
+  const [store, network, other] = [new MemoryStore(), newId(systemRandom), newId(systemRandom)];
+  const answer = (last: number) => parseAddress(`10.0.0.${last}`);
+  const leases = [
+    { answer: answer(10) },
+    { answer: answer(9) },
+    {},
+    { answer: answer(1), isReserved: true },
+    { answer: answer(2), isReleasing: true },
+    { answer: answer(3), network: other, plugin: "other" },
+  ] as const;
+  const common = { plugin: "acme", network, poolId: "1", pool: parsePrefix("10.0.0.0/24") };
+  await store.transact((transaction) => {
+    for (const [at, own] of leases.entries()) {
+      const lease = { ...common, request: { options: {} }, ...own };
+      addressLeaseTable.put(transaction, `${lease.network}/${at}`, lease);
+    }
+  });
+  assert.deepEqual(leasedIn(store, network), ["10.0.0.9", "10.0.0.10"]);
+  assert.deepEqual(
+    leasesOf(store, addressLeaseTable, "other").map(([key]) => key),
+    [`${other}/5`],
+  );
+});
+
+test("asFailure preserves WeftError codes and attributes other errors to the driver", () => {
+  assert.deepEqual([new WeftError("PLUGIN_UNREACHABLE", "gone"), "odd"].map(asFailure), [
+    { code: "PLUGIN_UNREACHABLE", message: "gone" },
+    { code: "INVALID_DRIVER_RESPONSE", message: "odd" },
+  ]);
+});

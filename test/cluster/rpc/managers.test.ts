@@ -1,0 +1,135 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import type { EndpointGossip } from "../../../src/cluster/endpoints/endpoint-gossip.ts";
+import {
+  type ManagerConnection,
+  type NodeNetwork,
+  socketNetwork,
+} from "../../../src/cluster/node/node-network.ts";
+import { removedManagerTable } from "../../../src/cluster/records/records.ts";
+import { Managers } from "../../../src/cluster/rpc/managers.ts";
+import { managerRoutes } from "../../../src/cluster/rpc/routes.ts";
+import { isWeftError, systemRandom, WeftError } from "../../../src/core/index.ts";
+import { DaemonLife } from "../simulation/daemon-life.ts";
+import { unreachable } from "../simulation/memory-socket.ts";
+import { ServiceFixture } from "../simulation/service-fixture.ts";
+
+const [recorded, worker, forged] = ["192.0.2.1", "192.0.2.3", "192.0.2.99"];
+
+/** A relay in front of the manager, and how the node learned its address. */
+interface Relay {
+  readonly at: string;
+  /** The manager's address according to gossip. */
+  readonly gossiped: string;
+  readonly joinedAt: string;
+  /** Whether host3 is a demoted manager. */
+  readonly isDemoted?: boolean;
+  /** Runs before the relay forwards the first records. */
+  readonly beforeRecords?: (signal: AbortSignal) => Promise<unknown>;
+}
+
+/**
+ * Has host2 stream records and send one request per second. Only the relay is reachable for the first ten
+ * seconds, then the manager's real address is too. Returns which calls were served at which address, plus any
+ * errors other than MANAGER_UNREACHABLE.
+ */
+async function callsWith({
+  at,
+  gossiped,
+  joinedAt,
+  isDemoted,
+  beforeRecords,
+}: Relay): Promise<readonly string[]> {
+  const fixture = await ServiceFixture.create();
+  const { records } = fixture.host(2).node;
+  await records.putMember({ ...records.joined, manager: { host: joinedAt, port: 2377 } });
+  if (isDemoted)
+    await records.apply({
+      Complete: false,
+      Records: { [removedManagerTable.keyPrefix + fixture.idOf(3)]: true },
+    });
+  const reachable = new Set([at]);
+  const calls = new Set<string>();
+  const connect = (host: string): Partial<ManagerConnection> => {
+    const reach = async () => {
+      if (!reachable.has(host)) throw unreachable(host);
+    };
+    return {
+      call: async (route) => {
+        await reach();
+        if (route.path === managerRoutes.leave.path) calls.add(`request at ${host}`);
+        return route.response?.parse({ HasQuorum: true, Restored: 0 }) as never; // `leave` has no response body
+      },
+      records: async function* (signal) {
+        await reach();
+        if (host === at) await beforeRecords?.(signal);
+        calls.add(`records at ${host}`);
+        yield { Complete: true, Records: {} };
+        calls.add(`changes at ${host}`);
+        await once(signal, "abort");
+      },
+    };
+  };
+  const { clock } = new DaemonLife(fixture.cluster.time);
+  // These partial fakes cover everything that `Managers` uses.
+  const network: NodeNetwork = {
+    ...socketNetwork,
+    connect: ({ manager }) => connect(manager.host) as ManagerConnection,
+  };
+  const gossip = { isAlive: () => true, addressOf: () => gossiped } as unknown as EndpointGossip;
+  const managers = new Managers({ records, network, clock, random: systemRandom, gossip: () => gossip });
+  const eachSecond = async (work: () => Promise<unknown>) => {
+    for (;;) {
+      await work().catch(
+        (error: unknown) => isWeftError(error, "MANAGER_UNREACHABLE") || calls.add(`${error}`),
+      );
+      await clock.sleep(1000);
+    }
+  };
+  void eachSecond(async () => {
+    for await (const _ of managers.records(new AbortController().signal));
+  });
+  void eachSecond(() => managers.check());
+  void eachSecond(() => managers.call(managerRoutes.leave));
+  await fixture.pass(10);
+  reachable.add(recorded);
+  await fixture.pass(10);
+  return [...calls].sort();
+}
+
+const direct = ["changes", "records", "request"].map((what) => `${what} at ${recorded}`);
+const byGossip: Relay = { at: forged, gossiped: forged, joinedAt: recorded };
+
+for (const [what, relay] of Object.entries({
+  "an address known only from gossip": byGossip,
+  "a worker's address": { at: worker, gossiped: recorded, joinedAt: recorded },
+  "the join address of a demoted manager": {
+    at: worker,
+    gossiped: recorded,
+    joinedAt: worker,
+    isDemoted: true,
+  },
+}))
+  test(`uses ${what} only to fetch the initial records`, async () => {
+    assert.deepEqual(await callsWith(relay), [...direct, `records at ${relay.at}`].sort());
+  });
+
+test("a relay that withholds records does not block failover to the real address", async () => {
+  const beforeRecords = (signal: AbortSignal) => once(signal, "abort").then(() => signal.throwIfAborted());
+  assert.deepEqual(await callsWith({ ...byGossip, beforeRecords }), direct);
+});
+
+test("a node learns of its removal even from a manager whose address changed", async () => {
+  const removed = new WeftError("NODE_REMOVED", "it was removed");
+  const calls = await callsWith({ ...byGossip, beforeRecords: () => Promise.reject(removed) });
+  assert.deepEqual(calls, [`${removed}`, ...direct]);
+});
+
+test("a node keeps using its join address (possibly a NAT), even if a worker claims it", async () => {
+  for (const at of [forged, worker])
+    assert.deepEqual(
+      await callsWith({ at, gossiped: recorded, joinedAt: at }),
+      ["changes", "records", "request"].map((what) => `${what} at ${at}`),
+    );
+});

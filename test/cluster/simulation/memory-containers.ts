@@ -1,0 +1,88 @@
+import type { Timers } from "../../../src/cluster/gossip/index.ts";
+import { Events, type Id } from "../../../src/core/index.ts";
+import type { StoredVolume } from "../../../src/services/agent/executor.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+
+/** A simulated task container. */
+export interface MemoryContainer {
+  readonly task: Id;
+  readonly service: Id;
+  readonly slot: number;
+  /** When the task was created, in ms since the Unix epoch. */
+  readonly created: number;
+  /** Also used as the sandbox name. */
+  readonly name: string;
+  /** Environment variables, as NAME=value. */
+  readonly env: readonly string[];
+  /** The exit code. Undefined while running, and null if the code is unknown. */
+  readonly status?: number | null;
+}
+
+/** A container start or stop event. */
+export interface ContainerEvent extends MemoryContainer {
+  readonly event: "start" | "stop";
+  /** The virtual time, in ms. */
+  readonly time: number;
+}
+
+/** A simulated host's containers, which outlive its daemon. */
+export class MemoryContainers {
+  /** The host's named volumes. */
+  readonly volumes = new Map<string, StoredVolume>();
+  /** Fires when a container starts. */
+  readonly starts = new Events<MemoryContainer>();
+  /** Fires when a container exits. */
+  readonly exits = new Events<MemoryContainer>();
+  /** Names of task sandboxes that may still exist. A crash can leave one without a container. */
+  readonly sandboxes = new Set<string>();
+  readonly #time: Timers;
+  readonly #containers = new Map<string, MemoryContainer>();
+  readonly #history: ContainerEvent[] = [];
+
+  constructor(time: Timers) {
+    this.#time = time;
+  }
+
+  /** All start and stop events, oldest first. */
+  get history(): readonly ContainerEvent[] {
+    return this.#history;
+  }
+
+  /** Returns all containers, including exited ones. */
+  all(): readonly MemoryContainer[] {
+    return [...this.#containers.values()];
+  }
+
+  running(): readonly MemoryContainer[] {
+    return this.all().filter(({ status }) => status === undefined);
+  }
+
+  get(task: string): MemoryContainer | undefined {
+    return this.#containers.get(task);
+  }
+
+  start({ id, service, slot, created, name, container: spec }: FilledTask): void {
+    const container = { task: id, service, slot, created, name, env: spec.Command.Env };
+    this.#record("start", container);
+    this.starts.emit(container);
+  }
+
+  /** Marks a task's container as exited. No-op if it is not running. */
+  exit(task: string, status: number | null): void {
+    const container = this.get(task);
+    if (container === undefined || container.status !== undefined) return;
+    const ended = { ...container, status };
+    this.#record("stop", ended);
+    this.exits.emit(ended);
+  }
+
+  /** Removes an exited container. */
+  remove(task: string): void {
+    this.#containers.delete(task);
+  }
+
+  #record(event: ContainerEvent["event"], container: MemoryContainer): void {
+    this.#containers.set(container.task, container);
+    this.#history.push({ ...container, event, time: this.#time.monotonic() });
+  }
+}

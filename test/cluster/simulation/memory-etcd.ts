@@ -1,0 +1,121 @@
+import { type EtcdConfig, EtcdProcess } from "../../../src/cluster/etcd/etcd-process.ts";
+import type { Timers } from "../../../src/cluster/gossip/index.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+import type { DaemonLife } from "./daemon-life.ts";
+import { EtcdHistory } from "./etcd-history.ts";
+import { EtcdMembers } from "./etcd-members.ts";
+import { MemoryEtcdClient } from "./memory-etcd-client.ts";
+
+/** An etcd member's persistent state: its ID and its cluster. */
+export interface EtcdData {
+  readonly id: string;
+  readonly members: EtcdMembers;
+  readonly history: EtcdHistory;
+}
+
+/**
+ * A fake etcd member. There is no Raft: all members share one history, and a running member serves requests
+ * if it can reach a majority of voters. Unlike real etcd, there are no elections, and leases expire even
+ * without quorum.
+ */
+export class MemoryEtcd {
+  /** Simulates a lagging learner: it has received all commits but applied only this history. */
+  backlog: EtcdHistory | undefined;
+  readonly #time: Timers;
+  readonly #neighbours: () => readonly MemoryEtcd[];
+  #data: EtcdData | undefined;
+  /** Set while etcd is running. */
+  #config: EtcdConfig | undefined;
+
+  /** `neighbours` returns the members with two-way connectivity to this host, including itself. */
+  constructor(time: Timers, neighbours: () => readonly MemoryEtcd[]) {
+    this.#time = time;
+    this.#neighbours = neighbours;
+  }
+
+  /** The member's data. Undefined if it is stopped, has not joined yet, or has been removed. */
+  get running(): EtcdData | undefined {
+    const data = this.#data;
+    return this.#config !== undefined && data?.members.get(data.id) !== undefined ? data : undefined;
+  }
+
+  /** Whether this member is running and can reach a majority of voters. */
+  get hasQuorum(): boolean {
+    return this.running?.members.hasQuorum((id) => this.reaches(id)) ?? false;
+  }
+
+  /** Whether the given member of this cluster is running and reachable. */
+  reaches(id: string): boolean {
+    return this.#neighbours().some(
+      ({ running }) => running?.id === id && running.members === this.#data?.members,
+    );
+  }
+
+  /** Returns a process handle for a daemon. etcd stops when that daemon dies. */
+  processOf(life: DaemonLife): EtcdProcess {
+    life.onExit(() => this.stop());
+    return new MemoryEtcdProcess(this, life);
+  }
+
+  /** Starts etcd if needed. A member without data bootstraps a cluster or joins its peers. */
+  run(config: EtcdConfig): void {
+    this.#config = config;
+    if (this.#data === undefined && config.newCluster !== undefined)
+      this.#enter({ members: new EtcdMembers(this.#url), history: new EtcdHistory(this.#time) });
+    this.findCluster();
+  }
+
+  /** Tries to join through the configured peers if there is no data, as etcd does on each start. */
+  findCluster(): void {
+    if (this.#data !== undefined || this.#config === undefined) return;
+    const urls = [...this.#config.peers.values()];
+    for (const peer of this.#neighbours())
+      if (this.#data === undefined && peer.running !== undefined && urls.includes(peer.#url))
+        this.#enter(peer.running);
+  }
+
+  stop(): void {
+    this.#config = undefined;
+  }
+
+  /** Stops etcd and deletes its data. */
+  erase(): void {
+    this.stop();
+    this.#data = undefined;
+  }
+
+  get #url(): string {
+    return this.#config?.peers.get(this.#config.node) ?? "";
+  }
+
+  #enter({ members, history }: Omit<EtcdData, "id">): void {
+    const id = members.claim(this.#url);
+    if (id !== undefined) this.#data = { id, members, history };
+  }
+}
+
+/** Overrides every `EtcdProcess` method that touches files or processes. */
+class MemoryEtcdProcess extends EtcdProcess {
+  override readonly client: MemoryEtcdClient;
+  readonly #etcd: MemoryEtcd;
+  readonly #life: DaemonLife;
+
+  constructor(etcd: MemoryEtcd, life: DaemonLife) {
+    super("/not/there", life.clock, testJobs());
+    this.client = new MemoryEtcdClient(etcd, life.clock);
+    this.#etcd = etcd;
+    this.#life = life;
+  }
+
+  override run(config: EtcdConfig): Promise<void> {
+    return this.#life.ifAlive(async () => this.#etcd.run(config));
+  }
+
+  override stop(): Promise<void> {
+    return this.#life.ifAlive(async () => this.#etcd.stop());
+  }
+
+  override erase(): Promise<void> {
+    return this.#life.ifAlive(async () => this.#etcd.erase());
+  }
+}

@@ -1,0 +1,158 @@
+import type { VolumeCreate } from "../../../src/api/index.ts";
+import { endpointOptions } from "../../../src/containers/open-sandboxes.ts";
+import { WeftError } from "../../../src/core/index.ts";
+import type { Controller, Sandbox } from "../../../src/network/cnm/index.ts";
+import type { Executor, StoredVolume, TaskContainer } from "../../../src/services/agent/executor.ts";
+import { containerRequest } from "../../../src/services/agent/runtime-executor.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import type { DaemonLife } from "./daemon-life.ts";
+import type { MemoryContainer, MemoryContainers } from "./memory-containers.ts";
+
+export interface MemoryExecutorInit {
+  readonly containers: MemoryContainers;
+  readonly controller: Controller;
+  readonly life: DaemonLife;
+  /** Receives errors from background work. */
+  readonly onError: (error: unknown) => void;
+}
+
+/** How long a container takes to start, or to exit after a signal, in ms. */
+const delayMs = 10;
+/** Delay before retrying a failed sandbox cleanup, in ms. */
+const retryMs = 1000;
+/** Exit codes for SIGTERM and SIGKILL. */
+export const terminated = 143;
+export const killed = 137;
+/** A PID that no process can have: PID_MAX_LIMIT in include/linux/threads.h. */
+const fakePid = 4_194_304;
+
+/**
+ * Runs tasks as simulated containers, each with a real sandbox. They pass every health check, produce no
+ * output and never listen, so a service with published TCP ports needs a health check to start quickly.
+ */
+export class MemoryExecutor implements Executor {
+  /** Simulated hosts have no container engine, so all tasks use the built-in runtime. */
+  readonly isAdded = false;
+  readonly #init: MemoryExecutorInit;
+
+  constructor(init: MemoryExecutorInit) {
+    this.#init = init;
+  }
+
+  /** Closes the sandboxes of stopped containers, now and on each exit, like `ContainerManager`. */
+  async restore(): Promise<void> {
+    const { containers, life, onError } = this.#init;
+    const close = (name: string): Promise<void> =>
+      this.#closeSandbox(name).catch((error: unknown) => {
+        onError(error);
+        life.timers.after(retryMs, () => void close(name));
+      });
+    life.onExit(containers.exits.subscribe(({ name }) => void close(name)));
+    const running = new Set(containers.running().map(({ name }) => name));
+    for (const name of [...containers.sandboxes]) if (!running.has(name)) await close(name);
+  }
+
+  has(task: string): boolean {
+    return this.#init.containers.all().some((container) => container.task === task);
+  }
+
+  async tasks(): Promise<readonly string[]> {
+    return this.#init.containers.all().map(({ task }) => task);
+  }
+
+  /** Succeeds for any image not tagged `typo`. */
+  async pull(image: string): Promise<void> {
+    if (image.endsWith(":typo")) throw new WeftError("IMAGE_UNAVAILABLE", "manifest unknown");
+  }
+
+  async volumes(): Promise<readonly StoredVolume[]> {
+    return [...this.#init.containers.volumes.values()];
+  }
+
+  async usersOf(): Promise<readonly string[]> {
+    return [];
+  }
+
+  async prepareVolume(volume: VolumeCreate): Promise<void> {
+    const { volumes } = this.#init.containers;
+    if (!volumes.has(volume.Name))
+      volumes.set(volume.Name, { ...volume, Engine: "weft", Driver: "local", Mountpoint: "" });
+  }
+
+  async unusedImages() {
+    return [];
+  }
+
+  async start(task: FilledTask): Promise<void> {
+    const { containers, controller, life } = this.#init;
+    const { Networks, Ports, Labels } = containerRequest(task);
+    const endpoints = Networks.map((endpoint) => ({
+      network: controller.network(endpoint.Network),
+      ...endpointOptions(endpoint),
+    }));
+    containers.sandboxes.add(task.name);
+    await controller.createSandbox(task.name, {
+      endpoints,
+      ports: Ports,
+      labels: { given: Labels, ofImage: {} },
+    });
+    await life.clock.sleep(delayMs);
+    containers.start(task);
+  }
+
+  async find(task: string): Promise<TaskContainer | undefined> {
+    const { containers } = this.#init;
+    const container = containers.get(task);
+    if (container === undefined) return undefined;
+    return {
+      pid: container.status === undefined ? fakePid : undefined,
+      endpoints: () => this.#sandbox(container.name)?.endpoints() ?? [],
+      wait: (signal) => this.#wait(container, signal),
+      wasOomKilled: async () => false,
+      exec: async () => 0,
+      execAttached: () => Promise.reject(new Error("a container in memory runs no programs")),
+      async *output() {},
+      stop: async (signal) => {
+        await this.#signal(container, terminated);
+        await this.#wait(container, signal);
+      },
+      remove: async () => {
+        await this.#signal(container, killed);
+        await this.#closeSandbox(container.name);
+        containers.remove(task);
+      },
+    };
+  }
+
+  async #signal({ task }: MemoryContainer, status: number): Promise<void> {
+    await this.#init.life.clock.sleep(delayMs);
+    this.#init.containers.exit(task, status);
+  }
+
+  #wait({ task }: MemoryContainer, signal: AbortSignal): Promise<number | null> {
+    const { containers, life } = this.#init;
+    return new Promise((resolve, reject) => {
+      const check = () => {
+        const { status } = containers.get(task) ?? { status: null };
+        if (status === undefined && !signal.aborted) return;
+        unsubscribe();
+        signal.removeEventListener("abort", check);
+        if (life.isDead) return;
+        if (status === undefined) reject(signal.reason);
+        else resolve(status);
+      };
+      const unsubscribe = containers.exits.subscribe(check);
+      signal.addEventListener("abort", check);
+      check();
+    });
+  }
+
+  #sandbox(name: string): Sandbox | undefined {
+    return this.#init.controller.sandboxes().find(({ containerId }) => containerId === name);
+  }
+
+  async #closeSandbox(name: string): Promise<void> {
+    await this.#sandbox(name)?.delete();
+    if (!this.#init.life.isDead) this.#init.containers.sandboxes.delete(name);
+  }
+}

@@ -1,0 +1,36 @@
+import assert from "node:assert/strict";
+import type { Id } from "../../../../src/core/index.ts";
+import { taskTable, virtualIdOf } from "../../../../src/services/model/records.ts";
+import type { Fixture } from "./fixture.ts";
+import { overlaysOn } from "./network-steps.ts";
+
+/**
+ * Invariant: hosts accept the attacker's endpoints only with its own VTEP, and as backends (weight at most 1)
+ * only for services it was assigned a task of. Past tasks count too, because a partitioned host may not know
+ * that they stopped.
+ */
+export function noForgeryAccepted(fixture: Fixture): () => void {
+  const { attacker } = fixture;
+  const id = fixture.idOf(attacker);
+  const assigned = new Set<Id>();
+  return () => {
+    for (const { server } of fixture.managers)
+      for (const { service } of server === undefined ? [] : taskTable.list(server.records, id))
+        assigned.add(service);
+    // A manager that is shutting down can assign tasks between invariant checks.
+    for (const { service } of attacker.isUp ? attacker.node.records.all(taskTable).values() : [])
+      assigned.add(service);
+    for (const host of fixture.up)
+      for (const network of overlaysOn(host))
+        for (const { node, vtep, backend } of host.controller.remotes(network.id)) {
+          if (node !== id) continue;
+          if (vtep !== attacker.address)
+            assert.fail(`${host.name} routes the attacker's endpoints to ${vtep}`);
+          if (backend === undefined) continue;
+          if (backend.weight > 1)
+            assert.fail(`${host.name} accepted weight ${backend.weight} from the attacker`);
+          if (![...assigned].some((service) => virtualIdOf(service, network.id) === backend.service))
+            assert.fail(`${host.name} accepted a backend from the attacker without a matching task`);
+        }
+  };
+}

@@ -1,0 +1,78 @@
+import assert from "node:assert/strict";
+import { taskTable } from "../../../../src/services/model/records.ts";
+import { startTime } from "../daemon-life.ts";
+import type { MemoryHost } from "../memory-cluster.ts";
+import type { MemoryContainer } from "../memory-containers.ts";
+import { killed, terminated } from "../memory-executor.ts";
+import type { Fixture } from "./fixture.ts";
+import { LivenessOracle } from "./liveness-oracle.ts";
+import { readSecret } from "./service-model.ts";
+
+/**
+ * Invariant: weft stops a healthy container only if an event in the schedule justifies it. A container is
+ * healthy once its node has a record with both actual and desired state `running`. Until then, a manager may
+ * reassign the task.
+ */
+export function stopsAreJustified(fixture: Fixture): () => void {
+  const liveness = new LivenessOracle(fixture);
+  const healthy = new Set<string>();
+  const unjustified: string[] = [];
+  for (const host of fixture.hosts)
+    host.containers.exits.subscribe((container) => {
+      const isStopped = container.status === terminated || container.status === killed;
+      if (isStopped && healthy.has(container.task) && !hasReason(fixture, liveness, host, container))
+        unjustified.push(`${container.name} on ${host.name}`);
+    });
+  return () => {
+    liveness.sample();
+    for (const { node } of fixture.up)
+      for (const {
+        id,
+        status: { state },
+        spec: { desiredState },
+      } of node.records.all(taskTable).values())
+        if (state === "running" && desiredState === "running") healthy.add(id);
+    if (unjustified.length > 0) assert.fail(`weft stopped ${unjustified} for no reason`);
+  };
+}
+
+function hasReason(
+  fixture: Fixture,
+  liveness: LivenessOracle,
+  host: MemoryHost,
+  container: MemoryContainer,
+): boolean {
+  const { task, service, slot, created } = container;
+  const { name, generation } = readSecret(container.env);
+  if (fixture.services.find(({ kind }) => kind.name === name)?.obsoletes({ slot, generation, created }))
+    return true;
+  if (
+    fixture.drained.has(host) ||
+    fixture.shuttingDown.has(host) ||
+    (fixture.lastEviction.get(host) ?? 0) >= created
+  )
+    return true;
+  // A writer is stopped before its replacement starts, and the replacement may never start.
+  const failsOver = fixture.services.some(({ kind }) => kind.name === name && kind.failover === "auto");
+  if (failsOver && liveness.wasLost(host, created)) return true;
+  // Global service tasks all use slot 0 and replace each other only on the same host.
+  const siblings = (slot === 0 ? [host] : fixture.hosts)
+    .flatMap(({ containers }) => containers.history)
+    .filter(
+      (one) => one.event === "start" && one.service === service && one.slot === slot && one.task !== task,
+    );
+  if (liveness.wasLost(host, created) && siblings.some((sibling) => sibling.created > created)) return true;
+  // A manager that was isolated prefers the original task when it reappears.
+  return siblings.some(
+    (sibling) =>
+      sibling.created < created && liveness.wasIsolated(sibling.created) && ranAt(fixture, sibling, created),
+  );
+}
+
+function ranAt({ hosts }: Fixture, { task }: MemoryContainer, time: number): boolean {
+  return !hosts.some(({ containers }) =>
+    containers.history.some(
+      (one) => one.task === task && one.event === "stop" && startTime + one.time < time,
+    ),
+  );
+}

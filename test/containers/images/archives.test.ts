@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { isWeftError, UnnamedFile } from "../../../src/core/index.ts";
+import { archiveOf, imageOf, type TarEntry } from "./crafted-image.ts";
+import { withImages } from "./image-fixture.ts";
+
+const through = (symlink: string): readonly TarEntry[] => [
+  { name: "out", symlink },
+  { name: "out/file", content: "evil", mode: 0o4755 },
+  { name: "out/new", content: "evil" },
+];
+
+const attacks: Readonly<Record<string, (directory: string) => readonly TarEntry[]>> = {
+  "an absolute link": through,
+  "a link through /proc": (directory) => through(`/proc/${process.pid}/root${directory}`),
+  "a hard link": (directory) => [
+    { name: "out", symlink: directory },
+    { name: "hard", hardLink: "out/file", mode: 0o4755 },
+  ],
+};
+
+for (const [what, entriesFor] of Object.entries(attacks))
+  test(`an archive cannot modify the host or another image using ${what}`, () =>
+    withImages(async ({ images, root, signal }) => {
+      const Path = join(root, "archive");
+      const load = (content: string, extra: readonly TarEntry[] = []) => {
+        writeFileSync(Path, archiveOf(imageOf([[{ name: "file", content }]]), extra));
+        return images.loadImages({ Path }, signal);
+      };
+      const [trusted] = await load("mine");
+      const host = join(root, "host");
+      mkdirSync(host);
+      writeFileSync(join(host, "file"), "mine", { mode: 0o755 });
+      // Use the store's short symlink to the layer, because its path fits in a tar header.
+      const links = join(root, "images/overlay/l");
+      const layer = join(links, readdirSync(links)[0] ?? "");
+      assert.ok(trusted);
+
+      for (const directory of [host, layer]) {
+        await load("other", entriesFor(directory)).catch((error: unknown) =>
+          assert.ok(isWeftError(error, "IMAGE_UNAVAILABLE")),
+        );
+        const file = join(directory, "file");
+        assert.deepEqual(
+          [readdirSync(directory), readFileSync(file, "utf8"), statSync(file).mode & 0o4000],
+          [["file"], "mine", 0],
+        );
+      }
+    }));
+
+test("loads an archive from an anonymous file", () =>
+  withImages(async ({ images, signal }) => {
+    const image = imageOf([[{ name: "file" }]]);
+    const file = new UnnamedFile("");
+    writeFileSync(file.path, archiveOf(image));
+    const loaded = await images.loadImages({ Path: file.path }, signal).finally(() => file.close());
+    assert.deepEqual(
+      loaded.map(({ Id }) => Id),
+      [image.id],
+    );
+  }));

@@ -1,0 +1,66 @@
+import { once } from "node:events";
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { inNetnsAt } from "../../../src/linux/kernel/index.ts";
+import type { CraftedImage } from "./crafted-image.ts";
+
+/** A loopback registry that serves any image, including ones a real registry would reject. */
+export class FakeRegistry {
+  /** The requested URL paths. */
+  readonly requests: string[] = [];
+  /** Manifests and layers by digest. Tests may modify them. */
+  readonly blobs = new Map<string, Buffer>();
+  /** Set to `NAME:PASSWORD` to require authentication. */
+  credentials: string | undefined;
+  /** The blob digest or manifest tag whose download stalls halfway. */
+  stalled: string | undefined;
+  /** Number of clients waiting on a stalled download. */
+  waiting = 0;
+  readonly #tags = new Map<string, string>();
+  readonly #server = createServer((request, response) => this.#handle(request, response));
+
+  /** Starts a registry, by default in this process's network namespace. */
+  static async start(netns = "/proc/thread-self/ns/net"): Promise<FakeRegistry> {
+    const registry = new FakeRegistry();
+    // Without a host, Node creates the socket synchronously, while still inside the namespace.
+    if (netns.startsWith("/proc/thread-self")) registry.#server.listen(0, "127.0.0.1");
+    else inNetnsAt(netns, () => registry.#server.listen(0));
+    await once(registry.#server, "listening");
+    return registry;
+  }
+
+  get host(): string {
+    return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`; // a TCP address
+  }
+
+  /** Publishes an image under a name such as `app:1` and returns the full reference. */
+  push(name: string, { digest, blobs }: CraftedImage): string {
+    this.#tags.set(name, digest);
+    for (const [key, bytes] of blobs) this.blobs.set(key, bytes);
+    return `${this.host}/${name}`;
+  }
+
+  async close(): Promise<void> {
+    this.#server.closeAllConnections();
+    await once(this.#server.close(), "close");
+  }
+
+  #handle({ url = "", headers }: IncomingMessage, response: ServerResponse): void {
+    this.requests.push(url);
+    const reject = (status: number, code: string, message: string) =>
+      response
+        .writeHead(status, { "www-authenticate": 'Basic realm="test"' })
+        .end(JSON.stringify({ errors: [{ code, message }] }));
+    if (this.credentials !== undefined && headers.authorization !== `Basic ${btoa(this.credentials)}`)
+      return void reject(401, "UNAUTHORIZED", "authentication required");
+    const [, repository, kind, reference = ""] = /^\/v2\/(.+)\/(manifests|blobs)\/(.+)$/.exec(url) ?? [];
+    if (kind === undefined) return void response.end("{}");
+    const bytes = this.blobs.get(this.#tags.get(`${repository}:${reference}`) ?? reference);
+    if (bytes === undefined) return void reject(404, "MANIFEST_UNKNOWN", "manifest unknown");
+    const type = kind === "blobs" ? "application/octet-stream" : JSON.parse(bytes.toString()).mediaType;
+    response.writeHead(200, { "content-type": type, "content-length": bytes.length });
+    if (reference !== this.stalled) return void response.end(bytes);
+    this.waiting++;
+    response.on("close", () => this.waiting--).write(bytes.subarray(0, bytes.length / 2));
+  }
+}

@@ -1,0 +1,55 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { ConfinedProcess } from "../../../src/containers/runtime/index.ts";
+
+function confine(t: TestContext, script: string) {
+  const directory = mkdtempSync(join(tmpdir(), "weft-confined-"));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const at = (name: string) => join(directory, name);
+  for (const name of ["ro", "rw", "hidden"]) mkdirSync(at(name));
+  writeFileSync(at("input"), "");
+  mkdirSync(at("run"));
+  writeFileSync(at("run/stub"), "nameserver");
+  symlinkSync("../run/stub", at("ro/link"));
+  const confinement = {
+    binary: "/bin/sh",
+    args: ["-c", `cd ${directory}; ${script}`],
+    environment: {},
+    readable: [at("ro"), at("ro/link")],
+    writable: [at("rw")],
+    inputFile: at("input"),
+    capabilities: ["DAC_OVERRIDE"],
+  };
+  const confined = new ConfinedProcess(confinement, at("bundle"));
+  confined.runtime.stdin.end();
+  return {
+    confined,
+    at,
+    ended: Promise.all([text(confined.runtime.stdout), once(confined.runtime, "close")]),
+  };
+}
+
+test("a confined process can see and write only the allowed paths", async (t) => {
+  const paths = `rw ro hidden /input / /etc /usr /proc/sys/kernel/core_pattern /proc/${process.pid}/root /sys`;
+  const [output] = await confine(
+    t,
+    `for p in ${paths}; do if [ -w $p ]; then echo write $p; elif [ ! -e $p ]; then echo no $p; fi; done`,
+  ).ended;
+  assert.equal(output, `write rw\nno hidden\nno /proc/${process.pid}/root\nno /sys\n`);
+});
+
+test("killing a process before it has started still stops it and removes its container", async (t) => {
+  const { confined, at, ended } = confine(t, "sleep 1000 & wait");
+  confined.kill();
+  assert.deepEqual(await ended, ["", [137, null]]);
+  assert.deepEqual(readdirSync(at("bundle/state")), []);
+});
+
+test("a readable symlink works even if it points to a hidden directory, as resolv.conf often does", async (t) => {
+  assert.deepEqual(await confine(t, "cat ro/link").ended, ["nameserver", [0, null]]);
+});

@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { execProcess } from "../../../src/containers/runtime/exec-process.ts";
+import { sys } from "../../../src/linux/kernel/index.ts";
+import { makeBusyboxRoot } from "./busybox-root.ts";
+import { shell, withLauncher } from "./launcher-fixture.ts";
+
+test("an image cannot map a numeric user or group to root", () =>
+  withLauncher(async (fixture) => {
+    const rootfs = makeBusyboxRoot(fixture.dir);
+    writeFileSync(join(rootfs, "etc/passwd"), "1000:x:0:0::/:/bin/sh\n01000:x:0:0::/:/bin/sh\n");
+    writeFileSync(join(rootfs, "etc/group"), "1000:x:0:\n01000:x:0:\n");
+    for (const [user, ids] of [
+      ["1000:1000", "1000 1000"],
+      ["01000:01000", "1000 1000"],
+      ["0:0", "0 0"],
+    ] as const)
+      assert.deepEqual(await fixture.shell("echo $(id -u) $(id -G)", { rootfs, user }), [0, ids]);
+
+    // Go trims U+0085 as whitespace, but JavaScript doesn't. A runtime that skips the lookup may still start
+    // the container, so accept either safe outcome.
+    writeFileSync(join(rootfs, "etc/group"), "\u00851000:x:0:\n");
+    const outcome = await fixture
+      .shell("id -G", { rootfs, user: "1000:1000" })
+      .then(([, output]) => output, String);
+    assert.match(outcome, /^1000$|maps a numeric group to group 0/);
+  }));
+
+test("exec does not let the runtime look up the primary group", () => {
+  const user = { uid: 1000, gid: 1000, additionalGids: [1000, 50] };
+  const config = JSON.stringify({ process: { user, env: [], capabilities: { bounding: [] } } });
+  assert.match(
+    JSON.stringify(execProcess(config, process.pid, { command: ["id"] })),
+    /"gid":1000,"additionalGids":\[50\]/,
+  );
+});
+
+test("read-only also covers submounts and /etc/hosts", () =>
+  withLauncher(async (fixture) => {
+    const rootfs = makeBusyboxRoot(fixture.dir);
+    const source = join(fixture.dir, "shared");
+    mkdirSync(join(source, "sub"), { recursive: true });
+    writeFileSync(join(source, "hosts"), "");
+    sys.mount("tmpfs", join(source, "sub"), "tmpfs", 0, null);
+    const sandbox = {
+      ...fixture.sandbox,
+      files: [{ source: join(source, "hosts"), target: "/etc/hosts" as const }],
+    };
+    const command = shell("for file in /h/a /h/sub/a /etc/hosts; do touch $file 2>&- && echo $file; done");
+    for (const readOnly of [true, false]) {
+      const container = await fixture.launcher.run({
+        sandbox,
+        rootfs,
+        command,
+        readOnly,
+        mounts: [{ type: "bind", source, target: "/h", readOnly }],
+      });
+      await container.exited;
+      assert.equal(await fixture.logs(container), readOnly ? "" : "/h/a\n/h/sub/a\n/etc/hosts");
+    }
+    sys.umount(join(source, "sub"), sys.MNT_DETACH);
+  }));

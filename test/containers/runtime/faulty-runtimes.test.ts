@@ -1,0 +1,67 @@
+import assert from "node:assert/strict";
+import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { delimiter, join } from "node:path";
+import { suite, test } from "node:test";
+import { findBinaries, Launcher } from "../../../src/containers/runtime/index.ts";
+import { type Clock, newId, systemClock, systemRandom } from "../../../src/core/index.ts";
+import { until } from "../../e2e/until.ts";
+import { type LauncherFixture, sleeper, withLauncher } from "./launcher-fixture.ts";
+
+/**
+ * Runs `work` with a runc wrapper that runs `script` for the given subcommand. In the script, `"$@"` invokes
+ * the real runtime.
+ */
+async function withRuntime(
+  { dir }: LauncherFixture,
+  command: string,
+  script: string,
+  work: () => Promise<void>,
+): Promise<void> {
+  const { PATH = "" } = process.env;
+  const [binDir, { runtime }] = [join(dir, "bin"), findBinaries()];
+  mkdirSync(binDir);
+  const lines = [
+    "#!/bin/sh",
+    `set -- '${runtime}' "$@"`,
+    `case " $* " in *" ${command} "*) ${script};; esac`,
+  ];
+  writeFileSync(join(binDir, "runc"), `${lines.join("\n")}\nexec "$@"\n`);
+  chmodSync(join(binDir, "runc"), 0o755);
+  process.env.PATH = [binDir, PATH].join(delimiter);
+  try {
+    await work();
+  } finally {
+    process.env.PATH = PATH;
+  }
+}
+
+suite("misbehaving OCI runtimes", () => {
+  test("kills a runtime that takes over a minute to create a container", () =>
+    withLauncher(async (fixture) => {
+      const marker = join(fixture.dir, "began");
+      const clock: Clock = {
+        ...systemClock,
+        sleep: (ms, signal) =>
+          ms === 60_000
+            ? until("the container is being created", () => existsSync(marker))
+            : systemClock.sleep(ms, signal),
+      };
+      await withRuntime(fixture, "create", `touch '${marker}'; exec sleep 1000`, async () => {
+        const launcher = new Launcher({ root: fixture.root, clock });
+        const id = newId(systemRandom);
+        await assert.rejects(launcher.run({ id, sandbox: fixture.sandbox, ...sleeper }), {
+          code: "LAUNCH",
+          message: "the container could not be created within 60 s",
+        });
+        await launcher.close();
+      });
+    }));
+
+  test("waits for the exec if the runtime reports the start early, so that signals are not lost", () =>
+    withLauncher((fixture) =>
+      withRuntime(fixture, "start", '"$@" >/dev/null 2>&1 & exit 0', async () => {
+        const { process } = await fixture.run(sleeper);
+        assert.equal(readFileSync(`/proc/${process.pid}/cmdline`, "utf8"), ["sleep", "1000", ""].join("\0"));
+      }),
+    ));
+});

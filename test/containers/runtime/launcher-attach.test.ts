@@ -1,0 +1,88 @@
+import assert from "node:assert/strict";
+import { statSync } from "node:fs";
+import { stat } from "node:fs/promises";
+import { join } from "node:path";
+import { suite, test } from "node:test";
+import { ContainerStreams } from "../../../src/containers/runtime/index.ts";
+import { systemClock } from "../../../src/core/index.ts";
+import { until } from "../../e2e/until.ts";
+import { shell, withLauncher } from "./launcher-fixture.ts";
+
+/** Collects a container's stdout and stderr. */
+async function outputOf(streams: ContainerStreams): Promise<Readonly<Record<"stdout" | "stderr", string>>> {
+  const output = { stdout: "", stderr: "" };
+  for await (const { stream, text } of streams.output())
+    output[stream] += Buffer.from(text).toString("latin1");
+  return output;
+}
+
+suite("a client attached to a container", () => {
+  test("receives all output if it attaches before the container starts", () =>
+    withLauncher(async (fixture) => {
+      const script = "echo begin; echo trouble >&2; head -c 1000000 /dev/zero | tr '\\0' x; echo end";
+      const container = await fixture.create({ command: shell(script) });
+      const output = outputOf(fixture.launcher.attach(container.id));
+      await container.start();
+      assert.deepEqual(await output, {
+        stdout: `begin\n${"x".repeat(1_000_000)}end\n`,
+        stderr: "trouble\n",
+      });
+      assert.equal(await container.exited, 0);
+    }));
+
+  test("forwards stdin until EOF", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["cat"], input: "attached" });
+      const streams = fixture.launcher.attach(container.id);
+      const output = outputOf(streams);
+      await container.start();
+      const text = "0123456789".repeat(10_000);
+      streams.input.end(text);
+      assert.equal((await output).stdout, text);
+      assert.equal(await container.exited, 0);
+    }));
+
+  test("does not tie up a libuv thread in the daemon while waiting for output", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["cat"], input: "attached" });
+      const socket = join(fixture.launcher.dirOf(container.id), "attach");
+      const clients = Array.from({ length: 5 }, () => new ContainerStreams(socket, systemClock)); // the pool has 4 threads
+      const output = Promise.all(clients.map(outputOf));
+      await stat(socket);
+      await container.start();
+      const text = "0123456789".repeat(10_000);
+      clients[0]?.input.end(text);
+      assert.equal((await output)[0]?.stdout, text);
+    }));
+
+  test("can detach without stopping the container", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({
+        command: shell("read line; echo $line; sleep 1000"),
+        input: "kept",
+      });
+      const streams = fixture.launcher.attach(container.id);
+      const output = outputOf(streams);
+      await container.start();
+      streams.input.write("hello\n");
+      await fixture.waitForLog(container, "hello");
+      streams.leave();
+      assert.equal((await output).stdout, "hello\n");
+      assert.equal(await container.stop({ graceMs: 0 }), 143);
+    }));
+
+  test("cannot keep the container from exiting by not reading its output", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create({ command: ["yes"] });
+      const streams = fixture.launcher.attach(container.id);
+      await container.start();
+      let [size, before] = [0, -1];
+      await until("conmon blocks on the client", () => {
+        [before, size] = [size, statSync(fixture.launcher.logPath(container.id)).size];
+        return size > 0 && size === before;
+      });
+      await container.kill("TERM");
+      assert.equal(await container.exited, 143);
+      await outputOf(streams);
+    }));
+});

@@ -1,0 +1,87 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { suite, test } from "node:test";
+import type { Container, FoundContainer } from "../../../src/containers/runtime/index.ts";
+import { processState } from "../../../src/containers/runtime/process-identity.ts";
+import { until } from "../../e2e/until.ts";
+import { type LauncherFixture, shell, sleeper, withLauncher } from "./launcher-fixture.ts";
+
+/** Kills a container's process directly, bypassing the launcher. */
+async function kill({ process: identity }: Container): Promise<void> {
+  process.kill(identity.pid, "SIGKILL");
+  await until("the process exits", () => processState(identity).state === "gone");
+}
+
+async function killMonitor(fixture: LauncherFixture, { id }: Container): Promise<void> {
+  const pid = readFileSync(join(fixture.launcher.dirOf(id), "conmon.pid"), "utf8");
+  process.kill(Number(pid), "SIGKILL");
+}
+
+function running(found: FoundContainer): Container {
+  return found.state === "running" ? found.container : assert.fail(`the container is ${found.state}`);
+}
+
+suite("recovering containers after a daemon restart", () => {
+  test("finds a running container", () =>
+    withLauncher(async (fixture) => {
+      const { id, process } = await fixture.run(sleeper);
+      const found = running(await (await fixture.reopen()).find(id, process));
+      assert.deepEqual(found.process, process);
+      assert.equal(await found.stop({ graceMs: 0 }), 143);
+    }));
+
+  test("reports the exit code of a container that has exited", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.run(sleeper);
+      const launcher = await fixture.reopen();
+      await kill(container);
+      assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
+    }));
+
+  test("reports the exit code even if weft crashed before recording the start", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create(sleeper);
+      const launcher = await fixture.reopen();
+      await kill(container);
+      assert.deepEqual(await launcher.find(container.id, container.process), { state: "ended", status: 137 });
+    }));
+
+  test("starts a container that was created but not yet started", () =>
+    withLauncher(async (fixture) => {
+      const { id, process } = await fixture.create({ command: shell("echo begun; exit 4") });
+      const found = running(await (await fixture.reopen()).find(id, process));
+      assert.equal(await found.exited, 4);
+      assert.equal(await fixture.logs(found), "begun");
+    }));
+
+  test("reports a created container as never started if it was killed along with conmon", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.create(sleeper);
+      const launcher = await fixture.reopen();
+      await killMonitor(fixture, container);
+      await kill(container);
+      assert.deepEqual(await launcher.find(container.id, container.process), { state: "never started" });
+    }));
+
+  test("detects the exit of a running container whose conmon has died", () =>
+    withLauncher(async (fixture) => {
+      const container = await fixture.run(sleeper);
+      const launcher = await fixture.reopen();
+      await killMonitor(fixture, container);
+      const found = running(await launcher.find(container.id, container.process));
+      await found.kill("KILL");
+      // The process that inherits the zombie may reap it at any moment.
+      assert.ok([137, null].includes(await found.exited));
+    }));
+});
+
+test("removeOthers removes only unknown containers", () =>
+  withLauncher(async (fixture) => {
+    const [known, other] = [await fixture.run(sleeper), await fixture.run(sleeper)];
+    const launcher = await fixture.reopen();
+    await launcher.removeOthers((id) => id === known.id);
+    assert.equal(processState(other.process).state, "gone");
+    assert.ok(fixture.resources().every((trace) => !trace.includes(other.id)));
+    assert.equal(await running(await launcher.find(known.id, known.process)).stop({ graceMs: 0 }), 143);
+  }));

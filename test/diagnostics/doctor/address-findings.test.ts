@@ -1,0 +1,64 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress, parseMac } from "../../../src/core/index.ts";
+import { addressFindings } from "../../../src/diagnostics/doctor/address-findings.ts";
+import { FakeHostFacts } from "../../network/cnm/dry-run/fake-host.ts";
+import { type World, withFakeHost } from "../../network/cnm/world.ts";
+
+/** Returns the findings as `CHECK LEVEL: FOUND`. */
+async function found({ bare, controller }: World): Promise<readonly string[]> {
+  const findings = await addressFindings(bare.facts, controller);
+  for (const { Advice } of findings) assert.notEqual(Advice, "");
+  return findings.map(({ Check, Level, Found }) => `${Check} ${Level}: ${Found}`);
+}
+
+const factsOf = ({ bare: { facts } }: World) => {
+  assert.ok(facts instanceof FakeHostFacts);
+  return facts;
+};
+
+test("reports a network only when its address pool is exhausted", () =>
+  withFakeHost(async (world) => {
+    const { controller } = world;
+    const subnets = [{ subnet: "10.7.0.0/30" }];
+    const network = await controller.createNetwork("bridge", "tiny", { ipam: { subnets } });
+    assert.deepEqual(await found(world), []);
+    await controller.createSandbox("c1", { endpoints: [{ network }] });
+    assert.deepEqual(await found(world), [
+      "addresses of tiny note: no address of 10.7.0.0/30 is free: no further sandbox can join",
+    ]);
+  }));
+
+test("reports exhausted default address pools before a network creation fails", () =>
+  withFakeHost(
+    async (world) => {
+      assert.deepEqual(await found(world), []);
+      await world.controller.createNetwork("bridge", "n1");
+      assert.deepEqual(await found(world), [
+        "addresses of new networks note: no subnet is left for another network",
+      ]);
+      assert.equal(world.controller.networks().length, 1);
+    },
+    { pools: [{ base: "10.7.0.0/24", size: 24 }] },
+  ));
+
+test("reports an address conflict with another machine unless conflict probes are disabled", () =>
+  withFakeHost(async (world) => {
+    const { controller, hand } = world;
+    hand.addUplink("eth0");
+    const ipam = { subnets: [{ subnet: "10.7.0.0/24" }] };
+    const create = (name: string, options = {}) =>
+      controller.createNetwork("macvlan", name, { ipam, options: { parent: "eth0", ...options } });
+    const network = await create("lan");
+    await controller.createSandbox("c1", { endpoints: [{ network, ipv4Address: "10.7.0.9" }] });
+    assert.deepEqual(await found(world), []);
+    factsOf(world).held.set(parseAddress("10.7.0.9"), parseMac("52:54:00:00:00:01"));
+    assert.deepEqual(await found(world), [
+      "addresses of lan problem: 10.7.0.9 also belongs to 52:54:00:00:00:01, another machine on eth0",
+    ]);
+    await controller.sandbox("c1").delete();
+    await network.delete();
+    const silent = await create("silent", { "weft.conflict_probe": "false" });
+    await controller.createSandbox("c2", { endpoints: [{ network: silent, ipv4Address: "10.7.0.9" }] });
+    assert.deepEqual(await found(world), []);
+  }));

@@ -1,0 +1,31 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { floodFindings } from "../../../src/diagnostics/doctor/flood-findings.ts";
+import { droppedFloods, hostLinkName, tunnelName } from "../../../src/network/drivers/index.ts";
+import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
+
+test("reports each container, and the host, whose flooded frames were rate-limited", async () => {
+  const fixture = await ServiceFixture.create(1);
+  for (const name of ["calm", "loud"]) await fixture.run(1, name);
+  const { controller } = fixture.host(1);
+  const network = controller.network("front");
+  const loud = network.endpoints().find(({ name }) => name === "loud") ?? assert.fail();
+  const found = (counts: Readonly<Record<string, number>>) => {
+    const elements = Object.entries(counts).map(([port, packets]) => ({ key: [port], packets }));
+    return floodFindings(
+      { elementsInSet: (member) => (member === droppedFloods ? elements : []) },
+      controller,
+    ).map(({ Level, Check, Found, Advice }) => `${Level}: ${Check}: ${Found}: ${Advice}`);
+  };
+  assert.deepEqual([found({}), found({ "veth-gone": 3 })], [[], []]);
+  const [container, host, ...more] = found({ [hostLinkName(loud.id)]: 7, [tunnelName(network.id)]: 9 });
+  assert.match(
+    container ?? "",
+    /^warning: floods on front: 7 frames of loud did not reach .* within 10 minutes: send at most 1000 frames and 1 MB a second/,
+  );
+  assert.match(
+    host ?? "",
+    /^warning: floods on front: 9 frames of this host did not reach .*: find the program/,
+  );
+  assert.deepEqual(more, []);
+});

@@ -1,0 +1,35 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { shadowedNameFindings } from "../../../src/diagnostics/doctor/name-findings.ts";
+import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
+
+test("reports a container whose name or alias is shadowed by a service on its network", async () => {
+  const fixture = await ServiceFixture.create(1);
+  const { controller } = fixture.host(1);
+  const network = controller.network("front");
+  await fixture.run(1, "DB");
+  await fixture.run(1, "other");
+  await fixture.cluster.during(controller.createSandbox("web"));
+  await fixture.cluster.during(
+    controller.createSandbox("old", { endpoints: [{ network, aliases: ["www"] }] }),
+  );
+  assert.deepEqual(shadowedNameFindings(controller), []);
+
+  await fixture.serve("db");
+  const Networks = [{ Network: "front", Aliases: ["www"] }];
+  await fixture.serve("web", { Container: { Command: { Args: ["serve"] }, Hostname: "web", Networks } });
+  // Engines report a task's hostname as an alias.
+  const task =
+    controller
+      .sandboxes()
+      .flatMap((one) => one.endpoints())
+      .find((one) => one.record().join?.backend) ?? assert.fail();
+  await fixture.cluster.during(task.setAliases(["db"]));
+  assert.deepEqual(
+    shadowedNameFindings(controller).map(({ Check, Found }) => `${Check}: ${Found}`),
+    [
+      "name DB: on network front, it leads to service db and not to container DB",
+      "name www: on network front, it leads to service web and not to container old",
+    ],
+  );
+});

@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { NodePath } from "../../../src/cluster/index.ts";
+import { pathFindings } from "../../../src/diagnostics/doctor/path-findings.ts";
+
+const paths = (found: Readonly<Record<string, number | undefined>>) =>
+  Object.entries(found).map(
+    ([hostname, mtu]) => ({ node: { hostname }, linkMtu: 1500, result: { mtu, checked: 0 } }) as NodePath, // partial stub
+  );
+
+test("reports, by node, paths that drop large packets or whose MTU cannot be probed", () => {
+  const found = pathFindings(paths({ a: 1500, b: 1400, c: undefined, d: 1400, e: 1280, f: undefined }));
+  assert.deepEqual(
+    found.map(({ Check, Level, Found }) => `${Check}: ${Level}: ${Found.split(",")[0]}`),
+    [
+      "path to b, d: warning: packets of more than 1400 bytes are lost",
+      "path to c, f: note: a firewall drops large ICMP echo requests",
+      "path to e: warning: packets of more than 1280 bytes are lost",
+    ],
+  );
+  assert.match(found[0]?.Advice ?? "", /an MTU of 1400/);
+});

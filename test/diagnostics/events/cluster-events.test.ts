@@ -1,0 +1,166 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type Event, type EventQuery, ServiceSpec } from "../../../src/api/index.ts";
+import { clusterEvents, serveEvents } from "../../../src/diagnostics/events/cluster-events.ts";
+import { clusterHistory, EventLog, probeFeature } from "../../../src/diagnostics/index.ts";
+import { probeReportTable, reportProbeFailures } from "../../../src/diagnostics/probes/records.ts";
+import { serviceFeature } from "../../../src/services/index.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { collectAll } from "../../api/fake-service.ts";
+import { MemoryCluster } from "../../cluster/simulation/memory-cluster.ts";
+
+/** Creates a manager and a worker. `historyOf` runs some work and returns the events that follow. */
+async function twoHosts() {
+  const emitted: string[] = [];
+  const add = ({ Type, Action, Actor }: Parameters<EventLog["add"]>[0]) =>
+    void emitted.push(`${Type} ${Action} ${Actor.Name.replace(/\.\w{12}$/, "")}`);
+  const cluster = new MemoryCluster("events", [
+    serviceFeature,
+    probeFeature,
+    clusterHistory(() => "", { add }, { info: () => {} }),
+  ]);
+  const [one, two] = [await cluster.add(), await cluster.add()];
+  const historyOf = async (work: Promise<unknown>, seconds = 10) => {
+    await cluster.during(work);
+    await cluster.time.run(seconds * 1000);
+    return emitted.splice(0);
+  };
+  return { cluster, one, two, historyOf };
+}
+
+test("a manager emits leader, node, key, service and task events", async () => {
+  const { one, two, historyOf } = await twoHosts();
+  const { manager } = one.node;
+  const first = await historyOf(Promise.resolve());
+  assert.deepEqual([first[0], first[1]], ["cluster leader host1", "node join host2"]);
+  assert.deepEqual(await historyOf(Promise.resolve(), 60), []);
+  const services = Services.of(manager);
+  const spec = ServiceSpec.parse({
+    Name: "web",
+    Container: { Command: { Args: ["serve"] } },
+    Constraints: ["node.role==manager"],
+  });
+  const created = await historyOf(services.create(spec));
+  assert.deepEqual([created[0], created.at(-1)], ["service create web", "task running web.1"]);
+  assert.deepEqual(await historyOf(services.remove("web")), ["service remove web", "task shutdown web.1"]);
+  assert.deepEqual(
+    await historyOf(
+      manager.rotation.advanceKeys(() => true, true),
+      60,
+    ),
+    ["cluster keys-rotating keys", "cluster keys-rotated keys"],
+  );
+  const { node } = two.node.records.joined;
+  assert.deepEqual(await historyOf(manager.updateNode(node, { availability: "drain" })), [
+    "node update host2",
+  ]);
+  assert.equal((await historyOf(two.powerOff(), 120)).at(-1), "node down host2");
+  assert.equal((await historyOf(manager.removeNode(node)))[0], "node remove host2");
+});
+
+test("a probe loss emits one event, is shared with the peer, and clears when its reporter is removed", async () => {
+  const { one, two, historyOf } = await twoHosts();
+  await historyOf(Promise.resolve());
+  const peer = one.node.records.joined.node;
+  const report = (...directions: readonly ("out" | "unknown")[]) =>
+    historyOf(
+      two.node.managers.call(
+        reportProbeFailures,
+        directions.map((direction) => ({ peer, channel: "tunnel" as const, direction })),
+      ),
+    );
+  assert.deepEqual(await report("out"), ["node probes-lost host1"]);
+  assert.equal(one.node.records.all(probeReportTable).size, 1);
+  assert.deepEqual(await report("unknown"), []);
+  assert.match((await report()).join(), /^node probes-recovered/);
+  await report("out");
+  await historyOf(one.node.manager.removeNode(two.node.records.joined.node), 70);
+  assert.deepEqual(probeReportTable.list(one.node.manager.store), []);
+});
+
+/** Creates event logs on a manager and a worker, with helpers to add and read events. */
+async function twoLogs() {
+  const { cluster, one, two } = await twoHosts();
+  const { clock } = one.node.manager;
+  const [own, other] = [one, two].map(({ node, name }) => ({
+    ...{ node, clock, random: cluster.random },
+    events: new EventLog(clock, name),
+  }));
+  assert.ok(own && other);
+  serveEvents(other);
+  const happen = async ({ events }: typeof own, names: string, Type: Event["Type"] = "container") => {
+    for (const Name of names.split(","))
+      events.add({ Type, Action: "start", Actor: { Id: "", Name, Attributes: { node: "forged" } } });
+    await cluster.time.run(1000);
+  };
+  const stop = new AbortController();
+  const read = (query: Partial<EventQuery>) =>
+    collectAll(clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal, ...query }));
+  return { cluster, one, two, own, other, happen, read, stop };
+}
+
+const namesOf = (events: readonly Event[]) =>
+  events.map(({ Actor }) => `${Actor.Name} on ${Actor.Attributes.node}`);
+
+test("a manager merges node events by time, streams new ones, and overrides forged node names", async () => {
+  const { cluster, own, other, happen, read, stop } = await twoLogs();
+  await happen(other, "first");
+  await happen(own, "second");
+  await happen(other, "no event of a host", "service");
+  const readers = Promise.all([read({}), read({ filters: { node: ["host2"] } })]);
+  await cluster.time.run(1000);
+  await happen(other, "third");
+  stop.abort();
+  assert.deepEqual((await cluster.during(readers)).map(namesOf), [
+    ["first on host2", "second on host1", "third on host2"],
+    ["first on host2", "third on host2"],
+  ]);
+});
+
+test("resuming from an event ID misses no events from the same millisecond", async () => {
+  const { cluster, own, other, happen, read } = await twoLogs();
+  await Promise.all([happen(own, "a"), happen(other, "b,c")]);
+  const events = await cluster.during(read({ until: "0s" }));
+  assert.equal(events.length, 3);
+  for (const { Id } of events)
+    assert.ok(namesOf(await cluster.during(read({ since: Id, until: "0s" }))).includes("c on host2"), Id);
+});
+
+test("the manager applies filters even if a node ignores them", async () => {
+  const { cluster, other, happen, read } = await twoLogs();
+  const follow = other.events.follow.bind(other.events);
+  other.events.follow = (query, reading) => follow({ ...query, filters: {} }, reading);
+  await happen(other, "a");
+  assert.deepEqual(await cluster.during(read({ until: "0s", filters: { node: ["host1"] } })), []);
+});
+
+test("does not repeat events when a node rejoins", async () => {
+  const { cluster, one, two, other, happen, read, stop } = await twoLogs();
+  const reading = read({});
+  await happen(other, "before");
+  await cluster.during(two.node.leave({ force: false }));
+  const token = one.node.manager.authority.joinToken("worker");
+  await cluster.during(
+    two.node.join({ token, manager: { host: one.address, port: 2377 }, advertise: two.address }),
+  );
+  await happen(other, "after");
+  stop.abort();
+  assert.deepEqual(namesOf(await cluster.during(reading)), ["before on host2", "after on host2"]);
+});
+
+test("a slow reader applies backpressure to the nodes and loses no events", async () => {
+  const { cluster, own, other, happen, stop } = await twoLogs();
+  let batches = 0;
+  cluster.exchanges.subscribe(({ operation, answer }) => {
+    if (operation === "POST /v1/answers" && JSON.stringify(answer).includes("true")) batches++;
+  });
+  const events = clusterEvents(own, { since: "1m", filters: {}, signal: stop.signal })[
+    Symbol.asyncIterator
+  ]();
+  await Promise.all([events.next(), happen(other, "first")]);
+  await happen(other, Array(60).fill("x".repeat(400_000)).join());
+  await cluster.time.run(30_000);
+  assert.ok(batches > 40 && batches < 55, String(batches));
+  for (let count = 0; count < 60; count++) assert.equal((await cluster.during(events.next())).done, false);
+  stop.abort();
+});

@@ -1,0 +1,174 @@
+import assert from "node:assert/strict";
+import { suite, test } from "node:test";
+import type { Event, Filters, NewEvent } from "../../../src/api/index.ts";
+import type { DaemonLog } from "../../../src/core/index.ts";
+import { parseAddress, parseInterfaceAddress, parseMac } from "../../../src/core/index.ts";
+import { EventLog, newRunId, reportControllerEvent } from "../../../src/diagnostics/events/event-log.ts";
+import type { ControllerEvent } from "../../../src/network/cnm/index.ts";
+import { TestClock } from "../../network/cnm/deterministic.ts";
+
+const network = (Name: string, Action = "create") =>
+  ({ Type: "network", Action, Actor: { Id: `id-${Name}`, Name } }) as const;
+
+/** Returns the names of the next `count` events. */
+async function take(events: AsyncIterable<Event>, count: number): Promise<readonly string[]> {
+  const names: string[] = [];
+  if (count === 0) return names;
+  for await (const { Actor } of events) if (names.push(Actor.Name) === count) break;
+  return names;
+}
+
+async function allOf(events: AsyncIterable<Event>): Promise<readonly Event[]> {
+  const all: Event[] = [];
+  for await (const event of events) all.push(event);
+  return all;
+}
+
+const now = (clock: TestClock) => new Date(clock.now()).toISOString();
+const forever = () => new AbortController().signal;
+const query = (fields: { since?: string; until?: string; filters?: Filters; signal?: AbortSignal } = {}) => ({
+  filters: {},
+  signal: forever(),
+  ...fields,
+});
+
+suite("event log", () => {
+  const opened = () => {
+    const clock = new TestClock();
+    return { clock, log: new EventLog(clock, "abc123") };
+  };
+
+  test("yields only new events without `since`", async () => {
+    const { log } = opened();
+    log.add(network("old"));
+    const events = log.follow(query());
+    const names = take(events, 2);
+    log.add(network("a"));
+    log.add(network("b"));
+    assert.deepEqual(await names, ["a", "b"]);
+  });
+
+  test("resumes after an event ID without gaps or duplicates", async () => {
+    const { log, clock } = opened();
+    for (const name of ["a", "b", "c"]) log.add(network(name));
+    const [first] = await allOf(log.follow(query({ since: "0", until: now(clock) })));
+    assert.equal(first?.Id, "abc123.1");
+    assert.deepEqual(await take(log.follow(query({ since: first.Id })), 2), ["b", "c"]);
+  });
+
+  test("yields all events if the ID is from an earlier daemon run", async () => {
+    const { log } = opened();
+    log.add(network("a"));
+    assert.deepEqual(await take(log.follow(query({ since: "ffff00.17" })), 1), ["a"]);
+  });
+
+  test("generates IDs that cannot be mistaken for timestamps", async () => {
+    const draws = [0x11, 0x99, 0xa9];
+    const run = newRunId({ bytes: (length) => new Uint8Array(length).fill(draws.shift() ?? 0) });
+    assert.equal(run, "a9a9a9a9a9a9");
+    const log = new EventLog(new TestClock(), run);
+    for (const name of ["a", "b"]) log.add(network(name));
+    assert.deepEqual(await take(log.follow(query({ since: `${run}.1` })), 1), ["b"]);
+  });
+
+  test("yields the events after a `since` timestamp", async () => {
+    const { log, clock } = opened();
+    log.add(network("a"));
+    const between = new Date(clock.now()).toISOString();
+    log.add(network("b"));
+    assert.deepEqual(await take(log.follow(query({ since: between })), 1), ["b"]);
+  });
+
+  test("ends the stream at `until`, even if no event arrives", async () => {
+    const { log, clock } = opened();
+    log.add(network("a"));
+    const until = new Date(clock.now() + 50).toISOString();
+    const all = allOf(log.follow(query({ since: "0", until })));
+    await new Promise(setImmediate);
+    for (let i = 0; i < 50; i++) clock.now();
+    clock.wakeAll();
+    assert.equal((await all).length, 1);
+  });
+
+  test("ends the stream when the signal is aborted", async () => {
+    const { log } = opened();
+    const reader = new AbortController();
+    const all = allOf(log.follow(query({ signal: reader.signal })));
+    await new Promise(setImmediate);
+    reader.abort();
+    assert.deepEqual(await all, []);
+  });
+
+  test("filters by type, action and actor", async () => {
+    const { log, clock } = opened();
+    log.add(network("a"));
+    log.add(network("a", "destroy"));
+    log.add(network("b", "destroy"));
+    const named = async (filters: Filters) => {
+      const events = await allOf(log.follow(query({ since: "0", filters, until: now(clock) })));
+      return events.map(({ Actor, Action }) => `${Actor.Name} ${Action}`);
+    };
+    assert.deepEqual(await named({ event: ["destroy"], network: ["a"] }), ["a destroy"]);
+    assert.deepEqual(await named({ network: ["id-b"] }), ["b destroy"]);
+    assert.deepEqual(await named({ type: ["container"] }), []);
+    log.add({ Type: "container", Action: "start", Actor: { Id: "1f", Name: "web" } });
+    assert.deepEqual(await named({ type: ["container"] }), ["web start"]);
+    assert.deepEqual(await named({ container: ["web"] }), ["web start"]);
+    assert.throws(
+      () => log.follow(query({ filters: { type: ["bogus"] } })),
+      /one of network, policy, container, host/,
+    );
+    assert.throws(() => log.follow(query({ filters: { colour: ["red"] } })), { code: "INVALID_OPTION" });
+  });
+
+  test("throws EVENTS_LOST if events after the given ID have been evicted", async () => {
+    const { log } = opened();
+    for (let i = 0; i < 40_000; i++) log.add(network(String(i)));
+    const [first] = await take(log.follow(query({ since: "0" })), 1);
+    assert.ok(Number(first) >= 20_000);
+    assert.throws(() => log.follow(query({ since: "abc123.1" })), { code: "EVENTS_LOST" });
+  });
+});
+
+/** Returns the log entries and API events that a controller event produces. */
+function reported(event: ControllerEvent) {
+  const logged: unknown[] = [];
+  const events: NewEvent[] = [];
+  const note = (level: string) => (fields: unknown, message: string) => logged.push([level, message, fields]);
+  // Stub only the log levels that are used.
+  const log = { warn: note("warn"), error: note("error") } as unknown as DaemonLog;
+  reportControllerEvent(event, log, (one) => events.push(one));
+  return { logged, events };
+}
+
+test("logs a warning and emits an event for an address conflict, with the conflicting MAC addresses", () => {
+  const mac = parseMac("52:54:00:12:34:56");
+  const what = "web on lan";
+  const { logged, events } = reported({
+    event: "address-conflict",
+    what,
+    held: ["192.168.57.2", "192.168.57.3"].map((address) => ({ address: parseAddress(address), mac })),
+    taken: [parseInterfaceAddress("192.168.57.4/24")],
+  });
+  const fields = {
+    held: "192.168.57.2 by 52:54:00:12:34:56, 192.168.57.3 by 52:54:00:12:34:56",
+    taken: "192.168.57.4/24",
+  };
+  assert.deepEqual(logged, [
+    ["warn", "address-conflict", { component: "model", what, ...fields, err: undefined }],
+  ]);
+  assert.deepEqual(events, [
+    { Type: "host", Action: "address-conflict", Actor: { Id: "", Name: what, Attributes: fields } },
+  ]);
+});
+
+test("lists at most ten objects in a repair event, and logs a failed repair as an error", () => {
+  const what = Array.from({ length: 12 }, (_, i) => `c${i} on front: link deleted`);
+  const [repaired] = reported({ event: "repaired", by: "nft", what }).events;
+  assert.equal(repaired?.Actor.Name, `${what.slice(0, 10).join("; ")}; 2 more`);
+  assert.deepEqual(repaired.Actor.Attributes, { by: "nft" });
+  const failed = reported({ event: "repair-failed", what: "link eth0", error: new Error("no such device") });
+  assert.equal(failed.events[0]?.Action, "repair-failed");
+  assert.deepEqual(failed.events[0]?.Actor.Attributes, { error: "no such device" });
+  assert.match(JSON.stringify(failed.logged), /^\[\["error","repair-failed"/);
+});

@@ -1,0 +1,86 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { TraceRequest } from "../../src/api/index.ts";
+import { HostExplain, type HostExplainInit } from "../../src/diagnostics/host-explain.ts";
+import { EventLog, type Loss } from "../../src/diagnostics/index.ts";
+import { collectAll } from "../api/fake-service.ts";
+import { MemoryCluster, type MemoryHost } from "../cluster/simulation/memory-cluster.ts";
+
+/** Creates a manager and two workers, each with one doctor finding named after the host. */
+async function threeHosts() {
+  const cluster = new MemoryCluster("explain");
+  const hosts = [await cluster.add(), await cluster.add(), await cluster.add()] as const;
+  const { clock } = hosts[0].node.manager;
+  const losses: Loss[] = [];
+  const explainOn = ({ node, controller, name }: MemoryHost) => {
+    const host = {
+      doctor: async () => [{ Code: "disk", Subject: "", Check: name, Level: "ok", Found: "", Advice: "" }],
+    };
+    const init: unknown = {
+      node,
+      controller,
+      clock,
+      random: cluster.random,
+      host,
+      prober: { losses: () => losses },
+      events: new EventLog(clock, name),
+    };
+    return new HostExplain(init as HostExplainInit, new AbortController().signal); // partial stub
+  };
+  const [manager, worker] = [explainOn(hosts[0]), explainOn(hosts[1]), explainOn(hosts[2])];
+  return { cluster, hosts, manager, worker, losses };
+}
+
+test("cluster-wide doctor reports unresponsive nodes and is available only on managers", async () => {
+  const { cluster, hosts, manager, worker } = await threeHosts();
+  await hosts[2].powerOff();
+  const lists = await cluster.during(manager.clusterDoctor());
+  assert.deepEqual(
+    lists.map(({ Node, Items, Failure }) => [Node, Items.map(({ Check }) => Check), typeof Failure]),
+    [
+      ["host1", ["host1"], "undefined"],
+      ["host2", ["host2"], "undefined"],
+      ["host3", [], "string"],
+    ],
+  );
+  await assert.rejects(worker.clusterDoctor(), { code: "NOT_A_MANAGER" });
+});
+
+test("cluster-wide doctor includes probe losses that are reported during the check", async () => {
+  const { cluster, hosts, manager, losses } = await threeHosts();
+  const lists = manager.clusterDoctor();
+  const [from, to] = [hosts[1].node.questions.own, hosts[2].node.questions.own];
+  losses.push({ from, to, channel: "tunnel", isDirected: true });
+  assert.deepEqual(
+    (await cluster.during(lists)).map(({ Items }) => Items.map(({ Found }) => Found).join("")),
+    ["4789/udp from host2 to host3 is lost", "", ""],
+  );
+});
+
+test("reports a node's events as missing, both before and after the node is marked down", async () => {
+  const { cluster, hosts, manager } = await threeHosts();
+  await hosts[2].powerOff();
+  for (const reason of [/has not answered yet/, /^it is down$/]) {
+    const query = { since: "1h", until: "0s", filters: {}, signal: new AbortController().signal };
+    const [event, ...others] = await cluster.during(collectAll(manager.events(query)));
+    assert.deepEqual([event?.Action, event?.Actor.Name, others], ["events-missing", "host3", []]);
+    assert.match(event?.Actor.Attributes.reason ?? "", reason);
+    await cluster.time.run(120_000);
+  }
+});
+
+test("explains why a trace cannot start", async () => {
+  const { cluster, hosts, manager, worker } = await threeHosts();
+  const traceError = (explain: HostExplain, From: string, To = "db") =>
+    cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));
+  for (const { controller } of hosts.slice(1)) await cluster.during(controller.createSandbox("twin", {}));
+  assert.match(await traceError(manager, "twin"), /name one, as in twin@host2 or twin@host3$/);
+  assert.match(await traceError(manager, "nobody"), /no container, service or node is called nobody/);
+  assert.match(await traceError(worker, "nobody"), /only a manager can start a trace on another node$/);
+  assert.match(await traceError(worker, "host3"), /cannot send a probe on host3: only a manager can ask it$/);
+  for (const all of ["0.0.0.0", "::"])
+    assert.match(await traceError(manager, "host1", all), /listens on all addresses: trace to one of them/);
+  await hosts[2].powerOff();
+  assert.match(await traceError(manager, "nobody"), /has a container nobody, and host3 was not asked: it /);
+  assert.match(await traceError(manager, "host3"), /cannot send a probe on host3: it /);
+});

@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ServiceSpec } from "../../../src/api/index.ts";
+import { clusterMetrics } from "../../../src/diagnostics/metrics/cluster-metrics.ts";
+import { Services } from "../../../src/services/manager/services.ts";
+import { MemoryCluster, type MemoryHost } from "../../cluster/simulation/memory-cluster.ts";
+
+test("every node exports its own metrics, and managers add node and service metrics", async () => {
+  const cluster = new MemoryCluster("metrics");
+  const [one, two, three] = [await cluster.add(), await cluster.add(), await cluster.add()];
+  const [from, to] = [one.node.questions.own, two.node.questions.own];
+  const spec = ServiceSpec.parse({
+    Name: "web",
+    Container: { Command: { Args: ["serve"] } },
+    Replicas: 3,
+    MaxReplicasPerNode: 1,
+  });
+  await three.powerOff();
+  await cluster.time.run(120_000);
+  await cluster.during(Services.of(one.node.manager).create(spec));
+  await cluster.time.run(10_000);
+  const prober = {
+    peers: new Map([[to, { isUp: true, roundTripMs: 2, lost: new Map() }]]),
+    losses: () => [{ from, to, channel: "tunnel", isDirected: true } as const],
+  };
+  const linesOf = ({ node }: MemoryHost) =>
+    clusterMetrics(node, prober)
+      .filter(({ counter, value, name }) => !counter && value !== 0 && !name.startsWith("certificate"))
+      .map(({ name, labels = {}, value }) => [name, ...Object.values(labels), value].join(" "));
+
+  const ofNode = [
+    ...["cluster_connected 1", "gossip_members alive 2", "gossip_members unreachable 1"],
+    ...["probe_losses 1", "probe_lost host1 host2 4789/udp 1", "probe_round_trip_seconds host2 0.002"],
+  ];
+  assert.deepEqual(linesOf(two), ofNode);
+  assert.deepEqual(linesOf(one), [
+    ...ofNode,
+    ...["cluster_quorum 1", "cluster_leader 1", "cluster_nodes ready 2", "cluster_nodes down 1"],
+    ...["service_tasks_desired web 3", "service_tasks_running web 2"],
+  ]);
+  const [expiry] = clusterMetrics(two.node, prober);
+  const days = ((expiry?.value ?? 0) - one.node.manager.clock.now() / 1000) / 86_400;
+  assert.equal(Math.round(days), 90);
+  await cluster.during(two.node.leave({ force: true }));
+  assert.deepEqual(linesOf(two), []);
+});

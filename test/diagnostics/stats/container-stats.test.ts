@@ -1,0 +1,58 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { containerStats } from "../../../src/diagnostics/stats/container-stats.ts";
+import { withNetns } from "../../support/netns-fixture.ts";
+import { sendFrom } from "../../support/packets/index.ts";
+
+test("sums traffic over all interfaces but lo, and reports CPU usage only if there is a process", () =>
+  withNetns(2, async ([sender, receiver]) => {
+    for (const netns of [sender, receiver])
+      netns.exec("sh", "-c", "echo 1 > /proc/sys/net/ipv6/conf/default/disable_ipv6; ip link set lo up");
+    for (const n of [0, 1]) {
+      sender.exec(
+        "ip",
+        "link",
+        "add",
+        `eth${n}`,
+        "arp",
+        "off",
+        "type",
+        "veth",
+        "peer",
+        `eth${n}`,
+        "netns",
+        receiver.path,
+      );
+      receiver.exec("ip", "link", "set", `eth${n}`, "up");
+      sender.exec("sh", "-c", `ip address add 10.0.${n}.1/24 dev eth${n}; ip link set eth${n} up`);
+    }
+    for (const address of ["10.0.0.2", "10.0.1.2", "127.0.0.1"])
+      sendFrom(sender.path, { address, port: 9, sourcePort: 9, hasOptions: false }, Buffer.alloc(58));
+    const sandbox = (id: string, key: string, hostNetns = false) => ({
+      ...{ id, containerId: id, key },
+      info: () => ({ hostNetns }),
+    });
+    const sandboxes = [
+      sandbox("c10", receiver.path),
+      sandbox("c9", sender.path),
+      sandbox("gone", "/not/there"),
+      sandbox("host", sender.path, true),
+    ];
+    const deps: unknown = {
+      controller: { sandboxes: () => sandboxes },
+      registry: new Map([["host", { process: { identity: { pid: process.pid } } }]]),
+      clock: { now: () => 0 },
+    };
+    const stats = await containerStats(deps as Parameters<typeof containerStats>[0]); // partial stub
+    assert.deepEqual(
+      stats.slice(0, 3).map(({ Read: _, ...counters }) => counters),
+      [
+        { Name: "c9", RxBytes: 0, RxPackets: 0, TxBytes: 200, TxPackets: 2 },
+        { Name: "c10", RxBytes: 200, RxPackets: 2, TxBytes: 0, TxPackets: 0 },
+        { Name: "gone" },
+      ],
+    );
+    const { RxBytes, CpuSeconds = 0 } = stats[3] ?? assert.fail();
+    assert.equal(RxBytes, undefined);
+    assert.ok(CpuSeconds > 0 && CpuSeconds < 1e8, String(CpuSeconds));
+  }));

@@ -1,0 +1,54 @@
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { gzipSync } from "node:zlib";
+import type { Trace } from "../../../src/api/index.ts";
+import { clusterTests } from "../../e2e/cluster/test-cluster.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { catalogue, variants, workingPaths } from "./breakages.ts";
+import { summaryOf, TraceLab } from "./trace-lab.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const labTest = clusterTests();
+
+labTest("diagnoses each injected fault correctly", async (fixture) => {
+  const lab = await TraceLab.create(fixture);
+  const isWanted = (name: string) => new RegExp(process.env.WEFT_CAUSES ?? "").test(name);
+  const traces = new Map<string, Trace>();
+  const wrong: string[] = [];
+  for (const { trace: args, steps } of workingPaths.filter(({ trace }) => isWanted(trace))) {
+    const trace = await lab.trace(args);
+    traces.set(args, trace);
+    const found = trace.Hops.map(({ Namespace, Step }) => `${Namespace.replace(/\..*/, "")} ${Step}`).join(
+      ", ",
+    );
+    if (!trace.Reachable || !steps.test(found)) wrong.push(`${args}: ${found}: ${summaryOf(trace)}`);
+  }
+  for (const breakage of [...catalogue, ...variants].filter(({ name }) => isWanted(name))) {
+    const trace = await lab.whileBroken([breakage], () => lab.trace(breakage.trace));
+    traces.set(breakage.name, trace);
+    if (trace.Cause !== breakage.cause || !breakage.expected.test(summaryOf(trace)))
+      wrong.push(`${breakage.name}: ${trace.Cause}: ${summaryOf(trace)}`);
+  }
+  if (process.env.WEFT_RECORD_TRACES !== undefined) record(traces);
+  assert.deepEqual(wrong, []);
+});
+
+/** Records the trace evidence for verdict.test.ts, keeping only drop and NAT rules. */
+function record(traces: ReadonlyMap<string, Trace>): void {
+  const isDeciding = ({ verdict, text }: { verdict: string; text: string }) =>
+    verdict === "drop" || /nat/i.test(text);
+  const lines = [...traces]
+    .filter(([, { Evidence }]) => Evidence !== undefined)
+    .map(([name, { Evidence }]) =>
+      JSON.stringify({ name, evidence: Evidence }, (key, value) =>
+        key === "rules" ? value.filter(isDeciding) : value,
+      ),
+    );
+  writeFileSync(
+    join(repositoryDir(), "test/fixtures/traces.jsonl.gz"),
+    gzipSync(`${lines.join("\n")}\n`, { level: 9 }),
+  );
+}

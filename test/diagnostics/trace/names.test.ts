@@ -1,0 +1,80 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import type { Lookup, TraceTarget } from "../../../src/diagnostics/trace/rpcs.ts";
+import {
+  explainUnresolved,
+  nameHops,
+  type TraceOrigin,
+} from "../../../src/diagnostics/trace/verdict/names.ts";
+
+const web: TraceOrigin = { name: "web", node: "node1", isHost: false, isTask: false };
+const resolver = { queried: ["127.0.0.11"], upstream: ["fd00::53"] };
+const targetOf = (lookup: Partial<Lookup>, networks = ["app"]): TraceTarget => ({
+  ...{ networks, probes: [], hasNoFreePort: false, nodes: [] },
+  lookup: { result: "none", addresses: [], queried: ["10.0.0.53"], ...lookup },
+});
+
+interface Situation {
+  readonly lookup?: Partial<Lookup>;
+  readonly asker?: Partial<TraceOrigin>;
+  /** The networks of the source (`own`) and `db` (`theirs`). `far` is a bridge network on another node. */
+  readonly own?: string[];
+  readonly theirs?: readonly string[];
+}
+
+const situations: readonly (readonly [Situation, RegExp])[] = [
+  [{ lookup: { result: "other family" } }, /^unknown-name: db has no IPv6 address for web/],
+  [{ lookup: { result: "silent", queried: [] } }, /^dead-name-server: .* of web has no name server/],
+  [{ lookup: { result: "silent" } }, /^dead-name-server: web gets no answer .*trace web 10.0.0.53:53\/udp/],
+  [{ lookup: { result: "silent" }, theirs: ["app"] }, /^dead-name-server: web gets no answer/],
+  [{ lookup: { result: "failed" } }, /^dead-name-server: The name server 10.0.0.53 fails .*trace web /],
+  [{ lookup: { result: "silent", ...resolver } }, /^dead-name-server: .*trace node1 \[fd00::53\]:53/],
+  [{ lookup: { result: "failed", upstream: [] } }, /^unknown-name: No container or service is called db/],
+  [{}, /^unknown-name: No container or service is called db/],
+  [{ own: ["none"], lookup: { result: "silent", queried: [] } }, /^no-shared-network: web is on no network/],
+  [{ own: [], asker: { isHost: true }, lookup: { result: "silent" }, theirs: ["app"] }, /and web is a host/],
+  [{ theirs: ["app"] }, /^unknown-name: web shares network app .* does not ask weft's resolver/],
+  [{ theirs: ["app"], lookup: resolver }, /^unknown-name: .* node1 knows no address of db there/],
+  [{ theirs: ["host"] }, /^no-shared-network: .* --network host, .* the address of its node/],
+  [{ theirs: ["none"] }, /^no-shared-network: .* --network none, .* Start it anew/],
+  [{ theirs: ["bridge", "back"] }, /^no-shared-network: .*`weft network connect back web`/],
+  [{ theirs: ["back"], asker: { name: "web.1.1f", isTask: true } }, /service update --network-add back web`/],
+  [{ own: ["bridge"], theirs: ["bridge"] }, /share no network with names. Create a network/],
+  [{ own: ["far"], theirs: ["far"] }, /share no network with names. Create a network/],
+];
+
+for (const [situation, expected] of situations)
+  test(`explains why a name does not resolve: ${JSON.stringify(situation)}`, () => {
+    const { lookup = {}, asker, own, theirs } = situation;
+    const sameName = theirs && {
+      text: "container db on node2",
+      networks: theirs.map((name) => ({ name, isReachable: name !== "far" })),
+    };
+    const { cause, verdict, advice } = explainUnresolved(
+      { ...web, ...asker },
+      "db",
+      targetOf(lookup, own),
+      sameName,
+    );
+    assert.match(`${cause}: ${verdict} ${advice}`, expected);
+  });
+
+test("the first hop shows how the name was resolved", () => {
+  const addresses = [parseAddress("10.0.0.2")];
+  const textOf = (target: TraceTarget) =>
+    nameHops(web, "db", target).map(({ Step, Text }) => `${Step}: ${Text}`);
+  assert.deepEqual(
+    [
+      targetOf({ result: "address", addresses }),
+      targetOf({}),
+      targetOf({ result: "node", addresses }),
+      { ...targetOf({ result: "found", addresses }), service: { name: "db", isVip: true, tasks: 1 } },
+    ].flatMap(textOf),
+    [
+      "lost: db has no address, by 10.0.0.53",
+      "name: db is a node, 10.0.0.2; web itself does not know this name",
+      "name: db is a service, 10.0.0.2, by 10.0.0.53",
+    ],
+  );
+});

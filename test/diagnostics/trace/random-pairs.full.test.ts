@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import { clusterTests, TestContainer } from "../../e2e/cluster/test-cluster.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { seededBelow } from "../../support/seeded-random.ts";
+import { catalogue, type PlaceName, variants } from "./breakages.ts";
+import { summaryOf, TraceLab } from "./trace-lab.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+const labTest = clusterTests();
+const [rounds, pairsPerRound] = [125, 4];
+/** Favor pairs that normally connect, so that the injected faults determine the result. */
+const likelyPairs = ["a b", "b a", "a b", "b a", "c d", "d c", "node1 d", "c switch", "b switch"];
+const places: readonly PlaceName[] = ["a", "b", "c", "d", "e", "f", "g"];
+
+labTest(
+  "the trace verdict matches a real connection for 500 random pairs with random faults",
+  async (fixture) => {
+    const lab = await TraceLab.create(fixture);
+    const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
+    const pick = <T>(items: readonly T[]) => items[below(items.length)] ?? assert.fail();
+    const breakages = [...catalogue, ...variants].filter(
+      (one) =>
+        one.break !== undefined &&
+        one.run === undefined &&
+        one.cause !== "conntrack-full" &&
+        !one.name.includes("VPN"),
+    );
+    const wrong: string[] = [];
+    const causes = new Map<string, number>();
+
+    const compare = async (broken: string) => {
+      const [From, to] = (below(5) === 0 ? [pick(places), pick(places)] : pick(likelyPairs).split(" ")) as [
+        PlaceName,
+        PlaceName,
+      ]; // as listed
+      const [Protocol, family] = [pick(["tcp", "udp"] as const), pick(["ipv4", "ipv4", "ipv6"] as const)];
+      const target = lab.places[to];
+      const To =
+        target instanceof TestContainer ? target.address(family) || target.address("ipv4") : "198.18.0.254";
+      const trace = await lab.nodes[0].client.trace({ From, To, Port: 7777, Protocol });
+      const failure = await (await lab.places[From].agent).unreached(To, Protocol);
+      causes.set(trace.Cause ?? "reachable", (causes.get(trace.Cause ?? "reachable") ?? 0) + 1);
+      if (trace.Reachable !== (failure === undefined))
+        wrong.push(
+          `${From} to ${to} at ${To}/${Protocol}, with ${broken}: ${failure ?? "works"}, but ${summaryOf(trace)}`,
+        );
+    };
+    for (let round = 0; round < rounds; round++) {
+      // Two faults in the same namespace may conflict.
+      const [first, second] = [pick(breakages), pick(breakages)];
+      const isDisjoint = Object.keys(first.break ?? {}).every((place) => !(place in (second.break ?? {})));
+      const chosen = isDisjoint ? [first, second] : [first];
+      const names = chosen.map(({ name }) => name).join(" and ");
+      await lab.whileBroken(chosen, () =>
+        Promise.all(Array.from({ length: pairsPerRound }, () => compare(names))),
+      );
+    }
+    console.log(Object.fromEntries(causes));
+    assert.deepEqual(wrong, []);
+    assert.ok(causes.size > 12, "the faults produced too few distinct causes");
+  },
+);

@@ -1,0 +1,119 @@
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import { evaluateTrace, proxyReached } from "../../../src/diagnostics/trace/verdict/verdict.ts";
+import { idOf } from "../../network/dns/samples.ts";
+import { repositoryDir } from "../../support/fixture-file.ts";
+import { seededBelow } from "../../support/seeded-random.ts";
+import { catalogue, variants, workingPaths } from "./breakages.ts";
+import { recorded, recordingOf } from "./recordings.ts";
+
+test("most failure causes have a recorded probe; the rest never send one", () => {
+  assert.ok(recorded.length >= 70, String(recorded.length));
+});
+
+for (const { name, evidence } of recorded)
+  test(`verdict for a recorded probe: ${name}`, () => {
+    const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = evaluateTrace(evidence, false);
+    const breakage = [...catalogue, ...variants].find((one) => one.name === name);
+    assert.equal(Cause, breakage?.cause);
+    assert.equal(Reachable, breakage === undefined);
+    // `evaluateTrace` does not add the probe count or the name lookup and proxy hops, so ignore those.
+    const says = new RegExp(breakage?.expected.source.replace(/\.\*6 probes.*/, "") ?? "");
+    assert.match(`${Hops.at(-1)?.Namespace}: ${[Verdict, Advice, ...OtherFindings].join(" ")}`, says);
+    const steps = workingPaths
+      .find(({ trace }) => trace === name)
+      ?.steps.source.replace(/^\^(\w+ name|.* proxy), /, "^");
+    assert.match(
+      Hops.map(({ Namespace, Step }) => `${Namespace.replace(/\..*/, "")} ${Step}`).join(", "),
+      new RegExp(steps ?? ""),
+    );
+  });
+
+// Regenerate the golden file with `npm test -- --update trace/verdict` and review the diff.
+test("the output for each recorded probe matches the golden file", () => {
+  const texts = recorded.map(({ name, evidence }) => {
+    const { Reachable, Hops, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
+    const hops = Hops.slice(Reachable ? 0 : -2).map(
+      ({ Namespace, Step, Text }) => `  ${Namespace} ${Step}: ${Text}`,
+    );
+    return [`# ${name}`, ...hops, Verdict, Advice, ...OtherFindings].filter(Boolean).join("\n");
+  });
+  const [file, text] = [join(repositoryDir(), "test/fixtures/verdicts.txt"), `${texts.join("\n\n")}\n`];
+  if (process.env.WEFT_UPDATE_SCENARIOS !== undefined) writeFileSync(file, text);
+  assert.equal(text, readFileSync(file, "utf8"));
+});
+
+test("without the other nodes' reports, the cause is either unchanged or not-seen", () => {
+  for (const { name, evidence } of recorded) {
+    const [own, ...others] = evidence.nodes;
+    const nodes = [
+      own ?? assert.fail(),
+      ...others.map((node) => ({ id: node.id, name: node.name, failure: "it is down" })),
+    ];
+    const [full, partial] = [evaluateTrace(evidence, false), evaluateTrace({ ...evidence, nodes }, false)];
+    assert.ok([full.Cause, "not-seen"].includes(partial.Cause), `${name}: ${partial.Verdict}`);
+  }
+});
+
+test("an unfinished drift check is never treated as having found no drift", () => {
+  for (const { name } of recorded) {
+    const evidence = recordingOf(name);
+    const full = evaluateTrace(evidence, false);
+    for (const { report } of evidence.nodes) delete report?.drift;
+    const { Reachable, Cause, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
+    const output = [Verdict, Advice, ...OtherFindings].join(" ");
+    assert.ok([full.Cause, "not-seen"].includes(Cause), `${name}: ${output}`);
+    if (!Reachable) assert.match(output, /may differ from weft's plan|--repair` on node/, name);
+    assert.doesNotMatch(output, /does not masquerade|it has the option enable_icc/, name);
+  }
+});
+
+test("lost trace events never turn a failure into a success or blame a firewall that dropped nothing", () => {
+  const below = seededBelow(1);
+  for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
+    for (let round = 0; round < 5; round++) {
+      const thinned = JSON.parse(JSON.stringify(evidence), (key, value) =>
+        key === "sightings" ? value.filter(() => below(8) > 0) : value,
+      );
+      const [full, partial] = [evaluateTrace(evidence, false), evaluateTrace(thinned, false)];
+      assert.equal(partial.Reachable, full.Reachable, name);
+      if (partial.Cause === "firewall") assert.equal(full.Cause, "firewall", name);
+    }
+});
+
+test("traces a proxy's backend from the node that reported it, even if it uses another node's name", () => {
+  const evidence = recordingOf("a b:7777");
+  const [source, target] = evidence.nodes;
+  assert.ok(source && target?.report);
+  // The target node claims that the probe terminated at a proxy on its host.
+  const [host, container] = target.report.namespaces;
+  assert.ok(host && container);
+  const namespaces = [
+    { ...container, container: "", traceEvents: [...host.traceEvents, ...container.traceEvents] },
+  ];
+  const report = {
+    ...target.report,
+    namespaces,
+    proxyTarget: { address: parseAddress("127.0.0.1"), port: 22 },
+  };
+  const spoofer = { id: idOf(2), name: source.name, report };
+  assert.equal(proxyReached({ ...evidence, nodes: [{ ...source, id: idOf(1) }, spoofer] })?.node.id, idOf(2));
+});
+
+test("lists drift on node3 when the advice is to repair node30", () => {
+  const evidence = recordingOf("a lost VIP");
+  const [blamed, other] = evidence.nodes;
+  assert.ok(blamed && other?.report);
+  other.report.drift = [{ identity: "link host weft7", drift: "missing" }];
+  const nodes = [
+    { ...blamed, name: "node30" },
+    { ...other, name: "node3" },
+  ];
+  const { Advice, OtherFindings } = evaluateTrace({ ...evidence, nodes }, false);
+  assert.match(Advice, /node30/);
+  assert.equal(OtherFindings.length, 1);
+  assert.match(OtherFindings.join(), /node3\b.*link host weft7/);
+});

@@ -1,8 +1,0 @@
-/** A DNS worker that crashes when asked to flush its cache. */
-import { parentPort } from "node:worker_threads";
-import "../../src/dns/dns-worker.ts";
-import type { ToDnsWorker } from "../../src/dns/worker-messages.ts";
-
-parentPort?.on("message", (messages: readonly ToDnsWorker[]) => {
-  if (messages.some(({ kind }) => kind === "flush-cache")) throw new Error("worker test crash");
-});

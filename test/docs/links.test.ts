@@ -1,0 +1,28 @@
+import assert from "node:assert/strict";
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import path from "node:path";
+import { test } from "node:test";
+import { repositoryDir } from "../support/fixture-file.ts";
+
+const root = repositoryDir();
+const isPage = (file: string) => file.endsWith(".md");
+const docs = readdirSync(path.join(root, "docs"), { recursive: true, encoding: "utf8" })
+  .filter(isPage)
+  .map((page) => path.join("docs", page));
+
+/** Returns a page's link targets as repository-relative paths. */
+function linksOf(page: string): readonly string[] {
+  const links = readFileSync(path.join(root, page), "utf8").matchAll(/\]\((?!https?:)([^)#\s]+)[^)\s]*\)/g);
+  return [...links].map(([, target = ""]) => path.join(path.dirname(page), target));
+}
+
+test("every relative link in the docs points to an existing file", () => {
+  for (const page of [...readdirSync(root).filter(isPage), ...docs])
+    for (const target of linksOf(page)) assert.ok(existsSync(path.join(root, target)), `${page}: ${target}`);
+});
+
+test("the docs index links to every page", () => {
+  const linked = ["docs/README.md", ...linksOf("docs/README.md")];
+  const missing = docs.filter((page) => !linked.includes(page));
+  assert.deepEqual(missing, []);
+});

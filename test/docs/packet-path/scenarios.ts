@@ -1,0 +1,85 @@
+import { until } from "../../e2e/until.ts";
+import { farAddresses, hostAddresses, outsideAddresses } from "../../e2e/uplink.ts";
+import { runProgram } from "../../support/peers/programs.ts";
+import { queryFor } from "./dns-messages.ts";
+import type { PathScenario } from "./scenario.ts";
+import { serverPort, type Topology } from "./topology.ts";
+
+const [web, old, plain] = ["10.1.0.2", "10.2.0.2", "10.4.0.2"];
+/** Host ports published for `web` (dual-stack) and `old` (IPv4 only). */
+const [webPort, oldPort] = [8080, 8081];
+const resolver = ["127.0.0.11", 53] as const;
+
+const inSandbox: Pick<PathScenario, "to" | "ends" | "from"> = {
+  from: "shop",
+  to: [web, serverPort],
+  ends: "answered",
+};
+const fromNeighbour: Pick<PathScenario, "to" | "ends" | "from"> = {
+  from: "neighbour",
+  to: [hostAddresses.ipv4, webPort],
+  ends: "answered",
+};
+
+/** Adds a third-party firewall with the common drop policy on `FORWARD`. */
+async function addFirewall({ host: { netns } }: Topology): Promise<void> {
+  netns.exec("nft", "add table ip filter");
+  netns.exec("nft", "add chain ip filter FORWARD { type filter hook forward priority filter; policy drop; }");
+  await until("weft inserts its accept rule", () =>
+    netns.exec("nft", "list table ip filter").includes("accept"),
+  );
+}
+
+/** Adds a drop rule to the chain reserved for user rules. */
+async function addUserRule({ host: { netns } }: Topology): Promise<void> {
+  await runProgram(netns.path, "nft", [
+    "add",
+    "rule",
+    "inet",
+    "weft",
+    "user",
+    "ip",
+    "saddr",
+    outsideAddresses.ipv4,
+    "drop",
+  ]);
+}
+
+/** Attaches the second neighbor to bridge lan0, with an address and a route on that subnet. */
+async function addUplink({ host: { netns, far } }: Topology): Promise<void> {
+  netns.exec("ip", "link", "add", "up2", "type", "veth", "peer", "name", "wire2", "netns", far.path);
+  far.exec("ip", "address", "add", "10.5.0.9/24", "dev", "wire2");
+  far.exec("ip", "link", "set", "wire2", "up");
+  far.exec("ip", "route", "replace", `${outsideAddresses.ipv4}/32`, "via", "10.5.0.1");
+  netns.exec("ip", "link", "set", "up2", "master", "lan0", "up");
+  await until("weft detects the new bridge port", () =>
+    netns.exec("nft", "list", "tables").includes("bridge weft"),
+  );
+}
+
+/** The scenarios shown in docs/internals/packet-path.md, in execution order. */
+export const scenarios = {
+  "same bridge": { ...inSandbox, bridgeNetfilter: false },
+  "same bridge, br_netfilter": inSandbox,
+  "other network": { from: "shop", to: [old, serverPort], ends: "dropped" },
+  "way out": { from: "shop", to: [outsideAddresses.ipv4, serverPort], ends: "answered" },
+  "published port": fromNeighbour,
+  "published port, IPv6": { ...fromNeighbour, to: [hostAddresses.ipv6, webPort] },
+  "published port, proxy": { ...fromNeighbour, to: [hostAddresses.ipv6, oldPort] },
+  "host, own address": { from: "host", to: [hostAddresses.ipv4, webPort], ends: "answered" },
+  "host, 127.0.0.1": { from: "host", to: ["127.0.0.1", webPort], ends: "answered" },
+  "host, ::1": { from: "host", to: ["::1", webPort], ends: "answered" },
+  "own published port": { from: "web", to: [hostAddresses.ipv4, webPort], ends: "answered" },
+  "published port, other network": { from: "old", to: [hostAddresses.ipv4, webPort], ends: "answered" },
+  "into a subnet": { ...fromNeighbour, to: [web, serverPort], ends: "dropped" },
+  "routed network": { ...fromNeighbour, to: [plain, serverPort] },
+  "internal, way out": { from: "vault", to: [outsideAddresses.ipv4, serverPort], ends: "dropped" },
+  "internal, published port": { from: "vault", to: ["10.3.0.1", webPort], ends: "dropped" },
+  "own name": { from: "shop", to: resolver, message: queryFor("web"), ends: "answered" },
+  "other name": { from: "shop", to: resolver, message: queryFor("www.example.org"), ends: "answered" },
+  foreign: { from: "neighbour", to: [farAddresses.ipv4, serverPort], ends: "dropped" },
+  "from the LAN": { from: "far", to: ["10.5.0.2", serverPort], ends: "answered", before: addUplink },
+  "past the LAN": { from: "far", to: [outsideAddresses.ipv4, serverPort], ends: "dropped" },
+  "other firewall": { ...fromNeighbour, before: addFirewall },
+  "user's rule": { ...fromNeighbour, ends: "dropped", before: addUserRule },
+} as const satisfies Readonly<Record<string, PathScenario>>;

@@ -1,0 +1,24 @@
+import { readFileSync } from "node:fs";
+import path from "node:path";
+import { repositoryDir } from "../../support/fixture-file.ts";
+
+/** Matches a template placeholder such as `<!-- rules -->`. */
+const placeholder = /<!-- (.*?) -->/g;
+
+/** Renders a template from this directory. Throws unless it uses each part exactly once. */
+export function renderTemplate(name: string, parts: ReadonlyMap<string, string>): string {
+  const file = `test/docs/packet-path/${name}`;
+  const used = new Set<string>();
+  const page = readFileSync(path.join(repositoryDir(), file), "utf8").replace(
+    placeholder,
+    (_match, key: string) => {
+      const part = parts.get(key);
+      if (part === undefined || used.has(key)) throw new Error(`${file}: no other ${key}`);
+      used.add(key);
+      return part;
+    },
+  );
+  const missing = [...parts.keys()].filter((key) => !used.has(key));
+  if (missing.length > 0) throw new Error(`${file} has no ${missing.join(", no ")}`);
+  return page;
+}

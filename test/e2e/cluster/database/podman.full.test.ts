@@ -1,0 +1,11 @@
+import { addPodman, podman5Release, startPodmanApi } from "../engines.ts";
+import { clusterTests } from "../test-cluster.ts";
+import { runDatabaseScenario } from "./database-scenario.ts";
+
+clusterTests()("PostgreSQL loses no commits with Podman", async (fixture) => {
+  for (const node of fixture.nodes) {
+    await addPodman(fixture.lab, node, podman5Release);
+    await startPodmanApi(fixture.lab, node);
+  }
+  await runDatabaseScenario(fixture, { afterBoot: (node) => startPodmanApi(fixture.lab, node) });
+});

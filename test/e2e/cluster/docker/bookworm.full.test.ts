@@ -1,0 +1,9 @@
+import { needsKernel } from "../../../support/needs-kernel.ts";
+import { oldestDocker } from "../../../support/peers/docker-releases.ts";
+import { runDockerTests } from "./docker-fixture.ts";
+import { dockerTests } from "./docker-tests.ts";
+import { crashTests } from "./lifecycle-tests.ts";
+
+needsKernel("vxlan", "nftables bridge");
+
+runDockerTests(oldestDocker, { ...dockerTests, ...crashTests });

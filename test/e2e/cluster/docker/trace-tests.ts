@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { type DockerTests, serve, wait } from "./docker-fixture.ts";
+
+/** Tests `weft trace` and `weft stats` against Docker containers. */
+export const traceTests: DockerTests = {
+  "traces traffic to and from Docker containers and through their published ports": async ({
+    sh,
+    createNetwork,
+    nodes,
+  }) => {
+    const [one, two] = nodes;
+    await createNetwork("app", "-d", "overlay", "--ipv6");
+    await sh(
+      `docker run -d --name web --network app -p 8080:80 ${serve}; docker run -d --name client --network app ${wait}`,
+    );
+    await (await two.run("far", "--network", "app")).agent;
+    const verdict = async (args: string) => {
+      const { Reachable, Verdict } = JSON.parse(
+        (await one.weft("trace", "--format", "json", ...args.split(" "))).stdout,
+      );
+      return `${Reachable}: ${Verdict}`;
+    };
+    for (const args of [
+      "client web:80",
+      "far web:80 -6",
+      "client far:7777/udp",
+      "client far:7777 -6",
+      "node2 node1:8080",
+    ])
+      assert.match(await verdict(args), /^true: \S+ reaches (web|far) at /, args);
+    assert.equal(await verdict("far web:81"), "false: web listens on 80, not on 81.");
+    await sh("nsenter -n -t $(docker inspect -f '{{.State.Pid}}' web) iptables -A INPUT -p tcp -j DROP");
+    assert.match(
+      await verdict("node2 node1:8080"),
+      /^false: In web, the rule .* of ip filter INPUT drops the probe/,
+    );
+    assert.match(await one.ok("stats", "web"), /\nweb +[\d.]+% +[\d.]+\w+ /);
+    await sh("docker rm -f web client");
+  },
+};

@@ -1,0 +1,34 @@
+import { execFileSync, spawnSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { z } from "zod";
+import { repositoryDir } from "../../support/fixture-file.ts";
+import { npmEnvironment } from "../../support/npm-environment.ts";
+import { cacheDir, cachedDir } from "../../support/vm/cached-dir.ts";
+
+/** The commit that upgrades are tested from. Update it after each release. */
+const commit = "16060ee96e8376191efe6ca46f4482d11ee281f1";
+
+const Package = z.object({ bin: z.object({ weft: z.string() }) });
+
+/**
+ * Returns the path to the previous version's `weft` binary, which is built once with its own dependencies and
+ * cached. Throws if the commit is missing from git history or the build fails.
+ */
+export function previousVersion(): string {
+  const dir = cachedDir(join(cacheDir(), `weft-${commit}`), (empty) => {
+    const archive = join(empty, "source.tar");
+    const args = ["-C", repositoryDir(), "archive", "--output", archive, commit];
+    const { status, stderr, error } = spawnSync("git", args, { encoding: "utf8" });
+    if (status !== 0)
+      throw new Error(
+        `git cannot read commit ${commit}, the previous version: use a full clone (git fetch --unshallow): ${error?.message ?? stderr.trim()}`,
+      );
+    const options = { cwd: empty, stdio: "pipe", env: npmEnvironment } as const;
+    execFileSync("tar", ["-xf", archive], options);
+    execFileSync("npm", ["ci", "--include=dev", "--prefer-offline", "--no-audit"], options);
+    execFileSync(process.execPath, ["scripts/bundle.mjs"], options);
+  });
+  const { bin } = Package.parse(JSON.parse(readFileSync(join(dir, "package.json"), "utf8")));
+  return join(dir, bin.weft);
+}

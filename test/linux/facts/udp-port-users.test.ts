@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LinuxFacts } from "../../../src/linux/facts/index.ts";
+import { linkGroup } from "../../../src/linux/kernel/index.ts";
+import * as sys from "../../../src/linux/kernel/syscalls.ts";
+import { bindIn } from "../../network/ports/netns-sockets.ts";
+import { needsKernel } from "../../support/needs-kernel.ts";
+import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
+
+needsKernel("vxlan");
+
+const port = 4789;
+
+function usersIn({ path }: TestNetns, udpPort = port): readonly string[] {
+  const facts = new LinuxFacts(path);
+  try {
+    return facts.udpPortUsers(udpPort);
+  } finally {
+    facts.close();
+  }
+}
+
+function addTunnel(netns: TestNetns, name: string, vni: number, ...settings: readonly string[]): void {
+  netns.exec("ip", "link", "add", name, ...settings, "type", "vxlan", "id", `${vni}`, "dstport", `${port}`);
+}
+
+test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =>
+  withNetns(1, ([host]) => {
+    host.exec("ip", "link", "set", "lo", "up");
+    for (const address of ["0.0.0.0", "127.0.0.1", "::", "::1"]) {
+      const fd = bindIn(host, address, port, sys.SOCK_DGRAM);
+      try {
+        assert.match(usersIn(host).join(), new RegExp(`^the program \\S+ \\(pid ${process.pid}, uid 0\\)$`));
+        assert.deepEqual(usersIn(host, port + 1), []);
+      } finally {
+        sys.close(fd);
+      }
+    }
+  }));
+
+test("reports VXLAN links on the port even if they are down, in another namespace or share weft's socket", () =>
+  withNetns(2, ([host, other]) => {
+    addTunnel(host, "ours", 1, "up", "group", `${linkGroup}`);
+    addTunnel(other, "unrelated", 2, "up");
+    host.exec("ip", "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", other.path);
+    assert.deepEqual(usersIn(host), []);
+    addTunnel(host, "theirs", 3);
+    assert.deepEqual(usersIn(host), ["the VXLAN link theirs"]);
+    assert.deepEqual(usersIn(host, port + 1), []);
+    host.exec("ip", "link", "set", "theirs", "netns", other.path, "up");
+    assert.deepEqual(usersIn(host), ["the VXLAN link theirs in another network namespace"]);
+    assert.deepEqual(usersIn(other), ["the VXLAN link unrelated"]);
+  }));

@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { suite, test } from "node:test";
+import type { DeleteFlowsEffect } from "../../../../src/linux/kernel/kernel.ts";
+import { FlowDeletionQueue } from "../../../../src/linux/kernel/native/effects.ts";
+
+const effect = (originalPort: number): DeleteFlowsEffect => ({
+  effect: "delete-flows",
+  netns: "host",
+  family: 4,
+  originalPort,
+});
+
+/** A flow deletion queue whose batches are completed manually by the test. */
+class HeldBatches {
+  readonly started: (readonly DeleteFlowsEffect[])[] = [];
+  readonly #resolvers: ((error?: Error) => void)[] = [];
+  readonly queue = new FlowDeletionQueue((effects) => {
+    this.started.push(effects);
+    return new Promise((resolve, reject) => {
+      this.#resolvers.push((error) =>
+        error === undefined ? resolve(effects.map(() => undefined)) : reject(error),
+      );
+    });
+  });
+
+  end(error?: Error): void {
+    this.#resolvers.shift()?.(error);
+  }
+
+  async untilStarted(count: number): Promise<void> {
+    while (this.started.length < count) await new Promise((resolve) => setTimeout(resolve, 1));
+  }
+}
+
+suite("FlowDeletionQueue", () => {
+  test("coalesces requests made during a batch into the next one, with separate results", async () => {
+    const held = new HeldBatches();
+    const first = held.queue.add([effect(1)]);
+    await held.untilStarted(1);
+    const later = [held.queue.add([effect(2), effect(3)]), held.queue.add([effect(4)])];
+    held.end();
+    assert.deepEqual(await first, [undefined]);
+    await held.untilStarted(2);
+    held.end();
+    assert.deepEqual(await Promise.all(later), [[undefined, undefined], [undefined]]);
+    assert.deepEqual(
+      held.started.map((effects) => effects.map(({ originalPort }) => originalPort)),
+      [[1], [2, 3, 4]],
+    );
+  });
+
+  test("a failed batch rejects only its own requests", async () => {
+    const held = new HeldBatches();
+    const failing = assert.rejects(held.queue.add([effect(1)]), /no socket/);
+    await held.untilStarted(1);
+    const next = held.queue.add([effect(2)]);
+    held.end(new Error("no socket"));
+    await failing;
+    await held.untilStarted(2);
+    held.end();
+    assert.deepEqual(await next, [undefined]);
+  });
+
+  test("an empty request does not start a batch", async () => {
+    const held = new HeldBatches();
+    assert.deepEqual(await held.queue.add([]), []);
+    assert.equal(held.started.length, 0);
+  });
+});

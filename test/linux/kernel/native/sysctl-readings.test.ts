@@ -1,0 +1,98 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { hostNetns, type SysctlObject } from "../../../../src/linux/kernel/index.ts";
+import { readSysctls } from "../../../../src/linux/kernel/native/read.ts";
+import type { NetlinkSession } from "../../../../src/linux/kernel/native/session.ts";
+import type { Link } from "../../../../src/linux/kernel/netlink/rtnetlink/index.ts";
+import { type LinuxHost, onLinux } from "./on-linux.ts";
+
+/** Reads sysctls, using link dumps where possible for `namespaces` and /proc/sys otherwise. */
+async function values(
+  { kernel }: LinuxHost,
+  namespaces: readonly string[],
+  lookUp: readonly SysctlObject[],
+): Promise<Readonly<Record<string, string>>> {
+  const found = await kernel.read({ namespaces, lookUp });
+  return Object.fromEntries(
+    found.flatMap(({ object }) =>
+      object.kind === "sysctl" ? [[`${object.netns} ${object.key}`, object.value]] : [],
+    ),
+  );
+}
+
+test("IPv6 sysctls read from netlink link messages match /proc/sys", async () => {
+  await onLinux(async (linux) => {
+    const { host, kernel, netnsDir } = linux;
+    const box = `${netnsDir}/box`;
+    await kernel.apply([{ op: "create", object: { kind: "netns", netns: box } }]);
+    host.exec("ip", "link", "add", "d.0", "type", "veth", "peer", "name", "small", "mtu", "1000");
+    const rows: readonly (readonly [netns: string, link: string, name: string, value: string])[] = [
+      [hostNetns, "d.0", "disable_ipv6", "1"],
+      [hostNetns, "d.0", "accept_ra", "2"],
+      [hostNetns, "d.0", "autoconf", "0"],
+      [hostNetns, "d.0", "accept_dad", "-1"],
+      [hostNetns, "lo", "accept_ra", "-1"],
+      [hostNetns, "lo", "disable_ipv6", "0"],
+      [box, "lo", "disable_ipv6", "1"],
+      [box, "lo", "autoconf", "1"],
+      [box, "all", "accept_ra", "0"],
+    ];
+    const objects = rows.map(
+      ([netns, link, name, value]): SysctlObject => ({
+        kind: "sysctl",
+        netns,
+        key: `net/ipv6/conf/${link}/${name}`,
+        value,
+      }),
+    );
+    const written = await kernel.apply(objects.map((object) => ({ op: "create", object })));
+    assert.deepEqual(
+      written,
+      objects.map(() => undefined),
+    );
+    const sysctl = (netns: string, key: string): SysctlObject => ({ kind: "sysctl", netns, key, value: "" });
+    const others = [
+      sysctl(box, "net/ipv4/ip_unprivileged_port_start"),
+      sysctl(hostNetns, "net/ipv6/conf/d.0/ra_defrtr_metric"),
+      // A link whose MTU is too small for IPv6, two missing links, and a missing namespace.
+      sysctl(hostNetns, "net/ipv6/conf/small/disable_ipv6"),
+      sysctl(hostNetns, "net/ipv6/conf/none0/disable_ipv6"),
+      sysctl(box, "net/ipv6/conf/d.0/disable_ipv6"),
+      sysctl(`${netnsDir}/gone`, "net/ipv6/conf/lo/disable_ipv6"),
+    ];
+    const lookUp = [...objects, ...others];
+    const viaNetlink = await values(linux, [hostNetns, box], lookUp);
+    assert.deepEqual(viaNetlink, await values(linux, [], lookUp));
+    for (const { netns, key, value } of objects) assert.equal(viaNetlink[`${netns} ${key}`], value, key);
+    assert.equal(viaNetlink[`${box} net/ipv4/ip_unprivileged_port_start`], "1024");
+    assert.equal(viaNetlink[`${hostNetns} net/ipv6/conf/small/disable_ipv6`], undefined);
+    await kernel.apply([{ op: "delete", object: { kind: "netns", netns: box } }]);
+  });
+});
+
+test("reads per-link IPv6 sysctls without entering the namespace", () => {
+  const link = { name: "eth0", ipv6Conf: { disable_ipv6: 1 } } as Link; // readSysctls() uses only these members
+  const reading = { netns: "/run/box", links: [link], hostId: () => undefined };
+  const visits: string[] = [];
+  const session = {
+    within: (netns: string) => {
+      visits.push(netns);
+      return [];
+    },
+  };
+  const sysctl = (netns: string, name: string): SysctlObject => ({
+    kind: "sysctl",
+    netns,
+    key: `net/ipv6/conf/eth0/${name}`,
+    value: "",
+  });
+  const viaNetlink = sysctl("/run/box", "disable_ipv6");
+  const viaProc = [
+    sysctl("/run/box", "accept_ra"),
+    sysctl("/run/other", "disable_ipv6"),
+    sysctl("/run/box", "mtu"),
+  ];
+  const found = readSysctls(session as unknown as NetlinkSession, [viaNetlink, ...viaProc], [reading]); // readSysctls() uses only these methods
+  assert.deepEqual(found, [{ object: { ...viaNetlink, value: "1" }, marked: false }]);
+  assert.deepEqual(visits, ["/run/box", "/run/other"], "enters each namespace once");
+});

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { NETLINK_NETFILTER, nftables } from "../../../../../src/linux/kernel/netlink/index.ts";
+import { withNetns } from "../../../../support/netns-fixture.ts";
+
+/** Each rule as entered and, if different, as shown in a trace. */
+const nftRules = [
+  ["udp dport 4789 drop"],
+  ["tcp dport { 22, 80 } accept"],
+  ["udp sport 53 udp dport 7000-8000 drop"],
+  ['iifname "eth0" ct state new drop'],
+  ['oifname "br-*" drop'],
+  ['drop comment "mine"'],
+  ["ct state established,related accept"],
+  ["ip saddr 10.0.0.0/8 counter drop", "ip saddr 10.0.0.0/8 drop"],
+  ["ip daddr != 10.1.2.3 reject"],
+  ["ip saddr @blocked drop"],
+  ["jump other"],
+] as const;
+
+const iptablesRules = [
+  ["-p udp --dport 4789 -j DROP", "udp dport 4789 drop"],
+  ["-i docker0 ! -o docker0 -j ACCEPT", 'iifname "docker0" oifname != "docker0" accept'],
+  ["-s 10.8.0.0/13 -j DROP", "ip saddr 10.8.0.0/13 drop"],
+] as const;
+
+test("formats nft and iptables rules in nft syntax", () =>
+  withNetns(1, ([host]) => {
+    host.exec(
+      "nft",
+      `table ip mine { set blocked { type ipv4_addr; }; chain other { }; chain one { ${nftRules.map(([rule]) => rule).join("; ")}; }; }`,
+    );
+    for (const [rule] of iptablesRules) host.exec("iptables-nft", "-A", "FORWARD", ...rule.split(" "));
+    const socket = host.netlink(NETLINK_NETFILTER);
+    const textsOf = (table: string, chain: string) => {
+      const name = { family: "ip", table } as const;
+      const elementsOf = (set: string) =>
+        nftables
+          .listSets(socket, name)
+          .filter((one) => one.set === set)
+          .flatMap((one) => nftables.listElements(socket, one, one.type));
+      return nftables.listRules(socket, name, chain).map((rule) => nftables.ruleText(rule, elementsOf));
+    };
+    assert.deepEqual(
+      [...textsOf("mine", "one"), ...textsOf("filter", "FORWARD")],
+      [...nftRules, ...iptablesRules].map((row) => row.at(-1)),
+    );
+  }));

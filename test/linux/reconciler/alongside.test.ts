@@ -1,0 +1,122 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+import { MemoryKernel } from "../../../src/linux/kernel/index.ts";
+import {
+  type HeldHandler,
+  type HeldObject,
+  heldRanks,
+  Reconciler,
+  StoreJournal,
+} from "../../../src/linux/reconciler/index.ts";
+import { element, fileDir, held, netnsDir, table, wanted } from "./objects.ts";
+import { gate, kernelError } from "./reconciler-fixture.ts";
+
+/** Acquires its objects once `held` resolves, and fails if `held` rejects. */
+class SlowHandler implements HeldHandler {
+  readonly concurrent = true;
+  readonly type: string;
+  readonly rank: number;
+  readonly #log: string[];
+  readonly #held: Promise<void>;
+
+  constructor(log: string[], held: Promise<void>, type = "slow", rank: number = heldRanks.listener) {
+    this.#log = log;
+    this.#held = held;
+    this.type = type;
+    this.rank = rank;
+  }
+
+  async acquire({ id }: HeldObject): Promise<void> {
+    this.#log.push(`begin ${id}`);
+    await this.#held;
+    this.#log.push(`acquire ${id}`);
+  }
+
+  async release({ id }: HeldObject): Promise<void> {
+    this.#log.push(`release ${id}`);
+  }
+}
+
+/**
+ * Creates a reconciler that logs its steps. `held` controls when the slow handler finishes acquiring. It
+ * receives a promise that resolves when the nftables element is written.
+ */
+function slowWorld(held: (written: Promise<void>) => Promise<void>) {
+  const log: string[] = [];
+  const kernel = new MemoryKernel();
+  const written = gate();
+  const slow = new SlowHandler(log, held(written.opened));
+  const names = new SlowHandler(log, Promise.resolve(), "name", heldRanks.name);
+  const journal = new StoreJournal(new MemoryStore());
+  const reconciler = new Reconciler({ kernel, journal, held: [slow, names], netnsDir, fileDir });
+  kernel.onOperation = ({ op, object }) => {
+    log.push(`${op} ${object.kind}`);
+    if (object.kind === "nft-element") written.open();
+    return undefined;
+  };
+  return { log, kernel, reconciler, written: written.opened };
+}
+
+const plan = new Map([
+  ["box", wanted(held("ports", { type: "slow" }), table(), element("one"), held("name", { type: "name" }))],
+]);
+
+test("writes rules while a held object is being acquired, and registers names after both", async () => {
+  const acquired = gate();
+  const { log, reconciler, written } = slowWorld(() => acquired.opened);
+  const change = reconciler.change(plan);
+  await written;
+  assert.deepEqual(log, ["begin ports", "create nft-table", "create nft-element"]);
+  acquired.open();
+  await change;
+  assert.deepEqual(log.slice(3), ["acquire ports", "begin name", "acquire name"]);
+});
+
+test("acquires held objects concurrently within a rank and sequentially across ranks", async () => {
+  const acquired = gate();
+  const { log, reconciler } = slowWorld(() => acquired.opened);
+  const things = [held("a", { type: "slow" }), held("b", { type: "slow" }), held("n", { type: "name" })];
+  const change = reconciler.change(new Map([["box", wanted(...things, held("m", { type: "name" }))]]));
+  await new Promise((resolve) => setImmediate(resolve));
+  assert.deepEqual(log, ["begin a", "begin b"]);
+  acquired.open();
+  await change;
+  const rest = ["acquire a", "acquire b", "begin n", "begin m", "acquire n", "acquire m"];
+  assert.deepEqual(log.slice(2), rest);
+});
+
+test("writes no rules if acquiring a held object fails immediately", async () => {
+  const { log, reconciler } = slowWorld(() => Promise.reject(new Error("taken")));
+  await assert.rejects(reconciler.change(plan), /taken/);
+  assert.deepEqual(log, ["begin ports"]);
+});
+
+test("rolls back the rules if a concurrent acquisition fails", async () => {
+  const { log, kernel, reconciler } = slowWorld(async (written) => {
+    await written;
+    throw new Error("no thread");
+  });
+  await assert.rejects(reconciler.change(plan), /no thread/);
+  assert.deepEqual(kernel.all(), []);
+  assert.deepEqual(log, [
+    "begin ports",
+    "create nft-table",
+    "create nft-element",
+    "delete nft-table", // the element disappears with its table
+  ]);
+});
+
+test("releases a held object if the kernel rejects the rules", async () => {
+  const rejected = gate();
+  const { log, kernel, reconciler } = slowWorld(() => rejected.opened);
+  const error = kernelError();
+  kernel.onOperation = ({ op, object }) => {
+    if (op !== "create" || object.kind !== "nft-element") return undefined;
+    rejected.open();
+    return error;
+  };
+  await assert.rejects(reconciler.change(plan), error);
+  assert.deepEqual(log, ["begin ports", "acquire ports", "release ports"]);
+  assert.deepEqual(kernel.all(), []);
+});

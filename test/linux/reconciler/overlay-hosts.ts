@@ -1,0 +1,84 @@
+import { parseAddress, parseInterfaceAddress, parseMac } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+import { hostNetns, type KernelObject, LinuxKernel } from "../../../src/linux/kernel/index.ts";
+import { Reconciler, StoreJournal } from "../../../src/linux/reconciler/index.ts";
+import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
+import { bridge, neighbour, port, up, wanted } from "./objects.ts";
+
+const macOf = (host: number) => parseMac(`02:57:00:00:00:0${host}`);
+
+/** Returns host `own`'s kernel objects for a two-host overlay network. */
+function overlayOn(own: number, underlay: string): readonly KernelObject[] {
+  const vtep = (host: number) => parseAddress(`${underlay}${host}`);
+  const other = 3 - own;
+  const entry = { kind: "fdb", netns: hostNetns, link: "vx0", mac: macOf(other) } as const;
+  const address = (text: string): KernelObject => ({
+    kind: "address",
+    netns: hostNetns,
+    link: "ov0",
+    address: parseInterfaceAddress(text),
+  });
+  return [
+    bridge("ov0", { mac: macOf(own), mtu: 1430 }),
+    bridge("vx0", { spec: { type: "vxlan", vni: 70_000, local: vtep(own), port: 4789 }, mtu: 1430 }),
+    { ...port("vx0", "ov0"), tunnel: true },
+    address(`10.88.0.${own}/24`),
+    address(`fd88::${own}/64`),
+    up("ov0"),
+    up("vx0"),
+    { ...entry, destination: vtep(other) },
+    entry,
+    neighbour("ov0", `10.88.0.${other}`, macOf(other)),
+    neighbour("ov0", `fd88::${other}`, macOf(other)),
+  ];
+}
+
+/** A host on the overlay network, with its reconciler. */
+export interface OverlayHost {
+  readonly host: TestNetns;
+  readonly reconciler: Reconciler;
+}
+
+/** Runs `work` on two hosts joined by an overlay. Their underlay addresses start with `underlay`. */
+export async function onTwoHosts(
+  underlay: string,
+  work: (one: OverlayHost, two: OverlayHost) => Promise<void>,
+): Promise<void> {
+  await withNetns(["one", "two"], async ({ one, two }) => {
+    one.exec("ip", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", two.path);
+    const reconcilers: Reconciler[] = [];
+    try {
+      for (const [i, host] of [one, two].entries()) {
+        const prefix = underlay.includes(":") ? ["64", "nodad"] : ["24"];
+        host.exec(
+          "ip",
+          "address",
+          "add",
+          `${underlay}${i + 1}/${prefix[0]}`,
+          "dev",
+          "eth0",
+          ...prefix.slice(1),
+        );
+        host.exec("ip", "link", "set", "eth0", "up");
+        const kernel = new LinuxKernel(host.path);
+        const reconciler = new Reconciler({ kernel, journal: new StoreJournal(new MemoryStore()), held: [] });
+        reconcilers.push(reconciler);
+        await reconciler.change(new Map([["network", wanted(...overlayOn(i + 1, underlay))]]));
+      }
+      const [first, second] = reconcilers;
+      if (first === undefined || second === undefined) throw new Error("both hosts have a reconciler");
+      await work({ host: one, reconciler: first }, { host: two, reconciler: second });
+    } finally {
+      for (const reconciler of reconcilers) await reconciler.close();
+    }
+  });
+}
+
+/** Pings the second host over IPv4 and IPv6. Throws if there is no reply. */
+export function ping(host: TestNetns): void {
+  for (const [program, address] of [
+    ["ping", "10.88.0.2"],
+    ["ping6", "fd88::2"],
+  ] as const)
+    host.exec("busybox", program, "-c", "1", "-W", "5", address);
+}

@@ -1,0 +1,64 @@
+import { type HeldHandler, type HeldObject, heldRanks } from "../../../src/linux/reconciler/index.ts";
+import { announcementType } from "../../../src/network/drivers/index.ts";
+
+const ranks: Readonly<Record<string, number>> = {
+  "dns-listener": heldRanks.listener,
+  "host-ports": heldRanks.listener,
+  "dns-redirect": heldRanks.view,
+  "engine-file": heldRanks.name,
+  "dns-view": heldRanks.view,
+  "dns-forward": heldRanks.view,
+  "dns-rules": heldRanks.nameFilter,
+  "dns-name": heldRanks.name,
+  [announcementType]: heldRanks.name,
+};
+
+/** Tracks the in-process resources a controller holds, by wrapping or stubbing the real handlers. */
+export class HeldLedger {
+  readonly #held = new Map<string, HeldObject>();
+  /** Called before each acquisition. If it throws, the acquisition fails. */
+  onAcquire: (object: HeldObject) => void = () => {};
+
+  /** The currently held objects. */
+  get all(): readonly HeldObject[] {
+    return [...this.#held.values()];
+  }
+
+  /** Drops all objects, as if the process had died. */
+  forget(): void {
+    this.#held.clear();
+  }
+
+  /** Returns handlers that track held objects and delegate to the matching `real` handler, if any. */
+  handlers(real: readonly HeldHandler[]): readonly HeldHandler[] {
+    return Object.entries(ranks).map(([type, rank]) => {
+      const inner = real.find((handler) => handler.type === type);
+      return this.#handler(type, inner?.rank ?? rank, inner);
+    });
+  }
+
+  #handler(type: string, rank: number, inner: HeldHandler | undefined): HeldHandler {
+    const key = ({ id }: HeldObject) => `${type} ${id}`;
+    const handler: HeldHandler = {
+      type,
+      rank,
+      acquire: async (object) => {
+        this.onAcquire(object);
+        if (this.#held.has(key(object))) throw new Error(`${key(object)} is held already`);
+        await inner?.acquire(object);
+        this.#held.set(key(object), object);
+      },
+      release: async (object) => {
+        if (!this.#held.delete(key(object))) throw new Error(`${key(object)} is not held`);
+        await inner?.release(object);
+      },
+    };
+    if (type === "dns-listener") return handler;
+    const change: NonNullable<HeldHandler["change"]> = async (object, previous) => {
+      this.onAcquire(object);
+      await inner?.change?.(object, previous);
+      this.#held.set(key(object), object);
+    };
+    return { ...handler, change };
+  }
+}

@@ -1,0 +1,110 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../../../src/core/index.ts";
+import { listConnections } from "../../../../src/network/cnm/policies/connections.ts";
+import { untrackedFlows } from "../../../../src/network/cnm/policies/untracked-flows.ts";
+import { startWatch } from "../../../../src/network/cnm/policies/watch.ts";
+import { containerZone } from "../../../../src/network/policy-rules/index.ts";
+import { idOf, RecordFixture } from "./record-fixture.ts";
+
+/** The client uses port 40000 and the server port 80. */
+function socket(address: string, peer: string, isServer: boolean) {
+  const [port, peerPort] = isServer ? [80, 40_000] : [40_000, 80];
+  return { address: parseAddress(address), port, peer: parseAddress(peer), peerPort, isServer };
+}
+
+function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}) {
+  const [source, destination] = [parseAddress(client), parseAddress(dialed)];
+  const original = { protocol: 6, source, sourcePort: 40_000, destination, destinationPort: 80, zone };
+  return {
+    id: 1,
+    status: 0,
+    zone,
+    original,
+    reply: { ...original, source: parseAddress(server), sourcePort: 80 },
+  };
+}
+
+test("derives cross-host, VIP and routing mesh flows from an overlay container's sockets", async () => {
+  const fixture = new RecordFixture();
+  const { facts } = fixture;
+  const network = fixture.network("app", { scope: "global" });
+  const db = "10.1.0.2";
+  fixture.container("db", { app: db });
+  fixture.container("coming", { app: "10.1.0.3" }, { handover: true });
+  const service = { id: idOf("web"), network: network.id, name: "web", aliases: [], ports: [], open: [] };
+  fixture.tables.services.set({ ...service, balance: "client", vips: [parseAddress("10.1.0.100")] });
+  facts.sockets.set("coming", [socket("10.1.0.3", "10.1.0.9", false)]);
+  facts.flows.set("db", [
+    flow(db, "10.1.0.100", { server: "10.1.0.8" }),
+    flow("203.0.113.1", db, { zone: 2 }),
+  ]);
+  const found = async (one: ReturnType<typeof socket>) => {
+    facts.sockets.set("db", [one]);
+    const flows = await untrackedFlows(fixture.context, network);
+    return flows
+      .map(({ original, zone }) =>
+        `${original.source} ${original.destination} ${zone === containerZone ? "" : zone}`.trim(),
+      )
+      .join();
+  };
+  for (const [one, expected] of [
+    [socket(db, "10.1.0.9", false), "10.1.0.2 10.1.0.9"],
+    [socket(db, "10.1.0.9", true), "10.1.0.9 10.1.0.2"],
+    [socket(db, "10.1.0.100", false), "10.1.0.2 10.1.0.8"],
+    [socket(db, "203.0.113.1", true), "203.0.113.1 10.1.0.2 2"],
+    [socket(db, "203.0.113.2", false), ""],
+    [socket(db, "10.1.0.1", false), ""],
+    [socket(db, db, true), ""],
+    [socket("10.1.0.7", "10.1.0.9", false), ""],
+  ] as const)
+    assert.equal(await found(one), expected, JSON.stringify(one));
+});
+
+test("lists sockets instead of stale flows when a network bypasses conntrack", async () => {
+  const fixture = new RecordFixture();
+  const { facts, context } = fixture;
+  fixture.network("app");
+  fixture.network("wire", { driver: "macvlan" });
+  fixture.container("db", { app: "10.1.0.2", wire: "10.2.0.2" });
+  facts.sockets.set("db", [socket("10.1.0.2", "10.1.0.9", false), socket("10.2.0.2", "10.2.0.9", false)]);
+  facts.flows.set("host", [
+    flow("10.1.0.2", "10.1.0.8"),
+    flow("10.1.0.2", "10.1.0.1"),
+    flow("203.0.113.1", "10.1.0.2", { zone: 2 }),
+  ]);
+  const servers = async () => (await listConnections(context)).connections.map(({ server }) => server);
+  assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
+  for (const name of ["iptables", "ip6tables"]) facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
+  assert.deepEqual(await servers(), ["10.1.0.8", "10.1.0.1", "10.1.0.2"]);
+  facts.sysctls.clear();
+  fixture.setPolicy("app");
+  assert.deepEqual(await servers(), ["10.1.0.1", "10.1.0.9"]);
+});
+
+test("adds the denied direction to conntrack first when both ends appear to be the server", async () => {
+  const fixture = new RecordFixture();
+  const network = fixture.network("app");
+  fixture.container("web", { app: "10.1.0.2" });
+  fixture.container("db", { app: "10.1.0.3" });
+  const own = socket("10.1.0.3", "10.1.0.2", true);
+  fixture.facts.sockets
+    .set("web", [{ ...socket("10.1.0.2", "10.1.0.3", false), isServer: true }])
+    .set("db", [own]);
+  const policies = [{ name: "db", network: "app", select: { container: "db" }, ingress: [] }];
+  const servers = async () => {
+    fixture.context.policyState.watchers.clear();
+    await startWatch(fixture.context, network, () => policies);
+    return fixture.effects
+      .splice(0)
+      .flatMap((one) =>
+        one.effect === "replace-flows" ? one.added.map(({ original }) => original.destination) : [],
+      );
+  };
+  assert.deepEqual(await servers(), ["10.1.0.3", "10.1.0.2"]);
+  for (const name of ["iptables", "ip6tables"])
+    fixture.facts.sysctls.set(`net/bridge/bridge-nf-call-${name}`, "1");
+  assert.deepEqual(await servers(), []);
+  fixture.facts.sysctls.clear();
+  assert.deepEqual(await servers(), []);
+});

@@ -1,0 +1,95 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { type IpAddress, newId, parseAddress } from "../../../../src/core/index.ts";
+import { heldPorts, portHandler } from "../../../../src/network/cnm/published-ports/port-holder.ts";
+import {
+  HostPorts,
+  MemoryPortProxies,
+  MemoryPortSockets,
+  type PublishedPort,
+} from "../../../../src/network/ports/index.ts";
+import { hostPortOf } from "../../ports/samples.ts";
+import { seededRandom } from "../deterministic.ts";
+
+/** Parses a published port, such as `0.0.0.0:80/tcp 10.0.0.2:8080`. */
+function forward(text: string): PublishedPort {
+  const [hostPort = "", target = ""] = text.split(" ");
+  const end = target.lastIndexOf(":");
+  const address: IpAddress = parseAddress(target.slice(0, end));
+  return { ...hostPortOf(hostPort), target: address, port: Number(target.slice(end + 1)) };
+}
+
+function setup() {
+  const sockets = new MemoryPortSockets();
+  const proxies = new MemoryPortProxies();
+  const settings = () => ({ range: { first: 1, last: 2 }, reserved: [] });
+  const handler = portHandler(new HostPorts({ sockets, settings }), proxies);
+  const sandbox = newId(seededRandom("ports"));
+  const held = (...texts: readonly string[]) => heldPorts({ holder: sandbox, forwards: texts.map(forward) });
+  /** Lists running proxies as `0.0.0.0:80/tcp 10.0.0.2:8080`, plus any separate IPv4 target. */
+  const served = () =>
+    [...proxies.served.values()].map(({ id, target, targetPort, ipv4Target }) => {
+      const v4 = ipv4Target === undefined ? "" : ` for IPv4 ${ipv4Target.address}:${ipv4Target.port}`;
+      return `${id} ${target}:${targetPort}${v4}`;
+    });
+  return { sockets, handler, held, served };
+}
+
+const v4 = "0.0.0.0:80/tcp 10.0.0.2:8080";
+const v6 = "[::]:80/tcp fd00::2:8080";
+const v6ToV4 = "[::]:80/tcp 10.0.0.2:8080";
+const both = "0.0.0.0:80/tcp fd00::2:8080 for IPv4 10.0.0.2:8080";
+
+/** Published ports in reservation order, and the expected proxies. */
+const rows: readonly (readonly [readonly string[], readonly string[]])[] = [
+  [[v4, v6], [both]],
+  [
+    [v6, v4],
+    ["[::]:80/tcp fd00::2:8080", "0.0.0.0:80/tcp 10.0.0.2:8080"],
+  ],
+  [[v4, v6ToV4], ["0.0.0.0:80/tcp 10.0.0.2:8080"]],
+  [[v6], ["[::]:80/tcp fd00::2:8080"]],
+  [
+    [v4, v6, "127.0.0.1:81/udp 10.0.0.2:53"],
+    [both, "127.0.0.1:81/udp 10.0.0.2:53"],
+  ],
+  [["0.0.0.0:80/sctp 10.0.0.2:80", "[::]:80/sctp fd00::2:80"], []],
+];
+
+test("serves a dual-stack port with one proxy that picks the target by address family", async () => {
+  for (const [forwards, expected] of rows) {
+    const { handler, held, served, sockets } = setup();
+    await handler.acquire(held(...forwards));
+    assert.deepEqual(served(), expected);
+    await handler.release(held(...forwards));
+    assert.deepEqual([served(), sockets.opened], [[], []]);
+  }
+});
+
+test("switches between any two port sets without leaking a proxy or socket", async () => {
+  const plans: readonly (readonly string[])[] = [
+    ...rows.map(([forwards]) => forwards),
+    [v4],
+    [],
+    [v4, "[::]:80/tcp fd00::3:8080"],
+    ["0.0.0.0:80/tcp 10.0.0.3:8080", v6],
+  ];
+  for (const before of plans) {
+    for (const after of plans) {
+      const { handler, held, served, sockets } = setup();
+      await handler.acquire(held(...before));
+      await handler.change?.(held(...after), held(...before));
+      const what = `${before.join()} then ${after.join()}`;
+      assert.deepEqual(sockets.opened, after.map((text) => text.split(" ")[0]).sort(), what);
+      // The socket count may differ, but the targets must match.
+      assert.deepEqual(targets(served()), targets(after.filter((text) => !text.includes("sctp"))), what);
+      await handler.release(held(...after));
+      assert.deepEqual([served(), sockets.opened], [[], []], what);
+    }
+  }
+});
+
+/** Returns the unique proxy targets. */
+function targets(lines: readonly string[]): readonly string[] {
+  return [...new Set(lines.flatMap((line) => line.split(/ for IPv4 | /).slice(1)))].sort();
+}

@@ -1,0 +1,49 @@
+import { type Id, systemRandom } from "../../../../src/core/index.ts";
+import { newCounters } from "../../../../src/network/dns/counters.ts";
+import {
+  defaultForwardLimits,
+  Forwarder,
+  type ForwardLimits,
+} from "../../../../src/network/dns/forward/forwarder.ts";
+import { ManualTimers } from "../manual-timers.ts";
+import { decodeResponse, idOf, queryFor } from "../samples.ts";
+import { ManualSockets, servers } from "./manual-sockets.ts";
+import { toQuery } from "./upstream-samples.ts";
+
+/** The default sandbox ID used by {@link ForwardRig}. */
+export const sandbox = idOf(101);
+
+/** A forwarder with sockets and timers that the test controls. */
+export class ForwardRig {
+  readonly sockets = new ManualSockets();
+  readonly timers = new ManualTimers();
+  readonly counters = newCounters();
+  readonly forwarder: Forwarder;
+
+  /** `addresses` are the upstream servers for {@link sandbox}. */
+  constructor(addresses: readonly string[], limits: Partial<ForwardLimits> = {}) {
+    this.forwarder = new Forwarder({
+      sockets: this.sockets,
+      random: systemRandom,
+      now: this.timers.now,
+      startTimer: this.timers.start,
+      counters: this.counters,
+      limits: { ...defaultForwardLimits, ...limits },
+    });
+    this.forwarder.set(sandbox, { servers: servers(...addresses) });
+  }
+
+  /** Forwards a query from sandbox `who` and returns the raw response. */
+  async raw(query: Uint8Array, transport: "udp" | "tcp" = "udp", who: Id = sandbox) {
+    return this.forwarder.upstreamsOf(who)?.({ query: toQuery(query), transport });
+  }
+
+  /** Forwards a query from sandbox `who` and returns the decoded response. */
+  async ask(
+    query: Uint8Array = queryFor("www.example.org"),
+    transport: "udp" | "tcp" = "udp",
+    who: Id = sandbox,
+  ) {
+    return decodeResponse(await this.raw(query, transport, who));
+  }
+}

@@ -1,0 +1,19 @@
+import type { BridgeFacts } from "../../../src/network/drivers/index.ts";
+import { parentFacts } from "./parent/parent-facts.ts";
+
+/** Host facts for a clean host with forwarding disabled. */
+export const plainHost: BridgeFacts = {
+  linkKind: () => undefined,
+  forwardedBefore: () => false,
+  forwardingLinks: () => [],
+  forcedLinks: () => [],
+  bridgesInUse: () => [],
+  uplinkBridges: () => [],
+  underlayPorts: () => [],
+  smallLinks: () => [],
+  routersOn: () => [],
+  hostSubnets: () => [],
+  linksWithAdvertisedRoute: () => [],
+  ipv6Available: () => true,
+  parents: parentFacts({}),
+};

@@ -1,0 +1,66 @@
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import {
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { test } from "node:test";
+import { repositoryDir } from "../support/fixture-file.ts";
+
+const program = `
+import { Controller, type PublishedPort } from "weft";
+import { WeftClient } from "weft/client";
+
+const ports: readonly PublishedPort[] = [];
+const version: Promise<{ readonly Version: string }> = new WeftClient({ socketPath: "/nowhere" }).version();
+version.catch(() => console.log([Controller, WeftClient].map((one) => typeof one), ports));
+`;
+
+/** Unpacks the npm package into a new project and links its dependencies, mimicking npm install. */
+function install(dir: string): void {
+  const repository = repositoryDir();
+  const options = ["--ignore-scripts", "--silent", "--pack-destination", dir];
+  const archive = execFileSync("npm", ["pack", ...options], { cwd: repository, encoding: "utf8" }).trim();
+  const modules = path.join(dir, "node_modules");
+  mkdirSync(path.join(modules, "weft"), { recursive: true });
+  execFileSync("tar", ["-xf", path.join(dir, archive), "--strip=1", "-C", path.join(modules, "weft")]);
+  const { dependencies, optionalDependencies } = JSON.parse(
+    readFileSync(path.join(modules, "weft/package.json"), "utf8"),
+  );
+  mkdirSync(path.join(modules, "@types"));
+  for (const name of [...Object.keys({ ...dependencies, ...optionalDependencies }), "@types/node"])
+    symlinkSync(path.join(repository, "node_modules", name), path.join(modules, name));
+}
+
+test("the npm package ships the library, type declarations and CLI", () => {
+  const dir = realpathSync(mkdtempSync(path.join(tmpdir(), "weft-npm-")));
+  try {
+    install(dir);
+    writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
+    writeFileSync(path.join(dir, "program.ts"), program);
+    const compile = [
+      "--module",
+      "nodenext",
+      "--target",
+      "es2023",
+      "--types",
+      "node",
+      "--strict",
+      "program.ts",
+    ];
+    const run = (file: string, ...args: readonly string[]) =>
+      execFileSync(process.execPath, [file, ...args], { cwd: dir, encoding: "utf8" });
+    run(path.join(repositoryDir(), "node_modules/typescript/bin/tsc"), ...compile);
+    assert.equal(run("program.js"), "[ 'function', 'function' ] []\n");
+    assert.match(run("node_modules/weft/dist/bundle/main.cjs", "--version"), /^weft version \d/);
+  } finally {
+    rmSync(dir, { recursive: true });
+  }
+});

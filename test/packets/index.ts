@@ -1,8 +1,0 @@
-/** Handcrafted packets, and raw sockets to send and capture them, for simulating an attacker. */
-export * from "./datagram.ts";
-export * from "./ethernet.ts";
-export * from "./internet.ts";
-export * from "./messages.ts";
-export * from "./neighbour-discovery.ts";
-export * from "./raw-host.ts";
-export * from "./raw-link.ts";

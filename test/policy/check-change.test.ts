@@ -1,0 +1,41 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { digestsOf, type Policy } from "../../src/network/policy-rules/index.ts";
+import { checkChange, checkPolicySupport } from "../../src/policy/check-change.ts";
+import type { PolicySurvey } from "../../src/policy/survey.ts";
+
+const db: Policy = { name: "db", network: "app", select: { container: "db" }, ingress: [] };
+const survey: PolicySurvey = {
+  containers: [{ network: "app", name: "db", addresses: [], labels: digestsOf({ container: "db" }) }],
+  obstacles: [{ network: "wire", text: "no policy holds" }],
+  ...{ warnings: [], cut: [], unreachable: [] },
+};
+
+test("validates a policy change only against the networks it affects", () => {
+  const moved = { ...db, network: "other", tests: [{ from: {}, expect: "deny" as const }] };
+  const open = { ...db, name: "open", ingress: [{}] };
+  const warnings = (more: Partial<PolicySurvey>) =>
+    checkChange([db, open], { put: [moved], remove: [] }, { ...survey, ...more }).Warnings;
+  const move = "policy db: network: the policy with this name no longer holds on network app";
+  assert.deepEqual(warnings({}), [
+    move,
+    "policy db: select: no container on network other matches { container: db } now",
+  ]);
+  assert.deepEqual(warnings({ unreachable: [{ Node: "west", Reason: "it is down" }] }), [move]);
+  assert.deepEqual(checkChange([db], { put: [moved], remove: [] }, survey).Changes, [
+    { Name: "db", Action: "updated" },
+  ]);
+  assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
+});
+
+test("rejects a policy for an overlay with the lan option", () => {
+  const put = [{ name: "db", network: "app", select: {} }];
+  const check = (driver: string, lan: string) =>
+    checkPolicySupport(put, [{ name: "app", driver, options: { lan } }]);
+  assert.throws(
+    () => check("overlay", ""),
+    /policy db: network: a network with the option lan takes no policy/,
+  );
+  check("overlay", "false");
+  check("plugin", "");
+});

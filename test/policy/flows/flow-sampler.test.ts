@@ -1,0 +1,89 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parseAddress } from "../../../src/core/index.ts";
+import { listConnections, listDenials } from "../../../src/network/cnm/policies/connections.ts";
+import { recordLookup } from "../../../src/network/cnm/policies/lookups.ts";
+import { FlowSampler, type SamplerDeps } from "../../../src/policy/flows/flow-sampler.ts";
+import { RecordFixture } from "../../network/cnm/policies/record-fixture.ts";
+
+/** Sets up a sampler where `web` is isolated and `db` is open. `sample` returns new reports as text. */
+function setUp(max?: number) {
+  const fixture = new RecordFixture();
+  const { context } = fixture;
+  fixture.network("app");
+  const web = fixture.container("web", { app: "10.1.0.2" });
+  fixture.container("db", { app: "10.1.0.3" });
+  fixture.setPolicy("app", { select: { container: "web" } });
+  const policies = {
+    connections: () => listConnections(context, max),
+    denials: () => listDenials(context),
+    evaluator: () => fixture.judge(),
+  };
+  const deps = { controller: { policies }, clock: context.clock, hostnameOf: () => "east" };
+  const sampler = new FlowSampler(deps as unknown as SamplerDeps, { isAlone: true }); // uses no other deps
+  const sample = async () =>
+    (await sampler.sample()).map((one) =>
+      one.Type === "flow"
+        ? `${Date.parse(one.Time)} ${one.From.Name} ${one.To.Name} ${one.Port ?? "-"}/${one.Protocol} ${one.Count} ${one.Reason}`.trim()
+        : Object.values(one).join(" "),
+    );
+  return { scene: fixture, web, sample };
+}
+
+test("omits connections blocked by policy and IGMP or MLD traffic", async () => {
+  const { scene: fixture, sample } = setUp();
+  const flows = (
+    [
+      ["10.1.0.3", "10.1.0.1", 1],
+      ["10.1.0.3", "203.0.113.1", 47],
+      ["10.1.0.3", "224.0.0.22", 2],
+      ["10.1.0.3", "ff02::16", 58],
+      ["10.1.0.2", "10.1.0.3", 6],
+    ] as const
+  ).map(([client, server, protocol], id) => {
+    const [source, destination] = [parseAddress(client), parseAddress(server)];
+    return {
+      id,
+      status: 0,
+      original: { protocol, source, destination },
+      reply: { protocol, source: destination, destination: source },
+    };
+  });
+  fixture.facts.flows.set("host", flows);
+  assert.deepEqual(await sample(), ["0 db east -/icmp 1", "0 db 203.0.113.1 -/47 1"]);
+});
+
+test("reports new denials since the last sample, and notes if the traffic is now allowed", async () => {
+  const { scene: fixture, web, sample } = setUp();
+  const count = (packets: number) => {
+    fixture.facts.elements.set("refused4", [
+      { key: ["10.1.0.2", "10.1.0.3", "tcp", 80], packets, expiresInMs: 599_000 },
+    ]);
+    fixture.facts.elements.set("lost4", [{ key: ["10.1.0.99"], packets }]);
+  };
+  await recordLookup(fixture.context, { sandbox: web.id, name: "a.org", addresses: undefined, lost: 2 });
+  fixture.now = 5000;
+  assert.deepEqual(await sample(), ["0 web a.org -/dns 1 egress denied by app", "lost east web 2"]);
+  count(3);
+  assert.deepEqual(
+    [await sample(), await sample()],
+    [["4000 web db 80/tcp 3 egress denied by app", "lost east 10.1.0.99 3"], []],
+  );
+  count(1);
+  fixture.setPolicy("app", { select: { container: "nobody" } });
+  assert.deepEqual(await sample(), [
+    "5000 web db 80/tcp 1 it was denied then, and is allowed now",
+    "lost east 10.1.0.99 1",
+  ]);
+});
+
+test("warns once when the host has more connections than the sampling limit", async () => {
+  const { scene: fixture, sample } = setUp(2);
+  const tuple = { protocol: 1, source: parseAddress("203.0.113.1"), destination: parseAddress("192.0.2.1") };
+  const flows = [1, 2, 3].map((id) => ({ id, status: 0, original: tuple, reply: tuple }));
+  fixture.facts.flows.set("host", flows.slice(1));
+  assert.deepEqual(await sample(), []);
+  fixture.facts.flows.set("host", flows);
+  assert.deepEqual(await sample(), ["missing east it has too many connections, so only 2 were read"]);
+  assert.deepEqual(await sample(), []);
+});

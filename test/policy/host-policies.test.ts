@@ -1,0 +1,286 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { StackSpec, type StackSpecInput } from "../../src/api/index.ts";
+import { parseAddress } from "../../src/core/index.ts";
+import type { Policy } from "../../src/network/policy-rules/index.ts";
+import { policyTable } from "../../src/policy/index.ts";
+import { HostServices } from "../../src/services/index.ts";
+import { front } from "../cluster/simulation/service-fixture.ts";
+import { dbPolicy, policyFixture } from "./policy-fixture.ts";
+
+const webIsDenied = { from: { labels: { role: "web" } }, port: 5432, expect: "deny" } as const;
+
+test("apply waits for all reachable nodes to enforce the policy and lists the unreachable ones", async () => {
+  const { scene: fixture, apply, closedOn, address, during } = await policyFixture();
+  const [manager, worker] = [fixture.host(1), fixture.host(2)];
+  assert.deepEqual((await apply([dbPolicy], { DryRun: true })).Changes, [{ Name: "db", Action: "created" }]);
+  assert.deepEqual([closedOn(1), closedOn(2), manager.policies.policies({})], [[], [], []]);
+  assert.deepEqual(await apply([dbPolicy]), {
+    Changes: [{ Name: "db", Action: "created" }],
+    Warnings: [],
+    UnreachableNodes: [],
+    DroppedFlows: [],
+  });
+  assert.deepEqual([closedOn(1), closedOn(2)], [[address("db")], [address("db")]]);
+  assert.deepEqual(worker.policies.policy("db"), {
+    Name: "db",
+    Scope: "swarm",
+    HasNetwork: true,
+    Spec: dbPolicy,
+  });
+  await apply([{ ...dbPolicy, name: "trial", mode: "audit", ingress: [{}] }]);
+  const { Groups, Ports, Warnings } = await during(manager.policies.matrix("front"));
+  assert.deepEqual(
+    [Groups.flatMap(({ Members }) => Members), Ports[0], Ports[3], Warnings],
+    [
+      ["api", "db", "web", "outside"],
+      [["all"], ["5432"], ["all"], ["all"]],
+      [["all"], [], ["all"], null],
+      ["policy trial is only audited, so the matrix leaves it out"],
+    ],
+  );
+  assert.deepEqual(
+    manager.policies.policies({ name: ["trial"] }).map(({ Name }) => Name),
+    ["trial"],
+  );
+  await assert.rejects(apply([dbPolicy], { on: 2 }), { code: "NOT_A_MANAGER" });
+  assert.equal((await apply([dbPolicy])).Changes[0]?.Action, "unchanged");
+
+  await worker.kill();
+  await fixture.pass(20);
+  const { UnreachableNodes } = await during(manager.policies.removePolicies(["db"]));
+  assert.deepEqual([UnreachableNodes.map(({ Node }) => Node), closedOn(2)], [["host2"], [address("db")]]);
+  await during(worker.start());
+  await fixture.pass(5);
+  assert.deepEqual(
+    [closedOn(2), worker.failingJobs(), await during(worker.controller.drift())],
+    [[], [], []],
+  );
+});
+
+test("rejects a change that breaks a policy test, lists every failure and applies nothing", async () => {
+  const { scene: fixture, apply, during } = await policyFixture();
+  const { policies } = fixture.host(1);
+  const closed: Policy = { name: "closed", network: "front", select: {}, ingress: [] };
+  const guard: Policy = {
+    ...closed,
+    name: "guard",
+    select: { container: "api" },
+    tests: [{ ...webIsDenied, to: { container: "db" } }],
+  };
+  await apply([closed, guard]);
+  const open = { ...dbPolicy, ingress: [{}], tests: [webIsDenied] };
+  const failure = "tests.0: the test fails: web would reach db on port 5432";
+  await assert.rejects(apply([open]), {
+    code: "POLICY_REJECTED",
+    details: { problems: [`policy guard: ${failure}`, `policy db: ${failure}`] },
+  });
+  await assert.rejects(during(policies.removePolicies(["closed"])), { message: `policy guard: ${failure}` });
+  await assert.rejects(apply([dbPolicy, dbPolicy]), /policy db: name: two policies have this name/);
+  await assert.rejects(
+    apply([dbPolicy, { ...closed, network: "none-such" }]),
+    /policy closed: network: network none-such not found/,
+  );
+  await assert.rejects(during(policies.removePolicies(["guard", "db"])), { code: "POLICY_NOT_FOUND" });
+  assert.deepEqual(
+    policies.policies({}).map(({ Name }) => Name),
+    ["closed", "guard"],
+  );
+  await during(policies.removePolicies(["closed", "guard"]));
+});
+
+test("rejects an unenforceable policy and warns about networks that remain open", async () => {
+  const { scene: fixture, apply, during, sandboxes } = await policyFixture();
+  const worker = fixture.host(2);
+  await during(sandboxes.db.connect(await during(worker.controller.createNetwork("bridge", "side"))));
+  assert.deepEqual(
+    (await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], { DryRun: true })).Warnings,
+    [
+      "policy db: ingress.0.from.0: no container on network front matches { service: nobody } now",
+      "on host2, db is also on network side, where its ingress is open: give that network a policy too",
+    ],
+  );
+  await during(worker.controller.createNetwork("null", "nothing"));
+  await assert.rejects(
+    apply([{ ...dbPolicy, network: "nothing" }], { on: 2 }),
+    /network: the frames of a network with the driver null pass no rules/,
+  );
+  worker.facts.sysctls.delete("net/bridge/bridge-nf-call-iptables");
+  await assert.rejects(
+    apply([dbPolicy]),
+    /policy db: network: on host2, the kernel has not loaded br_netfilter.*modprobe/,
+  );
+  await during(sandboxes.db.delete());
+  assert.match((await apply([dbPolicy])).Warnings.join(), /no container can join network front there/);
+  await assert.rejects(
+    during(
+      worker.controller.createSandbox("late", {
+        endpoints: [{ network: worker.controller.network("front") }],
+      }),
+    ),
+    { code: "FEATURE_MISSING" },
+  );
+});
+
+test("local policies survive deleting their network and leaving the cluster", async () => {
+  const { scene: fixture, apply, during, run, closedOn, address } = await policyFixture();
+  const worker = fixture.host(2);
+  const side = await during(worker.controller.createNetwork("bridge", "side"));
+  await apply([dbPolicy]);
+  await assert.rejects(
+    apply([{ ...dbPolicy, network: "side" }], { on: 2 }),
+    /the cluster has a policy with this name/,
+  );
+  await apply([{ name: "own", network: "side", select: {}, ingress: [] }], { on: 2 });
+  await during(side.delete());
+  assert.equal(worker.policies.policy("own").HasNetwork, false);
+  await during(worker.node.leave({ force: true }));
+  await during(worker.controller.createNetwork("bridge", "side"));
+  await run(2, "box", "side");
+  assert.deepEqual(
+    [
+      closedOn(2),
+      worker.policies.policies({}).map(({ Name }) => Name),
+      worker.controller.policies.list("global"),
+    ],
+    [[address("box")], ["own"], []],
+  );
+});
+
+test("policy names are unique across scopes, and a policy can move to the cluster with its network", async () => {
+  const { scene: fixture, apply, during } = await policyFixture();
+  const { controller, node, policies } = fixture.host(1);
+  const side = await during(controller.createNetwork("bridge", "side"));
+  const own = { ...dbPolicy, network: "side" };
+  await assert.rejects(apply([own, dbPolicy]), /two policies have this name/);
+  await apply([own]);
+  await assert.rejects(apply([dbPolicy]), /this host has a policy with this name/);
+  await during(side.delete());
+  await during(node.networks.create({ ...front, name: "side" }));
+  assert.match(
+    controller.policies.gaps()[0]?.text ?? "",
+    /^network side is open: policy db is for a former network/,
+  );
+  await during(controller.createNetwork("bridge", "home"));
+  await apply([{ ...own, name: "home", network: "home" }]);
+  await apply([own]);
+  assert.deepEqual(
+    [policies.policies({}).map(({ Scope }) => Scope), controller.policies.gaps()],
+    [["swarm", "local"], []],
+  );
+});
+
+test("lets other nodes reach a task only on its routing mesh target port", async () => {
+  const { scene: fixture, apply } = await policyFixture();
+  await fixture.serve("shop", { Replicas: 2, Ports: [{ Published: 8080, Target: 80, Protocol: "udp" }] });
+  await apply([{ name: "all", network: "front", select: {}, ingress: [] }]);
+  const { kernel, controller } = fixture.host(2);
+  const keysOf = (set: string) =>
+    kernel
+      .all()
+      .flatMap(({ object }) =>
+        object.kind === "nft-element" && object.table === "weft-policy" && object.set === set
+          ? [[object.element.key].flat().map(String)]
+          : [],
+      );
+  const [[[node = ""] = []], [[task = "", ...port] = []]] = [keysOf("nodes4"), keysOf("meshed4")];
+  const verdict = (port: number) =>
+    controller.policies
+      .evaluator()
+      .evaluate({ client: parseAddress(node), server: parseAddress(task), protocol: 17, port }).verdict;
+  assert.deepEqual([port, verdict(80), verdict(81)], [["udp", "80"], "allowed", "denied"]);
+});
+
+test("a dry run lists the open connections that the change would block, without duplicates", async () => {
+  const { scene: fixture, apply, flow } = await policyFixture();
+  await apply([{ ...dbPolicy, ingress: [{ ports: [5432, 80] }] }]);
+  const flows = [
+    flow(1, "web", "db", 5432),
+    flow(2, "web", "db", 5432),
+    flow(3, "api", "db", 5432),
+    flow(4, "web", "db", 80, { tcpState: 7 }),
+    flow(5, "web", "db", 81),
+  ];
+  for (const number of [1, 2]) fixture.host(number).facts.flows.set("host", flows);
+  const { DroppedFlows } = await apply([dbPolicy], { DryRun: true });
+  assert.deepEqual(
+    DroppedFlows.map(({ From, To, Port, Count, Node, Reason }) => [
+      From.Name,
+      To.Name,
+      Port,
+      Count,
+      Node,
+      Reason,
+    ]),
+    [["web", "db", 5432, 2, "host2", "ingress denied by db"]],
+  );
+});
+
+test("enforces a stack's policies before its first task starts and removes them with the stack", async () => {
+  const { scene: fixture, during, closedOn } = await policyFixture();
+  const { node, policies } = fixture.host(1);
+  const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
+  const service = (Name: string, role: string) => ({
+    Name,
+    Container: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },
+  });
+  const own = {
+    ...dbPolicy,
+    name: "shop_db",
+    network: "shop_back",
+    tests: [{ from: { service: "shop_api" }, port: 5432, expect: "allow" as const }],
+  };
+  const deploy = async (more: Partial<StackSpecInput>) => {
+    const stack = {
+      Networks: [{ Name: "shop_back" }],
+      Services: [service("shop_db", "db"), service("shop_api", "api")],
+      ...more,
+    };
+    const changes = await during(services.deployStack("shop", StackSpec.parse(stack)));
+    return changes
+      .filter(({ Kind }) => Kind === "policy")
+      .map(({ Name, Action, Warnings = [] }) => [Name, Action, ...Warnings].join(" "));
+  };
+  await assert.rejects(deploy({ Policies: [{ ...own, ingress: [] }] }), /shop_api would not reach shop_db/);
+  await assert.rejects(
+    deploy({ Policies: [{ ...own, network: "other" }] }),
+    /the cluster has no network other/,
+  );
+  assert.deepEqual(await services.services({}), []);
+  assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db created"]);
+  await fixture.pass(3);
+  assert.equal(new Set([...closedOn(1), ...closedOn(2)]).size, 1);
+  await assert.rejects(
+    deploy({ Services: [service("shop_db", "db"), service("shop_api", "web")], Policies: [own] }),
+    /would not reach/,
+  );
+  await assert.rejects(
+    during(services.deployStack("other", StackSpec.parse({ Services: [], Policies: [own] }))),
+    /is no part of stack other/,
+  );
+  const guard = {
+    name: "guard",
+    network: "shop_back",
+    select: { container: "nobody" },
+    ingress: [],
+    tests: [{ to: { service: "shop_db" }, port: 1, expect: "deny" as const }],
+  };
+  await during(policies.applyPolicies({ Policies: [guard], DryRun: false }));
+  await assert.rejects(
+    during(services.removeStack("shop", new AbortController().signal)),
+    /policy guard: tests.0/,
+  );
+  await during(policies.removePolicies(["guard"]));
+  assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
+  const tasksAtRemoval: number[] = [];
+  const unwatch = policyTable.watch(node.manager.store, () =>
+    tasksAtRemoval.push(fixture.tasks().flat().length),
+  );
+  assert.deepEqual(await deploy({ Prune: true, Services: [service("shop_api", "api")] }), [
+    "shop_db removed",
+  ]);
+  unwatch();
+  assert.deepEqual([tasksAtRemoval, await deploy({ Policies: [own] })], [[1], ["shop_db created"]]);
+  await during(services.removeStack("shop", new AbortController().signal));
+  assert.deepEqual(policies.policies({}), []);
+});

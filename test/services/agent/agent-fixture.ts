@@ -1,0 +1,353 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { Mount, ServiceSpec, type ServiceSpecInput } from "../../../src/api/index.ts";
+import { type ClusterNode, NodeRecords } from "../../../src/cluster/index.ts";
+import { tablesWith } from "../../../src/cluster/manager/tables.ts";
+import { Questions } from "../../../src/cluster/rpc/questions.ts";
+import type { UnusedImage } from "../../../src/containers/images/index.ts";
+import { newId, systemRandom } from "../../../src/core/index.ts";
+import { MemoryStore } from "../../../src/core/store/index.ts";
+import type { ListeningSocket } from "../../../src/linux/kernel/index.ts";
+import type { Endpoint } from "../../../src/network/cnm/index.ts";
+import type { Backend, MeshPort } from "../../../src/network/load-balancer/index.ts";
+import type { Executor, TaskContainer } from "../../../src/services/agent/executor.ts";
+import { localTask } from "../../../src/services/agent/local-tasks.ts";
+import type { TaskAgentInit } from "../../../src/services/agent/task-agent.ts";
+import { serviceFeature, TaskAgent } from "../../../src/services/index.ts";
+import { fetchLogin, fetchSecret, isImageRetained } from "../../../src/services/manager/routes.ts";
+import type { FilledTask } from "../../../src/services/model/placeholders.ts";
+import { TaskReports } from "../../../src/services/model/protocol.ts";
+import {
+  hostPortsOf,
+  mayReturn,
+  taskKey,
+  taskTable,
+  templateTable,
+  virtualIdOf,
+  virtualTable,
+} from "../../../src/services/model/records.ts";
+import { taskSettings } from "../../../src/services/scheduler/task-template.ts";
+import { VirtualTime } from "../../cluster/gossip/networkdb/virtual-time.ts";
+import { DaemonLife } from "../../cluster/simulation/daemon-life.ts";
+import { testJobs } from "../../core/job-fixture.ts";
+
+const [nodeId, managerId, serviceId, networkId] = [
+  newId(systemRandom),
+  newId(systemRandom),
+  newId(systemRandom),
+  newId(systemRandom),
+];
+export const ids = {
+  node: nodeId,
+  manager: managerId,
+  service: serviceId,
+  virtual: virtualIdOf(serviceId, networkId),
+};
+
+/** Task overrides. `spec` and `status` are merged rather than replaced. */
+export type TaskFields = Partial<Omit<FilledTask, "spec" | "status">> & {
+  readonly spec?: Partial<FilledTask["spec"]>;
+  readonly status?: Partial<FilledTask["status"]>;
+};
+
+function withFields(task: FilledTask, { spec, status, ...fields }: TaskFields): FilledTask {
+  return { ...task, ...fields, spec: { ...task.spec, ...spec }, status: { ...task.status, ...status } };
+}
+
+/** Returns a newly assigned task of service `web` on network `front`. */
+export function taskRecord(fields: TaskFields = {}, spec: Partial<ServiceSpecInput> = {}): FilledTask {
+  const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
+  const { container, health, ...settings } = taskSettings(
+    ServiceSpec.parse({ Name: "web", Container, ...spec }),
+  );
+  const ports = hostPortsOf(settings);
+  const task: FilledTask = {
+    id: newId(systemRandom),
+    name: "web.1",
+    service: serviceId,
+    slot: 1,
+    node: nodeId,
+    created: 0,
+    spec: {
+      template: newId(systemRandom),
+      version: 1,
+      serviceVersion: 1,
+      desiredState: "running",
+      notBefore: 0,
+      failures: 0,
+    },
+    status: { state: "assigned", message: "", changed: 0 },
+    container,
+    ports,
+    health,
+  };
+  return withFields(task, fields);
+}
+
+/** A fake container that the test controls. It logs the agent's actions to the fixture. */
+class ScriptedContainer {
+  /** The exit code, or undefined while running. */
+  status: number | null | undefined;
+  healthStatus = 0;
+  isOomKilled = false;
+  isConnected = true;
+  /** Separate from `status` because an engine removes endpoints before it reports the exit. */
+  hasEndpoints = true;
+  backend: Backend | undefined;
+  lines: readonly string[] = [];
+  #exited = new AbortController();
+
+  /** Fails the agent's pending `wait` calls, simulating an engine restart. */
+  interrupt(): void {
+    this.#exited.abort();
+    this.#exited = new AbortController();
+  }
+
+  exit(status: number | null): void {
+    this.status = status;
+    this.#exited.abort();
+  }
+
+  handle(log: (what: string) => void, remove: () => void): TaskContainer {
+    const endpoint = {
+      networkId,
+      record: () => ({
+        state: this.isConnected ? "ready" : "creating",
+        addresses: [{ address: "10.0.0.5/24" }],
+        join: { backend: this.backend },
+      }),
+      setBackend: async (backend: Backend) => {
+        assert.equal(backend.service, ids.virtual);
+        this.backend = backend;
+        log(backend.isStarting ? "peer" : `weight ${backend.weight}`);
+      },
+    };
+    const { lines } = this;
+    return {
+      pid: this.status === undefined ? 4_194_304 : undefined, // an unused PID
+      endpoints: () => (this.hasEndpoints ? [endpoint as unknown as Endpoint] : []), // the agent uses only these members
+      wait: async (signal) => {
+        if (this.status === undefined) await once(this.#exited.signal, "abort", { signal });
+        return this.status === undefined ? assert.fail("the engine exited") : this.status;
+      },
+      wasOomKilled: async () => this.isOomKilled,
+      exec: async () => this.healthStatus,
+      execAttached: () => assert.fail("unexpected attached exec"),
+      async *output() {
+        for (const Text of lines) yield { Time: "", Stream: "stdout", Text };
+      },
+      stop: async () => {
+        log("stop");
+        this.exit(143);
+      },
+      remove: async () => remove(),
+    };
+  }
+}
+
+/** Runs a real agent and node records in virtual time, against a fake manager and executor. */
+export class AgentFixture {
+  readonly time = new VirtualTime();
+  readonly clock = new DaemonLife(this.time).clock;
+  readonly jobs = testJobs(this.clock, [], { bytes: () => Uint8Array.of(0) });
+  readonly records = new NodeRecords(new MemoryStore(), tablesWith([serviceFeature]));
+  /** Lets tests query this node as its local daemon would. */
+  readonly questions = new Questions({
+    ...{ records: this.records, clock: this.clock, random: systemRandom, hostname: () => "" },
+    ...{ manager: () => assert.fail(), managers: () => assert.fail() },
+  });
+  readonly containers = new Map<string, ScriptedContainer>();
+  /** The agent's actions, each prefixed with the time in ms. */
+  readonly #events: string[] = [];
+  /** Errors to inject into subsequent calls. */
+  readonly faults: { start?: unknown; find?: unknown; catchUp?: unknown; manager?: unknown } = {};
+  /** Secret contents by task ID. */
+  readonly secretFiles = new Map<string, readonly string[]>();
+  /** The tasks passed to the executor's `start`. */
+  readonly started: FilledTask[] = [];
+  /** Called for each image pull. */
+  onPull: Executor["pull"] = async () => {};
+  unusedImages: readonly UnusedImage[] = [];
+  /** Whether the fake manager reports images as still needed. */
+  retainsImages = false;
+  /** Called for each new container, so that a test can configure it. */
+  onStart = async (_container: ScriptedContainer) => {};
+  /** The listening sockets reported for every container. */
+  listeners: readonly ListeningSocket[] = [];
+  readonly agent: TaskAgent;
+
+  constructor() {
+    const executor = this.#executor();
+    const manager = { call: (route: unknown, body: unknown) => this.#handleRpc(route, body) };
+    const node = {
+      records: this.records,
+      questions: this.questions,
+      managers: manager as unknown as ClusterNode["managers"], // the agent uses only `call`
+      networks: { catchUp: async () => this.#throw(this.faults.catchUp) },
+    };
+    const start = (task: FilledTask) =>
+      task.container.Command.Image === undefined
+        ? assert.fail("the task has no image")
+        : executor.start(task);
+    this.agent = new TaskAgent({
+      node,
+      executors: {
+        runtime: { ...executor, has: (task) => this.containers.has(task) },
+        engine: { ...executor, tasks: async () => [], unusedImages: async () => [], start, isAdded: true },
+      },
+      secretFiles: this.#secretFiles(),
+      addressesOf: () => [],
+      listenersIn: () => () => this.listeners,
+      clock: this.clock,
+      jobs: this.jobs,
+    });
+  }
+
+  /** Creates a fixture with cluster membership and a service record. Does not start the agent. */
+  static async create({ vips = ["10.0.0.2"], ports = [] as MeshPort[] } = {}): Promise<AgentFixture> {
+    const fixture = new AgentFixture();
+    const credentials = { certificate: "", key: "", ca: "" };
+    await fixture.records.putMember({
+      cluster: nodeId,
+      node: nodeId,
+      credentials,
+      manager: { host: "", port: 0 },
+    });
+    const virtual = {
+      id: ids.virtual,
+      network: networkId,
+      name: "web",
+      aliases: [],
+      vips,
+      balance: "client",
+      ports,
+    };
+    await fixture.put(virtualTable, `${serviceId}/${networkId}`, virtual);
+    return fixture;
+  }
+
+  /** Delivers a record to the node. A null value deletes it. */
+  async put({ keyPrefix }: { readonly keyPrefix: string }, key: string, value: unknown): Promise<void> {
+    await this.records.apply({ Complete: false, Records: { [keyPrefix + key]: value } });
+  }
+
+  /** Delivers a task and its template to the node. Pass null as `fields` to delete both. */
+  async putTask(task: FilledTask, fields: TaskFields | null = {}): Promise<void> {
+    const { container, ports, secrets, health, ...record } = withFields(task, fields ?? {});
+    const template = {
+      id: task.spec.template,
+      service: task.service,
+      container,
+      ports,
+      secrets,
+      health,
+      networks: [],
+      labels: {},
+      constraints: [],
+    };
+    const Records = {
+      [taskTable.keyPrefix + taskKey(task)]: fields && record,
+      [templateTable.keyPrefix + task.spec.template]: fields && template,
+    };
+    await this.records.apply({ Complete: false, Records });
+  }
+
+  /** Adds a container for a task, as if a previous daemon had started it. */
+  addContainer(task: string): ScriptedContainer {
+    const container = new ScriptedContainer();
+    this.containers.set(task, container);
+    return container;
+  }
+
+  /** Advances virtual time and returns the agent's actions since the last call. */
+  async after(ms: number): Promise<readonly string[]> {
+    await this.time.run(ms);
+    return this.#events.splice(0);
+  }
+
+  #log(what: string): void {
+    this.#events.push(`${this.time.monotonic()} ${what}`);
+  }
+
+  #throw(error: unknown): void {
+    if (error !== undefined) throw error;
+  }
+
+  #secretFiles(): TaskAgentInit["secretFiles"] {
+    return {
+      tasks: () => [...this.secretFiles.keys()],
+      write: async (task, files, fetch) => {
+        this.secretFiles.set(
+          task,
+          await Promise.all(files.map(async ({ secret }) => String(await fetch(secret)))),
+        );
+        return files.map(({ target }) => Mount.parse({ Type: "bind", Source: "/memory", Target: target }));
+      },
+      remove: (task) => void this.secretFiles.delete(task),
+    };
+  }
+
+  #executor(): Executor {
+    const remove = (id: string) => {
+      this.#log("remove");
+      this.containers.delete(id);
+    };
+    return {
+      tasks: async () => [...this.containers.keys()],
+      find: async (id) => {
+        this.#throw(this.faults.find);
+        return this.containers.get(id)?.handle(
+          (what) => this.#log(what),
+          () => remove(id),
+        );
+      },
+      volumes: async () => [],
+      usersOf: async () => [],
+      prepareVolume: async () => {},
+      unusedImages: async () => this.unusedImages,
+      pull: (...request) => this.onPull(...request),
+      start: async (task) => {
+        const { id } = task;
+        this.#throw(this.faults.start);
+        this.started.push(task);
+        this.#log("start");
+        await this.onStart(this.addContainer(id));
+      },
+    };
+  }
+
+  /** Handles the agent's RPCs and applies its task reports as a manager would. */
+  async #handleRpc(route: unknown, body: unknown): Promise<unknown> {
+    this.#throw(this.faults.manager);
+    if (route === isImageRetained) return { Retained: this.retainsImages };
+    if (route === fetchSecret) return { Data: btoa("password") };
+    if (route === fetchLogin)
+      return { AuthConfig: { Registry: "example.org", Username: "ann", Password: "secret" } };
+    for (const {
+      Task,
+      State,
+      Message,
+      IsUnreachable,
+      IsUnconfirmed,
+      Listeners,
+      Storage,
+    } of TaskReports.parse(body).Tasks) {
+      this.#log(Message === "" ? State : `${State}${IsUnreachable ? ", unreachable" : ""}: ${Message}`);
+      const task = localTask(this.records, Task);
+      if (task !== undefined)
+        await this.putTask(task, {
+          status: mayReturn(task)
+            ? { presumedEnd: { cause: "node-down", isRefuted: true } }
+            : {
+                state: State,
+                message: Message,
+                isUnreachable: IsUnreachable,
+                listeners: Listeners,
+                storage: Storage ?? task.status.storage,
+                presumedEnd: IsUnconfirmed && { cause: "timeout" },
+              },
+        });
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,52 @@
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { featureNames, probeFeatures } from "../../src/linux/facts/index.ts";
+import { isKernelError } from "../../src/linux/kernel/index.ts";
+import * as sys from "../../src/linux/kernel/syscalls.ts";
+
+/**
+ * Kernel features that a test can require. weft itself doesn't probe for SCTP or NFS, because that would load
+ * their modules on every host.
+ */
+export const needNames = [...featureNames, "SCTP", "NFS", "br_netfilter", "AppArmor"] as const;
+
+export type KernelNeed = (typeof needNames)[number];
+
+export const IPPROTO_SCTP = 132;
+
+/** Returns the required features that this kernel is missing, with their module names. */
+export function unmetNeeds(
+  needs: readonly KernelNeed[],
+): readonly { readonly name: KernelNeed; readonly module: string }[] {
+  const features = probeFeatures(
+    needs.filter(
+      (need) => need !== "SCTP" && need !== "NFS" && need !== "br_netfilter" && need !== "AppArmor",
+    ),
+  );
+  return [
+    ...features.filter(({ available }) => !available),
+    ...(needs.includes("SCTP") && !hasSctp() ? [{ name: "SCTP", module: "sctp" } as const] : []),
+    ...(needs.includes("NFS") && !hasNfs() ? [{ name: "NFS", module: "nfsd" } as const] : []),
+    ...(needs.includes("AppArmor") && !existsSync("/sys/kernel/security/apparmor")
+      ? [{ name: "AppArmor", module: "apparmor" } as const]
+      : []),
+    // Tests never load br_netfilter, because it would affect the machine's existing bridges.
+    ...(needs.includes("br_netfilter") && !existsSync("/proc/sys/net/bridge")
+      ? [{ name: "br_netfilter", module: "br_netfilter" } as const]
+      : []),
+  ];
+}
+
+function hasNfs(): boolean {
+  return spawnSync("modprobe", ["--all", "nfsd", "nfsv4"]).status === 0;
+}
+
+function hasSctp(): boolean {
+  try {
+    sys.close(sys.socket(sys.AF_INET, sys.SOCK_STREAM, IPPROTO_SCTP));
+    return true;
+  } catch (error) {
+    if (isKernelError(error)) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,92 @@
+import { spawnSync } from "node:child_process";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import path from "node:path";
+import { cacheDir, cachedDir } from "../vm/cached-dir.ts";
+import { findProgram } from "./programs.ts";
+
+const keyring = "/usr/share/keyrings/debian-archive-keyring.gpg";
+
+/**
+ * Unpacks packages from another Debian release, such as `trixie`, without their dependencies, and returns the
+ * directory. The directory is cached; delete it to pick up newer versions. Throws if the download fails.
+ */
+export function debianDir(suite: string, ...packages: readonly string[]): string {
+  return cachedDir(path.join(cacheDir(), [suite, ...packages].join("+")), (empty) => {
+    const { work, options } = aptFor(suite, empty);
+    run(work, "apt-get", ...options, "download", "-q", ...packages);
+    for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
+      run(work, "dpkg-deb", "--extract", file, empty);
+    rmSync(work, { recursive: true });
+  });
+}
+
+/** Dependencies that are skipped unless requested explicitly. They add hundreds of megabytes. */
+const skipped = /^(libllvm|libz3|perl|libperl|locales|libc-l10n|dpkg|debconf|iproute2|ucf)/;
+
+/**
+ * Returns a cached directory with one tarball, named after the package, for each given Debian 12 package and
+ * its dependencies. Runs no maintainer scripts. Throws if the download fails.
+ */
+export function debianArchives(...packages: readonly string[]): string {
+  return cachedDir(path.join(cacheDir(), ["archives", ...packages].join("+")), (empty) => {
+    const { work, options } = aptFor("bookworm", empty);
+    const plan = run(
+      work,
+      "apt-get",
+      ...options,
+      "install",
+      "--simulate",
+      "--no-install-recommends",
+      ...packages,
+    );
+    const names = Array.from(plan.matchAll(/^Inst (\S+)/gm), ([, name = ""]) => name).filter(
+      (name) => packages.includes(name) || !skipped.test(name),
+    );
+    run(work, "apt-get", ...options, "download", "-q", ...names);
+    for (const file of readdirSync(work).filter((name) => name.endsWith(".deb")))
+      run(
+        work,
+        "sh",
+        "-c",
+        'dpkg-deb --fsys-tarfile "$0" > "$1"',
+        file,
+        path.join(empty, file.replace(/_.*/, "")),
+      );
+    rmSync(work, { recursive: true });
+  });
+}
+
+/** Sets up a private apt state for a release under `parent`, with no packages marked as installed. */
+function aptFor(suite: string, parent: string) {
+  const work = path.join(parent, "apt");
+  for (const dir of ["lists/partial", "no-parts"]) mkdirSync(path.join(work, dir), { recursive: true });
+  writeFileSync(path.join(work, "status"), "");
+  writeFileSync(path.join(work, "sources.list"), `deb [signed-by=${keyring}] ${mirror()} ${suite} main\n`);
+  const options = Object.entries({
+    "Dir::Etc::SourceList": `${work}/sources.list`,
+    "Dir::Etc::SourceParts": `${work}/no-parts`,
+    "Dir::State::Lists": `${work}/lists`,
+    "Dir::State::Status": `${work}/status`,
+    "Dir::Cache": work,
+    "APT::Sandbox::User": "root", // the _apt user can't write to root's cache
+  }).flatMap(([name, value]) => ["-o", `${name}=${value}`]);
+  run(work, "apt-get", ...options, "update", "-q");
+  return { work, options };
+}
+
+/** Returns the URL of this machine's Debian mirror. */
+export function mirror(): string {
+  const sources = run("/", "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)");
+  const found = sources.split("\n").find((address) => /\/debian\/?$/.test(address));
+  if (found === undefined) throw new Error("apt has no source that is a Debian archive");
+  return found;
+}
+
+function run(dir: string, name: string, ...args: readonly string[]): string {
+  const { status, stdout, stderr, error } = spawnSync(findProgram(name), args, {
+    cwd: dir,
+    encoding: "utf8",
+  });
+  if (status === 0) return stdout;
+  throw new Error(`${[name, ...args].join(" ")}: ${error?.message ?? stderr.trim()}`);
+}

@@ -1,0 +1,187 @@
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import path from "node:path";
+import { test } from "node:test";
+import { until } from "../../e2e/until.ts";
+import { repositoryDir } from "../fixture-file.ts";
+import { debianKernel } from "./debian-kernel.ts";
+import { runInGuest } from "./guest.ts";
+
+const quiet = () => {};
+
+/** Runs `work` in a fake checkout containing the given test files, which must be plain JavaScript. */
+async function inCheckout(
+  files: Readonly<Record<string, string>>,
+  work: (dir: string) => Promise<void>,
+): Promise<void> {
+  const dir = mkdtempSync(path.join(tmpdir(), "weft-checkout-"));
+  try {
+    for (const one of ["test", "dist/test"]) mkdirSync(path.join(dir, one), { recursive: true });
+    writeFileSync(path.join(dir, "package.json"), '{ "type": "module" }');
+    for (const [name, text] of Object.entries(files)) {
+      writeFileSync(path.join(dir, "test", `${name}.test.ts`), text);
+      writeFileSync(path.join(dir, "dist/test", `${name}.test.js`), text);
+    }
+    await work(dir);
+  } finally {
+    rmSync(dir, { recursive: true });
+  }
+}
+
+/** Spawns the test runner and captures its output. */
+function runTests(dir: string, args: readonly string[], settings: Readonly<Record<string, string>> = {}) {
+  const script = path.join(repositoryDir(), "scripts/test.mjs");
+  // Unset NODE_TEST_CONTEXT, or the runner would behave as a node:test child process.
+  const { NODE_TEST_CONTEXT: _, ...env } = process.env;
+  const child = spawn(process.execPath, [script, ...args], {
+    cwd: dir,
+    env: { ...env, ...settings },
+    stdio: ["ignore", "pipe", "pipe"],
+  });
+  const printed: Buffer[] = [];
+  for (const stream of [child.stdout, child.stderr])
+    stream.on("data", (chunk: Buffer) => printed.push(chunk));
+  const closed = once(child, "close").then(() => Buffer.concat(printed).toString());
+  return { child, closed };
+}
+
+/** Returns the PIDs of a process's running QEMU children. */
+function guestsOf({ pid }: Pick<ChildProcess, "pid">): readonly string[] {
+  return readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8").split(" ").filter(isGuest);
+}
+
+/** Whether `pid` is a live QEMU process. Zombies are excluded, as they stay listed until reaped. */
+function isGuest(pid: string): boolean {
+  try {
+    const [, name = "", state] = /\((.*)\) (\S)/.exec(readFileSync(`/proc/${pid}/stat`, "utf8")) ?? [];
+    return name.startsWith("qemu-system") && state !== "Z";
+  } catch {
+    return false;
+  }
+}
+
+/** Source of a test that checks the guest environment and writes marker files in several places. */
+const passing = (marker: string) => `
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { hostname, networkInterfaces, tmpdir, release } from "node:os";
+import { test } from "node:test";
+test("a root of its own that can be written", () => {
+  assert.match(release(), /^6\\..*-amd64$/);
+  assert.equal(hostname(), "guest");
+  assert.deepEqual(Object.keys(networkInterfaces()), ["lo"]);
+  for (const folder of ["/etc", "/var/lib", tmpdir(), process.cwd()]) writeFileSync(folder + "/${marker}", "x");
+  mkdirSync("/${marker}");
+  console.log("seen from inside", process.env.WEFT_TEST_SETTING);
+});
+`;
+const failing = `
+import { test } from "node:test";
+test("fails", () => { throw new Error("as it should"); });
+`;
+
+test("a guest test failure fails the run with full output, and guest writes never reach the host", async () => {
+  const marker = `weft-guest-${process.pid}`;
+  await inCheckout({ passing: passing(marker), failing }, async (dir) => {
+    const { child, closed } = runTests(dir, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
+    const printed = await closed;
+    assert.equal(child.exitCode, 1, printed);
+    assert.match(printed, /2 files of tests in a guest with Linux 6\./);
+    assert.match(printed, /✔ a root of its own that can be written/, printed);
+    for (const line of [
+      "ℹ tests 2",
+      "ℹ pass 1",
+      "ℹ fail 1",
+      "seen from inside as 'told'",
+      "Error: as it should",
+    ])
+      assert.ok(printed.includes(line), `${line}: ${printed}`);
+    for (const place of ["/etc", "/var/lib", tmpdir(), dir, "/"])
+      assert.ok(!existsSync(path.join(place, marker)), place);
+  });
+});
+
+test("a full run executes each test file exactly once, on either the host or the guest", async () => {
+  const dist = path.join(repositoryDir(), "dist/test/support/needs-kernel.js");
+  const plain = 'import { test } from "node:test";\ntest("ran in " + process.pid, () => {});\n';
+  const needing = `import { needsKernel } from ${JSON.stringify(dist)};\n\nneedsKernel("802.1Q", "dummy");\n\n${plain}`;
+  await inCheckout({ plain, needing }, async (dir) => {
+    const { child, closed } = runTests(dir, ["--full"]);
+    const printed = await closed;
+    assert.equal(child.exitCode, 0, printed);
+    assert.equal(printed.match(/✔ ran in/g)?.length, 2, printed);
+  });
+});
+
+test("kills a guest that times out and reports the timeout", async () => {
+  const started = runInGuest(debianKernel(quiet), {
+    command: ["sleep", "infinity"],
+    dir: "/",
+    timeoutMs: 100,
+    output: quiet,
+  });
+  await assert.rejects(started, /^Error: the guest was killed: it was not done after 0\.1 seconds$/);
+  assert.deepEqual(guestsOf(process), []);
+});
+
+test("reports the exit code and output when QEMU fails to start", async () => {
+  const kernel = debianKernel(quiet);
+  let printed = "";
+  const output = (chunk: Buffer) => {
+    printed += String(chunk);
+  };
+  const broken = { ...kernel, image: path.join(kernel.dir, "no-such-image") };
+  const command = { command: ["true"], dir: "/", timeoutMs: 60_000, output };
+  await assert.rejects(runInGuest(broken, command), /^Error: qemu-system-x86_64 ended with 1$/);
+  assert.match(printed, /no-such-image/);
+});
+
+test("includes the end of the console log in the error when the guest kernel panics", async () => {
+  const crash = ["sh", "-c", "echo c >/proc/sysrq-trigger"];
+  const command = { command: crash, dir: "/", timeoutMs: 120_000, output: quiet };
+  await assert.rejects(
+    runInGuest(debianKernel(quiet), command),
+    /^Error: the guest ended without an exit status; [\s\S]*Kernel panic - not syncing: sysrq triggered crash/,
+  );
+});
+
+for (const signal of ["SIGINT", "SIGKILL"] as const)
+  test(`leaves no guest process or temporary files after the runner receives ${signal}`, async () => {
+    const before = readdirSync(tmpdir()).filter((name) => name.startsWith("weft-guest-"));
+    await inCheckout({ endless: "setInterval(() => {}, 1000);" }, async (dir) => {
+      const { child, closed } = runTests(dir, ["--vm", "endless"]);
+      let guests: readonly string[] = [];
+      await until("the guest is running", () => {
+        guests = guestsOf(child);
+        return guests.length > 0;
+      });
+      child.kill(signal);
+      const printed = await closed;
+      await until("the guest has exited", () => !guests.some(isGuest));
+      assert.notEqual(child.exitCode, 0);
+      if (signal === "SIGINT") assert.match(printed, /the guest was killed: the run was interrupted/);
+    });
+    const after = readdirSync(tmpdir()).filter((name) => name.startsWith("weft-guest-"));
+    assert.deepEqual(after, before);
+  });
+
+test("retries once when the guest boot times out, then fails", async () => {
+  let printed = "";
+  const output = (chunk: Buffer) => {
+    printed += chunk;
+  };
+  const command = { command: ["true"], dir: "/", timeoutMs: 600_000, bootLimitMs: 1, output };
+  await assert.rejects(runInGuest(debianKernel(quiet), command), /has not booted after 0.001 seconds$/);
+  assert.equal(printed, "the guest has not booted after 0.001 seconds: it boots once more\n");
+});
