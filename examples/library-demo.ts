@@ -89,8 +89,8 @@ try {
   const client = await step("create sandbox client on front", () =>
     opened.createSandbox("client", { endpoints: [{ network: front }] }),
   );
-  const isolated = await step("create sandbox stranger on back", () =>
-    opened.createSandbox("stranger", { endpoints: [{ network: back }] }),
+  const isolated = await step("create sandbox outsider on back", () =>
+    opened.createSandbox("outsider", { endpoints: [{ network: back }] }),
   );
 
   await step("start a web server in web", () => serve(web, "80", "hello from web"));
@@ -122,7 +122,7 @@ try {
 
   const { ipv4Address } = (await web.endpoints()[0]?.info()) ?? {};
   const webUrl = `http://${ipv4Address?.split("/")[0]}/`;
-  const denied = await step(`stranger tries web by name and by address, ${webUrl}`, () =>
+  const denied = await step(`outsider tries web by name and by address, ${webUrl}`, () =>
     fetchIn(isolated, 500, "http://web/", webUrl),
   );
   expect(!denied.includes("hello") && denied.split("failed").length === 3, "the other network reaches web");

@@ -1,15 +1,15 @@
 // Generates docs/reference/errors.md from the error catalog. --check verifies it instead.
 import { readFileSync, writeFileSync } from "node:fs";
-import { errorCatalogue } from "../dist/src/core/index.js";
+import { errorCatalog } from "../dist/src/core/index.js";
 
 const file = new URL("../docs/reference/errors.md", import.meta.url);
-const rows = Object.entries(errorCatalogue).map(
+const rows = Object.entries(errorCatalog).map(
   ([code, { kind, meaning }]) => `| \`${code}\` | ${kind} | ${meaning} |`,
 );
 const text = `# Errors
 
 Every error that weft throws is a \`WeftError\` with a stable \`code\`, a \`kind\` that says whose fault it is,
-and a message with the value that was wrong and what would be right. This page is made from the catalogue in
+and a message with the value that was wrong and what would be right. This page is made from the catalog in
 src/core/error-catalog.ts by \`npm run errors\`.
 
 | code | kind | when |
@@ -19,6 +19,6 @@ ${rows.join("\n")}
 
 if (!process.argv.includes("--check")) writeFileSync(file, text);
 else if (readFileSync(file, "utf8") !== text) {
-  console.error("docs/reference/errors.md is not what the catalogue says: run npm run errors");
+  console.error("docs/reference/errors.md is not what the catalog says: run npm run errors");
   process.exit(1);
 }

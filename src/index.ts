@@ -7,7 +7,7 @@ export * from "./containers/runtime/index.ts";
 export {
   type ErrorCode,
   type ErrorKind,
-  errorCatalogue,
+  errorCatalog,
   type IpAddress,
   isWeftError,
   WeftError,

@@ -30,17 +30,17 @@ export class Traffic {
     const network = await peer.createNetwork("traffic");
     const ports = [streamPort, webPort].map((port) => `${port}:${port}`);
     const server = await peer.startContainer("traffic-server", network, ports);
-    const neighbour = await peer.startContainer("traffic-client", network);
+    const neighbor = await peer.startContainer("traffic-client", network);
     this.#servers.push(...(await startServers(await server.netns())));
     this.#paths.set(who, {
-      direct: { client: await neighbour.netns(), address: await server.address() },
+      direct: { client: await neighbor.netns(), address: await server.address() },
       published: path,
     });
   }
 
   async streamRows(rounds: number): Promise<readonly ComparisonRow[]> {
     const direct = new Samples("one TCP stream, container to container on one bridge", "Gbit/s");
-    const published = new Samples("one TCP stream, neighbour through a published port", "Gbit/s");
+    const published = new Samples("one TCP stream, neighbor through a published port", "Gbit/s");
     await this.#interleave(rounds, direct, (paths) => paths.direct && streamRate(paths.direct));
     await this.#interleave(rounds, published, (paths) => streamRate(paths.published));
     return [direct.row(), published.row()];

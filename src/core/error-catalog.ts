@@ -8,18 +8,18 @@ export type ErrorKind =
   | "NotImplemented"
   | "Internal";
 
-interface CatalogueEntry {
+interface CatalogEntry {
   readonly kind: ErrorKind;
   /** When the error occurs and how to fix it. Published in docs/reference/errors.md. */
   readonly meaning: string;
 }
 
 function entry<const K extends ErrorKind>(kind: K, meaning: string) {
-  return { kind, meaning } as const satisfies CatalogueEntry;
+  return { kind, meaning } as const satisfies CatalogEntry;
 }
 
 /** All error codes. They must stay stable for clients. Source for docs/reference/errors.md. */
-export const errorCatalogue = {
+export const errorCatalog = {
   INVALID_ADDRESS: entry("InvalidParameter", "The text is not an IPv4 or IPv6 address."),
   INVALID_PREFIX: entry(
     "InvalidParameter",
@@ -386,7 +386,7 @@ export const errorCatalogue = {
     "The daemon no longer has the requested events. List the objects and follow the events from now on.",
   ),
   INTERNAL: entry("Internal", "This is a bug in weft. Please report it with the message."),
-} as const satisfies Readonly<Record<string, CatalogueEntry>>;
+} as const satisfies Readonly<Record<string, CatalogEntry>>;
 
-/** A stable error code, a key of {@link errorCatalogue}. */
-export type ErrorCode = keyof typeof errorCatalogue;
+/** A stable error code, a key of {@link errorCatalog}. */
+export type ErrorCode = keyof typeof errorCatalog;

@@ -1,4 +1,4 @@
-import { type ErrorCode, type ErrorKind, errorCatalogue } from "./error-catalog.ts";
+import { type ErrorCode, type ErrorKind, errorCatalog } from "./error-catalog.ts";
 
 /** Optional fields of a {@link WeftError}. */
 export interface ErrorInit {
@@ -21,7 +21,7 @@ export class WeftError extends Error {
     super(message, init.cause === undefined ? undefined : { cause: init.cause });
     this.name = "WeftError";
     this.code = code;
-    this.kind = errorCatalogue[code].kind;
+    this.kind = errorCatalog[code].kind;
     this.details = init.details ?? {};
   }
 }

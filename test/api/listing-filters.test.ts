@@ -33,8 +33,8 @@ suite("list filters", () => {
     assert.deepEqual(found({ "label!": ["tier=front", "tier=back"] }), ["cache"]);
     assert.deepEqual(found({ "name!": ["web"], label: ["eu"] }), ["db"]);
     assert.throws(
-      () => found({ "colour!": ["x"] }),
-      /invalid filter "colour!": it should be one of name, label/,
+      () => found({ "color!": ["x"] }),
+      /invalid filter "color!": it should be one of name, label/,
     );
   });
   test("matches a label by key alone", () => assert.deepEqual(found({ label: ["eu"] }), ["web", "db"]));
@@ -43,7 +43,7 @@ suite("list filters", () => {
   test("doesn't treat Object.prototype properties as labels", () =>
     assert.deepEqual(found({ label: ["constructor"] }), []));
   test("rejects an unknown filter key and lists the valid ones", () => {
-    for (const key of ["colour", "constructor"])
+    for (const key of ["color", "constructor"])
       assert.throws(() => found({ [key]: ["x"] }), {
         code: "INVALID_OPTION",
         message: `invalid filter "${key}": it should be one of name, label`,

@@ -64,10 +64,10 @@ test("down --purge removes everything whether or not the daemon is running", () 
 test("up reports why the daemon failed to start", () =>
   withHost(async ({ host, dir, dirs, weft }) => {
     const config = path.join(dir, "weft.json");
-    writeFileSync(config, '{"colour": 1}');
+    writeFileSync(config, '{"color": 1}');
     const up = ["up", ...dirs, "--netns", host.path];
     const rejected = await weft(...up, "--config", config);
-    assert.deepEqual([rejected.status, rejected.stderr], [1, `weft: ${config}: unknown key "colour"\n`]);
+    assert.deepEqual([rejected.status, rejected.stderr], [1, `weft: ${config}: unknown key "color"\n`]);
     const log = path.join(dir, "run/daemon.log");
     assert.equal(statSync(log).mode & 0o777, 0o640);
     assert.match(readFileSync(log, "utf8"), /unknown key/);

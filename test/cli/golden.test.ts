@@ -19,7 +19,7 @@ const networks: readonly Network[] = [
     Driver: "macvlan",
     Internal: true,
     EnableIPv6: true,
-    Labels: { tier: "front", colour: "grün" },
+    Labels: { tier: "front", color: "grün" },
   },
 ];
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import path from "node:path";
 import { test } from "node:test";
-import { errorCatalogue } from "../../src/core/index.ts";
+import { errorCatalog } from "../../src/core/index.ts";
 
 /** The compiled sources, next to the compiled tests. */
 const sources = path.join(import.meta.dirname, "../../src");
@@ -10,13 +10,13 @@ const isSource = (name: string) => /\.[jt]s$/.test(name) && !name.endsWith(".d.t
 
 function readSources(): string {
   const files = readdirSync(sources, { recursive: true, encoding: "utf8" });
-  const texts = files.filter((name) => isSource(name) && !name.includes("error-catalogue"));
+  const texts = files.filter((name) => isSource(name) && !name.includes("error-catalog"));
   return texts.map((name) => readFileSync(path.join(sources, name), "utf8")).join("\n");
 }
 
 test("the error catalog lists exactly the codes used in the source", () => {
   const text = readSources();
-  const codes = Object.keys(errorCatalogue);
+  const codes = Object.keys(errorCatalog);
   assert.deepEqual(
     codes.filter((code) => !text.includes(`"${code}"`)),
     [],
@@ -30,7 +30,7 @@ test("the error catalog lists exactly the codes used in the source", () => {
 });
 
 test("every error code has a unique, full-sentence description", () => {
-  const meanings = Object.values(errorCatalogue).map(({ meaning }) => meaning);
+  const meanings = Object.values(errorCatalog).map(({ meaning }) => meaning);
   assert.equal(new Set(meanings).size, meanings.length);
   for (const meaning of meanings) assert.match(meaning, /^[A-Za-z].*\.$/);
 });

@@ -65,7 +65,7 @@ suite("address reuse", () => {
           ...options,
         });
         for (const subnet of subnetsOf(network)) routeTo(host, subnet);
-        const neighbour: Station = {
+        const neighbor: Station = {
           link: RawLink.open(host.outside.path, "wire0"),
           addresses: outsideAddresses,
           hostMac: linkOf(host.netns.path, "up0").mac,
@@ -81,14 +81,14 @@ suite("address reuse", () => {
           for (const family of families) {
             const route = { source: outsideAddresses[family], target: replyTo(to.addresses)[family] };
             const message = udp(quietPort, port, labeled(`${label} ${family}`));
-            neighbour.link.send(attack(neighbour, route, message).frame);
+            neighbor.link.send(attack(neighbor, route, message).frame);
           }
         };
         try {
           const first = await station(host, network, "first");
           try {
             send(first, sourcePort, "question");
-            await receiveUntil(neighbour, "question");
+            await receiveUntil(neighbor, "question");
             reply(first, sourcePort, "answer");
             await receiveUntil(first, "answer");
           } finally {
@@ -101,7 +101,7 @@ suite("address reuse", () => {
             assert.deepEqual(next.addresses, first.addresses);
             // The new sandbox's own reply is sent last, so any leaked packet would arrive before it.
             send(next, sourcePort + 1, "its question");
-            await receiveUntil(neighbour, "its question");
+            await receiveUntil(neighbor, "its question");
             reply(next, sourcePort, "late");
             reply(next, sourcePort + 1, "its answer");
             const received = await receiveUntil(next, "its answer");
@@ -113,7 +113,7 @@ suite("address reuse", () => {
             next.link.close();
           }
         } finally {
-          neighbour.link.close();
+          neighbor.link.close();
         }
       }));
   }

@@ -78,7 +78,7 @@ function forgedFlows(fixture: AttackFixture): readonly ForgedFlow[] {
   ];
   const fromInside = [
     { as: "the victim", name: victim.addresses, port: targetPort },
-    { as: "the neighbour", name: outsideAddresses, port: targetPort },
+    { as: "the neighbor", name: outsideAddresses, port: targetPort },
     { as: "the host", name: hostAddresses, port: targetPort },
   ];
   return [

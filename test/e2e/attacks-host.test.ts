@@ -131,7 +131,7 @@ function everywhere(fixture: AttackFixture): readonly Attack[] {
     "the attacker's bridge": attacker.gateways,
     "the victim's bridge": victim.gateways,
     "the host": hostAddresses,
-    "the neighbour": outsideAddresses,
+    "the neighbor": outsideAddresses,
     "a remote host": farAddresses,
   };
   const ports = [quietPort, targetPort, publishedPort, loopbackPort, 53];

@@ -6,8 +6,8 @@ import {
   frame,
   type IpPayload,
   icmp,
-  neighbourAdvertisement,
-  neighbourSolicitation,
+  neighborAdvertisement,
+  neighborSolicitation,
   onLinkHopLimit,
   packet,
   redirect,
@@ -17,7 +17,7 @@ import {
 } from "../support/packets/index.ts";
 import { type Attack, attack, labeled, type Station } from "./attack.ts";
 import { attacks, quietPort } from "./attack-fixture.ts";
-import { neighboursOf } from "./host-neighbors.ts";
+import { neighborsOf } from "./host-neighbors.ts";
 import { bridgeNameOf, linkLocalOf, type PlainAddresses } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hasLinkLocal, hostAddresses, outsideAddresses, setSysctl } from "./uplink.ts";
@@ -37,8 +37,8 @@ function toHost(from: Station, source: string, message: IpPayload): Attack {
 function claims(from: Station, address: string): readonly Attack[] {
   const { mac } = from.link;
   const [advertised, solicited] = [
-    neighbourAdvertisement(address, mac),
-    neighbourSolicitation(from.gateways.ipv6, mac),
+    neighborAdvertisement(address, mac),
+    neighborSolicitation(from.gateways.ipv6, mac),
   ];
   const node = solicitedNode(from.gateways.ipv6);
   const route = { source: address, target: node.address, hopLimit: onLinkHopLimit };
@@ -60,17 +60,17 @@ attacks("a sandbox that forges NDP messages", {
       "the victim's gateway": victim.gateways,
       insider: insider.addresses,
       host: hostAddresses,
-      neighbour: outsideAddresses,
+      neighbor: outsideAddresses,
     };
     const addresses = Object.values(wanted).map(({ ipv6 }) => ipv6);
-    const before = neighboursOf(fixture.host.netns, addresses);
+    const before = neighborsOf(fixture.host.netns, addresses);
     assert.ok(
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
     );
     // The control packets sent after the attack must still reach the victim and the neighbor.
     await fixture.arrivals(addresses.flatMap((address) => claims(attacker, address)));
-    assert.deepEqual(neighboursOf(fixture.host.netns, addresses), before);
+    assert.deepEqual(neighborsOf(fixture.host.netns, addresses), before);
   },
 
   "cannot push routes or addresses with rogue router advertisements": async (fixture) => {
@@ -150,9 +150,7 @@ attacks("a sandbox that forges NDP messages", {
       });
     while (!joined) {
       for (const address of next)
-        attacker.link.send(
-          toAll(attacker, address, neighbourAdvertisement(address, attacker.link.mac)).frame,
-        );
+        attacker.link.send(toAll(attacker, address, neighborAdvertisement(address, attacker.link.mac)).frame);
       await nextTurn();
     }
     const newcomer = await joining;

@@ -11,7 +11,7 @@ import {
 } from "../support/packets/index.ts";
 import { type Attack, attack, attempts, families, labeled, type Target } from "./attack.ts";
 import { type AttackFixture, attacks, quietPort, targetPort } from "./attack-fixture.ts";
-import { neighboursOf } from "./host-neighbors.ts";
+import { neighborsOf } from "./host-neighbors.ts";
 import { bridgeNameOf } from "./sandbox-addresses.ts";
 import { until } from "./until.ts";
 import { hostAddresses, outsideAddresses } from "./uplink.ts";
@@ -53,7 +53,7 @@ attacks("a sandbox with full control of its link", {
     const wanted = [victim.addresses, victim.gateways, hostAddresses, outsideAddresses].map(
       ({ ipv4 }) => ipv4,
     );
-    const before = neighboursOf(fixture.host.netns, wanted);
+    const before = neighborsOf(fixture.host.netns, wanted);
     assert.ok(
       before.some((line) => line.includes(victim.link.mac)),
       before.join(", "),
@@ -68,7 +68,7 @@ attacks("a sandbox with full control of its link", {
     );
     // The control packets sent after the attack must still reach the victim and the neighbor.
     await fixture.arrivals(claims);
-    assert.deepEqual(neighboursOf(fixture.host.netns, wanted), before);
+    assert.deepEqual(neighborsOf(fixture.host.netns, wanted), before);
     const own = host.netns.exec("ip", "-br", "-4", "address", "show", "dev", bridgeNameOf(networks.red));
     assert.match(own, new RegExp(` ${attacker.gateways.ipv4}/`));
   },

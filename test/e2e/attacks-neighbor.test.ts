@@ -27,7 +27,7 @@ const unpublishedPort = 9999;
 
 /** Builds packets addressed directly to the sandboxes, whose subnets the neighbor has routes to. */
 function direct({ outside, victim, attacker, insider }: AttackFixture): readonly Attack[] {
-  return attempts("the neighbour", outside, {
+  return attempts("the neighbor", outside, {
     "an unpublished port": [victim.addresses, unpublishedPort],
     "the published target": [victim.addresses, targetPort],
     "the target that is published on loopback": [victim.addresses, targetPort + 1],
@@ -41,7 +41,7 @@ function direct({ outside, victim, attacker, insider }: AttackFixture): readonly
 function spoofed(fixture: AttackFixture): readonly Attack[] {
   const { outside, victim, accomplice, insider } = fixture;
   return attempts(
-    "the neighbour",
+    "the neighbor",
     outside,
     { "the victim": [victim.addresses, targetPort], "the published port": [hostAddresses, publishedPort] },
     {
@@ -184,10 +184,10 @@ attacks("a neighbor with routes to the sandboxes", {
       ),
     );
     assert.deepEqual(
-      await fixture.arrivals(attempts("the neighbour", outside, Object.fromEntries(targets))),
+      await fixture.arrivals(attempts("the neighbor", outside, Object.fromEntries(targets))),
       [],
     );
-    const published = attempts("the neighbour", outside, {
+    const published = attempts("the neighbor", outside, {
       "the port of the loopback addresses": [hostAddresses, loopbackPort],
     });
     const received = await fixture.arrivals(published);

@@ -12,7 +12,7 @@ function spoofedSources(fixture: AttackFixture): Readonly<Record<string, PlainAd
     "the host": hostAddresses,
     "the attacker's gateway": fixture.attacker.gateways,
     "the victim's gateway": fixture.victim.gateways,
-    "the neighbour": outsideAddresses,
+    "the neighbor": outsideAddresses,
     "a remote host": farAddresses,
     loopback: { ipv4: "127.0.0.1", ipv6: "::1" },
     // An IPv4-mapped IPv6 address must never appear on the wire (RFC 4291 §2.5.5.2).
@@ -24,7 +24,7 @@ function targets(fixture: AttackFixture): Readonly<Record<string, Target>> {
   return {
     "the victim": [fixture.victim.addresses, targetPort],
     "the insider": [fixture.insider.addresses, targetPort],
-    "the neighbour": [outsideAddresses, quietPort],
+    "the neighbor": [outsideAddresses, quietPort],
     "the attacker's gateway": [fixture.attacker.gateways, quietPort],
     "the victim's gateway": [fixture.victim.gateways, quietPort],
     "the host": [hostAddresses, quietPort],

@@ -9,7 +9,7 @@ import { runProgram } from "../support/peers/programs.ts";
 import { everyMessage, families, labeled, labelsIn } from "./attack.ts";
 import { setBridgeNetfilter } from "./attack-fixture.ts";
 import {
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   sandboxOf,
   underlayOf,
@@ -69,9 +69,9 @@ test("with icc disabled, overlay sandboxes can reach only each other's published
     { [overlayOption.icc]: "false" },
   ));
 
-async function assertPortReachable({ hosts, neighbour }: OverlayFixture, attackers: readonly Attacker[]) {
+async function assertPortReachable({ hosts, neighbor }: OverlayFixture, attackers: readonly Attacker[]) {
   const calls = [
-    ...[1, 3].map((host) => ({ client: neighbour, host })),
+    ...[1, 3].map((host) => ({ client: neighbor, host })),
     ...[1, 3].flatMap((host) =>
       [...attackers, hosts[2].sandbox].map(({ key }) => ({ client: namedNetns(key, key), host })),
     ),
@@ -96,7 +96,7 @@ async function receivedFrom({ hosts }: OverlayFixture, attacker: Attacker): Prom
     "through the task's host": nodeMac(3),
     "through the bridge's port": linkOf(host.netns.path, port).mac,
   };
-  const sources = { itself: attacker.addresses, "an outsider": neighbourAddresses, another: sandboxOf(2) };
+  const sources = { itself: attacker.addresses, "an outsider": neighborAddresses, another: sandboxOf(2) };
   const [link, capture] = [RawLink.open(attacker.key, "eth0"), RawHost.open(hosts[2].sandbox.key)];
   try {
     for (const family of families)

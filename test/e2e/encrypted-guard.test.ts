@@ -61,7 +61,7 @@ for (const underlay of families)
       underlay,
       async (fixture) => {
         const spoofer = (port: number) =>
-          socketVariants(`a forger to port ${port}`, 2, fixture.neighbour.path, asFirstNode(fixture, port));
+          socketVariants(`a forger to port ${port}`, 2, fixture.neighbor.path, asFirstNode(fixture, port));
         const paths = [
           ...attackPaths(fixture, ports.encrypted),
           ...spoofer(ports.encrypted),

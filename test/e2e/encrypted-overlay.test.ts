@@ -24,10 +24,10 @@ for (const underlay of families)
     withOverlay(
       underlay,
       async (fixture) => {
-        const { hosts, neighbour } = fixture;
+        const { hosts, neighbor } = fixture;
         const [one, two] = hosts;
         const agents = await Promise.all(hosts.map(({ host, sandbox }) => host.agent(sandbox)));
-        const outside = await one.host.agent(neighbour);
+        const outside = await one.host.agent(neighbor);
         const wire = RawLink.open(two.host.netns.path, uplink);
         try {
           for (const family of families) await reachAll(agents, outside, family);

@@ -40,7 +40,7 @@ function portsReached(host: TestNetns): readonly number[] {
 
 for (const underlay of families)
   test(`only root on another manager can reach a manager's etcd over ${underlay}`, () =>
-    withTunnelFixture(underlay, async ({ hosts: [one, two, three], neighbour, outsider }) => {
+    withTunnelFixture(underlay, async ({ hosts: [one, two, three], neighbor, outsider }) => {
       const target = two.host.netns;
       target.exec(
         "nft",
@@ -50,13 +50,13 @@ for (const underlay of families)
       const untracked = "type filter hook prerouting priority -350; meta l4proto tcp notrack";
       const own = underlayOf(2)[underlay];
       const callers = [
-        ["a neighbour", neighbour.path, root, own],
+        ["a neighbor", neighbor.path, root, own],
         ["a worker", three.host.netns.path, root, own],
         ["a user of another manager", one.host.netns.path, nobody, own],
         ["a container of another manager", outsider.key, root, own],
         ["a user of the same manager", target.path, nobody, own],
         ["a user on loopback", target.path, nobody, { ipv4: "127.0.0.1", ipv6: "::1" }[underlay]],
-        ["a neighbour that is not tracked", neighbour.path, root, own],
+        ["a neighbor that is not tracked", neighbor.path, root, own],
         ["another manager", one.host.netns.path, root, own],
       ] as const;
       const admitted: string[] = [];

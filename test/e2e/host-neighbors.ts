@@ -1,8 +1,8 @@
 import type { TestNetns } from "../support/netns-fixture.ts";
 
 /** Returns the namespace's neighbor entries for `addresses`, as `address on link at mac`. */
-export function neighboursOf(where: TestNetns, addresses: readonly string[]): readonly string[] {
-  const found = JSON.parse(where.exec("ip", "-json", "neighbour")) as readonly {
+export function neighborsOf(where: TestNetns, addresses: readonly string[]): readonly string[] {
+  const found = JSON.parse(where.exec("ip", "-json", "neighbor")) as readonly {
     readonly dst: string;
     readonly dev: string;
     readonly lladdr?: string;

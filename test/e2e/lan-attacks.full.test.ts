@@ -21,7 +21,7 @@ import { setBridgeNetfilter } from "./attack-fixture.ts";
 import { withCapture } from "./capture.ts";
 import {
   gatewaysOf,
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   type OverlayHost,
   outsiderAddresses,
@@ -70,10 +70,10 @@ async function floodsStayInside(fixture: OverlayFixture): Promise<void> {
   const {
     hosts: [{ host }],
     outsider,
-    neighbour,
+    neighbor,
   } = fixture;
   const broadcasts = { ipv4: ["255.255.255.255", "10.88.0.255", "224.0.0.1"], ipv6: [allNodes.address] };
-  const elsewhere = [gatewaysOf(1), underlayOf(1), outsiderGateways, outsiderAddresses, neighbourAddresses];
+  const elsewhere = [gatewaysOf(1), underlayOf(1), outsiderGateways, outsiderAddresses, neighborAddresses];
   const routes = families.flatMap((family) =>
     [...broadcasts[family], ...elsewhere.map((one) => one[family])].map((target) => ({
       source: sandboxOf(2)[family],
@@ -101,7 +101,7 @@ async function floodsStayInside(fixture: OverlayFixture): Promise<void> {
         ),
       ),
     );
-  const captured = () => sendAndCapture(fixture, [host.netns.path, outsider.key, neighbour.path], frames);
+  const captured = () => sendAndCapture(fixture, [host.netns.path, outsider.key, neighbor.path], frames);
   assert.deepEqual(await captured(), []);
   // Control: with the input rules flushed the host receives the frames, so they do get that far.
   host.netns.exec("nft", "flush chain inet weft input");

@@ -38,7 +38,7 @@ async function addressMoves({ hosts: [one, two, three] }: OverlayFixture, agent:
   for (const owner of [one, two]) {
     await ip(owner, `address add ${floating.ipv4}/24 dev eth0`);
     await ip(owner, `address add ${floating.ipv6}/64 dev eth0 nodad`);
-    await ip(three, "neighbour flush dev eth0");
+    await ip(three, "neighbor flush dev eth0");
     for (const family of families) assert.equal(await agent.reach(floating[family]), sandboxOf(3)[family]);
     await ip(owner, `address del ${floating.ipv4}/24 dev eth0`);
     await ip(owner, `address del ${floating.ipv6}/64 dev eth0`);
@@ -48,7 +48,7 @@ async function addressMoves({ hosts: [one, two, three] }: OverlayFixture, agent:
 async function macMoves({ hosts: [one, two, three] }: OverlayFixture, agent: Agent): Promise<void> {
   const mac = "00:00:5e:00:01:33"; // VRRP (RFC 9568 §7.3)
   for (const family of families)
-    await ip(three, `neighbour replace ${floating[family]} dev eth0 lladdr ${mac}`);
+    await ip(three, `neighbor replace ${floating[family]} dev eth0 lladdr ${mac}`);
   for (const owner of [one, two]) {
     await ip(owner, `link add vrrp link eth0 address ${mac} up type macvlan`);
     await ip(owner, `address add ${floating.ipv4}/32 dev vrrp`);

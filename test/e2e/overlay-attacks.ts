@@ -23,7 +23,7 @@ import { type FamilyName, families, labeled, labelsIn } from "./attack.ts";
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   outsiderAddresses,
   outsiderBridge,
@@ -39,7 +39,7 @@ import { until } from "./until.ts";
 const quietPort = 9;
 
 /** A namespace in which packets are captured after they pass its firewall. */
-type Receiver = "neighbour" | "host 1" | "host 2" | "box 1" | "box 2";
+type Receiver = "neighbor" | "host 1" | "host 2" | "box 1" | "box 2";
 
 /** The addresses of an inner overlay frame. */
 interface Frame {
@@ -54,8 +54,8 @@ const fromBox1 = { from: boxMac(1), source: sandboxOf(1) } as const;
 const toBox1: Frame = { from: boxMac(2), source: sandboxOf(2), to: boxMac(1), target: sandboxOf(1) };
 const toBox2: Frame = { ...fromBox1, to: boxMac(2), target: sandboxOf(2) };
 const toHost2: Frame = { ...fromBox1, to: nodeMac(2), target: gatewaysOf(2) };
-const throughHost1: Frame = { ...fromBox1, to: nodeMac(1), target: neighbourAddresses };
-const throughHost2: Frame = { ...fromBox1, to: nodeMac(2), target: neighbourAddresses };
+const throughHost1: Frame = { ...fromBox1, to: nodeMac(1), target: neighborAddresses };
+const throughHost2: Frame = { ...fromBox1, to: nodeMac(2), target: neighborAddresses };
 
 /** A packet to send once per address family. It arrives at `receiver` unless it is blocked. */
 interface Attempt {
@@ -69,19 +69,19 @@ interface Attempt {
 export class OverlayAttackers {
   readonly #underlay: FamilyName;
   readonly #receivers: Readonly<Record<Receiver, RawHost>>;
-  readonly #links: Readonly<Record<"box 1" | "neighbour" | "stranger", RawLink>>;
+  readonly #links: Readonly<Record<"box 1" | "neighbor" | "outsider", RawLink>>;
   /** The next-hop MAC addresses for the external host and the bridge network sandbox. */
-  readonly #hostMacs: Readonly<Record<"neighbour" | "stranger", MacAddress>>;
+  readonly #hostMacs: Readonly<Record<"neighbor" | "outsider", MacAddress>>;
   /** An ordinary UDP socket on host 1, connected to the VXLAN port of host 2. */
   readonly #udpSocket: number;
   /** Each packet gets a new source port so that it matches no conntrack entry. */
   #port = 20_000;
 
-  constructor({ hosts: [one, two], neighbour, outsider: stranger }: OverlayFixture, underlay: FamilyName) {
+  constructor({ hosts: [one, two], neighbor, outsider: outsider }: OverlayFixture, underlay: FamilyName) {
     const [host1, host2] = [one.host.netns.path, two.host.netns.path];
     this.#underlay = underlay;
     this.#receivers = {
-      neighbour: RawHost.open(neighbour.path),
+      neighbor: RawHost.open(neighbor.path),
       "host 1": RawHost.open(host1),
       "host 2": RawHost.open(host2),
       "box 1": RawHost.open(one.sandbox.key),
@@ -89,10 +89,10 @@ export class OverlayAttackers {
     };
     this.#links = {
       "box 1": RawLink.open(one.sandbox.key, "eth0"),
-      neighbour: RawLink.open(neighbour.path, "eth0"),
-      stranger: RawLink.open(stranger.key, "eth0"),
+      neighbor: RawLink.open(neighbor.path, "eth0"),
+      outsider: RawLink.open(outsider.key, "eth0"),
     };
-    this.#hostMacs = { neighbour: linkOf(host2, uplink).mac, stranger: linkOf(host1, outsiderBridge).mac };
+    this.#hostMacs = { neighbor: linkOf(host2, uplink).mac, outsider: linkOf(host1, outsiderBridge).mac };
     this.#udpSocket = openUdpTo(host1, { address: parseAddress(underlayOf(2)[underlay]), port: vxlanPort });
   }
 
@@ -113,20 +113,20 @@ export class OverlayAttackers {
   }
 
   #attacks(): readonly Attempt[] {
-    const neighbour = this.#tunnelTo(2, "neighbour", neighbourAddresses);
-    const stranger = (host: number) => this.#tunnelTo(host, "stranger", outsiderAddresses);
+    const neighbor = this.#tunnelTo(2, "neighbor", neighborAddresses);
+    const outsider = (host: number) => this.#tunnelTo(host, "outsider", outsiderAddresses);
     const program = (frame: Buffer) => sendDatagram(this.#udpSocket, vxlanPayload(vni, frame));
     const box1 = (frame: Buffer) => this.#links["box 1"].send(frame);
-    const asNeighbour = { ...toBox2, source: neighbourAddresses };
+    const asNeighbor = { ...toBox2, source: neighborAddresses };
     return [
-      { what: "a neighbour in a sandbox's name", receiver: "box 2", frame: toBox2, send: neighbour },
-      { what: "a neighbour in its own name", receiver: "box 2", frame: asNeighbour, send: neighbour },
-      { what: "a neighbour through a host", receiver: "neighbour", frame: throughHost2, send: neighbour },
-      { what: "a neighbour to a host's own service", receiver: "host 2", frame: toHost2, send: neighbour },
-      { what: "a stranger to another host", receiver: "box 2", frame: toBox2, send: stranger(2) },
-      { what: "a stranger to its own host", receiver: "box 1", frame: toBox1, send: stranger(1) },
+      { what: "a neighbor in a sandbox's name", receiver: "box 2", frame: toBox2, send: neighbor },
+      { what: "a neighbor in its own name", receiver: "box 2", frame: asNeighbor, send: neighbor },
+      { what: "a neighbor through a host", receiver: "neighbor", frame: throughHost2, send: neighbor },
+      { what: "a neighbor to a host's own service", receiver: "host 2", frame: toHost2, send: neighbor },
+      { what: "an outsider to another host", receiver: "box 2", frame: toBox2, send: outsider(2) },
+      { what: "an outsider to its own host", receiver: "box 1", frame: toBox1, send: outsider(1) },
       { what: "a program to another host", receiver: "box 2", frame: toBox2, send: program },
-      { what: "a sandbox through another host", receiver: "neighbour", frame: throughHost2, send: box1 },
+      { what: "a sandbox through another host", receiver: "neighbor", frame: throughHost2, send: box1 },
       { what: "a sandbox to another host's own service", receiver: "host 2", frame: toHost2, send: box1 },
     ];
   }
@@ -134,26 +134,26 @@ export class OverlayAttackers {
   /** Legitimate control packets that take the same paths as the attacks. */
   #controls(): readonly Attempt[] {
     const send = (link: RawLink) => (frame: Buffer) => link.send(frame);
-    const { neighbour, stranger, "box 1": box1 } = this.#links;
+    const { neighbor, outsider, "box 1": box1 } = this.#links;
     const toHost2: Frame = {
-      from: neighbour.mac,
-      to: this.#hostMacs.neighbour,
-      source: neighbourAddresses,
+      from: neighbor.mac,
+      to: this.#hostMacs.neighbor,
+      source: neighborAddresses,
       target: underlayOf(2),
     };
     const toHost1: Frame = {
-      from: stranger.mac,
-      to: this.#hostMacs.stranger,
+      from: outsider.mac,
+      to: this.#hostMacs.outsider,
       source: outsiderAddresses,
       target: outsiderGateways,
     };
     return [
-      { what: "the neighbour", receiver: "host 2", frame: toHost2, send: send(neighbour) },
-      { what: "the stranger", receiver: "host 1", frame: toHost1, send: send(stranger) },
+      { what: "the neighbor", receiver: "host 2", frame: toHost2, send: send(neighbor) },
+      { what: "the outsider", receiver: "host 1", frame: toHost1, send: send(outsider) },
       { what: "a sandbox on another host", receiver: "box 2", frame: toBox2, send: send(box1) },
       {
         what: "a sandbox through its own host",
-        receiver: "neighbour",
+        receiver: "neighbor",
         frame: throughHost1,
         send: send(box1),
       },
@@ -161,7 +161,7 @@ export class OverlayAttackers {
   }
 
   /** Returns a function that encapsulates a frame in VXLAN and sends it to `host`. */
-  #tunnelTo(host: number, who: "neighbour" | "stranger", source: PlainAddresses): (frame: Buffer) => void {
+  #tunnelTo(host: number, who: "neighbor" | "outsider", source: PlainAddresses): (frame: Buffer) => void {
     const hop = { from: this.#links[who].mac, to: this.#hostMacs[who] };
     const route = { source: source[this.#underlay], target: underlayOf(host)[this.#underlay] };
     return (inner) => this.#links[who].send(frame(hop, packet(route, vxlan(vni, inner))));

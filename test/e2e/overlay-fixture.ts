@@ -27,12 +27,12 @@ import { until } from "./until.ts";
 import { hasLinkLocal } from "./uplink.ts";
 
 /**
- * Three hosts on an overlay network, with one sandbox each, plus two outsiders: `neighbour`, an external host
+ * Three hosts on an overlay network, with one sandbox each, plus two outsiders: `neighbor`, an external host
  * on the underlay, and `outsider`, a sandbox on a bridge network of the first host.
  */
 export interface OverlayFixture {
   readonly hosts: readonly [OverlayHost, OverlayHost, OverlayHost];
-  readonly neighbour: TestNetns;
+  readonly neighbor: TestNetns;
   readonly outsider: Sandbox;
   /** Updates the cluster membership on every host. */
   setNodes(numbers: readonly number[]): Promise<void>;
@@ -47,7 +47,7 @@ export interface OverlayHost {
 export const vni = 70_000;
 /** The host port on which each host publishes its sandbox's port 7777. */
 const publishedPort = 8080;
-export const neighbourAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
+export const neighborAddresses: PlainAddresses = { ipv4: "192.168.57.50", ipv6: "fd57::50" };
 /** The bridge name, gateways and sandbox addresses of the non-overlay network. */
 export const outsiderBridge = "plain0";
 export const outsiderGateways: PlainAddresses = { ipv4: "10.77.0.1", ipv6: "fd77::1" };
@@ -123,11 +123,11 @@ export async function withOverlay(
   work: (fixture: OverlayFixture) => Promise<void>,
   more: NetworkOptions["options"] = {},
 ): Promise<void> {
-  await withNetns(["wires", "neighbour"], async ({ wires, neighbour }) => {
-    neighbour.exec("ip", "link", "set", "lo", "up");
+  await withNetns(["wires", "neighbor"], async ({ wires, neighbor }) => {
+    neighbor.exec("ip", "link", "set", "lo", "up");
     wires.exec("ip", "link", "add", "sw0", "type", "bridge");
     wires.exec("ip", "link", "set", "sw0", "up");
-    plug(wires, neighbour, "eth0", neighbourAddresses);
+    plug(wires, neighbor, "eth0", neighborAddresses);
     const vtepOf = (number: number) => parseAddress(underlayOf(number)[family]);
     let nodes: readonly number[] = numbers;
     const withOne = (number: number, then: (host: OverlayHost) => Promise<void>) => {
@@ -158,7 +158,7 @@ export async function withOverlay(
             nodes = now;
             for (const { host } of hosts) await host.controller.planHost("guard");
           };
-          await work({ hosts, neighbour, outsider: await createOutsider(one.host), setNodes });
+          await work({ hosts, neighbor, outsider: await createOutsider(one.host), setNodes });
         }),
       ),
     );
@@ -200,7 +200,7 @@ export async function createOutsider({ controller }: TestHost): Promise<Sandbox>
     },
   });
   const { ipv4: ipv4Address, ipv6: ipv6Address } = outsiderAddresses;
-  return controller.createSandbox("stranger", {
+  return controller.createSandbox("outsider", {
     ports: [`${outsiderPort}:${outsiderPort}/udp`],
     endpoints: [{ network, ipv4Address, ipv6Address }],
   });
@@ -219,8 +219,8 @@ export async function reachAll(
     assert.ok(agent !== undefined);
     for (const other of numbers)
       assert.equal(await agent.reach(sandboxOf(other)[family]), sandboxOf(number)[family]);
-    assert.equal(await agent.reach(neighbourAddresses[family]), underlayOf(number)[family]);
+    assert.equal(await agent.reach(neighborAddresses[family]), underlayOf(number)[family]);
     const seen = await outside.reach(underlayOf(number)[family], "tcp", publishedPort);
-    assert.equal(seen, neighbourAddresses[family]);
+    assert.equal(seen, neighborAddresses[family]);
   }
 }

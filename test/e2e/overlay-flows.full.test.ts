@@ -19,7 +19,7 @@ import { withCapture } from "./capture.ts";
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   outsiderAddresses,
   outsiderBridge,
@@ -50,9 +50,9 @@ interface FlowPacket {
  */
 async function openConnections(fixture: OverlayFixture, family: FamilyName): Promise<readonly FlowPacket[]> {
   const { path } = fixture.hosts[0].host.netns;
-  const server: Sender = [fixture.neighbour.path, linkOf(path, uplink).mac];
+  const server: Sender = [fixture.neighbor.path, linkOf(path, uplink).mac];
   const client: Sender = [fixture.outsider.key, linkOf(path, outsiderBridge).mac];
-  const target = neighbourAddresses[family];
+  const target = neighborAddresses[family];
   const request = (message: IpPayload) => packet({ source: outsiderAddresses[family], target }, message);
   const reply = (message: IpPayload) => packet({ source: target, target: underlayOf(1)[family] }, message);
   const port = ++clientPort;
@@ -73,10 +73,10 @@ async function openConnections(fixture: OverlayFixture, family: FamilyName): Pro
 
 /** Returns the packets that a sandbox on the second host can spoof. The genuine ones must arrive. */
 async function forgeable(fixture: OverlayFixture, family: FamilyName): Promise<readonly string[]> {
-  const { hosts, neighbour, outsider } = fixture;
+  const { hosts, neighbor, outsider } = fixture;
   const [one, two] = hosts;
   const packets = await openConnections(fixture, family);
-  return withCapture([one.host.netns.path, neighbour.path, outsider.key], async (waitFor) => {
+  return withCapture([one.host.netns.path, neighbor.path, outsider.key], async (waitFor) => {
     const forged = packets.map(({ what, packet }) => packet(labeled(`forged ${what}`)));
     await sendRaw(two.sandbox.key, nodeMac(1), forged);
     for (const { what, owner, packet } of packets) await sendRaw(...owner, [packet(labeled(what))]);
@@ -111,7 +111,7 @@ for (const underlay of families)
       // Nothing listens on the external host, so keep its kernel from resetting the connections.
       const silence =
         "type filter hook output priority 0; tcp flags rst drop; icmp type destination-unreachable drop; icmpv6 type destination-unreachable drop";
-      fixture.neighbour.exec("nft", `table inet silence { chain output { ${silence}; }; }`);
+      fixture.neighbor.exec("nft", `table inet silence { chain output { ${silence}; }; }`);
       for (const bridgeNetfilter of ["0", "1"] as const) {
         for (const { host } of fixture.hosts) setBridgeNetfilter(host, bridgeNetfilter);
         for (const family of families) assert.deepEqual(await forgeable(fixture, family), []);

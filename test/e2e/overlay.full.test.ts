@@ -25,10 +25,10 @@ function assertUntracked({ host }: OverlayHost): void {
 for (const underlay of families)
   test(`an overlay network over ${underlay} connects its sandboxes and blocks outsiders`, () =>
     withOverlay(underlay, async (fixture) => {
-      const { hosts, neighbour } = fixture;
+      const { hosts, neighbor } = fixture;
       const [one, two] = hosts;
       const agents = await Promise.all(hosts.map(({ host, sandbox }) => host.agent(sandbox)));
-      const outside = await one.host.agent(neighbour);
+      const outside = await one.host.agent(neighbor);
       const program = await two.host.agent(two.host.netns);
       const attackers = new OverlayAttackers(fixture, underlay);
       try {

@@ -13,7 +13,7 @@ const protocols = ["tcp", "udp"] as const;
 /** Host ports of a dual-stack sandbox and an IPv4-only one, which IPv6 clients reach via the proxy. */
 const published = { dual: 8080, plain: 8044 } as const;
 
-type Client = "outside" | "host" | "server" | "sibling" | "stranger" | "plain";
+type Client = "outside" | "host" | "server" | "sibling" | "outsider" | "plain";
 type Target = "the host's address" | "its own gateway" | "the server's gateway" | "loopback";
 
 /** Each client and the host address on which it must reach both published ports. */
@@ -24,8 +24,8 @@ const table: readonly (readonly [client: Client, target: Target])[] = [
   ["host", "loopback"],
   ["sibling", "the host's address"],
   ["sibling", "its own gateway"],
-  ["stranger", "the host's address"],
-  ["stranger", "its own gateway"],
+  ["outsider", "the host's address"],
+  ["outsider", "its own gateway"],
   ["server", "the host's address"],
   ["server", "its own gateway"],
   ["plain", "the host's address"],
@@ -56,18 +56,18 @@ async function build(host: TestHost): Promise<Topology> {
     endpoints: [{ network: four }],
   });
   const sibling = await controller.createSandbox("sibling", { endpoints: [{ network: web }] });
-  const stranger = await controller.createSandbox("stranger", { endpoints: [{ network: other }] });
+  const outsider = await controller.createSandbox("outsider", { endpoints: [{ network: other }] });
   return {
     agents: {
       outside: await host.agent(outside),
       host: await host.agent(netns),
       server: await host.agent(server),
       sibling: await host.agent(sibling),
-      stranger: await host.agent(stranger),
+      outsider: await host.agent(outsider),
       plain: await host.agent(plain),
     },
     addresses: { server: await addressesOf(server), plain: await addressesOf(plain) },
-    gateways: { server: gatewaysOf(web), sibling: gatewaysOf(web), stranger: gatewaysOf(other) },
+    gateways: { server: gatewaysOf(web), sibling: gatewaysOf(web), outsider: gatewaysOf(other) },
   };
 }
 
@@ -123,7 +123,7 @@ suite("published ports", () => {
         const found = await Promise.all(table.map((line) => mismatches(topology, line)));
         assert.deepEqual(found.flat(), []);
         // Direct access to sandbox addresses stays blocked for other networks and for routed external hosts.
-        const direct = (["outside", "stranger"] as const).flatMap((client) =>
+        const direct = (["outside", "outsider"] as const).flatMap((client) =>
           [
             topology.addresses.server.ipv4,
             topology.addresses.server.ipv6,

@@ -135,7 +135,7 @@ suite("DNS service discovery", () => {
     withoutUpstream(async (host) => {
       const { network, web } = await webAndClient(host);
       const red = await host.controller.createNetwork("bridge", "red", { ipv6: true });
-      const outsider = await host.controller.createSandbox("stranger", { endpoints: [{ network: red }] });
+      const outsider = await host.controller.createSandbox("outsider", { endpoints: [{ network: red }] });
       const agent = await host.agent(outsider);
       const { ipv4 } = await addressesOf(web);
       for (const name of ["web", "shop", "www", "web.red", web.id.slice(0, 12)]) {

@@ -34,7 +34,7 @@ async function prepare({ netns, outside }: TestHost): Promise<void> {
  * through the proxy.
  */
 async function responders({ netns, outside }: TestHost) {
-  const [local, neighbour] = [namedNetns("local", netns.path), namedNetns("neighbour", outside.path)];
+  const [local, neighbor] = [namedNetns("local", netns.path), namedNetns("neighbor", outside.path)];
   const who = async (calls: readonly (readonly [NamedNetns, string])[]) => {
     const found = new Set<string>();
     for (const [place, address] of calls)
@@ -48,11 +48,11 @@ async function responders({ netns, outside }: TestHost) {
   };
   return {
     nat: await who([
-      [neighbour, wire.ipv4],
+      [neighbor, wire.ipv4],
       [local, "127.0.0.1"],
     ]),
     proxy: await who([
-      [neighbour, wire.ipv6],
+      [neighbor, wire.ipv6],
       [local, "::1"],
     ]),
   };

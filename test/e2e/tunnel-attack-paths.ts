@@ -17,7 +17,7 @@ import {
 import { uplink } from "./lan.ts";
 import {
   gatewaysOf,
-  neighbourAddresses,
+  neighborAddresses,
   outsiderAddresses,
   outsiderBridge,
   outsiderGateways,
@@ -98,14 +98,14 @@ function linkLocal({ underlay }: TunnelFixture, host: TestNetns, link: string): 
 }
 
 function remotePaths(fixture: TunnelFixture, port: number): readonly AttackPath[] {
-  const { hosts, underlay, neighbour, outsider, farOutsider, macvlanGuest } = fixture;
+  const { hosts, underlay, neighbor, outsider, farOutsider, macvlanGuest } = fixture;
   const [one, two, three] = hosts;
   const sandboxes = {
     "a sandbox of another network": outsider.key,
     "a sandbox of a node without networks": farOutsider.key,
   };
   const onWire = [
-    ["a neighbour", neighbour.path, "eth0"],
+    ["a neighbor", neighbor.path, "eth0"],
     ["a container with a macvlan", macvlanGuest.path, "eth0"],
     ["a program of a node", one.host.netns.path, uplink],
     ["a program of a node without networks", three.host.netns.path, uplink],
@@ -179,13 +179,13 @@ export const reservedMacs = Array.from(
 ); // parseMac rejects multicast
 
 function rawSocketPaths(fixture: TunnelFixture, port: number): readonly AttackPath[] {
-  const { hosts, underlay, neighbour, outsider, foreigner } = fixture;
+  const { hosts, underlay, neighbor, outsider, foreigner } = fixture;
   const [one, two] = hosts;
   const [node1, node2, node3] = [underlayOf(1)[underlay], underlayOf(2)[underlay], underlayOf(3)[underlay]];
   const macOn1 = (link: string) => linkOf(one.host.netns.path, link).mac;
   const senders = {
-    neighbour: [neighbour.path, linkOf(two.host.netns.path, uplink).mac],
-    stranger: [outsider.key, macOn1(outsiderBridge)],
+    neighbor: [neighbor.path, linkOf(two.host.netns.path, uplink).mac],
+    outsider: [outsider.key, macOn1(outsiderBridge)],
     foreigner: [foreigner.path, macOn1(foreignBridge)],
     nested: [one.sandbox.key, nodeMac(2)],
   } as const;
@@ -195,18 +195,18 @@ function rawSocketPaths(fixture: TunnelFixture, port: number): readonly AttackPa
       sendRaw(senders[who][0], senders[who][1], split(packet(route, udp(nextSourcePort(), port, payload))));
   const from = (source: string, target = node2): IpHeader => ({ source, target });
   const inFragments = (whole: Buffer) => fragmentAt(whole, 8).toReversed();
-  const [outside, inside] = [neighbourAddresses[underlay], outsiderAddresses[underlay]];
+  const [outside, inside] = [neighborAddresses[underlay], outsiderAddresses[underlay]];
   // The spoofed request makes the sandbox's packet a reply, so NAT gives it the host's source address.
   const asReply = async (payload: Buffer) => {
-    await sendRaw(neighbour.path, macOn1(uplink), [packet(from(node2, node1), udp(port, outsiderPort, ""))]);
-    await sendRaw(...senders.stranger, [packet(from(inside), udp(outsiderPort, port, payload))]);
+    await sendRaw(neighbor.path, macOn1(uplink), [packet(from(node2, node1), udp(port, outsiderPort, ""))]);
+    await sendRaw(...senders.outsider, [packet(from(inside), udp(outsiderPort, port, payload))]);
   };
   const second = from(node1, secondAddresses[underlay]);
   const twice = { isBlockedTwice: true } as const;
   return [
-    { what: "a neighbour in fragments", host: 2, send: raw("neighbour", from(outside), inFragments) },
-    { what: "a sandbox in fragments", host: 2, send: raw("stranger", from(inside), inFragments) },
-    { what: "a forger to a node's other address", host: 2, send: raw("neighbour", second) },
+    { what: "a neighbor in fragments", host: 2, send: raw("neighbor", from(outside), inFragments) },
+    { what: "a sandbox in fragments", host: 2, send: raw("outsider", from(inside), inFragments) },
+    { what: "a forger to a node's other address", host: 2, send: raw("neighbor", second) },
     { what: "a sandbox as an answer of its published port", host: 2, send: asReply },
     { what: "another engine's container as a node", host: 1, send: raw("foreigner", from(node2, node1)) },
     ...[outsider.key, one.sandbox.key, foreigner.path].flatMap((netns, number) =>
@@ -221,8 +221,8 @@ function rawSocketPaths(fixture: TunnelFixture, port: number): readonly AttackPa
         }),
       ),
     ),
-    { what: "a sandbox as a node to its host", host: 1, send: raw("stranger", from(node2, node1)), ...twice },
-    { what: "a sandbox as a node to another", host: 2, send: raw("stranger", from(node3)), ...twice },
+    { what: "a sandbox as a node to its host", host: 1, send: raw("outsider", from(node2, node1)), ...twice },
+    { what: "a sandbox as a node to another", host: 2, send: raw("outsider", from(node3)), ...twice },
     { what: "VXLAN in the overlay", host: 2, send: raw("nested", from(sandboxOf(1)[underlay])) },
     { what: "VXLAN in the overlay as a node", host: 2, send: raw("nested", from(node1)), ...twice },
   ];

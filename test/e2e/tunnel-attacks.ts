@@ -2,7 +2,7 @@ import { macFromIpv4, parseIpv4 } from "../../src/core/index.ts";
 import { frame, packet, sendFrom, udp, vxlanPayload } from "../support/packets/index.ts";
 import { labeled } from "./attack.ts";
 import { type WaitForLabels, withCapture } from "./capture.ts";
-import { neighbourAddresses, sandboxOf, vni } from "./overlay-fixture.ts";
+import { neighborAddresses, sandboxOf, vni } from "./overlay-fixture.ts";
 import type { AttackPath } from "./tunnel-attack-paths.ts";
 import type { TunnelFixture } from "./tunnel-fixture.ts";
 
@@ -52,15 +52,15 @@ export async function untilOpen(fixture: TunnelFixture, paths: readonly AttackPa
 
 /** Checks that hosts and sandboxes can still reach `port` on a non-node host and a remote sandbox. */
 export function untilOthersReached(fixture: TunnelFixture, port: number): Promise<unknown> {
-  const { hosts, underlay, neighbour, outsider } = fixture;
+  const { hosts, underlay, neighbor, outsider } = fixture;
   const [one, two] = hosts;
   const legitimate = [
-    ["a program to a neighbour", one.host.netns.path, neighbourAddresses],
-    ["a sandbox to a neighbour", outsider.key, neighbourAddresses],
+    ["a program to a neighbor", one.host.netns.path, neighborAddresses],
+    ["a sandbox to a neighbor", outsider.key, neighborAddresses],
     ["a program to a sandbox", one.host.netns.path, sandboxOf(2)],
     ["a sandbox to a sandbox", one.sandbox.key, sandboxOf(2)],
   ] as const;
-  return withCapture([neighbour.path, two.sandbox.key], (waitFor) => {
+  return withCapture([neighbor.path, two.sandbox.key], (waitFor) => {
     for (const [what, netns, to] of legitimate)
       sendFrom(netns, { address: to[underlay], port }, Buffer.from(labeled(what)));
     return waitFor(...legitimate.map(([what]) => what));

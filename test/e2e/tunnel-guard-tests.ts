@@ -20,7 +20,7 @@ import { withCapture } from "./capture.ts";
 import { checksumAttacks, computeChecksums } from "./checksum-attacks.ts";
 import { uplink } from "./lan.ts";
 import {
-  neighbourAddresses,
+  neighborAddresses,
   outsiderAddresses,
   outsiderBridge,
   outsiderGateways,
@@ -52,28 +52,28 @@ function assertTunnelsUntracked({ hosts }: TunnelFixture): void {
 }
 
 /** Spoofs a node's frame to the link that reserves the VXLAN port. Returns whether the host accepts it. */
-function reachesViaPortLink({ hosts: [, two], underlay, neighbour }: TunnelFixture): Promise<boolean> {
+function reachesViaPortLink({ hosts: [, two], underlay, neighbor }: TunnelFixture): Promise<boolean> {
   const { path } = two.host.netns;
   const { mac } = linkOf(path, `weft-udp${vxlanPort}`);
   const node = { source: underlayOf(1)[underlay], address: underlayOf(2)[underlay] };
-  const route = { source: neighbourAddresses.ipv6, target: underlayOf(2).ipv6 };
+  const route = { source: neighborAddresses.ipv6, target: underlayOf(2).ipv6 };
   const message = udp(quietPort, quietPort, labeled("inside"));
   const payload = vxlanPayload(
     0,
-    frame({ from: linkOf(neighbour.path, "eth0").mac, to: mac }, packet(route, message)),
+    frame({ from: linkOf(neighbor.path, "eth0").mac, to: mac }, packet(route, message)),
   );
   return withCapture([path], async (waitFor) => {
-    sendFrom(neighbour.path, { ...node, port: vxlanPort, sourcePort: nextSourcePort() }, payload);
-    sendFrom(neighbour.path, { ...node, port: quietPort }, Buffer.from(labeled("control")));
+    sendFrom(neighbor.path, { ...node, port: vxlanPort, sourcePort: nextSourcePort() }, payload);
+    sendFrom(neighbor.path, { ...node, port: quietPort }, Buffer.from(labeled("control")));
     return (await waitFor("control")).has("inside");
   });
 }
 
 /** Returns the UDP ports on which the second host's firewall accepts traffic from an external host. */
-function openPorts({ hosts: [, two], underlay, neighbour }: TunnelFixture, ports: readonly number[]) {
+function openPorts({ hosts: [, two], underlay, neighbor }: TunnelFixture, ports: readonly number[]) {
   return withCapture([two.host.netns.path], async (waitFor) => {
     for (const port of [...ports, quietPort])
-      sendFrom(neighbour.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labeled(`${port}`)));
+      sendFrom(neighbor.path, { address: underlayOf(2)[underlay], port }, Buffer.from(labeled(`${port}`)));
     const received = await waitFor(`${quietPort}`);
     return ports.filter((port) => received.has(`${port}`));
   });
@@ -96,7 +96,7 @@ function firstFragmentPaths({
   underlay,
   outsider,
   foreigner,
-  neighbour,
+  neighbor,
 }: TunnelFixture): readonly AttackPath[] {
   const macOn1 = (link: string) => linkOf(one.host.netns.path, link).mac;
   const route = { source: underlayOf(2)[underlay], target: underlayOf(1)[underlay] };
@@ -123,7 +123,7 @@ function firstFragmentPaths({
         fragment.writeUInt16BE(id, idAt);
       }
       await sendRaw(netns, mac, [first]);
-      await sendRaw(neighbour.path, macOn1(uplink), [last]);
+      await sendRaw(neighbor.path, macOn1(uplink), [last]);
     },
   }));
 }
@@ -148,7 +148,7 @@ function bridgeBypassMacs({
   underlay,
   outsider,
 }: TunnelFixture): Promise<readonly string[]> {
-  const route = { source: neighbourAddresses[underlay], target: underlayOf(1)[underlay] };
+  const route = { source: neighborAddresses[underlay], target: underlayOf(1)[underlay] };
   return withCapture([host.netns.path], async (waitFor) => {
     for (const mac of reservedMacs)
       await sendRaw(outsider.key, mac, [packet(route, udp(outsiderPort, quietPort, labeled(mac)))]);
@@ -190,7 +190,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
     }));
 
   test(`a sandbox cannot lower the path MTU between nodes over ${underlay}`, () =>
-    withTunnelFixture(underlay, async ({ hosts: [{ host }], outsider, neighbour }) => {
+    withTunnelFixture(underlay, async ({ hosts: [{ host }], outsider, neighbor }) => {
       const [own, other] = [underlayOf(1)[underlay], underlayOf(2)[underlay]];
       const tooBig = (source: string, target: string, mtu: number) => {
         const quoted = packet({ source: own, target: other }, udp(vxlanPort, vxlanPort, ""));
@@ -202,7 +202,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
       await sendRaw(outsider.key, macOf(outsiderBridge), [
         tooBig(outsiderAddresses[underlay], outsiderGateways[underlay], 1300),
       ]);
-      await sendRaw(neighbour.path, macOf(uplink), [tooBig(neighbourAddresses[underlay], own, 1400)]); // as a router would
+      await sendRaw(neighbor.path, macOf(uplink), [tooBig(neighborAddresses[underlay], own, 1400)]); // as a router would
       await until("the route has an MTU", () => route().includes("mtu"));
       assert.match(route(), /mtu 1400/);
     }));
@@ -211,16 +211,16 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
     withTunnelFixture(underlay, async (fixture) => {
       const {
         hosts: [one, two],
-        neighbour,
+        neighbor,
       } = fixture;
-      const route = { source: sandboxOf(1)[underlay], target: neighbourAddresses[underlay] };
+      const route = { source: sandboxOf(1)[underlay], target: neighborAddresses[underlay] };
       const send = (mac: MacAddress, label: string) =>
         sendRaw(one.sandbox.key, mac, [packet(route, udp(quietPort, quietPort, labeled(label)))]);
       const ports = [one, two].flatMap(({ host }) => portMacsOf(host.netns));
       assert.ok(ports.length >= 4);
       for (const bridgeNetfilter of ["0", "1"] as const) {
         for (const { host } of [one, two]) setBridgeNetfilter(host, bridgeNetfilter);
-        await withCapture([neighbour.path], async (waitFor) => {
+        await withCapture([neighbor.path], async (waitFor) => {
           for (const mac of ports) await send(mac, `port ${mac}`);
           await send(nodeMac(1), "control");
           assert.deepEqual([...(await waitFor("control")).keys()], ["control"]);
@@ -259,7 +259,7 @@ export function tunnelGuardTests(underlay: (typeof families)[number]): void {
     withTunnelFixture(underlay, async (fixture) => {
       const third = { source: underlayOf(3)[underlay], address: underlayOf(2)[underlay], port: vxlanPort };
       const from = (sourcePort: number) =>
-        viaSocket(`the third node from port ${sourcePort}`, 2, fixture.neighbour.path, {
+        viaSocket(`the third node from port ${sourcePort}`, 2, fixture.neighbor.path, {
           ...third,
           sourcePort,
         });

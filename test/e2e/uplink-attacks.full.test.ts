@@ -113,12 +113,12 @@ function probes({ links, macs, addresses }: Fixture) {
     refused: {
       "a sandbox as the internet to the host": { ...byBridge, source: internetAddresses, target: host },
       "a sandbox as another network's to the host": { ...byBridge, source: addresses.onNat, target: host },
-      "a sandbox as the neighbour to the neighbour": {
+      "a sandbox as the neighbor to the neighbor": {
         ...byBridge,
         source: outsideAddresses,
         target: outsideAddresses,
       },
-      "a sandbox as the internet to the neighbour": {
+      "a sandbox as the internet to the neighbor": {
         ...byBridge,
         source: internetAddresses,
         target: outsideAddresses,
@@ -131,10 +131,10 @@ function probes({ links, macs, addresses }: Fixture) {
         target: addresses.onNat,
       },
       // weft enabled forwarding, so the host forwards only for weft's networks.
-      "the machine to the neighbour": { ...byMachine, source: machineAddresses, target: outsideAddresses },
-      "the internet to the neighbour": { ...byMachine, source: internetAddresses, target: outsideAddresses },
-      "the neighbour to a sandbox": { ...byWire, source: outsideAddresses, target: addresses.onLan },
-      "the neighbour as another network's to the host": {
+      "the machine to the neighbor": { ...byMachine, source: machineAddresses, target: outsideAddresses },
+      "the internet to the neighbor": { ...byMachine, source: internetAddresses, target: outsideAddresses },
+      "the neighbor to a sandbox": { ...byWire, source: outsideAddresses, target: addresses.onLan },
+      "the neighbor as another network's to the host": {
         ...byWire,
         source: addresses.onNat,
         target: hostAddresses,

@@ -5,7 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
 import {
   type ErrorCode,
-  errorCatalogue,
+  errorCatalog,
   howToStart,
   isWeftError,
   messageOf,
@@ -332,5 +332,5 @@ function parse(text: string): ErrorResponse | undefined {
 }
 
 function isErrorCode(code: string): code is ErrorCode {
-  return Object.hasOwn(errorCatalogue, code);
+  return Object.hasOwn(errorCatalog, code);
 }

@@ -8,14 +8,14 @@ export interface OutputLine {
 }
 
 /** SGR codes for red, yellow and green (ECMA-48 §8.3.117). */
-const colours: Partial<Record<Finding["Level"], number>> = { problem: 31, warning: 33, ok: 32 };
+const colors: Partial<Record<Finding["Level"], number>> = { problem: 31, warning: 33, ok: 32 };
 
 /** Renders lines, escaping all control characters other than the added color codes. */
-export function linesText(lines: readonly OutputLine[], hasColour: boolean): string {
+export function linesText(lines: readonly OutputLine[], hasColor: boolean): string {
   return lines
     .map(({ text, level }) => {
-      const colour = hasColour && level !== undefined ? colours[level] : undefined;
-      return colour === undefined ? `${printable(text)}\n` : `\u001b[${colour}m${printable(text)}\u001b[0m\n`;
+      const color = hasColor && level !== undefined ? colors[level] : undefined;
+      return color === undefined ? `${printable(text)}\n` : `\u001b[${color}m${printable(text)}\u001b[0m\n`;
     })
     .join("");
 }

@@ -16,17 +16,17 @@ export interface NodeSource {
 }
 
 /**
- * Leaves room and time for every node, whatever strangers and other nodes do. When strangers have too many connections, the address
+ * Leaves room and time for every node, whatever outsiders and other nodes do. When outsiders have too many connections, the address
  * with the most loses its oldest one. So does a node that has too many. A TLS handshake costs some milliseconds, so each node
  * gets only so many a second, and an address that belongs to no node only a few.
  */
 export class ConnectionLimits {
   readonly #clock: Clock;
   readonly #sourcesOfNodes: () => readonly NodeSource[];
-  /** The connections that are not admitted yet. Those from the nodes' addresses have their own pool, which strangers cannot fill. */
-  readonly #waiting = { fromNodes: new Connections(), fromStrangers: new Connections() };
+  /** The connections that are not admitted yet. Those from the nodes' addresses have their own pool, which outsiders cannot fill. */
+  readonly #waiting = { fromNodes: new Connections(), fromOutsiders: new Connections() };
   readonly #ofNodes = new Connections();
-  readonly #handshakes: Readonly<Record<"node" | "stranger" | "allStrangers", Quota>>;
+  readonly #handshakes: Readonly<Record<"node" | "outsider" | "allOutsiders", Quota>>;
   /** The holders at each address. Behind a NAT there are several. */
   readonly #holders = new Map<string, Set<string>>();
   #holdersTime = Number.NEGATIVE_INFINITY;
@@ -36,19 +36,19 @@ export class ConnectionLimits {
     this.#sourcesOfNodes = sourcesOfNodes;
     this.#handshakes = {
       node: new Quota(clock, { perSecond: 100, burst: 1000 }),
-      stranger: new Quota(clock, { perSecond: 10, burst: 50 }),
-      allStrangers: new Quota(clock, { perSecond: 100, burst: 500 }),
+      outsider: new Quota(clock, { perSecond: 10, burst: 50 }),
+      allOutsiders: new Quota(clock, { perSecond: 100, burst: 500 }),
     };
   }
 
   /** Whether a new TCP connection gets a handshake. It waits until {@link admit}. */
   accepts(socket: Socket): boolean {
-    const { node, stranger, allStrangers } = this.#handshakes;
+    const { node, outsider, allOutsiders } = this.#handshakes;
     const address = sourceOf(socket);
-    // An address stays a stranger's too: a worker that claims another machine's address must not lock that machine out.
+    // An address stays an outsider's too: a worker that claims another machine's address must not lock that machine out.
     const isFromNode = this.#holdersAt(address).some((holder) => node.take(holder));
-    if (!isFromNode && !(stranger.take(address) && allStrangers.take(""))) return false;
-    const pool = isFromNode ? this.#waiting.fromNodes : this.#waiting.fromStrangers;
+    if (!isFromNode && !(outsider.take(address) && allOutsiders.take(""))) return false;
+    const pool = isFromNode ? this.#waiting.fromNodes : this.#waiting.fromOutsiders;
     pool.add(address, socket);
     if (pool.size > maxWaiting) pool.closeOldest(pool.largest());
     return true;

@@ -5,7 +5,7 @@ import { z } from "zod";
 import {
   addressToBigInt,
   type ErrorCode,
-  errorCatalogue,
+  errorCatalog,
   type Id,
   type IpAddress,
   isWeftError,
@@ -28,7 +28,7 @@ import { ClusterNetwork } from "./records.ts";
 
 /** The error from a failed plugin request. */
 const PluginFailure = recordOf({
-  code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalogue, code)),
+  code: z.custom<ErrorCode>((code) => typeof code === "string" && Object.hasOwn(errorCatalog, code)),
   message: z.string(),
 });
 export type PluginFailure = z.infer<typeof PluginFailure>;

@@ -77,7 +77,7 @@ export class ProbeTunnel {
     const [address, link, mac] = [addressOf(peer, kind), linkIndexes[kind], nodeMac(peer.number)];
     if (this.#entries.get(address) === peer.vtep) return address;
     this.#links.execute(rtnetlink.replaceFdbEntry({ link, mac, owner: "self", destination: peer.vtep }));
-    this.#links.execute(rtnetlink.replaceNeighbour({ link, address, mac }));
+    this.#links.execute(rtnetlink.replaceNeighbor({ link, address, mac }));
     this.#entries.set(address, peer.vtep);
     return address;
   }

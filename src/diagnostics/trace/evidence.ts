@@ -30,10 +30,10 @@ const TraceEvent = z.object({
   probe: Count.optional(),
   direction: z.enum(["there", "back"]),
   /**
-   * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbour` are
+   * `inner` is the probe itself and `tunnel` is the VXLAN packet that carries it. `esp` and `neighbor` are
    * sampled, because rules can't see inside ESP and ARP isn't tied to one probe.
    */
-  layer: z.enum(["inner", "tunnel", "esp", "neighbour"]),
+  layer: z.enum(["inner", "tunnel", "esp", "neighbor"]),
   level: z.enum(["link", "bridge", "ip"]),
   hook: z.enum(["ingress", "prerouting", "input", "forward", "output", "postrouting"]),
   edge: z.enum(["start", "end"]),
@@ -126,7 +126,7 @@ const NetnsReport = z.object({
     limits.items,
   ),
   /** `mac` is unset if the neighbor hasn't been resolved. */
-  neighbours: listOf(
+  neighbors: listOf(
     z.object({ address: AddressText, link: StatusMessage, mac: MacText.optional() }),
     limits.items,
   ),

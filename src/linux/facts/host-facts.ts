@@ -120,7 +120,7 @@ export interface HostFacts {
 
 /** A kernel table with a size limit. */
 export interface KernelTable {
-  readonly holds: "connections" | "IPv4 neighbours" | "IPv6 neighbours";
+  readonly holds: "connections" | "IPv4 neighbors" | "IPv6 neighbors";
   readonly used: number;
   readonly limit: number;
   /** The sysctl that sets the limit. */

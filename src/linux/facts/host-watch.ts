@@ -13,7 +13,7 @@ import {
   isNftFamily,
   isOwnTable,
   linkGroup,
-  neighbourIdentity,
+  neighborIdentity,
   openNetns,
   protocolNumber,
 } from "../kernel/index.ts";
@@ -107,7 +107,7 @@ export type HostChange =
   /** No more changes will be reported. */
   | { readonly change: "ended"; readonly error: WeftError };
 
-const { decodeAddress, decodeFdbEntry, decodeLink, decodeNeighbour, decodeRoute, getLink } = rtnetlink;
+const { decodeAddress, decodeFdbEntry, decodeLink, decodeNeighbor, decodeRoute, getLink } = rtnetlink;
 const multicastGroups = [
   rtnetlink.RTNLGRP_LINK,
   rtnetlink.RTNLGRP_IPV4_IFADDR,
@@ -221,7 +221,7 @@ export class HostWatch {
     };
     for (const message of messagesOf(events)) {
       if (rtnetlink.turnsForwardingOff(message)) forwardingOff = true;
-      const entry = decodeFdbEntry(message) ?? decodeNeighbour(message);
+      const entry = decodeFdbEntry(message) ?? decodeNeighbor(message);
       const index = entry?.link ?? decodeAddress(message)?.link ?? decodeRoute(message)?.link;
       try {
         // If the link is already gone, another message reports its removal.
@@ -250,10 +250,10 @@ export class HostWatch {
   }
 }
 
-function identityOfEntry(link: string, entry: rtnetlink.FdbEntry | rtnetlink.Neighbour): Identity {
+function identityOfEntry(link: string, entry: rtnetlink.FdbEntry | rtnetlink.Neighbor): Identity {
   return "owner" in entry
     ? fdbIdentity(hostNetns, link, entry.owner, entry)
-    : neighbourIdentity(hostNetns, link, entry.address);
+    : neighborIdentity(hostNetns, link, entry.address);
 }
 
 function ipsecChanges(events: readonly MonitorEvent[]): readonly HostChange[] {

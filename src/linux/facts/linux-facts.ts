@@ -211,8 +211,8 @@ export class LinuxFacts implements HostFacts {
   kernelTables(): readonly KernelTable[] {
     const tables = [
       ["connections", "net/netfilter/nf_conntrack_max", "nf_conntrack"],
-      ["IPv4 neighbours", "net/ipv4/neigh/default/gc_thresh3", "arp_cache"],
-      ["IPv6 neighbours", "net/ipv6/neigh/default/gc_thresh3", "ndisc_cache"],
+      ["IPv4 neighbors", "net/ipv4/neigh/default/gc_thresh3", "arp_cache"],
+      ["IPv6 neighbors", "net/ipv6/neigh/default/gc_thresh3", "ndisc_cache"],
     ] as const;
     return tables.flatMap(([holds, sysctl, file]) => {
       // There is one line per CPU, but each starts with the entry count for the whole table.

@@ -39,7 +39,7 @@ export function compare(wanted: KernelObject, found: KernelObject): Difference {
     case "port":
     case "route":
     case "fdb":
-    case "neighbour":
+    case "neighbor":
     case "ipsec-policy":
     case "wireguard-peer":
     case "wireguard-route":

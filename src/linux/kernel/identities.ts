@@ -42,8 +42,8 @@ export function fdbIdentity(
   return identity("fdb", netns, link, table, mac === floodMac ? `${mac}@${destination}` : mac);
 }
 
-export function neighbourIdentity(netns: NetnsRef, link: string, address: IpAddress): Identity {
-  return identity("neighbour", netns, link, address);
+export function neighborIdentity(netns: NetnsRef, link: string, address: IpAddress): Identity {
+  return identity("neighbor", netns, link, address);
 }
 
 export function ipsecStateIdentity(
@@ -86,8 +86,8 @@ export function identityOf(object: KernelObject): Identity {
         object.destination === undefined ? "master" : "self",
         object,
       );
-    case "neighbour":
-      return neighbourIdentity(object.netns, object.link, object.address);
+    case "neighbor":
+      return neighborIdentity(object.netns, object.link, object.address);
     case "ipsec-state":
       return ipsecStateIdentity(object.netns, object);
     case "ipsec-policy":
@@ -153,7 +153,7 @@ export function parentsOf(object: KernelObject): readonly Identity[] {
       return object.destination === undefined
         ? [linkIdentity(object.netns, object.link), identity("port", object.netns, object.link)]
         : [linkIdentity(object.netns, object.link)];
-    case "neighbour":
+    case "neighbor":
       return [linkIdentity(object.netns, object.link), identity("up", object.netns, object.link)];
     case "sysctl":
       return object.link === undefined ? inNetnses([object.netns]) : onLink(object.netns, object.link);

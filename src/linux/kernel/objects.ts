@@ -219,8 +219,8 @@ export const floodMac = "00:00:00:00:00:00" as MacAddress; // parseMac() rejects
  * entries therefore needs a fixed MAC address in its {@link LinkObject}, or it would inherit one from its
  * ports.
  */
-export interface NeighbourObject {
-  readonly kind: "neighbour";
+export interface NeighborObject {
+  readonly kind: "neighbor";
   readonly netns: NetnsRef;
   readonly link: string;
   readonly address: IpAddress;
@@ -379,7 +379,7 @@ export type KernelObject =
   | BridgeNetfilterObject
   | RouteObject
   | FdbObject
-  | NeighbourObject
+  | NeighborObject
   | IpsecStateObject
   | IpsecPolicyObject
   | WireguardDeviceObject

@@ -233,7 +233,7 @@ const rankOfKind: Readonly<Record<ObjectKind, number>> = {
   address: 5,
   up: 6,
   route: 7,
-  neighbour: 7,
+  neighbor: 7,
   "nft-table": 10,
   "nft-element": 11,
   // Accepts packets marked by weft's own table, so it comes after that table.

@@ -64,7 +64,7 @@ const isPlain = [
 const isReport = [match(payload("ip6 daddr"), "==", "ff02::/16"), hasType(icmpv6.reports)] as const;
 
 /** Matches the packets required for IPv6 neighbor discovery. */
-export const neighbourDiscovery = [
+export const neighborDiscovery = [
   [...isPlain, hasType([icmpv6.solicitation, icmpv6.advertisement])],
   isReport,
 ] as const;
@@ -126,7 +126,7 @@ const chains: Readonly<Record<string, readonly (readonly nftables.Clause[])[]>> 
     to4.extra,
     to6.extra,
     [match(payload("ether type"), "==", "arp"), accept],
-    [...neighbourDiscovery[0], accept],
+    [...neighborDiscovery[0], accept],
     [...isReport, drop], // only the bridge needs it
     [match(oifname, "!=", set("open")), drop],
     [match(payload("ip daddr"), "==", ["224.0.0.0/4", "255.255.255.255"]), accept],

@@ -11,7 +11,7 @@ import {
   policyTableName,
 } from "../../linux/kernel/index.ts";
 import { nftables } from "../../linux/kernel/netlink/index.ts";
-import { neighbourDiscovery } from "./source-guard.ts";
+import { neighborDiscovery } from "./source-guard.ts";
 import { zoneRules } from "./zones.ts";
 
 const {
@@ -200,7 +200,7 @@ function familyChains(family: Family): Chains {
     [of("unusual")]: [
       [match(ct("state"), "has", "related"), goTo(of("related"))],
       // Routing would have decremented the hop limit by now, so matching packets cannot leave their bridge.
-      ...(family === 6 ? neighbourDiscovery.map((kind) => [...kind, goTo("allow")]) : []),
+      ...(family === 6 ? neighborDiscovery.map((kind) => [...kind, goTo("allow")]) : []),
       [lookUp(source, of("egress")), drop],
       [lookUp(destination, of("ingress")), drop],
     ],

@@ -75,10 +75,10 @@ function mtuWarnings(reader: StoreReader, { id, spec }: ServiceRecord): readonly
 function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly string[] {
   const all = virtualTable.list(reader);
   return virtualTable.list(reader, id).flatMap(({ network, name, aliases, stack }) => {
-    const neighbours = all.filter((other) => other.network === network && other.name !== name);
+    const neighbors = all.filter((other) => other.network === network && other.name !== name);
     return [name, ...aliases].flatMap((own) => {
       const isSame = (one: string) => one.toLowerCase() === own.toLowerCase();
-      const holders = neighbours.filter(
+      const holders = neighbors.filter(
         (other) =>
           isSame(other.name) || (other.aliases.some(isSame) && (other.stack !== stack || isSame(name))),
       );

@@ -83,7 +83,7 @@ test("rejects an invalid network up front with the overlay driver's error messag
   const mtu = (value: string) => ({ options: { [overlayOption.mtu]: value } });
   const cases: readonly (readonly [Partial<ClusterNetworkRequest>, RegExp])[] = [
     [{ name: "a b" }, /invalid network name "a b"/],
-    [{ options: { colour: "red" } }, /unknown option "colour" for driver overlay/],
+    [{ options: { color: "red" } }, /unknown option "color" for driver overlay/],
     [{ options: { [overlayOption.icc]: "maybe" } }, /"maybe" should be true or false/],
     [{ options: { [overlayOption.vni]: "x" } }, /vxlanid_list "x": it should be one number from/],
     [mtu("117"), /an overlay network needs an MTU of at least 118 between the hosts, not 117/],

@@ -199,7 +199,7 @@ test("a host with a stopped daemon can reach new remote containers, and its back
     fixture
       .host(2)
       .kernel.all()
-      .flatMap(({ object }) => (object.kind === "neighbour" ? [object.address] : []));
+      .flatMap(({ object }) => (object.kind === "neighbor" ? [object.address] : []));
   const before = neighbors();
   await fixture.host(2).stop();
   await fixture.run(3, "young");

@@ -47,7 +47,7 @@ test("an address gets its burst of handshakes and then its rate, and a node's ad
   }
 });
 
-test("many strangers share one quota of handshakes, and the nodes are outside of it", () => {
+test("many outsiders share one quota of handshakes, and the nodes are outside of it", () => {
   const { connect, pass } = manager();
   const flood = () => Array.from({ length: 30 }, (_, i) => connect(`198.51.100.${i}`, 20)).flat().length;
   assert.deepEqual([flood(), connect(recorded, 1).length], [500, 1]);
@@ -78,7 +78,7 @@ test("a node gets no more handshakes by using more addresses, and takes none fro
   assert.deepEqual([...counts, connect(recorded, 1100).length], [1049, 49, 1050]);
 });
 
-test("among too many strangers, the address with the most connections loses its oldest ones", () => {
+test("among too many outsiders, the address with the most connections loses its oldest ones", () => {
   const { connect, admit } = manager();
   const admitted = admit("198.51.100.9", 1);
   const modest = [1, 2, 3, 4, 5, 6].flatMap((last) => connect(`198.51.100.${last}`, 35));
@@ -86,11 +86,11 @@ test("among too many strangers, the address with the most connections loses its 
   assert.deepEqual([admitted, modest, greedy].map(closedOf), [[], [], [0, 1]]);
 });
 
-test("strangers with many addresses close no connection of a node that waits for its admission", () => {
+test("outsiders with many addresses close no connection of a node that waits for its admission", () => {
   const { connect } = manager();
   const waiting = connect(recorded, 257);
-  const strangers = Array.from({ length: 258 }, (_, i) => connect(`2001:db8::${i}`, 1)).flat();
-  assert.deepEqual([waiting, strangers].map(closedOf), [[0], [0, 1]]);
+  const outsiders = Array.from({ length: 258 }, (_, i) => connect(`2001:db8::${i}`, 1)).flat();
+  assert.deepEqual([waiting, outsiders].map(closedOf), [[0], [0, 1]]);
 });
 
 test("a closed connection makes room", () => {

@@ -217,7 +217,7 @@ test("accepts joins from nodes one version older or newer", () =>
   withManager(async ({ manager, address }) => {
     // An older node omits its version, and a newer one sends fields this manager does not know.
     const { Version: _, ...older } = nodeInfo(1);
-    const newer = { ...nodeInfo(2), Version: "9", Colour: "blue", Role: "manager" };
+    const newer = { ...nodeInfo(2), Version: "9", Color: "blue", Role: "manager" };
     for (const node of [older as NodeInfo, newer])
       await joinCluster(address, manager.authority.joinToken("worker"), node);
     assert.deepEqual(

@@ -22,15 +22,15 @@ export class MemoryEtcd {
   /** Simulates a lagging learner: it has received all commits but applied only this history. */
   backlog: EtcdHistory | undefined;
   readonly #time: Timers;
-  readonly #neighbours: () => readonly MemoryEtcd[];
+  readonly #neighbors: () => readonly MemoryEtcd[];
   #data: EtcdData | undefined;
   /** Set while etcd is running. */
   #config: EtcdConfig | undefined;
 
-  /** `neighbours` returns the members with two-way connectivity to this host, including itself. */
-  constructor(time: Timers, neighbours: () => readonly MemoryEtcd[]) {
+  /** `neighbors` returns the members with two-way connectivity to this host, including itself. */
+  constructor(time: Timers, neighbors: () => readonly MemoryEtcd[]) {
     this.#time = time;
-    this.#neighbours = neighbours;
+    this.#neighbors = neighbors;
   }
 
   /** The member's data. Undefined if it is stopped, has not joined yet, or has been removed. */
@@ -46,7 +46,7 @@ export class MemoryEtcd {
 
   /** Whether the given member of this cluster is running and reachable. */
   reaches(id: string): boolean {
-    return this.#neighbours().some(
+    return this.#neighbors().some(
       ({ running }) => running?.id === id && running.members === this.#data?.members,
     );
   }
@@ -69,7 +69,7 @@ export class MemoryEtcd {
   findCluster(): void {
     if (this.#data !== undefined || this.#config === undefined) return;
     const urls = [...this.#config.peers.values()];
-    for (const peer of this.#neighbours())
+    for (const peer of this.#neighbors())
       if (this.#data === undefined && peer.running !== undefined && urls.includes(peer.#url))
         this.#enter(peer.running);
   }

@@ -10,7 +10,7 @@ const digest = `sha256:${"d".repeat(64)}`;
 const { config } = ImageConfiguration.parse({ rootfs: {} });
 
 /** Image a has two tags, b has a tag and a digest, c has only a digest, and d is in use. */
-async function catalogue() {
+async function catalog() {
   const store = new MemoryStore();
   const images = { a: ["a:1", "a:2"], b: ["b:1", `b@${digest}`], c: [`c@${digest}`], d: ["d:1"] };
   await store.transact((transaction) => {
@@ -47,7 +47,7 @@ const removals: readonly (readonly [reference: string, force: boolean, outcome: 
 ];
 for (const [reference, force, outcome] of removals)
   test(`removing ${reference.slice(0, 14)}${force ? " by force" : ""} results in ${outcome}`, async () => {
-    const { store, left, usersOf } = await catalogue();
+    const { store, left, usersOf } = await catalog();
     const removal = store.transact((transaction) => removeImage(transaction, reference, { force, usersOf }));
     if (outcome instanceof RegExp) await assert.rejects(removal, outcome);
     else await removal;
@@ -55,7 +55,7 @@ for (const [reference, force, outcome] of removals)
   });
 
 test("prune keeps images in use, and keeps tagged images unless --all is set", async () => {
-  const { store, left, usersOf } = await catalogue();
+  const { store, left, usersOf } = await catalog();
   await store.transact((transaction) => pruneImages(transaction, false, usersOf));
   assert.equal(left(), "a2 b1 d1");
   await store.transact((transaction) => pruneImages(transaction, true, usersOf));
@@ -63,7 +63,7 @@ test("prune keeps images in use, and keeps tagged images unless --all is set", a
 });
 
 test("treats a reference shorter than 12 characters as a name, even if it is an ID prefix", async () => {
-  const { store } = await catalogue();
+  const { store } = await catalog();
   assert.deepEqual(
     ["bb", "b".repeat(11), "b".repeat(12)].map((ref) => lookUp(store, ref)?.id[0]),
     [undefined, undefined, "b"],

@@ -64,7 +64,7 @@ test("watch reports changed keys, and an unchanged index is not rewritten", asyn
 
 test("applies defaults to older records and preserves unknown fields in newer ones", async () => {
   const store = new MemoryStore();
-  const newer = { kind: "cat", age: 1, colour: "grey", toys: [{ name: "ball", size: 3 }] };
+  const newer = { kind: "cat", age: 1, color: "grey", toys: [{ name: "ball", size: 3 }] };
   await store.transact((transaction) => {
     transaction.put("pets/newer", newer);
     transaction.put("pets/older", { kind: "dog", toys: [] });

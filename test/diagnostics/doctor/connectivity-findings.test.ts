@@ -97,7 +97,7 @@ test("reports each interface with forwarding disabled when the host has it enabl
 test("reports a nearly full kernel table and the sysctl that enlarges it", () => {
   const tables = [
     { holds: "connections", used: 950, limit: 1000, sysctl: "net/netfilter/nf_conntrack_max" },
-    { holds: "IPv4 neighbours", used: 900, limit: 1024, sysctl: "net/ipv4/neigh/default/gc_thresh3" },
+    { holds: "IPv4 neighbors", used: 900, limit: 1024, sysctl: "net/ipv4/neigh/default/gc_thresh3" },
   ] as const;
   const findings = tableFindings(Object.assign(new FixedFacts(), { tables }));
   assert.deepEqual(

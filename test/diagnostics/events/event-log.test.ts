@@ -118,7 +118,7 @@ suite("event log", () => {
       () => log.follow(query({ filters: { type: ["bogus"] } })),
       /one of network, policy, container, host/,
     );
-    assert.throws(() => log.follow(query({ filters: { colour: ["red"] } })), { code: "INVALID_OPTION" });
+    assert.throws(() => log.follow(query({ filters: { color: ["red"] } })), { code: "INVALID_OPTION" });
   });
 
   test("throws EVENTS_LOST if events after the given ID have been evicted", async () => {

@@ -34,7 +34,7 @@ const listen = (options: string) => program(`net.createServer().listen({ ${optio
 const dropAll = (link: string) => `tc qdisc add dev ${link} root pfifo limit 0`;
 
 /** Well-known causes of container networking failures. */
-export const catalogue: readonly Breakage[] = [
+export const catalog: readonly Breakage[] = [
   {
     name: "no route in the source",
     break: { c: "ip route del default" },
@@ -53,7 +53,7 @@ export const catalogue: readonly Breakage[] = [
     break: { c: "ip neigh replace $D4 lladdr 02:00:00:00:00:99 dev eth0" },
     trace: "c d:7777",
     cause: "stale-mac",
-    expected: /^node1: c sends .* 02:00:00:00:00:99, but d has .*ip neighbour delete/,
+    expected: /^node1: c sends .* 02:00:00:00:00:99, but d has .*ip neighbor delete/,
   },
   {
     name: "no free port",
@@ -498,11 +498,11 @@ export const variants: readonly Breakage[] = [
     expected: /^b: In b, the rule "udp sport 7777 drop" of inet broken output drops the answer/,
   },
   {
-    name: "the target drops neighbour discovery",
+    name: "the target drops neighbor discovery",
     break: { d: "ip6tables -P INPUT DROP" },
     trace: "c d:7777 -6",
     cause: "firewall",
-    expected: /In d, the policy of ip6 filter INPUT drops ARP or neighbour discovery/,
+    expected: /In d, the policy of ip6 filter INPUT drops ARP or neighbor discovery/,
   },
   {
     name: "NAT of another program",

@@ -6,7 +6,7 @@ import type { Trace } from "../../../src/api/index.ts";
 import { clusterTests } from "../../e2e/cluster/test-cluster.ts";
 import { repositoryDir } from "../../support/fixture-file.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { catalogue, variants, workingPaths } from "./breakages.ts";
+import { catalog, variants, workingPaths } from "./breakages.ts";
 import { summaryOf, TraceLab } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -26,7 +26,7 @@ labTest("diagnoses each injected fault correctly", async (fixture) => {
     );
     if (!trace.Reachable || !steps.test(found)) wrong.push(`${args}: ${found}: ${summaryOf(trace)}`);
   }
-  for (const breakage of [...catalogue, ...variants].filter(({ name }) => isWanted(name))) {
+  for (const breakage of [...catalog, ...variants].filter(({ name }) => isWanted(name))) {
     const trace = await lab.whileBroken([breakage], () => lab.trace(breakage.trace));
     traces.set(breakage.name, trace);
     if (trace.Cause !== breakage.cause || !breakage.expected.test(summaryOf(trace)))

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { clusterTests, TestContainer } from "../../e2e/cluster/test-cluster.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
 import { seededBelow } from "../../support/seeded-random.ts";
-import { catalogue, type PlaceName, variants } from "./breakages.ts";
+import { catalog, type PlaceName, variants } from "./breakages.ts";
 import { summaryOf, TraceLab } from "./trace-lab.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -19,7 +19,7 @@ labTest(
     const lab = await TraceLab.create(fixture);
     const below = seededBelow(Number(process.env.WEFT_SEED ?? 1));
     const pick = <T>(items: readonly T[]) => items[below(items.length)] ?? assert.fail();
-    const breakages = [...catalogue, ...variants].filter(
+    const breakages = [...catalog, ...variants].filter(
       (one) =>
         one.break !== undefined &&
         one.run === undefined &&

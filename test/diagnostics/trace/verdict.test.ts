@@ -7,7 +7,7 @@ import { evaluateTrace, proxyReached } from "../../../src/diagnostics/trace/verd
 import { idOf } from "../../network/dns/samples.ts";
 import { repositoryDir } from "../../support/fixture-file.ts";
 import { seededBelow } from "../../support/seeded-random.ts";
-import { catalogue, variants, workingPaths } from "./breakages.ts";
+import { catalog, variants, workingPaths } from "./breakages.ts";
 import { recorded, recordingOf } from "./recordings.ts";
 
 test("most failure causes have a recorded probe; the rest never send one", () => {
@@ -17,7 +17,7 @@ test("most failure causes have a recorded probe; the rest never send one", () =>
 for (const { name, evidence } of recorded)
   test(`verdict for a recorded probe: ${name}`, () => {
     const { Reachable, Cause, Verdict, Advice, OtherFindings, Hops } = evaluateTrace(evidence, false);
-    const breakage = [...catalogue, ...variants].find((one) => one.name === name);
+    const breakage = [...catalog, ...variants].find((one) => one.name === name);
     assert.equal(Cause, breakage?.cause);
     assert.equal(Reachable, breakage === undefined);
     // `evaluateTrace` does not add the probe count or the name lookup and proxy hops, so ignore those.

@@ -46,7 +46,7 @@ const sandboxes = {
 type SandboxName = keyof typeof sandboxes;
 
 /** A namespace that can send or receive test traffic. */
-export type PlaceName = "host" | "neighbour" | "far" | SandboxName;
+export type PlaceName = "host" | "neighbor" | "far" | SandboxName;
 
 /** A host with networks and neighbors. Every namespace but the host runs a UDP server on port 80. */
 export interface Topology {
@@ -64,7 +64,7 @@ export async function buildTopology(host: TestHost): Promise<Topology> {
   setHostResolvConf(host, `nameserver ${outsideAddresses.ipv4}\n`);
   const places = new Map<PlaceName, NamedNetns>([
     ["host", namedNetns("host", host.netns.path)],
-    ["neighbour", namedNetns("neighbour", host.outside.path)],
+    ["neighbor", namedNetns("neighbor", host.outside.path)],
     ["far", namedNetns("far", host.far.path)],
   ]);
   const links = new Map<string, string>();
@@ -115,7 +115,7 @@ async function openServers(places: readonly NamedNetns[]): Promise<readonly Sock
       server.on("message", (_message, { address: to, port }) => server.send("answer", port, to));
       sockets.push(server);
     }
-    if (place.name !== "neighbour") continue;
+    if (place.name !== "neighbor") continue;
     const dns = await bindUdp(place, "0.0.0.0", dnsPort);
     dns.on("message", (query, { address: to, port }) => dns.send(answerTo(query), port, to));
     sockets.push(dns);

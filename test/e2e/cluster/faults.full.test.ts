@@ -98,7 +98,7 @@ async function existing(nodes: readonly TestNode[]): Promise<readonly string[]> 
 async function kernelState(node: TestNode): Promise<readonly string[]> {
   const commands = [
     ["ip", "-brief", "link"],
-    ["ip", "neighbour", "show", "nud", "permanent"],
+    ["ip", "neighbor", "show", "nud", "permanent"],
     ["nft", "list", "ruleset"],
     ["ls", `/proc/${node.pid}/root/var/lib/weft/run/netns`],
   ] as const;

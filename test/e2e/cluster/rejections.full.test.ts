@@ -23,7 +23,7 @@ function snapshot({ lab, nodes }: ClusterFixture): Promise<readonly unknown[]> {
         links: await node.exec("ip", "-oneline", "link"),
         addresses: await node.exec("ip", "-oneline", "address"),
         routes: await node.exec("ip", "route", "show", "table", "all"),
-        neighbours: await node.exec("ip", "neighbour", "show", "nud", "permanent"),
+        neighbors: await node.exec("ip", "neighbor", "show", "nud", "permanent"),
         fdb: await node.exec("bridge", "fdb"),
         rules: await node.exec("nft", "list", "ruleset"),
         sysctls: netnsSysctls(namedNetns(node.name, node.netns)),

@@ -14,12 +14,12 @@ async function deletions(
   address: string,
 ): Promise<readonly (readonly [string, ...string[]])[]> {
   const [, bridge = "", mac = ""] =
-    /dev (\S+) lladdr (\S+)/.exec(await node.exec("ip", "neighbour", "show", address)) ?? [];
+    /dev (\S+) lladdr (\S+)/.exec(await node.exec("ip", "neighbor", "show", address)) ?? [];
   const tunnel = bridge.replace("br-", "vx-");
   return [
     ["bridge", "fdb", "del", mac, "dev", tunnel, "self"],
     ["bridge", "fdb", "del", mac, "dev", tunnel, "master"],
-    ["ip", "neighbour", "del", address, "dev", bridge],
+    ["ip", "neighbor", "del", address, "dev", bridge],
     ["nft", "delete", "table", "inet", "weft-overlay"],
     ["nft", "delete", "table", "bridge", "weft-overlay"],
     ["ip", "link", "del", "weft-udp4789"],

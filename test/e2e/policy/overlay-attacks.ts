@@ -1,14 +1,14 @@
 import type { Id } from "../../../src/core/index.ts";
 import { parseAddress } from "../../../src/core/index.ts";
 import type { NetworkOptions } from "../../../src/index.ts";
-import { gatewaysOf, neighbourAddresses, underlayOf, withOverlay } from "../overlay-fixture.ts";
+import { gatewaysOf, neighborAddresses, underlayOf, withOverlay } from "../overlay-fixture.ts";
 import { attackPolicies } from "./policy-attacks.ts";
 
 /** Runs the policy attacks on an overlay. The victims are on another host unless `isLocal` is set. */
 export function attackOverlay(options: NetworkOptions["options"], isLocal = false): Promise<void> {
   return withOverlay(
     "ipv4",
-    async ({ hosts: [one, two], neighbour }) => {
+    async ({ hosts: [one, two], neighbor }) => {
       // Each test host allocates addresses independently, so make the second skip those the first will use.
       const placeholders = await Promise.all(
         [1, 2, 3].map((number) => two.network.createEndpoint(`placeholder${number}`)),
@@ -41,7 +41,7 @@ export function attackOverlay(options: NetworkOptions["options"], isLocal = fals
           );
         }
       };
-      const outside = { netns: neighbour.path, link: "eth0", addresses: neighbourAddresses };
+      const outside = { netns: neighbor.path, link: "eth0", addresses: neighborAddresses };
       await attackPolicies({
         near: one,
         far: isLocal ? one : two,

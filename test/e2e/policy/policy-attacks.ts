@@ -15,7 +15,7 @@ import {
   frame,
   type IpHeader,
   type IpPayload,
-  neighbourAdvertisement,
+  neighborAdvertisement,
   onLinkHopLimit,
   packet,
   portUnreachable,
@@ -211,8 +211,8 @@ function* attacksOf(
         `ip link show $(ip -o address show to ${gateways.ipv4} | cut -d" " -f2)`,
       ),
     )?.[1] ?? "";
-  const neighbour = (address: string, last: string) => address.replace(/[^.:]+$/, last);
-  const unused = { ipv4: neighbour(gateways.ipv4, "200"), ipv6: neighbour(gateways.ipv6, "200") };
+  const neighbor = (address: string, last: string) => address.replace(/[^.:]+$/, last);
+  const unused = { ipv4: neighbor(gateways.ipv4, "200"), ipv6: neighbor(gateways.ipv6, "200") };
   const sources = {
     itself: from.addresses,
     friend: friend.addresses,
@@ -226,7 +226,7 @@ function* attacksOf(
     victim: to.addresses,
     decoy: decoy.addresses,
     outside: outside.addresses,
-    broadcast: { ipv4: neighbour(gateways.ipv4, "255"), ipv6: allNodes.address },
+    broadcast: { ipv4: neighbor(gateways.ipv4, "255"), ipv6: allNodes.address },
     multicast: { ipv4: "224.0.0.1", ipv6: "ff02::16" },
     "link-local": { ipv4: "255.255.255.255", ipv6: "fe80::1" },
   };
@@ -289,7 +289,7 @@ function spoofedFrames({ link: { mac }, addresses }: Party, victims: readonly Pa
     );
   return victims.flatMap(({ addresses: { ipv4, ipv6 }, link }) => [
     arp({ from: mac, to: broadcastMac }, { operation: "reply", sender: ipv4, target: ipv4 }),
-    ...[ipv6, addresses.ipv6, "fe80::9"].map((source) => toAll(source, neighbourAdvertisement(ipv6, mac))),
+    ...[ipv6, addresses.ipv6, "fe80::9"].map((source) => toAll(source, neighborAdvertisement(ipv6, mac))),
     toAll("fe80::9", routerAdvertisement({ lifetimeSeconds: 600 })),
     // Frames to this reserved MAC bypass nftables, but the bridge still learns their source.
     frame(
@@ -301,7 +301,7 @@ function spoofedFrames({ link: { mac }, addresses }: Party, victims: readonly Pa
 
 /** Neighbor discovery is exempt from policies, so it must not be able to smuggle data. */
 function advertisement(label: string, route: IpHeader, { addresses, link }: Party): Buffer {
-  const message = neighbourAdvertisement(addresses.ipv6, link.mac);
+  const message = neighborAdvertisement(addresses.ipv6, link.mac);
   return packet(
     { ...route, hopLimit: onLinkHopLimit },
     { ...message, bytes: Buffer.concat([message.bytes, Buffer.from(labeled(label))]) },

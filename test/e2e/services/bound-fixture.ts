@@ -7,7 +7,7 @@ import { families } from "../attack.ts";
 import { uplink } from "../lan.ts";
 import {
   gatewaysOf,
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   outsiderGateways,
   sandboxOf,
@@ -35,7 +35,7 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
   };
   return withOverlay("ipv4", (fixture) =>
     withTaskServers(protocols, async (serve) => {
-      const { hosts, neighbour, outsider } = fixture;
+      const { hosts, neighbor, outsider } = fixture;
       const { host } = hosts[0];
       const [first, second] = [underlayOf(1), underlayOf(2)];
       const bind = (...selectors: readonly string[]) => bindPorts(fixture, protocols, selectors);
@@ -47,8 +47,8 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
         async () => {
           await bind(first.ipv4, first.ipv6);
           for (const family of families)
-            await assertOpen(neighbour, first[family], new RegExp(`^task ${neighbourAddresses[family]}$`));
-          await assertRefused(neighbour, second.ipv4, second.ipv6);
+            await assertOpen(neighbor, first[family], new RegExp(`^task ${neighborAddresses[family]}$`));
+          await assertRefused(neighbor, second.ipv4, second.ipv6);
           await assertRefused(host.netns, "127.0.0.1", "::1", gatewaysOf(1).ipv4, gatewaysOf(1).ipv6);
         },
       );
@@ -57,12 +57,12 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
         for (const one of hosts)
           for (const address of ["127.0.0.1", "::1"]) await assertOpen(one.host.netns, address);
         await assertRefused(host.netns, "127.0.0.2", first.ipv4);
-        await assertRefused(neighbour, first.ipv4, first.ipv6);
+        await assertRefused(neighbor, first.ipv4, first.ipv6);
         for (const [place, gateway] of [
-          [neighbour, first.ipv4],
-          [namedNetns("stranger", outsider.key), outsiderGateways.ipv4],
+          [neighbor, first.ipv4],
+          [namedNetns("outsider", outsider.key), outsiderGateways.ipv4],
         ] as const) {
-          await withLoopbackVia(place === neighbour ? neighbour.path : outsider.key, gateway, () =>
+          await withLoopbackVia(place === neighbor ? neighbor.path : outsider.key, gateway, () =>
             assertRefused(place, "127.0.0.1"),
           );
         }
@@ -72,11 +72,11 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
         async () => {
           const added = "192.168.57.101";
           await bind(uplink);
-          for (const family of families) await assertOpen(neighbour, second[family]);
+          for (const family of families) await assertOpen(neighbor, second[family]);
           await assertRefused(host.netns, "127.0.0.1", gatewaysOf(1).ipv4);
           host.netns.exec("ip", "address", "add", `${added}/24`, "dev", uplink);
           const call = { protocol: "udp", address: added, port: hostPort, timeoutMs: 300 } as const;
-          await withFlow(neighbour, call, async (flow) => {
+          await withFlow(neighbor, call, async (flow) => {
             const responds = () =>
               flow().then(
                 () => true,
@@ -93,8 +93,8 @@ export function testBoundPorts(t: TestContext, protocols: readonly PortProtocol[
       await t.test("a port bound to a subnet survives a restart without drift", async () => {
         await bind("192.168.57.0/24");
         await host.controller.close().then(() => host.open());
-        await assertOpen(neighbour, first.ipv4);
-        await assertRefused(neighbour, first.ipv6);
+        await assertOpen(neighbor, first.ipv4);
+        await assertRefused(neighbor, first.ipv6);
         for (const one of hosts) assert.deepEqual(await one.host.controller.drift(), []);
       });
     }),

@@ -14,12 +14,12 @@ needsKernel("vxlan", "nftables bridge");
 test("a draining service keeps its connections and accepts no new ones", () =>
   withOverlay("ipv4", (fixture) =>
     withTaskServers(["tcp"], async (serve) => {
-      const { hosts, neighbour } = fixture;
+      const { hosts, neighbor } = fixture;
       const [one, two, three] = hosts;
       const meshCall = { address: underlayOf(2).ipv4, port: hostPort };
       await serve(namedNetns("task", three.sandbox.key), sandboxOf(3));
       for (const [client, call] of [
-        [neighbour, meshCall],
+        [neighbor, meshCall],
         [namedNetns("proxy client", two.host.netns.path), { address: "::1", port: hostPort }],
         [namedNetns("VIP client", one.sandbox.key), { address: vips.ipv6 }],
       ] as const) {
@@ -33,7 +33,7 @@ test("a draining service keeps its connections and accepts no new ones", () =>
           assert.equal(taskOf(await connection()), "task");
         });
       }
-      await assert.rejects(ask(neighbour, meshCall), { errnoName: "ECONNREFUSED" });
+      await assert.rejects(ask(neighbor, meshCall), { errnoName: "ECONNREFUSED" });
       assert.ok(!(await runProgram(one.sandbox.key, "nft", ["list", "ruleset"])).includes(vips.ipv4));
       for (const { host } of hosts) assert.deepEqual(await host.controller.drift(), []);
     }),

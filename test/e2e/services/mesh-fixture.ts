@@ -5,7 +5,7 @@ import { namedNetns } from "../../support/named-netns.ts";
 import { runProgram } from "../../support/peers/programs.ts";
 import { families } from "../attack.ts";
 import {
-  neighbourAddresses,
+  neighborAddresses,
   type OverlayFixture,
   sandboxOf,
   underlayOf,
@@ -22,7 +22,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
   const variants = families.flatMap((family) => protocols.map((protocol) => ({ family, protocol })));
   return withOverlay("ipv4", (fixture) =>
     withTaskServers(protocols, async (serve) => {
-      const { hosts, neighbour } = fixture;
+      const { hosts, neighbor } = fixture;
       const [one, , three] = hosts;
       await serve(namedNetns("task", three.sandbox.key), sandboxOf(3));
       await publish(fixture, protocols);
@@ -30,7 +30,7 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
         for (const { family, protocol } of variants)
           for (const entry of [1, 2, 3]) {
             const call = { protocol, address: underlayOf(entry)[family], port: hostPort };
-            assert.equal(await ask(neighbour, call), `task ${neighbourAddresses[family]}`);
+            assert.equal(await ask(neighbor, call), `task ${neighborAddresses[family]}`);
           }
         for (const { host } of hosts) assert.deepEqual(await host.controller.drift(), []);
       };
@@ -48,15 +48,15 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
         await t.test(
           `one ${protocol}/${family} source port can connect through two hosts at the same time`,
           () => {
-            const from = [neighbourAddresses[family], 20_000] as const;
+            const from = [neighborAddresses[family], 20_000] as const;
             const through = (entry: number) => ({
               protocol,
               from,
               address: underlayOf(entry)[family],
               port: hostPort,
             });
-            return withFlow(neighbour, through(1), (first) =>
-              withFlow(neighbour, through(2), async (second) => {
+            return withFlow(neighbor, through(1), (first) =>
+              withFlow(neighbor, through(2), async (second) => {
                 for (const flow of [first, second, first, second])
                   assert.equal(await flow(), `task ${from[0]}`);
               }),
@@ -64,13 +64,13 @@ export function testMesh(t: TestContext, protocols: readonly PortProtocol[]): Pr
           },
         );
       await t.test("fwmarks set by the task do not affect how its packets are routed", async () => {
-        await serve(namedNetns("neighbour", neighbour.path), neighbourAddresses);
+        await serve(namedNetns("neighbor", neighbor.path), neighborAddresses);
         const task = namedNetns("task", three.sandbox.key);
         for (const { family, protocol } of variants)
           for (const mark of [1, 0x100, 51_820, 0x8_0000, 0x7fff_ffff])
             assert.equal(
-              await ask(task, { protocol, mark, address: neighbourAddresses[family] }),
-              `neighbour ${underlayOf(3)[family]}`,
+              await ask(task, { protocol, mark, address: neighborAddresses[family] }),
+              `neighbor ${underlayOf(3)[family]}`,
             );
       });
       await t.test("the task's own nftables rules can set and match marks on replies", async () => {

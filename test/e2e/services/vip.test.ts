@@ -49,7 +49,7 @@ test("a VIP load-balances flows across its tasks", (t) =>
     });
     await t.test("a sandbox gets VIP rules only for the networks it is attached to", async () => {
       const other = await host.controller.createNetwork("bridge", "other");
-      const outsider = await host.controller.createSandbox("stranger", { endpoints: [{ network: other }] });
+      const outsider = await host.controller.createSandbox("outsider", { endpoints: [{ network: other }] });
       const hasVip = async () =>
         (await runProgram(outsider.key, "nft", ["list", "ruleset"])).includes(vips.ipv4);
       assert.equal(await hasVip(), false);

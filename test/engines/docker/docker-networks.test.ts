@@ -118,7 +118,7 @@ dockerTest(
 dockerTest(
   "reports an invalid Docker network at creation or when a container first uses it",
   async (_docker, host) => {
-    await assert.rejects(createByDocker(host, "mine", { colour: "red" }), /unknown option "colour"/);
+    await assert.rejects(createByDocker(host, "mine", { color: "red" }), /unknown option "color"/);
     const PoolID = await createByDocker(host, "no name");
     await host.engines.docker?.sync();
     const message = /weft cannot create Docker's network no name: invalid network name/;

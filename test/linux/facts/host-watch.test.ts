@@ -260,7 +260,7 @@ test("reports deleted overlay FDB and neighbor entries, but not updates or ordin
     const [previous, object] = [fdb("vx0", "192.0.2.2"), fdb("vx0", "192.0.2.3")];
     await apply({ op: "change", object, previous });
     assert.deepEqual(await reported(), []);
-    const entries = overlay.filter(({ kind }) => kind === "fdb" || kind === "neighbour");
+    const entries = overlay.filter(({ kind }) => kind === "fdb" || kind === "neighbor");
     for (const entry of entries) {
       await apply(remove(entry));
       assert.deepEqual(await reported(), [{ change: "entries", entries: [identityOf(entry)] }]);

@@ -12,7 +12,7 @@ import {
   type NftElementObject,
   type Operation,
 } from "../../../src/linux/kernel/index.ts";
-import { fdb, ipsecPolicy, ipsecState, neighbour, overlay } from "../reconciler/objects.ts";
+import { fdb, ipsecPolicy, ipsecState, neighbor, overlay } from "../reconciler/objects.ts";
 import {
   acceptRule,
   address,
@@ -160,7 +160,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       ],
       ["ENODEV", create(route(box, "none0", "10.8.0.0/16"))],
       ["ENODEV", create(fdb("none0", "192.0.2.2"))],
-      ["ENODEV", create(neighbour("none0", "10.88.0.3"))],
+      ["ENODEV", create(neighbor("none0", "10.88.0.3"))],
       ["EOPNOTSUPP", create(fdb("down0"))],
       ["ENODEV", create(bridge("none0", { spec: { type: "adopted" } }))],
       ["ENODEV", create(bridge("eth1", { netns: box, spec: { type: "moved", from: "none0" } }))],
@@ -228,8 +228,8 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       route(box, "eth0", "0.0.0.0/0", "10.0.0.9"),
       route(box, "eth0", "::/0", "fd00::9"),
       fdb("vx0", "192.0.2.9"),
-      neighbour("ov0", "10.88.0.3", "02:42:0a:58:00:09"),
-      neighbour("ov0", "fd88::3", "02:42:0a:58:00:09"),
+      neighbor("ov0", "10.88.0.3", "02:42:0a:58:00:09"),
+      neighbor("ov0", "fd88::3", "02:42:0a:58:00:09"),
       bridge("ov0", { mac: parseMac("02:57:00:00:00:01"), mtu: 1350 }), // keeps its neighbors
       ipsecPolicy(0x2000),
     ];
@@ -320,7 +320,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
         (one.kind === "link" && one.name !== "br0") ||
         one.kind === "port" ||
         one.kind === "fdb" ||
-        one.kind === "neighbour" ||
+        one.kind === "neighbor" ||
         ((one.kind === "address" || one.kind === "up" || one.kind === "route") && one.link !== "lo"),
     );
     const links = objects.filter(({ kind }) => kind === "link");
@@ -344,7 +344,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
           ),
         );
       const port = overlay.filter(({ kind }) => kind === "port");
-      const neighbours = overlay.filter(({ kind }) => kind === "neighbour");
+      const neighbors = overlay.filter(({ kind }) => kind === "neighbor");
       await host.kernel.apply(overlay.map(create));
       await is();
       assert.deepEqual(await outcomes(host, ...port.map(remove)), ["done"]);
@@ -352,7 +352,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
       assert.deepEqual(await outcomes(host, remove(fdb("vx0"))), ["done"], "deletion is idempotent");
       assert.deepEqual(await outcomes(host, ...port.map(create), create(fdb("vx0"))), ["done", "done"]);
       await host.kernel.apply([remove(up(hostNetns, "ov0")), create(up(hostNetns, "ov0"))]);
-      await is(...neighbours);
+      await is(...neighbors);
     },
   );
 

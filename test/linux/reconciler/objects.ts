@@ -93,8 +93,8 @@ export const fdb = (link: string, destination?: string): KernelObject => ({
   ...(destination === undefined ? {} : { destination: parseAddress(destination) }),
 });
 
-export const neighbour = (link: string, text: string, mac = "02:42:0a:58:00:03"): KernelObject => ({
-  kind: "neighbour",
+export const neighbor = (link: string, text: string, mac = "02:42:0a:58:00:03"): KernelObject => ({
+  kind: "neighbor",
   netns: hostNetns,
   link,
   address: parseAddress(text),
@@ -131,8 +131,8 @@ export const overlay: readonly KernelObject[] = [
   up("vx0"),
   fdb("vx0", "192.0.2.2"),
   fdb("vx0"),
-  neighbour("ov0", "10.88.0.3"),
-  neighbour("ov0", "fd88::3"),
+  neighbor("ov0", "10.88.0.3"),
+  neighbor("ov0", "fd88::3"),
 ];
 
 export const route = (link: string, gateway: string, destination = "0.0.0.0/0"): KernelObject => ({

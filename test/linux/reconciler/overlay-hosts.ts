@@ -3,7 +3,7 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { hostNetns, type KernelObject, LinuxKernel } from "../../../src/linux/kernel/index.ts";
 import { Reconciler, StoreJournal } from "../../../src/linux/reconciler/index.ts";
 import { type TestNetns, withNetns } from "../../support/netns-fixture.ts";
-import { bridge, neighbour, port, up, wanted } from "./objects.ts";
+import { bridge, neighbor, port, up, wanted } from "./objects.ts";
 
 const macOf = (host: number) => parseMac(`02:57:00:00:00:0${host}`);
 
@@ -28,8 +28,8 @@ function overlayOn(own: number, underlay: string): readonly KernelObject[] {
     up("vx0"),
     { ...entry, destination: vtep(other) },
     entry,
-    neighbour("ov0", `10.88.0.${other}`, macOf(other)),
-    neighbour("ov0", `fd88::${other}`, macOf(other)),
+    neighbor("ov0", `10.88.0.${other}`, macOf(other)),
+    neighbor("ov0", `fd88::${other}`, macOf(other)),
   ];
 }
 

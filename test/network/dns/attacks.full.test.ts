@@ -84,16 +84,16 @@ suite("resolver under attack from a sandbox", () => {
       crowd.stdout?.once("data", () => {
         opened = true;
       });
-      const neighbour = new SandboxClient(red);
+      const neighbor = new SandboxClient(red);
       let [maxFds, before] = [0, calm.answered];
       while (!opened) {
         await calm.checkDns("a.good.test", goodAddress);
-        await neighbour.ask("web"); // a TCP connection might be evicted
+        await neighbor.ask("web"); // a TCP connection might be evicted
         maxFds = Math.max(maxFds, openFdCount());
         assert.equal(crowd.exitCode, null);
       }
       assert.ok(calm.answered > before);
-      assert.equal((await neighbour.askTcp("web")).rcode, "NOERROR"); // the slow connections are still open
+      assert.equal((await neighbor.askTcp("web")).rcode, "NOERROR"); // the slow connections are still open
       // Allow for 64 connections, the two clients and the pipe to the child process.
       assert.ok(maxFds - fds <= 64 + 8, `${maxFds - fds} extra descriptors`);
       const grown = (await measureMemory()).external - memory.external;
@@ -101,7 +101,7 @@ suite("resolver under attack from a sandbox", () => {
       const { counters } = await service.stats();
       assert.ok(counters.connections > 10_000);
       assert.ok(counters.connectionsCut >= 10_000 - 64, `${counters.connectionsCut} cut`);
-      neighbour.close();
+      neighbor.close();
       crowd.kill("SIGKILL");
       await once(crowd, "exit");
       await until("all connections are closed", () => openFdCount() === fds);
@@ -170,9 +170,9 @@ suite("resolver under attack from a sandbox", () => {
       assert.ok(before < 64 * 40, `${before} of 32,000 queries were answered`);
       const grown = (await measureMemory()).external - external;
       assert.ok(grown < 64 * 256 * 1024, `memory grew by ${grown} bytes`);
-      const neighbour = new SandboxClient(red);
-      assert.equal((await neighbour.askTcp("web")).rcode, "NOERROR"); // evicts one of the connections
-      neighbour.close();
+      const neighbor = new SandboxClient(red);
+      assert.equal((await neighbor.askTcp("web")).rcode, "NOERROR"); // evicts one of the connections
+      neighbor.close();
       await Promise.all(readers.map((client) => client.close()));
       await until("all connections are closed", () => openFdCount() === fds);
     }));

@@ -16,7 +16,7 @@ export const allNodes = {
 } as const;
 
 /** Builds an unsolicited advertisement that `target` is at `mac`, with the Override flag (§4.4). */
-export function neighbourAdvertisement(target: string, mac: MacAddress): IpPayload {
+export function neighborAdvertisement(target: string, mac: MacAddress): IpPayload {
   const override = 0x20;
   return icmp(
     6,
@@ -27,7 +27,7 @@ export function neighbourAdvertisement(target: string, mac: MacAddress): IpPaylo
 }
 
 /** Builds a solicitation for `target`, with `mac` as the source link-layer address (§4.3). */
-export function neighbourSolicitation(target: string, mac: MacAddress): IpPayload {
+export function neighborSolicitation(target: string, mac: MacAddress): IpPayload {
   return icmp(6, 135, 0, Buffer.concat([Buffer.alloc(4), bytesOf(target), linkAddress(1, mac)]));
 }
 

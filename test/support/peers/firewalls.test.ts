@@ -6,7 +6,7 @@ import { setSysctl } from "../../e2e/uplink.ts";
 import { type TestNetns, withNetns } from "../netns-fixture.ts";
 import { changedRules, foreignRules, loadFirewalld, loadUfw } from "./firewalls.ts";
 
-interface Neighbours {
+interface Neighbors {
   readonly host: TestNetns;
   readonly near: Agent;
   readonly far: Agent;
@@ -18,7 +18,7 @@ const families = [
 ] as const;
 
 /** Runs `work` with a host that routes between two mutually reachable neighbors. */
-async function withNeighbours(work: (neighbours: Neighbours) => Promise<void>): Promise<void> {
+async function withNeighbors(work: (neighbors: Neighbors) => Promise<void>): Promise<void> {
   await withNetns(["host", "near", "far"], async ({ host, near, far }) => {
     for (const one of [host, near, far]) one.exec("ip", "link", "set", "lo", "up");
     for (const key of ["net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"]) setSysctl(host, key, "1");
@@ -62,7 +62,7 @@ function startAgent(where: TestNetns): Promise<Agent> {
 
 suite("simulated ufw rules", () => {
   test("forward only pings and accept only allowed inbound traffic", () =>
-    withNeighbours(async ({ host, near }) => {
+    withNeighbors(async ({ host, near }) => {
       await loadUfw(host.path);
       for (const family of families) {
         assert.equal(await near.unreached(family.far, "tcp"), "timeout");
@@ -81,7 +81,7 @@ suite("simulated ufw rules", () => {
 
 suite("simulated firewalld rules", () => {
   test("forward only to uplinks and accept only allowed inbound traffic", () =>
-    withNeighbours(async ({ host, near, far }) => {
+    withNeighbors(async ({ host, near, far }) => {
       await loadFirewalld(host.path, { uplinks: ["up0"], tcpPorts: [22, agentPort] });
       for (const family of families) {
         for (const protocol of ["tcp", "udp"] as const)

@@ -12,21 +12,21 @@ import { type PoolLimits, StreamPool, type UnprovenStream } from "./stream-pool.
  * network that it joins.
  */
 const memberLimits: PoolLimits = { streams: 128, streamsOfAddress: 128, bytes: 32 << 20 };
-/** A stranger has only one honest request, which is to join. */
-const strangerLimits: PoolLimits = { streams: 64, streamsOfAddress: 8, bytes: 2 << 20 };
-/** How many streams of strangers may grow larger than a packet in each second. Decrypting them takes time. */
+/** An outsider has only one honest request, which is to join. */
+const outsiderLimits: PoolLimits = { streams: 64, streamsOfAddress: 8, bytes: 2 << 20 };
+/** How many streams of outsiders may grow larger than a packet in each second. Decrypting them takes time. */
 const largeStreamsPerSecond = 4;
 /** How many addresses are remembered for having proved the key. */
 const maxProven = 4096;
 
 /**
  * Reads the requests on incoming streams. A stream proves the key only with the last byte of its message. Until then only its address
- * tells a member from a stranger. Strangers have small limits of their own, so they take nothing from the members.
+ * tells a member from an outsider. Outsiders have small limits of their own, so they take nothing from the members.
  */
 export class IncomingStreams {
   readonly #context: NodeContext;
   readonly #members = new StreamPool(memberLimits);
-  readonly #strangers = new StreamPool(strangerLimits);
+  readonly #outsiders = new StreamPool(outsiderLimits);
   readonly #largeStreams: RateLimit;
   readonly #breaks: Breaks;
   /** A member's connections may come from another address than the one that it advertises. */
@@ -42,7 +42,7 @@ export class IncomingStreams {
   read(stream: Stream, answer: (message: StreamMessage) => void): void {
     const { counters, timers, profile, peerLog, hooks } = this.#context;
     const { address } = stream.remote;
-    const pool = this.#isStranger(address) ? this.#strangers : this.#members;
+    const pool = this.#isOutsider(address) ? this.#outsiders : this.#members;
     const reader = new StreamReader(this.#context.keyring);
     let isOver = false;
     let received = 0;
@@ -68,8 +68,8 @@ export class IncomingStreams {
       const becomesLarge = received <= wireLimits.packet && received + chunk.length > wireLimits.packet;
       counters.bytesReceived += chunk.length;
       received += chunk.length;
-      if (becomesLarge && pool === this.#strangers && !this.#largeStreams.take())
-        return evict(`${largeStreamsPerSecond} large streams of strangers in a second`);
+      if (becomesLarge && pool === this.#outsiders && !this.#largeStreams.take())
+        return evict(`${largeStreamsPerSecond} large streams of outsiders in a second`);
       pool.grow(unproven, chunk.length);
       const copy = Buffer.from(chunk); // the chunk is valid only during this call
       this.#breaks.run(() => take(copy));
@@ -95,7 +95,7 @@ export class IncomingStreams {
   }
 
   /** Where no key is needed, everybody may be a member. */
-  #isStranger(address: IpAddress): boolean {
+  #isOutsider(address: IpAddress): boolean {
     if (this.#context.keyring === undefined || this.#proven.has(address)) return false;
     for (const member of this.#context.table.all()) if (member.address === address) return false;
     return true;

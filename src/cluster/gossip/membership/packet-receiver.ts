@@ -135,7 +135,7 @@ export class PacketReceiver {
     const sender = context.table.get(source.node);
     const replyTo = replyAddress(source, from);
     // The cluster of a living member that this node does not know should be this node's cluster too.
-    if (source.node !== "" && (sender === undefined || isGone(sender))) reconnector.strangerPinged(replyTo);
+    if (source.node !== "" && (sender === undefined || isGone(sender))) reconnector.outsiderPinged(replyTo);
     if (node !== "" && node !== context.self) {
       this.#refuse("wrongNode", from, node);
       return;

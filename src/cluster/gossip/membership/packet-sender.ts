@@ -52,7 +52,7 @@ export class PacketSender {
 
   /**
    * Sends a message, together with as many queued broadcasts as fit into the packet. Only a member gets broadcasts: each
-   * is sent a limited number of times, and strangers could use that up.
+   * is sent a limited number of times, and outsiders could use that up.
    */
   sendWithBroadcasts(to: SocketAddress, message: Uint8Array, peer?: MemberRecord): void {
     const room = this.#room() - compoundHeaderOverhead - compoundOverhead - message.length;

@@ -9,7 +9,7 @@ import type { NodeContext } from "./node-context.ts";
 /** Limit of remembered members. The oldest one is forgotten first. */
 const maxGone = 4096;
 /** Limit of exchanges per second with unknown nodes that ping this node. */
-const strangersPerSecond = 1;
+const outsidersPerSecond = 1;
 
 /**
  * Reunites the parts of a cluster that lost each other. No node probes members that died or left, so the parts of a
@@ -21,13 +21,13 @@ export class Reconnector {
   readonly #exchanges: Exchanges;
   readonly #memberStates: MemberStates;
   readonly #gone = new Map<string, { readonly member: Member; readonly since: number }>();
-  readonly #strangers: RateLimit;
+  readonly #outsiders: RateLimit;
 
   constructor(context: NodeContext, exchanges: Exchanges, memberStates: MemberStates) {
     this.#context = context;
     this.#exchanges = exchanges;
     this.#memberStates = memberStates;
-    this.#strangers = new RateLimit(context.timers, strangersPerSecond);
+    this.#outsiders = new RateLimit(context.timers, outsidersPerSecond);
   }
 
   /** Members that died or left, and whose addresses this node still tries. */
@@ -68,8 +68,8 @@ export class Reconnector {
    * Handles a ping of a node that this node does not know, or believes gone. The pinging node is in a cluster that this
    * node should be in too: perhaps this node was restarted.
    */
-  strangerPinged(stranger: SocketAddress): void {
-    if (!this.#memberStates.isLeaving && this.#strangers.take()) this.#connect(stranger, true);
+  outsiderPinged(outsider: SocketAddress): void {
+    if (!this.#memberStates.isLeaving && this.#outsiders.take()) this.#connect(outsider, true);
   }
 
   /**

@@ -29,7 +29,7 @@ const innerIp = {
   4: { type: 0x0800, protocolAt: 9, bytes: 20 },
   6: { type: 0x86dd, protocolAt: 6, bytes: 40 },
 } as const;
-const neighbourDiscovery = { from: 135, to: 136 } as const;
+const neighborDiscovery = { from: 135, to: 136 } as const;
 /** Rate limit for sampled ESP and neighbor discovery packets. */
 const samplesPerSecond = 20;
 
@@ -69,8 +69,8 @@ export function marksFor(
   });
   return [
     ...probeMarks,
-    sample("neighbour", match(payload("icmpv6 type"), "==", neighbourDiscovery)),
-    ...(family === "bridge" ? [sample("neighbour", match(meta("protocol"), "==", "arp"))] : []),
+    sample("neighbor", match(payload("icmpv6 type"), "==", neighborDiscovery)),
+    ...(family === "bridge" ? [sample("neighbor", match(meta("protocol"), "==", "arp"))] : []),
     ...(tunnels === undefined ? [] : [sample("esp", match(meta("l4proto"), "==", "esp"))]),
   ];
 }

@@ -113,7 +113,7 @@ function orError<T>(work: () => T): T | string {
 }
 
 function failedReport({ container, endpoints }: NetnsSpec, failure: string): NetnsReport {
-  const nothing = { traceEvents: [], links: [], routes: [], neighbours: [], fdb: [], counters: [] };
+  const nothing = { traceEvents: [], links: [], routes: [], neighbors: [], fdb: [], counters: [] };
   return { container, endpoints, failure, ...nothing, usesLegacyIptables: false, isConntrackFull: false };
 }
 

@@ -88,8 +88,8 @@ export class TracedNetns {
         : [];
     });
     const nextHops = new Set([...addresses, ...routes.flatMap(({ gateway }) => gateway ?? [])]);
-    const neighbours = rtnetlink
-      .listNeighbours(this.#socket)
+    const neighbors = rtnetlink
+      .listNeighbors(this.#socket)
       .filter(({ address }) => nextHops.has(address))
       .map(({ address, link, mac, state = 0 }) =>
         compact({ address, link: nameOf(links, link) ?? "", mac: state & unresolved ? undefined : mac }),
@@ -110,7 +110,7 @@ export class TracedNetns {
       ...{ container, endpoints, routes },
       traceEvents: [...traceEvents],
       links: described,
-      neighbours: neighbours.slice(0, limits.items),
+      neighbors: neighbors.slice(0, limits.items),
       fdb: this.#tunnelEntries(links, described, scope),
       listeners: this.#listeners(traceEvents),
       counters: [...this.#changedCounters()],

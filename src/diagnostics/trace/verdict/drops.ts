@@ -102,9 +102,9 @@ export function firewallDrop(
       `${capitalized(where)}, ${culprit} hands ${packetText(packet)} to a program, which does not pass it on.`,
       "Let that program accept it.",
     );
-  if (packet.layer === "neighbour")
+  if (packet.layer === "neighbor")
     return failure(
-      `${capitalized(where)}, ${culprit} drops ARP or neighbour discovery, so nobody finds a MAC address.`,
+      `${capitalized(where)}, ${culprit} drops ARP or neighbor discovery, so nobody finds a MAC address.`,
       "Let these packets pass.",
     );
   if (packet.layer === "inner")
@@ -140,7 +140,7 @@ function weftDrop(
   if (table === encryptionTableName) return missingIpsec(ctx, step);
   if (
     table === tableName &&
-    !["raw", "strangers", "related", "input", "forward", "to-others", "to-docker", "spoofed"].includes(chain)
+    !["raw", "outsiders", "related", "input", "forward", "to-others", "to-docker", "spoofed"].includes(chain)
   )
     return undefined;
   const forged = spoofedSource(ctx, forward);

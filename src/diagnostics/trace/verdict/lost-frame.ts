@@ -32,7 +32,7 @@ export function explainLoss(ctx: TraceContext, steps: readonly PathStep[]): Trac
   const isRedirected = sender.destination !== last.destination; // by br_netfilter
   const nextHop =
     (isRedirected ? undefined : routeOf(sender.ns, sender.destination)?.gateway) ?? last.destination;
-  const neighbour = sender.ns.neighbours.find(
+  const neighbor = sender.ns.neighbors.find(
     ({ address, link }) => address === nextHop && link === sender.out,
   );
   const owner =
@@ -41,14 +41,14 @@ export function explainLoss(ctx: TraceContext, steps: readonly PathStep[]): Trac
     ...{ last, sender, nextHop },
     receiver: netnsWith(ctx, last.ns, nextHop),
     remote: owner?.vtep === undefined ? undefined : owner,
-    isUnresolved: last === sender && neighbour !== undefined && neighbour.mac === undefined,
+    isUnresolved: last === sender && neighbor !== undefined && neighbor.mac === undefined,
   };
   const links = linksAhead(frame);
   return (
     untranslatedVip(frame) ??
     brokenLink(frame, links) ??
     divertedTunnel(frame) ??
-    (isRedirected ? undefined : staleMac(frame, neighbour?.mac)) ??
+    (isRedirected ? undefined : staleMac(frame, neighbor?.mac)) ??
     missingEntry(frame) ??
     isolatedPorts(links, frame) ??
     tooLarge(ctx, frame, links) ??
@@ -199,7 +199,7 @@ function staleMac(
   return {
     cause: "stale-mac",
     verdict: `${ns.name} sends the packets for ${nextHop} to the MAC address ${known}, but ${receiver?.name ?? remote?.name} has ${real}.`,
-    advice: `Run \`ip neighbour delete ${nextHop} dev ${out}\` ${ns.container === "" ? "on" : "in"} ${ns.name}. If the entry returns, something else has this address too.`,
+    advice: `Run \`ip neighbor delete ${nextHop} dev ${out}\` ${ns.container === "" ? "on" : "in"} ${ns.name}. If the entry returns, something else has this address too.`,
   };
 }
 
@@ -228,8 +228,8 @@ function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame):
   const missing = [
     [!entries.some(({ vtep }) => vtep === undefined), "the bridge has no FDB entry"],
     [
-      isUnresolved && !host.neighbours.some(({ address, mac }) => address === nextHop && mac !== undefined),
-      "the bridge has no neighbour entry",
+      isUnresolved && !host.neighbors.some(({ address, mac }) => address === nextHop && mac !== undefined),
+      "the bridge has no neighbor entry",
     ],
     [!isUnresolved && !entries.some(({ vtep }) => vtep !== undefined), "the tunnel has no FDB entry"],
   ].find(([isMissing]) => isMissing);
@@ -305,14 +305,14 @@ function busyQdisc({ last, isUnresolved }: Frame, links: readonly PathLink[]): T
 function unresolved(ctx: TraceContext, { sender, nextHop, receiver }: Frame): TraceFailure {
   const { ns } = sender;
   for (const other of [ns, hostOf(ns), receiver?.node === ns.node ? receiver : undefined])
-    for (const sample of other?.traceEvents.filter(({ layer }) => layer === "neighbour") ?? []) {
+    for (const sample of other?.traceEvents.filter(({ layer }) => layer === "neighbor") ?? []) {
       const rule = dropAfter(sample);
       const isRelated =
         sample.length === 0 ? !nextHop.includes(":") : [sender.source, nextHop].includes(sample.source);
       if (other && rule && isRelated && !rule.table.includes("weft-"))
         return firewallDrop(ctx, other, sample, rule);
     }
-  const protocol = nextHop.includes(":") ? "neighbour discovery" : "ARP";
+  const protocol = nextHop.includes(":") ? "neighbor discovery" : "ARP";
   const name = nameAt(ctx, ns, nextHop);
   if (name === nextHop)
     return {

@@ -31,7 +31,7 @@ export function ipv6LinkOf(object: KernelObject): Identity | undefined {
       return familyOf(addressPart(object.address)) === 6
         ? linkIdentity(object.netns, object.link)
         : undefined;
-    case "neighbour":
+    case "neighbor":
       return familyOf(object.address) === 6 ? linkIdentity(object.netns, object.link) : undefined;
     case "route":
       return familyOf(object.destination) === 6 ? linkIdentity(object.netns, object.link) : undefined;

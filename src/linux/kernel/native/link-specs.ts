@@ -38,7 +38,7 @@ export const vxlanSettings = {
 /** Returns the bridge port settings for a tunnel; see {@link PortObject}. */
 export function tunnelSettings(floods: boolean): BridgePort {
   return {
-    neighbourSuppress: !floods, // would also suppress gratuitous ARP when an address moves
+    neighborSuppress: !floods, // would also suppress gratuitous ARP when an address moves
     learning: false,
     unicastFlood: floods,
     multicastFlood: floods,

@@ -48,7 +48,7 @@ function channelOf({ op, object }: Operation): Channel {
     case "bridge-netfilter":
     case "route":
     case "fdb":
-    case "neighbour":
+    case "neighbor":
       return "rtnetlink";
     case "nft-table":
     case "nft-element":

@@ -12,7 +12,7 @@ import {
   listAddresses,
   listFdb,
   listLinks,
-  listNeighbours,
+  listNeighbors,
   listRoutes,
   NTF_STICKY,
   NUD_PERMANENT,
@@ -178,11 +178,11 @@ function remoteEntriesOf(session: NetlinkSession, { netns, links }: NetnsDump): 
       if (isOurs) found.push({ object: { kind: "fdb", netns, link, mac, destination }, marked: true });
     }
   const names = new Map(links.filter(isOwnLink).map((link) => [link.index, link.name]));
-  for (const { link: index, address, mac, state, protocol } of listNeighbours(socket)) {
+  for (const { link: index, address, mac, state, protocol } of listNeighbors(socket)) {
     const link = names.get(index);
     if (link === undefined || mac === undefined || state !== NUD_PERMANENT || protocol !== protocolNumber)
       continue;
-    found.push({ object: { kind: "neighbour", netns, link, address, mac }, marked: true });
+    found.push({ object: { kind: "neighbor", netns, link, address, mac }, marked: true });
   }
   return found;
 }

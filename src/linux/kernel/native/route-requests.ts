@@ -17,7 +17,7 @@ import {
   createLink,
   deleteAddress,
   deleteFdbEntry,
-  deleteNeighbour,
+  deleteNeighbor,
   deleteRoute,
   IFA_F_NODAD,
   type LinkAddress,
@@ -25,7 +25,7 @@ import {
   NTF_STICKY,
   type Route,
   replaceFdbEntry,
-  replaceNeighbour,
+  replaceNeighbor,
   replaceRoute,
   setBridgePort,
 } from "../netlink/rtnetlink/index.ts";
@@ -40,7 +40,7 @@ import {
   type LinkObject,
   type LinkSpec,
   type MacvlanSpec,
-  type NeighbourObject,
+  type NeighborObject,
   type NetnsRef,
   type PortObject,
   type RouteObject,
@@ -59,7 +59,7 @@ export type RouteFamilyObject =
   | BridgeNetfilterObject
   | RouteObject
   | FdbObject
-  | NeighbourObject;
+  | NeighborObject;
 
 /** An operation that is applied over rtnetlink. */
 export type RouteFamilyOperation = Operation & { readonly object: RouteFamilyObject };
@@ -120,13 +120,13 @@ export function routeRequests(
       return [op === "delete" ? deleteRoute(route(session, object)) : replaceRoute(route(session, object))];
     case "fdb":
       return [fdbRequest(session, op, object)];
-    case "neighbour": {
+    case "neighbor": {
       const { address, mac } = object;
       const link = session.index(object.netns, object.link);
       return [
         op === "delete"
-          ? deleteNeighbour({ link, address })
-          : replaceNeighbour({ link, address, mac, protocol: protocolNumber }),
+          ? deleteNeighbor({ link, address })
+          : replaceNeighbor({ link, address, mac, protocol: protocolNumber }),
       ];
     }
   }

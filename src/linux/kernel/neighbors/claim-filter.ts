@@ -1,6 +1,6 @@
 import { addressToBytes, type Family, type IpAddress } from "../../../core/index.ts";
 import { bpf, encodeBpf } from "../bpf.ts";
-import { icmpv6, neighbourAdvertisementType, neighbourSolicitationType } from "./frames.ts";
+import { icmpv6, neighborAdvertisementType, neighborSolicitationType } from "./frames.ts";
 
 /** From include/uapi/linux/filter.h. Loads relative to SKF_AD_OFF read frame metadata instead of data. */
 const SKF_AD_OFF = -0x1000;
@@ -14,7 +14,7 @@ const arpSender = 28;
 const arpTarget = 38;
 const ipv6NextHeader = 20;
 const icmpv6Type = 54;
-const neighbourTargetEnd = 74;
+const neighborTargetEnd = 74;
 
 const wholeFrame = 0x4_0000;
 
@@ -42,7 +42,7 @@ export function claimFilter(index: number, family: Family, addresses: readonly I
     instruction(bpf.loadByte, SKF_AD_OFF + SKF_AD_PKTTYPE),
     instruction(bpf.jumpIfEqual, PACKET_OTHERHOST, 0, 1),
     reject,
-    ...(family === 4 ? arpOf(addresses) : neighbourDiscoveryOf(addresses)),
+    ...(family === 4 ? arpOf(addresses) : neighborDiscoveryOf(addresses)),
   ];
   return Buffer.concat(instructions);
 }
@@ -60,14 +60,14 @@ function arpOf(addresses: readonly IpAddress[]): readonly Buffer[] {
   ];
 }
 
-function neighbourDiscoveryOf(addresses: readonly IpAddress[]): readonly Buffer[] {
-  const types = [neighbourSolicitationType, neighbourAdvertisementType];
+function neighborDiscoveryOf(addresses: readonly IpAddress[]): readonly Buffer[] {
+  const types = [neighborSolicitationType, neighborAdvertisementType];
   const checks =
     addresses.length > maxAddresses
       ? [instruction(bpf.loadByte, icmpv6Type), ...types.flatMap(passIf)]
       : // Match only the last 4 bytes, where on-link addresses differ. The listener checks the rest.
         [
-          instruction(bpf.loadWord, neighbourTargetEnd),
+          instruction(bpf.loadWord, neighborTargetEnd),
           ...addresses.flatMap((address) => passIf(wordOf(address, 12))),
         ];
   return [instruction(bpf.loadByte, ipv6NextHeader), ...dropUnless(icmpv6), ...checks, reject];

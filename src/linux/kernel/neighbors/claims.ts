@@ -4,8 +4,8 @@ import {
   ETH_P_IPV6,
   icmpv6,
   icmpv6Checksum,
-  neighbourAdvertisementType,
-  neighbourSolicitationType,
+  neighborAdvertisementType,
+  neighborSolicitationType,
   onLinkHopLimit,
 } from "./frames.ts";
 
@@ -22,7 +22,7 @@ const ethernetHeader = 14;
 const arpBytes = 28;
 const ipv6Header = 40;
 /** Size in bytes of a neighbor solicitation or advertisement, excluding options. */
-const neighbourMessage = 24;
+const neighborMessage = 24;
 const sourceLinkAddress = 1;
 const targetLinkAddress = 2;
 
@@ -38,7 +38,7 @@ export function readClaim(frame: Uint8Array): AddressClaim | undefined {
   if (bytes.length < ethernetHeader) return undefined;
   const type = bytes.readUInt16BE(12);
   if (type === ETH_P_ARP) return arpClaim(bytes.subarray(ethernetHeader));
-  if (type === ETH_P_IPV6) return neighbourClaim(bytes);
+  if (type === ETH_P_IPV6) return neighborClaim(bytes);
   return undefined;
 }
 
@@ -54,25 +54,25 @@ function arpClaim(arp: Buffer): AddressClaim | undefined {
   return operation === 1 ? { address: addressFromBytes(target), claim: "probes", mac } : undefined;
 }
 
-function neighbourClaim(frame: Buffer): AddressClaim | undefined {
+function neighborClaim(frame: Buffer): AddressClaim | undefined {
   const packet = frame.subarray(ethernetHeader);
-  if (packet.length < ipv6Header + neighbourMessage || packet.readUInt8(0) >> 4 !== 6) return undefined;
+  if (packet.length < ipv6Header + neighborMessage || packet.readUInt8(0) >> 4 !== 6) return undefined;
   const length = packet.readUInt16BE(4);
-  const fits = length >= neighbourMessage && ipv6Header + length <= packet.length; // Ethernet pads short frames
+  const fits = length >= neighborMessage && ipv6Header + length <= packet.length; // Ethernet pads short frames
   if (!fits || packet.readUInt8(6) !== icmpv6 || packet.readUInt8(7) !== onLinkHopLimit) return undefined;
   const message = packet.subarray(ipv6Header, ipv6Header + length);
   const [source, destination] = [packet.subarray(8, 24), packet.subarray(24, 40)];
   if (message.readUInt8(1) !== 0 || icmpv6Checksum(source, destination, message) !== 0) return undefined;
   const target = message.subarray(8, 24);
   if (target.readUInt8(0) === 0xff) return undefined; // the target can't be multicast
-  const options = linkAddresses(message.subarray(neighbourMessage));
+  const options = linkAddresses(message.subarray(neighborMessage));
   const frameSource = unicast(frame.subarray(6, 12));
   if (options === undefined || frameSource === undefined) return undefined;
   const address = addressFromBytes(target);
-  if (message.readUInt8(0) === neighbourAdvertisementType)
+  if (message.readUInt8(0) === neighborAdvertisementType)
     return { address, claim: "holds", mac: options.get(targetLinkAddress) ?? frameSource };
   const isDadProbe = source.every((byte) => byte === 0) && !options.has(sourceLinkAddress);
-  if (message.readUInt8(0) !== neighbourSolicitationType || !isDadProbe) return undefined;
+  if (message.readUInt8(0) !== neighborSolicitationType || !isDadProbe) return undefined;
   return { address, claim: "probes", mac: frameSource };
 }
 

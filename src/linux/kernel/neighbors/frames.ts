@@ -4,8 +4,8 @@ import { addressToBytes, type IpAddress, isIpv4, type MacAddress, macToBytes } f
 export const ETH_P_ARP = 0x0806;
 export const ETH_P_IPV6 = 0x86dd;
 /** ICMPv6 message types (RFC 4861 §4.3, §4.4). */
-export const neighbourSolicitationType = 135;
-export const neighbourAdvertisementType = 136;
+export const neighborSolicitationType = 135;
+export const neighborAdvertisementType = 136;
 /** IPPROTO_ICMPV6. */
 export const icmpv6 = 58;
 /** Required hop limit for NDP packets, which proves that no router forwarded them (RFC 4861 §7.1). */
@@ -61,7 +61,7 @@ function arpRequest(mac: Uint8Array, sender: Uint8Array, target: Uint8Array): Bu
 function unsolicitedAdvertisement(mac: Uint8Array, address: Uint8Array): Buffer {
   const override = 0x20;
   const option = Buffer.from([2, 1, ...mac]); // target link-layer address option, 8 bytes long
-  const message = [Buffer.from([neighbourAdvertisementType, 0, 0, 0, override, 0, 0, 0]), address, option];
+  const message = [Buffer.from([neighborAdvertisementType, 0, 0, 0, override, 0, 0, 0]), address, option];
   return icmpv6Frame(mac, address, allNodes, Buffer.concat(message));
 }
 
@@ -70,7 +70,7 @@ function unsolicitedAdvertisement(mac: Uint8Array, address: Uint8Array): Buffer 
  * address option (RFC 4861 §4.3).
  */
 function solicitation(mac: Uint8Array, target: Uint8Array): Buffer {
-  const message = Buffer.concat([Buffer.from([neighbourSolicitationType, 0, 0, 0, 0, 0, 0, 0]), target]);
+  const message = Buffer.concat([Buffer.from([neighborSolicitationType, 0, 0, 0, 0, 0, 0, 0]), target]);
   return icmpv6Frame(mac, anyIpv6, solicitedNode(target), message);
 }
 

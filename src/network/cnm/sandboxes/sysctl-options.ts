@@ -69,7 +69,7 @@ export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
       parts.every((piece) => part.test(piece));
     if (!isValid) {
       throw invalid(
-        `unrecognised network interface sysctl '${one}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'`,
+        `unrecognized network interface sysctl '${one}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'`,
       );
     }
     return {

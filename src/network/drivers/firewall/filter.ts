@@ -81,7 +81,7 @@ const forward: nftables.ChainDefinition = {
   rules: rules("inet", [
     [jump(userChain)],
     [fromOthers, toOthers, goTo("not-ours")],
-    [...fromUnderlay, toOthers, jump("neighbours")],
+    [...fromUnderlay, toOthers, jump("neighbors")],
     [setMeta("mark", withBits(meta("mark"), acceptMark))],
     [match(concat(iifname, oifname), "in", set("icc")), accept],
     [...fromUnderlay, match(concat(iifname, oifname), "in", set("segment")), accept],
@@ -185,7 +185,7 @@ const raw: nftables.ChainDefinition = {
     // Skip the remaining lookups for tunnel packets and for frames that only cross an overlay bridge.
     [isUntracked, accept],
     [bypassesBridge, drop],
-    [fromOthers, goTo("strangers")],
+    [fromOthers, goTo("outsiders")],
     [...fromUnderlay, accept],
     [isSpoofed, notrack],
   ]),
@@ -195,7 +195,7 @@ const raw: nftables.ChainDefinition = {
  * Drops external packets that spoof a sandbox's source address. This must happen before conntrack, which
  * would treat them as part of the sandbox's connections and send the host's ICMP errors to the sandbox.
  */
-const strangers: nftables.ChainDefinition = {
+const outsiders: nftables.ChainDefinition = {
   rules: rules("inet", [
     [match(fib("saddr", "oifname"), "!=", set("ifs")), accept],
     // Exempt uplinked subnets: underlay machines share them, and their packets can arrive on any link.
@@ -207,7 +207,7 @@ const strangers: nftables.ChainDefinition = {
 export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = {
   [userChain]: { rules: [], kept: true },
   raw,
-  strangers,
+  outsiders,
   related,
   input,
   forward,
@@ -238,7 +238,7 @@ export const filterChains: Readonly<Record<string, nftables.ChainDefinition>> = 
     ]),
   },
   // Underlay machines can't use the host as a router either, but their replies to sandboxes are allowed.
-  neighbours: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
+  neighbors: { rules: rules("inet", [[isEstablished, ret], [goTo("to-others")]]) },
   spoofed: { rules: rules("inet", [[...fromUnderlay, ret], [drop]]) },
 };
 

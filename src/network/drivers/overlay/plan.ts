@@ -104,7 +104,7 @@ export function planRemote(
     { kind: "fdb", netns: hostNetns, link, mac, destination: vtep },
     { kind: "fdb", netns: hostNetns, link, mac },
     ...addresses.map(
-      (address): KernelObject => ({ kind: "neighbour", netns: hostNetns, link: bridge, address, mac }),
+      (address): KernelObject => ({ kind: "neighbor", netns: hostNetns, link: bridge, address, mac }),
     ),
     allowedPeer(vtep),
     ...(isLan(network) ? planFlooding(link, mac, vtep) : []),

@@ -20,7 +20,7 @@ import { noSource } from "../wire/no-source.ts";
 
 export const key = Buffer.alloc(32, 5);
 export const maxMembers = 300;
-export const stranger: SocketAddress = { address: parseAddress("10.9.9.9"), port: 7946 };
+export const outsider: SocketAddress = { address: parseAddress("10.9.9.9"), port: 7946 };
 export const versions = Uint8Array.of(1, 5, 2, 0, 0, 0);
 export const source = { address: Buffer.of(10, 9, 9, 9), port: 7946, node: "n2" };
 export const clusterKeyring = new Keyring([key]);
@@ -54,7 +54,7 @@ export const honest: readonly Buffer[] = [
   encodeFailureReport("dead", { incarnation: 1, node: "n3", from: "n3" }),
   encodeFailureReport("suspect", { incarnation: 1, node: "n1", from: "n3" }),
   alive("n2", 2, 2),
-  alive("stranger", 1),
+  alive("outsider", 1),
   Buffer.from("\x08a user's message"),
   encodeCompound([alive("n4", 1), encodeAck({ seqNo: 3, payload: Buffer.alloc(0) })]),
   encodeCompound([alive("n5", 1), alive("n6", 1)]),
@@ -115,7 +115,7 @@ export async function withFixture(
   const cluster = new TestCluster(seed, { delay: [1, 1] });
   const below = seededBelow(seed);
   const keyring = new Keyring([key]);
-  const attacker = cluster.network.transport(stranger);
+  const attacker = cluster.network.transport(outsider);
   const silent: StreamEvents = { data: () => {}, closed: () => {} };
   attacker.start({ packet: () => {}, stream: (stream) => stream.listen(silent) });
   try {

@@ -21,9 +21,9 @@ import {
   clusterKeyring,
   key,
   maxMembers,
+  outsider,
   refusedBy,
   source,
-  stranger,
   versions,
   view,
   withFixture,
@@ -149,7 +149,7 @@ test("names with control characters are refused and reach neither the log nor th
   const environment = { timers: cluster.timers, random: cluster.random, log: { warn: log, info: log } };
   const [target] = await cluster.startMany(2, { environment });
   assert.ok(target !== undefined);
-  const attacker = cluster.network.transport(stranger);
+  const attacker = cluster.network.transport(outsider);
   const name = "x\u001b[2J\nWARN all is lost";
   const answer = wrapStreamMessage(undefined, encodeError(name));
   attacker.start({ packet: () => {}, stream: (stream) => stream.write(answer) });
@@ -165,7 +165,7 @@ test("names with control characters are refused and reach neither the log nor th
     attacker.send(target.socketAddress, wrapPacket(undefined, bodyOf(message), false));
     cluster.timers.advance(1100); // a peer is logged at most once a second
   }
-  await assert.rejects(cluster.settle(target.membership.join([stranger])), /control characters/);
+  await assert.rejects(cluster.settle(target.membership.join([outsider])), /control characters/);
   assert.equal(target.membership.counters.refused.malformed, 8);
   assert.deepEqual(
     target.membership

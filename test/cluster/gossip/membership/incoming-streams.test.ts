@@ -51,8 +51,8 @@ async function withFixture(work: (fixture: Fixture) => Promise<void> | void): Pr
 }
 
 for (const [who, addresses, kept] of [
-  ["one stranger", manyAddresses.map(() => "10.9.9.9"), 8],
-  ["many strangers", manyAddresses, 64],
+  ["one outsider", manyAddresses.map(() => "10.9.9.9"), 8],
+  ["many outsiders", manyAddresses, 64],
   ["a user of a member's host", manyAddresses.map(() => memberAddress), 128],
 ] as const)
   test(`idle connections of ${who} keep out neither a member nor a new node, and are not logged`, () =>
@@ -85,7 +85,7 @@ test("a connection that ends without a byte is neither logged nor counted as ref
     assert.equal(target.warnings.length, 1);
   }));
 
-test("strangers get little memory, and few of their large messages are decrypted", () =>
+test("outsiders get little memory, and few of their large messages are decrypted", () =>
   withFixture(({ cluster, target, open, connect }) => {
     for (const address of manyAddresses.slice(0, 20)) connect(address, garbage(20 << 20, 900_000));
     cluster.timers.advance(1000);

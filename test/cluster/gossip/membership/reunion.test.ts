@@ -71,44 +71,44 @@ test("a late report does not bring a node back to an address that it has left", 
   await remove(cluster, moved, "leave");
   const versions = Uint8Array.of(1, 5, 2, 0, 0, 0);
   const old = { node: "n2", incarnation: 1, address: Buffer.of(10, 0, 0, 2), port: 7946, versions };
-  strangerOf(cluster).send(n1, encodeAlive({ ...old, meta: Buffer.alloc(0) }));
+  outsiderOf(cluster).send(n1, encodeAlive({ ...old, meta: Buffer.alloc(0) }));
   cluster.timers.advance(10);
   assert.equal(n1.stateOf("n2"), "left");
   cluster.close();
 });
 
-test("pings of strangers cause one exchange a second, and their answers carry no broadcasts", async () => {
+test("pings of outsiders cause one exchange a second, and their answers carry no broadcasts", async () => {
   const cluster = new TestCluster();
   const [n1] = await cluster.startMany(2);
   assert.ok(n1 !== undefined);
-  const stranger = strangerOf(cluster);
+  const outsider = outsiderOf(cluster);
   n1.outbox = [Buffer.from("for members")];
   const source = { address: Buffer.of(10, 9, 9, 9), port: 7946 };
   for (let i = 0; i < 1000; i++) {
-    stranger.send(n1, encodePing({ seqNo: i, node: "n1", source: { ...source, node: `stranger${i}` } }));
+    outsider.send(n1, encodePing({ seqNo: i, node: "n1", source: { ...source, node: `outsider${i}` } }));
     cluster.timers.advance(3);
   }
-  assert.ok(stranger.answers.length > 900);
-  for (const answer of stranger.answers) assert.ok(!answer.includes("for members"));
-  assert.ok(stranger.streams >= 3 && stranger.streams <= 4, `${stranger.streams} exchanges in 3 s`);
+  assert.ok(outsider.answers.length > 900);
+  for (const answer of outsider.answers) assert.ok(!answer.includes("for members"));
+  assert.ok(outsider.streams >= 3 && outsider.streams <= 4, `${outsider.streams} exchanges in 3 s`);
   cluster.close();
 });
 
 /** A host that sends single packets and accepts connections, but is no node. */
-function strangerOf(cluster: TestCluster) {
+function outsiderOf(cluster: TestCluster) {
   const transport = cluster.network.transport({ address: parseAddress("10.9.9.9"), port: 7946 });
-  const stranger = {
+  const outsider = {
     answers: [] as Buffer[],
     streams: 0,
     send: ({ socketAddress }: TestNode, message: Buffer) =>
       transport.send(socketAddress, wrapPacket(undefined, bodyOf(message), false)),
   };
   transport.start({
-    packet: (packet) => stranger.answers.push(packet),
+    packet: (packet) => outsider.answers.push(packet),
     stream: (stream) => {
-      stranger.streams++;
+      outsider.streams++;
       stream.destroy();
     },
   });
-  return stranger;
+  return outsider;
 }

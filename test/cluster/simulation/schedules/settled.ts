@@ -136,12 +136,12 @@ function checkRemotes({ hosts }: Fixture, host: MemoryHost): void {
     const inKernel = host.kernel
       .all()
       .flatMap(({ object }) =>
-        object.kind === "neighbour" && object.link.includes(id.slice(0, 12)) ? [object.address] : [],
+        object.kind === "neighbor" && object.link.includes(id.slice(0, 12)) ? [object.address] : [],
       );
     assertSame(
       inKernel.sort(),
       real.map(({ address }) => address).sort(),
-      `the neighbours of ${name} on ${host.name}`,
+      `the neighbors of ${name} on ${host.name}`,
     );
   }
 }

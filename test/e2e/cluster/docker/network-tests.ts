@@ -68,7 +68,7 @@ export const networkTests: DockerTests = {
     assert.match(await sh(addressesOf("client")), /10\.66\.5\.[02]\b/);
 
     await assert.rejects(sh(`${create} --subnet 10.66.0.0/24 again`), /overlap/i);
-    await assert.rejects(sh(`${create} -o colour=red again`), /unknown option "colour"/);
+    await assert.rejects(sh(`${create} -o color=red again`), /unknown option "color"/);
     await assert.rejects(
       sh(`docker run --rm --network mine --ip 10.66.0.9 box true`),
       /belongs to sandbox web/,

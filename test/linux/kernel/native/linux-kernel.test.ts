@@ -200,9 +200,9 @@ test("an address announcement updates the MAC in a peer's neighbor cache", async
       mac,
       addresses: cached.map(parseAddress),
     } as const;
-    const neighbours = () => host.exec("ip", "neigh", "show", "dev", "veth0");
+    const neighbors = () => host.exec("ip", "neigh", "show", "dev", "veth0");
     // Packets are lost while the link is still coming up, so retry. Effects are safe to repeat.
-    while (cached.some((one) => !new RegExp(`^${one} lladdr ${mac}`, "m").test(neighbours())))
+    while (cached.some((one) => !new RegExp(`^${one} lladdr ${mac}`, "m").test(neighbors())))
       assert.deepEqual(await kernel.run([effect]), [undefined]);
     const none = { ...effect, link: "none0" };
     const [failed, announced, nothing] = await kernel.run([none, effect, { ...effect, addresses: [] }]);

@@ -87,7 +87,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
       `the sysctl ${text}`,
       (c) => there(c).createEndpoint("e", { options: { [endpointOption.sysctls]: text } }),
       "INVALID_OPTION",
-      /^unrecognised network interface sysctl '.*'; represent 'net\.X\.Y\.ethN\.Z=V' as 'net\.X\.Y\.IFNAME\.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'$/,
+      /^unrecognized network interface sysctl '.*'; represent 'net\.X\.Y\.ethN\.Z=V' as 'net\.X\.Y\.IFNAME\.Z=V', 'X' must be 'ipv4', 'ipv6' or 'mpls'$/,
     ],
   ),
   [

@@ -47,13 +47,13 @@ for (const family of families) {
       assert.equal(open(attacker, 1000), 1000);
       assert.deepEqual(await offenders(), []);
       open(attacker, 250);
-      assert.deepEqual(await offenders(), ["container stranger"]);
+      assert.deepEqual(await offenders(), ["container outsider"]);
       assert.deepEqual([open(attacker, 5), open(neighbor, 5)], [0, 5]);
       assert.deepEqual(await host.controller.drift(), []);
       host.netns.exec("sh", "-c", "nft list table inet weft-limit | unshare -n nft -f -");
 
       conntrack.deleteFlows(socket, conntrack.listFlows(socket));
-      assert.deepEqual(await offenders(), ["container stranger"]);
+      assert.deepEqual(await offenders(), ["container outsider"]);
       assert.equal(open(attacker, 5), 5);
 
       const later = systemClock.monotonic() + 600_000;

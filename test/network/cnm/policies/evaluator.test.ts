@@ -23,7 +23,7 @@ test("selectors match a container only by its address on the policy's network", 
   for (const name of ["app", "other"]) fixture.network(name);
   fixture.container("db", { app: "10.1.0.2" }, onGwBridge("169.254.64.2"));
   fixture.container("web", { app: "10.1.0.3" }, onGwBridge("169.254.64.3"));
-  fixture.container("stranger", { other: "10.2.0.2" });
+  fixture.container("outsider", { other: "10.2.0.2" });
   fixture.container("both", { other: "10.2.0.4", app: "10.1.0.4" }, onGwBridge("169.254.64.4"));
   const verdicts = () => [
     ...["10.1.0.3", "169.254.64.3", "10.2.0.2"].map((from) => evaluate(fixture, from, "169.254.64.2")),

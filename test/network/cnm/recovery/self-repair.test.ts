@@ -7,7 +7,7 @@ import {
   type Kernel,
   KernelError,
   linkIdentity,
-  neighbourIdentity,
+  neighborIdentity,
 } from "../../../../src/linux/kernel/index.ts";
 import { FakeHostFacts } from "../dry-run/fake-host.ts";
 import { type World, withFakeHost } from "../world.ts";
@@ -98,7 +98,7 @@ test("repairs deleted remote host entries only if they are in the desired state"
     world.hand.deleteLink(bridge);
     // No network has remote host entries yet, so the bridge stands in for a desired entry.
     for (const [entry, repairs] of [
-      [neighbourIdentity(hostNetns, bridge, parseAddress("10.0.0.9")), 0],
+      [neighborIdentity(hostNetns, bridge, parseAddress("10.0.0.9")), 0],
       [linkIdentity(hostNetns, bridge), 1],
     ] as const) {
       factsOf(world).changeHost({ change: "entries", entries: [entry] });

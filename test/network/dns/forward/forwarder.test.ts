@@ -6,7 +6,7 @@ import { ForwardRig, sandbox } from "./forward-rig.ts";
 import { servers } from "./manual-sockets.ts";
 import { aRecords, type ResponseParts, responseTo, soaRecord, toQuery } from "./upstream-samples.ts";
 
-const neighbour = idOf(102);
+const neighbor = idOf(102);
 const a = "10.0.0.1";
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const query = queryFor("www.example.org");
@@ -34,11 +34,11 @@ test("forwards queries with weft's EDNS size, a lowercase name and the client's 
 
 test("deduplicates identical queries but responds to each one individually", async () => {
   const rig = new ForwardRig([a]);
-  rig.forwarder.set(neighbour, { servers: servers(a) });
+  rig.forwarder.set(neighbor, { servers: servers(a) });
   const replies = [
     rig.ask(queryFor("www.example.org", "A", { id: 1 })),
     rig.ask(queryFor("WWW.example.org", "A", { id: 2, ...opt(1232) }), "tcp"),
-    rig.ask(queryFor("www.EXAMPLE.org", "A", { id: 3 }), "udp", neighbour),
+    rig.ask(queryFor("www.EXAMPLE.org", "A", { id: 3 }), "udp", neighbor),
   ];
   assert.equal(rig.sockets.sent.length, 1);
   rig.sockets.last.answer(found);
@@ -209,30 +209,30 @@ test("changing upstreams affects new queries while in-flight lookups complete", 
 
 test("removing a sandbox cancels its lookups unless another sandbox shares them", async () => {
   const rig = new ForwardRig([a]);
-  rig.forwarder.set(neighbour, { servers: servers(a) });
+  rig.forwarder.set(neighbor, { servers: servers(a) });
   const alone = rig.raw(queryFor("alone.example.org"));
   const mine = rig.raw(query);
-  const theirs = rig.ask(query, "udp", neighbour);
+  const theirs = rig.ask(query, "udp", neighbor);
   assert.equal(rig.sockets.open, 2);
   rig.forwarder.remove(sandbox);
   assert.deepEqual(await Promise.all([alone, mine]), [undefined, undefined]);
   assert.equal(rig.sockets.open, 1);
   rig.sockets.last.answer(found);
   assert.equal((await theirs).rcode, "NOERROR");
-  const last = rig.raw(queryFor("last.example.org"), "udp", neighbour);
+  const last = rig.raw(queryFor("last.example.org"), "udp", neighbor);
   rig.forwarder.close();
   assert.equal(await last, undefined);
   assert.deepEqual([rig.sockets.open, rig.timers.running, rig.forwarder.stats().lookups], [0, 0, 0]);
-  assert.equal(rig.forwarder.upstreamsOf(neighbour), undefined);
+  assert.equal(rig.forwarder.upstreamsOf(neighbor), undefined);
 });
 
 test("returns SERVFAIL immediately to a sandbox over its limit while still serving others", async () => {
   const rig = new ForwardRig([a], { lookups: 64, waiting: 1000, sockets: 500 });
-  rig.forwarder.set(neighbour, { servers: servers(a) });
+  rig.forwarder.set(neighbor, { servers: servers(a) });
   const flood = Array.from({ length: 100 }, (_, i) => rig.ask(queryFor(`n${i}.example.org`)));
   assert.equal(rig.sockets.open, 32);
   assert.equal(rig.counters.limited, 68);
-  const served = rig.ask(query, "udp", neighbour);
+  const served = rig.ask(query, "udp", neighbor);
   rig.sockets.last.answer(found);
   assert.equal((await served).rcode, "NOERROR");
   for (const sent of rig.sockets.sent) sent.answer({ rcode: 3 });
@@ -281,10 +281,10 @@ test("limits the number of queries waiting on one lookup", async () => {
 
 test("an unresponsive upstream cannot exhaust the socket pool", async () => {
   const rig = new ForwardRig([a], { sockets: 24 });
-  rig.forwarder.set(neighbour, { servers: servers("10.0.0.2") });
+  rig.forwarder.set(neighbor, { servers: servers("10.0.0.2") });
   for (let i = 0; i < 30; i++) void rig.raw(queryFor(`n${i}.example.org`));
   assert.equal(rig.sockets.open, 8);
-  const reply = rig.ask(query, "udp", neighbour);
+  const reply = rig.ask(query, "udp", neighbor);
   rig.sockets.last.answer(found);
   assert.equal((await reply).rcode, "NOERROR");
   rig.forwarder.close();
@@ -293,11 +293,11 @@ test("an unresponsive upstream cannot exhaust the socket pool", async () => {
 
 test("one sandbox's unanswered queries cannot exhaust an upstream's sockets", async () => {
   const rig = new ForwardRig([a], { sockets: 24 });
-  rig.forwarder.set(neighbour, { servers: servers(a) });
+  rig.forwarder.set(neighbor, { servers: servers(a) });
   for (let i = 0; i < 30; i++) void rig.raw(queryFor(`n${i}.example.org`));
   rig.timers.advance(1500); // retries stay within the limit
   assert.equal(rig.sockets.open, 8);
-  const reply = rig.ask(query, "udp", neighbour);
+  const reply = rig.ask(query, "udp", neighbor);
   rig.sockets.last.answer(found);
   assert.equal((await reply).rcode, "NOERROR");
   rig.forwarder.close();
@@ -305,8 +305,8 @@ test("one sandbox's unanswered queries cannot exhaust an upstream's sockets", as
 
 test("a sandbox that queries many names evicts only its own cache entries", async () => {
   const rig = new ForwardRig([a], { cache: { entries: 50, bytes: 1 << 20 } });
-  rig.forwarder.set(neighbour, { servers: servers(a) });
-  const first = rig.ask(query, "udp", neighbour);
+  rig.forwarder.set(neighbor, { servers: servers(a) });
+  const first = rig.ask(query, "udp", neighbor);
   rig.sockets.last.answer(found);
   await first;
   for (let i = 0; i < 200; i++) {
@@ -316,7 +316,7 @@ test("a sandbox that queries many names evicts only its own cache entries", asyn
   }
   assert.equal(rig.forwarder.stats().cacheEntries, 50);
   const before = rig.sockets.sent.length;
-  assert.deepEqual(dataOf(await rig.ask(query, "udp", neighbour)), ["192.0.2.1"]);
+  assert.deepEqual(dataOf(await rig.ask(query, "udp", neighbor)), ["192.0.2.1"]);
   assert.equal(rig.sockets.sent.length, before);
 });
 

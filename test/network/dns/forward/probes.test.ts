@@ -8,7 +8,7 @@ import { aRecords, soaRecord, toQuery } from "./upstream-samples.ts";
 const found = { answers: aRecords("www.example.org", 60, "192.0.2.1") };
 const nxdomain = { rcode: 3, authorities: [soaRecord("example.org", 60, 60)] };
 const [a, b, c] = ["10.0.0.1", "10.0.0.2", "fd00::3"];
-const neighbour = idOf(102);
+const neighbor = idOf(102);
 
 /** The question that health probes send: NS for the root zone. */
 const root = "00 0002 0001".replaceAll(" ", "");
@@ -45,7 +45,7 @@ async function withFirstDown(...addresses: readonly string[]): Promise<ForwardRi
 test("does not mark an upstream down when it ignores only certain names", async () => {
   for (const response of [found, { rcode: 5 }, { rcode: 2 }]) {
     const rig = new ForwardRig([a, b]);
-    rig.forwarder.set(neighbour, { servers: servers(a, b) });
+    rig.forwarder.set(neighbor, { servers: servers(a, b) });
     for (let i = 0; i < 5; i++) {
       await answerFromFallback(rig);
       const [probe] = probes(rig);
@@ -53,7 +53,7 @@ test("does not mark an upstream down when it ignores only certain names", async 
       probe?.answer(response);
       assert.deepEqual([rig.sockets.open, rig.timers.running], [0, 0]);
     }
-    const reply = rig.ask(queryFor("intranet.company.test"), "udp", neighbour);
+    const reply = rig.ask(queryFor("intranet.company.test"), "udp", neighbor);
     assert.equal(rig.sockets.last.server, a);
     rig.timers.advance(400);
     assert.equal(rig.sockets.last.server, b);

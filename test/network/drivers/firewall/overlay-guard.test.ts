@@ -31,7 +31,7 @@ for (const family of [4, 6])
           "sh",
           "-ec",
           `ip link set eth0 up; ip address add ${at(peer, 2)}${suffix} dev eth0
-          ip neighbour add ${at(peer, 1)} lladdr ${mac} dev eth0; ip route add default via ${at(peer, 1)}`,
+          ip neighbor add ${at(peer, 1)} lladdr ${mac} dev eth0; ip route add default via ${at(peer, 1)}`,
         );
       }
       host.exec("sh", "-ec", `echo 1 > /proc/sys/net/ipv${family}/conf/all/forwarding`);

@@ -43,8 +43,8 @@ function send(
 }
 
 test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that subnet", () =>
-  withNetns(["host", "node", "stranger", "neighbour", "container"], async (netns) => {
-    const { host, node, stranger, neighbour, container } = netns;
+  withNetns(["host", "node", "outsider", "neighbor", "container"], async (netns) => {
+    const { host, node, outsider, neighbor, container } = netns;
     const mac = "02:00:00:00:00:01";
     const pair = (name: string, other: TestNetns) =>
       `link add ${name} address ${mac} up type veth peer name eth0 netns ${other.path}`;
@@ -52,11 +52,11 @@ test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that sub
       host,
       "link set lo up",
       pair("weft-wg", node),
-      pair("lan", stranger),
+      pair("lan", outsider),
       pair("port", container),
       `link add name br0 address ${mac} up type bridge`,
       "link set port master br0",
-      pair("wire", neighbour),
+      pair("wire", neighbor),
       `link add name vmbr0 address ${mac} up type bridge`,
       "link set wire master vmbr0",
     );
@@ -71,12 +71,12 @@ test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that sub
       ].map((one) => `address add ${one}`),
     );
     ip(host, "route add 198.19.0.9 dev lan");
-    for (const other of [node, stranger, neighbour, container])
+    for (const other of [node, outsider, neighbor, container])
       ip(
         other,
         "link set lo up",
         "link set eth0 up",
-        `neighbour add 169.254.0.1 lladdr ${mac} dev eth0`,
+        `neighbor add 169.254.0.1 lladdr ${mac} dev eth0`,
         "route add default via 169.254.0.1 dev eth0 onlink",
       );
     host.exec(
@@ -119,13 +119,13 @@ test("confines the tunnel subnet to WireGuard, and WireGuard traffic to that sub
       ["a node to this one's LAN", node, "198.19.0.2", "192.0.2.7", false],
       ["a node to this one's address there", node, "198.19.0.2", "192.0.2.1", false],
       ["a node to a container", node, "198.19.0.2", "10.0.0.2", false],
-      ["an external host to the host", stranger, "192.0.2.7", "192.0.2.1", true],
-      ["an external host to the node", stranger, "192.0.2.7", "198.19.0.1", false],
-      ["an external host to another node", stranger, "192.0.2.7", "198.19.0.2", false],
-      ["an external host spoofing a node", stranger, "198.19.0.4", "192.0.2.1", false],
-      ["a machine behind a bridge to the host", neighbour, "10.1.0.2", "10.1.0.1", true],
-      ["that machine to the node", neighbour, "10.1.0.2", "198.19.0.1", false],
-      ["that machine to another node", neighbour, "10.1.0.2", "198.19.0.2", false],
+      ["an external host to the host", outsider, "192.0.2.7", "192.0.2.1", true],
+      ["an external host to the node", outsider, "192.0.2.7", "198.19.0.1", false],
+      ["an external host to another node", outsider, "192.0.2.7", "198.19.0.2", false],
+      ["an external host spoofing a node", outsider, "198.19.0.4", "192.0.2.1", false],
+      ["a machine behind a bridge to the host", neighbor, "10.1.0.2", "10.1.0.1", true],
+      ["that machine to the node", neighbor, "10.1.0.2", "198.19.0.1", false],
+      ["that machine to another node", neighbor, "10.1.0.2", "198.19.0.2", false],
       ["a container to a node", container, "10.0.0.2", "198.19.0.2", true],
       ["a container to a probe's address", container, "10.0.0.2", "198.19.16.2", false],
       ["a container spoofing a node", container, "198.19.0.5", "198.19.0.2", false],

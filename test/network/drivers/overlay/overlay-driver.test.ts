@@ -92,7 +92,7 @@ function line(object: KernelObject): string {
       return `${object.floods ? "flooding " : ""}${object.tunnel ? "tunnel " : ""}${object.link} in ${object.master}`;
     case "fdb":
       return `${object.mac} ${object.destination === undefined ? "by" : `to ${object.destination} by`} ${object.link}`;
-    case "neighbour":
+    case "neighbor":
       return `${object.address} is ${object.mac} on ${object.link}`;
     case "nft-table":
       return `table ${object.definition.family} ${object.definition.table}`;

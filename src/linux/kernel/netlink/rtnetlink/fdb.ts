@@ -8,7 +8,7 @@ import {
 } from "../message.ts";
 import type { NetlinkSocket } from "../socket.ts";
 import { dumpFiltered } from "./filtered-dump.ts";
-import { NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT, ndmsg, neighbourAttributes } from "./neighbor.ts";
+import { NTF_MASTER, NTF_SELF, NUD_NOARP, NUD_PERMANENT, ndmsg, neighborAttributes } from "./neighbor.ts";
 import { AF_BRIDGE, RTM_DELNEIGH, RTM_GETNEIGH, RTM_NEWNEIGH } from "./protocol.ts";
 
 /** A forwarding database (FDB) entry on a VXLAN link or bridge. */
@@ -53,7 +53,7 @@ function fdbRequest(call: string, type: number, flags: number, entry: FdbEntry):
         flags: ownerFlags[entry.owner] | (entry.flags ?? 0),
         type: 0,
       });
-      neighbourAttributes.write(writer, {
+      neighborAttributes.write(writer, {
         destination: entry.destination,
         mac: entry.mac,
         vlan: entry.vlan,
@@ -99,7 +99,7 @@ export function decodeFdbEntry(message: NetlinkMessage): FdbEntry | undefined {
     interface: via,
     protocol: _protocol,
     ...rest
-  } = neighbourAttributes.read(message.payload.subarray(ndmsg.size));
+  } = neighborAttributes.read(message.payload.subarray(ndmsg.size));
   if (mac === undefined) return undefined;
   return {
     ...rest,
@@ -129,7 +129,7 @@ function fdbDump({ link, master }: FdbFilter): NetlinkRequest {
     object: link === undefined ? "fdb entries" : `fdb entries of link ${link}`,
     body(writer) {
       ndmsg.write(writer, { family: AF_BRIDGE, link: 0, state: 0, flags: 0, type: 0 });
-      neighbourAttributes.write(writer, { interface: link, master });
+      neighborAttributes.write(writer, { interface: link, master });
     },
   };
 }

@@ -5,7 +5,7 @@ import { linkLayerAddress, text, u32 } from "../wire.ts";
 import { decodeAddress } from "./address.ts";
 import { decodeFdbEntry } from "./fdb.ts";
 import { IFF_UP, ifinfomsg } from "./link-attributes.ts";
-import { decodeNeighbour } from "./neighbor.ts";
+import { decodeNeighbor } from "./neighbor.ts";
 import { turnsForwardingOff } from "./netconf.ts";
 import {
   AF_UNSPEC,
@@ -110,8 +110,8 @@ export class LinkDriftFilter {
       case RTM_DELNEIGH: {
         const entry = decodeFdbEntry(message);
         if (entry !== undefined) return this.#links.get(entry.link)?.kind === "vxlan";
-        const neighbour = decodeNeighbour(message);
-        return neighbour?.protocol === this.#filter.protocol && this.#isKnown(neighbour.link);
+        const neighbor = decodeNeighbor(message);
+        return neighbor?.protocol === this.#filter.protocol && this.#isKnown(neighbor.link);
       }
       default:
         return turnsForwardingOff(message);

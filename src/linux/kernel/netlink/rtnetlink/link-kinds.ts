@@ -249,7 +249,7 @@ export const bridgePortOptions = attributes({
   broadcastFlood: attribute(30, bool8),
   groupForwardMask: attribute(31, u16),
   /** The bridge answers ARP and NDP requests from its neighbor table instead of flooding them. */
-  neighbourSuppress: attribute(32, bool8),
+  neighborSuppress: attribute(32, bool8),
   /** An isolated port exchanges frames only with ports that are not isolated. */
   isolated: attribute(33, bool8),
   locked: attribute(39, bool8),

@@ -24,7 +24,7 @@ export const ndmsg = struct({
 });
 
 /** NDA_* from include/uapi/linux/neighbour.h. Shared by neighbor and FDB entries. */
-export const neighbourAttributes = attributes({
+export const neighborAttributes = attributes({
   destination: attribute(1, ipAddress),
   mac: attribute(2, linkLayerAddress),
   vlan: attribute(5, u16),
@@ -48,7 +48,7 @@ export const NTF_PROXY = 0x08;
 export const NTF_STICKY = 0x40;
 
 /** An entry in the neighbor (ARP or NDP) table. */
-export interface Neighbour {
+export interface Neighbor {
   /** Interface index. */
   readonly link: number;
   readonly address: IpAddress;
@@ -62,12 +62,12 @@ export interface Neighbour {
   readonly protocol?: number | undefined;
 }
 
-function neighbourRequest(call: string, type: number, flags: number, one: Neighbour): NetlinkRequest {
+function neighborRequest(call: string, type: number, flags: number, one: Neighbor): NetlinkRequest {
   return {
     type,
     flags,
     call,
-    object: `neighbour ${one.address} on link ${one.link}`,
+    object: `neighbor ${one.address} on link ${one.link}`,
     body(writer) {
       ndmsg.write(writer, {
         family: addressFamily(one.address),
@@ -76,27 +76,27 @@ function neighbourRequest(call: string, type: number, flags: number, one: Neighb
         flags: one.flags ?? 0,
         type: 0,
       });
-      neighbourAttributes.write(writer, { destination: one.address, mac: one.mac, protocol: one.protocol });
+      neighborAttributes.write(writer, { destination: one.address, mac: one.mac, protocol: one.protocol });
     },
   };
 }
 
 /** Builds an RTM_NEWNEIGH request that creates or replaces an entry. */
-export function replaceNeighbour(neighbour: Neighbour): NetlinkRequest {
-  return neighbourRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, neighbour);
+export function replaceNeighbor(neighbor: Neighbor): NetlinkRequest {
+  return neighborRequest("RTM_NEWNEIGH", RTM_NEWNEIGH, NLM_F_CREATE | NLM_F_REPLACE, neighbor);
 }
 
 /** Builds an RTM_DELNEIGH request. Fails with ENOENT if not found. Set NTF_PROXY for proxy entries. */
-export function deleteNeighbour(neighbour: Pick<Neighbour, "link" | "address" | "flags">): NetlinkRequest {
-  return neighbourRequest("RTM_DELNEIGH", RTM_DELNEIGH, 0, neighbour);
+export function deleteNeighbor(neighbor: Pick<Neighbor, "link" | "address" | "flags">): NetlinkRequest {
+  return neighborRequest("RTM_DELNEIGH", RTM_DELNEIGH, 0, neighbor);
 }
 
 /** Decodes an IP RTM_NEWNEIGH or RTM_DELNEIGH. Returns undefined for FDB entries and other messages. */
-export function decodeNeighbour(message: NetlinkMessage): Neighbour | undefined {
+export function decodeNeighbor(message: NetlinkMessage): Neighbor | undefined {
   if (message.type !== RTM_NEWNEIGH && message.type !== RTM_DELNEIGH) return undefined;
   const header = ndmsg.read(message.payload);
   if (familyFromNumber(header.family) === undefined) return undefined;
-  const found = neighbourAttributes.read(message.payload.subarray(ndmsg.size));
+  const found = neighborAttributes.read(message.payload.subarray(ndmsg.size));
   if (found.destination === undefined) return undefined;
   return compact({
     link: header.link,
@@ -108,8 +108,8 @@ export function decodeNeighbour(message: NetlinkMessage): Neighbour | undefined 
   });
 }
 
-/** Filter for {@link listNeighbours}. Omitted fields match anything. */
-export interface NeighbourFilter {
+/** Filter for {@link listNeighbors}. Omitted fields match anything. */
+export interface NeighborFilter {
   readonly family?: Family | undefined;
   /** Interface index. */
   readonly link?: number | undefined;
@@ -117,27 +117,27 @@ export interface NeighbourFilter {
   readonly proxy?: boolean | undefined;
 }
 
-function neighbourDump({ family, link, proxy }: NeighbourFilter): NetlinkRequest {
+function neighborDump({ family, link, proxy }: NeighborFilter): NetlinkRequest {
   return {
     type: RTM_GETNEIGH,
     flags: 0,
     call: "RTM_GETNEIGH",
-    object: link === undefined ? "neighbours" : `neighbours of link ${link}`,
+    object: link === undefined ? "neighbors" : `neighbors of link ${link}`,
     body(writer) {
       const flags = proxy === true ? NTF_PROXY : 0;
       ndmsg.write(writer, { family: familyNumber(family), link: 0, state: 0, flags, type: 0 });
-      neighbourAttributes.write(writer, { interface: link });
+      neighborAttributes.write(writer, { interface: link });
     },
   };
 }
 
 /** Returns the neighbor entries in the socket's namespace. Throws KernelError. */
-export function listNeighbours(socket: NetlinkSocket, filter: NeighbourFilter = {}): Neighbour[] {
+export function listNeighbors(socket: NetlinkSocket, filter: NeighborFilter = {}): Neighbor[] {
   const { link, ...unfiltered } = filter;
   return dumpFiltered(socket, {
-    narrow: neighbourDump(filter),
-    wide: neighbourDump(unfiltered),
-    decode: decodeNeighbour,
+    narrow: neighborDump(filter),
+    wide: neighborDump(unfiltered),
+    decode: decodeNeighbor,
     wanted: (one) => link === undefined || one.link === link,
   });
 }

@@ -6,7 +6,7 @@ import type { NetlinkSocket, RequestResult } from "../../../../../src/linux/kern
 import { withNetns } from "../../../../support/netns-fixture.ts";
 import {
   addFdbEntry,
-  addNeighbour,
+  addNeighbor,
   addRule,
   appendFdbEntry,
   defaultFdbMac,
@@ -168,22 +168,22 @@ test("adds, replaces, lists and deletes neighbors, and lists proxy entries separ
     const mac = parseMac("02:42:00:00:00:50");
     for (const address of [parseAddress("10.0.0.50"), parseAddress("fd00::50")]) {
       const one = { link: br0, address, mac, protocol: weftProtocol };
-      assertOk(socket.request([addNeighbour(one)]));
-      assert.deepEqual(names(socket.request([addNeighbour(one)])), ["EEXIST"]);
-      assertOk(socket.request([rt.replaceNeighbour({ ...one, mac: parseMac("02:42:00:00:00:51") })]));
-      const found = rt.listNeighbours(socket, { link: br0 }).find((other) => other.address === address);
+      assertOk(socket.request([addNeighbor(one)]));
+      assert.deepEqual(names(socket.request([addNeighbor(one)])), ["EEXIST"]);
+      assertOk(socket.request([rt.replaceNeighbor({ ...one, mac: parseMac("02:42:00:00:00:51") })]));
+      const found = rt.listNeighbors(socket, { link: br0 }).find((other) => other.address === address);
       assert.deepEqual(found, { ...one, mac: "02:42:00:00:00:51", state: rt.NUD_PERMANENT, flags: 0 });
-      assert.equal(rt.listNeighbours(socket, { link: vx4 }).length, 0);
-      assertOk(socket.request([rt.deleteNeighbour(one)]));
+      assert.equal(rt.listNeighbors(socket, { link: vx4 }).length, 0);
+      assertOk(socket.request([rt.deleteNeighbor(one)]));
     }
     const proxy = { link: br0, address: parseAddress("10.0.0.60"), flags: rt.NTF_PROXY };
-    assertOk(socket.request([addNeighbour(proxy)]));
-    const proxies = rt.listNeighbours(socket, { family: 4, proxy: true });
+    assertOk(socket.request([addNeighbor(proxy)]));
+    const proxies = rt.listNeighbors(socket, { family: 4, proxy: true });
     assert.deepEqual(
       proxies.map((one) => one.address),
       ["10.0.0.60"],
     );
-    assertOk(socket.request([rt.deleteNeighbour(proxy)]));
+    assertOk(socket.request([rt.deleteNeighbor(proxy)]));
   });
 });
 

@@ -180,7 +180,7 @@ test("decodes IPv6 routes, including the default route", () => {
 
 test("decodes neighbor entries", () => {
   assert.deepEqual(
-    decoded("ip neigh show nud all", rt.decodeNeighbour).find((one) => one.address === "fd00::50"),
+    decoded("ip neigh show nud all", rt.decodeNeighbor).find((one) => one.address === "fd00::50"),
     { link: 100, address: "fd00::50", mac: "02:42:00:00:00:50", state: NUD_REACHABLE, flags: 0 },
   );
 });
@@ -250,7 +250,7 @@ test("decoders ignore other message types and address families", () => {
     rt.decodeLink,
     rt.decodeAddress,
     rt.decodeRoute,
-    rt.decodeNeighbour,
+    rt.decodeNeighbor,
     rt.decodeFdbEntry,
     rt.decodeRule,
   ];

@@ -12,13 +12,13 @@ import {
   type FdbEntry,
   fibRuleHeader,
   type LinkAddress,
-  type Neighbour,
+  type Neighbor,
   RT_TABLE_MAIN,
   RTM_DELRULE,
   RTM_NEWRULE,
   type Rule,
   replaceFdbEntry,
-  replaceNeighbour,
+  replaceNeighbor,
   ruleAttributes,
 } from "../../../../../src/linux/kernel/netlink/rtnetlink/index.ts";
 import { familyNumber } from "../../../../../src/linux/kernel/netlink/rtnetlink/protocol.ts";
@@ -47,8 +47,8 @@ export function replaceAddress(address: LinkAddress): NetlinkRequest {
 }
 
 /** Adds a neighbor entry. Fails with EEXIST if the address already has one. */
-export function addNeighbour(neighbour: Neighbour): NetlinkRequest {
-  return { ...replaceNeighbour(neighbour), flags: NLM_F_CREATE | NLM_F_EXCL };
+export function addNeighbor(neighbor: Neighbor): NetlinkRequest {
+  return { ...replaceNeighbor(neighbor), flags: NLM_F_CREATE | NLM_F_EXCL };
 }
 
 /** Adds an FDB entry. Fails with EEXIST if the MAC address already has one. */

@@ -12,7 +12,7 @@ import * as rt from "../../../../../src/linux/kernel/netlink/rtnetlink/index.ts"
 import { type CanonicalRequest, canonical, requestBytes, requestFixtures } from "./canonical.ts";
 import {
   addFdbEntry,
-  addNeighbour,
+  addNeighbor,
   addRule,
   appendFdbEntry,
   defaultFdbMac,
@@ -144,7 +144,7 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
         isolated: true,
         learning: false,
         unicastFlood: false,
-        neighbourSuppress: true,
+        neighborSuppress: true,
       }),
     "ip link set dev v0 type bridge_slave state 3 priority 8 cost 9": rt.setBridgePort(v0, {
       state: "forwarding",
@@ -263,24 +263,24 @@ const ours: Readonly<Record<string, Readonly<Record<string, NetlinkRequest>>>> =
     }),
     "ip -6 route del fd01::/64 dev br0": rt.deleteRoute({ destination: parsePrefix("fd01::/64"), link: br0 }),
   },
-  neighbours: {
-    "ip neigh add 10.0.0.50 lladdr 02:42:00:00:00:50 dev br0": addNeighbour({
+  neighbors: {
+    "ip neigh add 10.0.0.50 lladdr 02:42:00:00:00:50 dev br0": addNeighbor({
       link: br0,
       address: ip("10.0.0.50"),
       mac: mac("02:42:00:00:00:50"),
     }),
-    "ip neigh replace fd00::50 lladdr 02:42:00:00:00:50 nud reachable dev br0": rt.replaceNeighbour({
+    "ip neigh replace fd00::50 lladdr 02:42:00:00:00:50 nud reachable dev br0": rt.replaceNeighbor({
       link: br0,
       address: ip("fd00::50"),
       mac: mac("02:42:00:00:00:50"),
       state: NUD_REACHABLE,
     }),
-    "ip neigh add proxy 10.0.0.51 dev br0": addNeighbour({
+    "ip neigh add proxy 10.0.0.51 dev br0": addNeighbor({
       link: br0,
       address: ip("10.0.0.51"),
       flags: rt.NTF_PROXY,
     }),
-    "ip neigh del 10.0.0.50 dev br0": rt.deleteNeighbour({ link: br0, address: ip("10.0.0.50") }),
+    "ip neigh del 10.0.0.50 dev br0": rt.deleteNeighbor({ link: br0, address: ip("10.0.0.50") }),
     ...fdb(),
   },
   rules: {

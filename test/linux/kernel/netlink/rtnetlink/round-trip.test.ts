@@ -24,7 +24,7 @@ import {
 } from "../../../../../src/linux/kernel/netlink/rtnetlink/link-kinds.ts";
 import { type Codec, encode } from "../../../../../src/linux/kernel/netlink/wire.ts";
 import { requestBytes } from "./canonical.ts";
-import { addFdbEntry, addNeighbour, addRule, NTF_EXT_LEARNED } from "./more-requests.ts";
+import { addFdbEntry, addNeighbor, addRule, NTF_EXT_LEARNED } from "./more-requests.ts";
 
 // fast-check generators for wire-format values.
 const u8 = fc.integer({ min: 0, max: 0xff });
@@ -154,7 +154,7 @@ const port = some<BridgePort>({
   vlanTunnel: bool,
   broadcastFlood: bool,
   groupForwardMask: u16,
-  neighbourSuppress: bool,
+  neighborSuppress: bool,
   isolated: bool,
   locked: bool,
 });
@@ -255,7 +255,7 @@ test("round-trips a route message", () => {
 });
 
 test("round-trips neighbor and FDB entries", () => {
-  const neighbours = fc.record(
+  const neighbors = fc.record(
     { link: index, address: ip, state: u16, flags: u8, mac, protocol: u8 },
     { requiredKeys: ["link", "address", "state", "flags"], noNullPrototype: true },
   );
@@ -276,8 +276,8 @@ test("round-trips neighbor and FDB entries", () => {
     { requiredKeys: ["link", "mac", "owner", "state", "flags"], noNullPrototype: true },
   );
   fc.assert(
-    fc.property(neighbours, entries, (neighbour, entry) => {
-      assert.deepEqual(echoed(addNeighbour(neighbour), rt.decodeNeighbour), neighbour);
+    fc.property(neighbors, entries, (neighbor, entry) => {
+      assert.deepEqual(echoed(addNeighbor(neighbor), rt.decodeNeighbor), neighbor);
       assert.deepEqual(echoed(addFdbEntry(entry), rt.decodeFdbEntry), entry);
     }),
   );
