@@ -123,7 +123,7 @@ export function clusterGossipTable(figures: readonly ClusterGossipFigures[]): re
   const seconds = (ms: number) => `${(ms / 1000).toFixed(2)} s`;
   return figures.map(
     ({ nodes, loss, half, most, all, idleBytes }) =>
-      `${nodes} nodes, ${loss * 100} % loss: a new endpoint is known to half after ${seconds(half)}, to 99 % after ${seconds(most)}, to all after ${seconds(all)}; an idle node sends ${(idleBytes / 1000).toFixed(1)} kB/s`,
+      `${nodes} nodes, ${loss * 100}% loss: a new endpoint reaches 50% of nodes in ${seconds(half)}, 99% in ${seconds(most)}, all in ${seconds(all)}; an idle node sends ${(idleBytes / 1000).toFixed(1)} kB/s`,
   );
 }
 

@@ -85,7 +85,7 @@ export function clusterScaleTable(figures: ClusterScaleFigures): readonly string
 export function daemonsOf({ dir, nodes }: TestLab): readonly number[] {
   return nodes.map(({ name }) => {
     const pid = lockHolder(join(dir, "nodes", name, "weft/lock"));
-    if (pid === undefined) throw new Error(`no daemon runs on ${name}`);
+    if (pid === undefined) throw new Error(`no daemon is running on ${name}`);
     return pid;
   });
 }

@@ -49,14 +49,14 @@ async function rowsOf(controller: Controller, host: TestNetns, machine: TestNetn
   const row = async (operation: string, work: Promise<Timing>) => ({ operation, timing: await work });
   return [
     await row("create an endpoint and join, without the probe", joins(controller, unprobed)),
-    await row("the same with the probe", joins(controller, probed)),
+    await row("  with probe", joins(controller, probed)),
     await row("the same, with a conflict on the first free address", joins(controller, conflicting)),
     await row("reject an address used by another host", rejections(controller, conflicting)),
     await row(
       `${concurrency} concurrent sandboxes with an endpoint, without the probe`,
       concurrentJoins(controller, unprobed),
     ),
-    await row("the same with the probe", concurrentJoins(controller, probed)),
+    await row("  with probe", concurrentJoins(controller, probed)),
   ];
 }
 

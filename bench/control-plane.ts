@@ -133,7 +133,7 @@ async function kernelBaselines(
 
 function at<T>(list: readonly T[], index: number): T {
   const value = list[index];
-  if (value === undefined) throw new RangeError(`nothing at ${index}`);
+  if (value === undefined) throw new RangeError(`index ${index} is out of range`);
   return value;
 }
 
@@ -175,7 +175,7 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
       commits: 1,
     },
     { operation: "leave, until the call returns", networks: size, weft: leave.answered, commits: 1 },
-    { operation: "leave, until complete", networks: size, weft: leave.done, kernel: bare.leave, commits: 2 },
+    { operation: "leave, total time", networks: size, weft: leave.done, kernel: bare.leave, commits: 2 },
     {
       operation: "delete a sandbox, until the call returns",
       networks: size,
@@ -183,7 +183,7 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
       commits: 1,
     },
     {
-      operation: "delete a sandbox, until complete",
+      operation: "delete a sandbox, total time",
       networks: size,
       weft: remove.done,
       kernel: bare.leave,
@@ -196,7 +196,7 @@ async function weftRows(controller: Controller, size: number, bare: Baselines): 
       commits: 1,
     },
     {
-      operation: "delete a network, until complete",
+      operation: "delete a network, total time",
       networks: size,
       weft: networkDelete.done,
       kernel: bare.networkDelete,

@@ -74,7 +74,7 @@ function benchResolver(): void {
     );
   const message = query("c500");
   report(
-    "peer: dns-packet decodes the query, encodes the answer",
+    "baseline: dns-packet query decode + response encode",
     rate(() => void throughDnsPacket(message)),
   );
 }
@@ -133,7 +133,7 @@ async function benchService(): Promise<void> {
 async function benchEcho(): Promise<void> {
   const worker = new Worker(fileURLToPath(import.meta.url));
   const [port]: number[] = await once(worker, "message");
-  report("peer: node:dgram echo in a worker", await udpRate(port ?? 0, query("c500")));
+  report("baseline: node:dgram echo in a worker", await udpRate(port ?? 0, query("c500")));
   await worker.terminate();
 }
 

@@ -21,9 +21,11 @@ const rounds = Number(values.rounds);
 const seconds = Number(values.seconds);
 
 function printPeers(figures: readonly PeerFigures[]): void {
-  console.log(`one known name, dnsperf -c 8 -q 200, medians of ${rounds} rounds of ${seconds} s in turn\n`);
   console.log(
-    `${"".padEnd(28)}${"queries/s".padStart(11)}${"weft is".padStart(9)}${"median ms".padStart(11)}${"p99 ms".padStart(9)}${"lost".padStart(7)}`,
+    `one existing name, dnsperf -c 8 -q 200, median of ${rounds} interleaved ${seconds} s rounds\n`,
+  );
+  console.log(
+    `${"".padEnd(28)}${"queries/s".padStart(11)}${"speedup".padStart(9)}${"median ms".padStart(11)}${"p99 ms".padStart(9)}${"lost".padStart(7)}`,
   );
   for (const { name, queriesPerSecond, weftTimes, medianMs, p99Ms, lost } of figures) {
     const rate = Math.round(queriesPerSecond).toLocaleString("en").padStart(11);

@@ -49,7 +49,7 @@ export async function dockerNetworks(rounds: number): Promise<Comparison> {
 async function measure(api: DockerApi, rounds: number) {
   const started = new Samples("start a Docker container", "ms");
   const published = new Samples("start one with a published port", "ms");
-  const stopped = new Samples("remove it while it runs", "ms");
+  const stopped = new Samples("remove a running container", "ms");
   const connected = new Samples("connect a running container to another network", "ms");
   const disconnected = new Samples("disconnect it", "ms");
   const create = (network: string, ports: readonly string[] = []) =>

@@ -52,7 +52,7 @@ export async function gossipDb(): Promise<GossipDbFigures> {
     const joinCpuMs = (cpu.user + cpu.system) / 1000;
     const maxTurnMs = loop.end();
     const found = joiner.db.list("n1", "endpoint_table").length;
-    if (found !== entries) throw new Error(`the joiner has ${found} entries`);
+    if (found !== entries) throw new Error(`unexpected entry count on the joining node: ${found}`);
     const joined = memoryInUse();
     const sentBytes = writer.db.counters().syncBytesSent;
     const bytes = { writerBytes: written - empty, joinerBytes: joined - written };

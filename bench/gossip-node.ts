@@ -48,7 +48,7 @@ await delay(config.measureMs);
 const seconds = (performance.now() - start) / 1000;
 const used = process.cpuUsage(cpu);
 if (node.members().length !== config.nodes)
-  throw new Error(`it sees ${node.members().length} members of ${config.nodes}`);
+  throw new Error(`node sees ${node.members().length} of ${config.nodes} members`);
 const usage: IdleUsage = {
   corePercent: (100 * (used.user + used.system)) / 1e6 / seconds,
   sentPerSecond: (node.counters.bytesSent - before.bytesSent) / seconds,

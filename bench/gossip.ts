@@ -67,7 +67,7 @@ export function gossipTable({ packet, idle }: GossipFigures): readonly string[] 
   return [
     `a gossip packet of ${packet.bytes} bytes and ${packet.messages} messages, built, encrypted, decrypted and decoded:`,
     `  AES-128 ${packet.aes128.toFixed(1)} µs, AES-256 ${packet.aes256.toFixed(1)} µs (node:crypto alone ${packet.bareAes128.toFixed(1)} µs); writing one message ${packet.message.toFixed(2)} µs`,
-    `an idle node among ${idle.nodes}: ${idle.corePercent.toFixed(2)} % of a core, ${kB(idle.sentPerSecond)} sent, ${kB(idle.receivedPerSecond)} received`,
+    `idle node in a ${idle.nodes}-node cluster: ${idle.corePercent.toFixed(2)}% CPU, ${kB(idle.sentPerSecond)} sent, ${kB(idle.receivedPerSecond)} received`,
     "",
   ];
 }
@@ -163,7 +163,7 @@ async function idleNode(): Promise<GossipFigures["idle"]> {
       peers.push(one);
     }
     const [first] = peers;
-    if (first === undefined) throw new Error("no node");
+    if (first === undefined) throw new Error("no nodes were started");
     const config: IdleConfig = {
       join: first.socketAddress,
       key: key.toString("base64"),

@@ -55,9 +55,9 @@ export async function images(rounds: number): Promise<Comparison> {
 
 async function measure(rounds: number, runners: readonly Runner[]) {
   const firstPull = new Samples("pull a Debian image with Python", "ms");
-  const laterPull = new Samples("pull one that differs in a layer of 1 MB", "ms");
+  const laterPull = new Samples("pull a variant with one new 1 MB layer", "ms");
   const disk = new Samples("disk usage of ten such images", "MB");
-  const run = new Samples("run --rm of a pulled image", "ms");
+  const run = new Samples("run --rm with a cached image", "ms");
   const timeOf = async ({ command: [program, ...options] }: Runner, ...args: string[]) => {
     const start = performance.now();
     await runProgram(ownNetns, program, [...options, ...args], { timeoutMs: 120_000 });

@@ -71,7 +71,10 @@ export function releaseAndRequest(): readonly IpamFigure[] {
     }
   });
   return [
-    { what: "release a random address and take one, /16 half full", figure: perOperation(elapsed, million) },
+    {
+      what: "release a random address and reallocate, /16 half full",
+      figure: perOperation(elapsed, million),
+    },
   ];
 }
 
@@ -139,7 +142,7 @@ export async function thousandInOneTransaction(store: Store, name: string): Prom
       what: `allocate 1,000 and record them in one transaction, ${name}`,
       figure: perOperation(elapsed, rounds * count),
     },
-    { what: "  the transaction as a whole", figure: `${(elapsed / rounds / 1e6).toFixed(2)} ms` },
+    { what: "  total per transaction", figure: `${(elapsed / rounds / 1e6).toFixed(2)} ms` },
   ];
 }
 
@@ -178,7 +181,7 @@ export async function measureIpam(): Promise<readonly IpamFigure[]> {
   try {
     return [
       ...measureAllocator(),
-      ...(await measureLedger(memory, "store in memory")),
+      ...(await measureLedger(memory, "in-memory store")),
       ...(await measureLedger(durable, "LMDB")),
     ];
   } finally {

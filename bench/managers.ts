@@ -32,10 +32,15 @@ export async function severalManagers(): Promise<ClusterScaleFigures> {
     const memory = (pid = 0) => `${memoryOf(pid).toFixed(0)} MB`;
     return {
       "container with a manager-allocated address, 1 manager | 3 managers": `${one} | ${three}`,
-      "memory of a manager's daemon, 1 manager | 3 managers": `${memory(daemonsOf(single)[0])} | ${memory(daemonsOf(triple)[0])}`,
-      "memory of each etcd": managers.map((node) => memory(etcdPid(triple, node))).join(", "),
+      "manager daemon memory, 1 manager | 3 managers": `${memory(daemonsOf(single)[0])} | ${memory(daemonsOf(triple)[0])}`,
+      "memory per etcd member": managers.map((node) => memory(etcdPid(triple, node))).join(", "),
       "weft run after the leader was killed": await failoverTime(triple, managers, workers[1], "killed"),
-      "weft run after the leader was cut off": await failoverTime(triple, managers, workers[1], "cut off"),
+      "weft run after the leader was partitioned": await failoverTime(
+        triple,
+        managers,
+        workers[1],
+        "cut off",
+      ),
     };
   } finally {
     await Promise.all([single.remove(), triple.remove()]);
@@ -77,5 +82,5 @@ async function failoverTime(
     await leaderFirst(others);
     await (loss === "killed" ? lab.ok("start", leader.name) : leader.exec("nft", "delete table inet cut"));
   }
-  return `${timingOf(seconds).medianMs.toFixed(1)} s, at most ${Math.max(...seconds).toFixed(1)} s`;
+  return `${timingOf(seconds).medianMs.toFixed(1)} s, max ${Math.max(...seconds).toFixed(1)} s`;
 }

@@ -58,14 +58,14 @@ export async function remoteEndpoints(): Promise<RemoteEndpointsFigures> {
         host.controller.updateRemotes(updates),
       );
       figures["  memory per endpoint"] = `${((memoryInUse() - before) / count / 1000).toFixed(1)} kB`;
-      await time(`  ${more} more, one after the other`, async () => {
+      await time(`  ${more} more, one at a time`, async () => {
         for (let i = 0; i < more; i++) await host.controller.updateRemotes([updateOf(network.id, count + i)]);
       });
       await time("  duplicate updates", () => host.controller.updateRemotes(updates));
       await time("  all nodes become unreachable", () =>
         host.controller.updateRemotes(updates.map(markSilent)),
       );
-      await time("  all nodes return", () => host.controller.updateRemotes(updates));
+      await time("  all nodes recover", () => host.controller.updateRemotes(updates));
       await time("  drift check", () => assertNoDrift(host.controller));
       await host.controller.updateRemotes(
         Array.from({ length: more }, (_, i) => removal(updateOf(network.id, count + i))),
@@ -115,5 +115,5 @@ const removal = ({ endpoint: { id } }: Endpoint): RemoteUpdate => ({ kind: "end"
 
 async function assertNoDrift(controller: Controller): Promise<void> {
   const { length } = await controller.drift();
-  if (length > 0) throw new Error(`${length} objects differ`);
+  if (length > 0) throw new Error(`${length} objects have drifted`);
 }

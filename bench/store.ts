@@ -50,12 +50,12 @@ async function rawLmdb(path: string): Promise<StoreFigure> {
     }),
   );
   await raw.close();
-  return { what: "lmdb alone: a transaction of 3 puts, awaited", figure: spread(times) };
+  return { what: "raw lmdb: one transaction with 3 puts", figure: spread(times) };
 }
 
 async function oneAtATime(store: Store): Promise<StoreFigure> {
   const times = await repeat(500, (n) => store.transact((tx) => putThree(tx, `one/${n}`)));
-  return { what: "a transaction of 3 puts, awaited", figure: spread(times) };
+  return { what: "one transaction with 3 puts", figure: spread(times) };
 }
 
 async function manyInOne(store: Store): Promise<StoreFigure> {
@@ -64,14 +64,14 @@ async function manyInOne(store: Store): Promise<StoreFigure> {
       for (let i = 0; i < 1000; i++) tx.put(`many/${n}/${i}`, record(i));
     }),
   );
-  return { what: "a transaction of 1,000 puts, awaited", figure: spread(times) };
+  return { what: "one transaction with 1,000 puts", figure: spread(times) };
 }
 
 async function concurrent(store: Store): Promise<StoreFigure> {
   const times = await repeat(20, (n) =>
     Promise.all(Array.from({ length: 1000 }, (_, i) => store.transact((tx) => putThree(tx, `at/${n}/${i}`)))),
   );
-  return { what: "1,000 transactions of 3 puts at once, until all are durable", figure: spread(times) };
+  return { what: "1,000 concurrent transactions with 3 puts, until durable", figure: spread(times) };
 }
 
 function reading(store: Store): StoreFigure {
@@ -94,7 +94,7 @@ async function repeat(count: number, run: (n: number) => Promise<unknown>): Prom
 
 function spread(sorted: readonly number[]): string {
   const at = (part: number) => (sorted[Math.floor(sorted.length * part)] ?? 0).toFixed(2);
-  return `median ${at(0.5)} ms, 95% within ${at(0.95)} ms`;
+  return `median ${at(0.5)} ms, p95 ${at(0.95)} ms`;
 }
 
 if (process.argv[1] !== undefined && import.meta.url === pathToFileURL(process.argv[1]).href) {

@@ -44,46 +44,52 @@ async function hostDemo(dirs: readonly string[], env: DemoEnv, host: Shell, outs
   const server = [...hostNode, "web-server.js", "80", "hello from web"];
   await host.weft(["run", "-d", "--name", "web", "--network", "front", "-p", "8000:80", ...server]);
 
-  say("A client on the same network finds the server by its name:");
+  say("A client on the same network can reach the server by name:");
   const front = ["run", "--network", "front", ...hostNode, "fetch.js", "10000"];
   const byName = await host.weft([...front, "http://web/", "http://web.front/"]);
-  expect(count(byName, "hello from web") === 2, "the client does not reach web by its names");
+  expect(count(byName, "hello from web") === 2, "the client cannot reach web by name");
 
-  say("A container reaches servers outside by NAT. They see the host's IPv4 and IPv6 addresses:");
+  say("Outbound traffic goes through NAT, so external servers see the host's IPv4 and IPv6 addresses:");
   const outward = await host.weft([...front, "http://192.0.2.2:8080/", "http://[2001:db8::2]:8080/"]);
   expect(
     outward.includes("192.0.2.1") && outward.includes("2001:db8::1"),
-    "the outside does not see the host's addresses",
+    "the external server did not see the host's addresses",
   );
 
-  say("Other machines reach the published port. So does the host itself, also by its loopback addresses:");
+  say(
+    "The published port is reachable from other machines and from the host itself, including over loopback:",
+  );
   const published = ["http://192.0.2.1:8000/", "http://[2001:db8::1]:8000/"];
   const inward = await outside.run([node, "fetch.js", "10000", ...published]);
   const local = await host.run([node, "fetch.js", "10000", "http://127.0.0.1:8000/", "http://[::1]:8000/"]);
-  expect(count(inward + local, "hello from web") === 4, "the published port does not lead to web");
+  expect(count(inward + local, "hello from web") === 4, "web is unreachable through the published port");
 
-  say("A container on the other network reaches the server neither by name nor by address:");
+  say("A container on the other network cannot reach the server by name or IP address:");
   const address = await host.weft(["container", "inspect", "-f", "{{.Networks.front.IPAddress}}", "web"]);
   const urls = ["http://web/", `http://${address.trim()}/`];
   const back = ["run", "--network", "back", ...hostNode, "fetch.js", "500", ...urls];
   const denied = await host.weft(back, { status: 1 });
-  expect(!denied.includes("hello") && count(denied, "failed") === 2, "the other network reaches web");
-
-  say(
-    "List the containers, read the server's output, and compare the host with what weft set up (no difference, no output):",
+  expect(
+    !denied.includes("hello") && count(denied, "failed") === 2,
+    "web is reachable from the other network",
   );
+
+  say("List the containers, view the server logs, and check the host for drift (no output means no drift):");
   await host.weft(["ps"]);
   await host.weft(["logs", "web"]);
   await host.weft(["drift"]);
 
-  say("Kill the daemon. The server continues to answer, and the next daemon finds it again:");
+  say("Kill the daemon. The server keeps running, and the daemon picks it up again after a restart:");
   const pid = await host.weft(["info", "--format", "{{.Pid}}"]);
   await host.run([node, "-p", `process.kill(${pid.trim()}, "SIGKILL")`]);
   const still = await outside.run([node, "fetch.js", "10000", ...published]);
-  expect(count(still, "hello from web") === 2, "the published port died with the daemon");
+  expect(
+    count(still, "hello from web") === 2,
+    "the published port stopped working when the daemon was killed",
+  );
   await host.weft(up);
   const found = await host.weft(["ps"]);
-  expect(found.includes("8000->80/tcp"), "the next daemon does not find what ran");
+  expect(found.includes("8000->80/tcp"), "the restarted daemon did not find the running container");
 
   say("Remove everything:");
   await host.weft(["down", "--purge", "-f"]);
@@ -95,31 +101,39 @@ const clientScript = `fetch("http://web/").then((answer) => answer.text()).then(
 
 async function clusterDemo(host: Shell): Promise<void> {
   if (statfsSync("/").type === OVERLAYFS_SUPER_MAGIC)
-    return say("No cluster: this machine's root is an overlay, and the kernel stacks only two overlays.");
-  say("Create a cluster of three small hosts on this machine, and a network that spans them:");
+    return say(
+      "Skipping the cluster demo: the root filesystem is on overlayfs, which can only be nested two levels deep.",
+    );
+  say("Create a three-node cluster on this machine, and an overlay network that spans it:");
   await host.weft(["lab", "up"]);
   const on = (name: string, ...args: readonly string[]) => host.weft(["lab", "exec", name, "weft", ...args]);
   await on("node1", "node", "ls");
   await on("node1", "network", "create", "-d", "overlay", "app");
 
-  say("A client on node3 finds a web server on node1 by its name:");
+  say("A client on node3 can reach a web server on node1 by name:");
   await on("node1", "run", "-d", "--name", "web", "--network", "app", ...hostNode, "-e", serverScript);
   const answer = await on("node3", "run", "--network", "app", ...hostNode, "-e", clientScript);
-  expect(answer.includes("hello from node1"), "node3 does not reach web on node1");
+  expect(answer.includes("hello from node1"), "node3 cannot reach web on node1");
 
   say(
-    "A firewall on node3 closes the port of the tunnels. A trace follows a real packet, and names the rule:",
+    "Block the VXLAN port on node3. weft trace follows a real packet and finds the firewall rule that drops it:",
   );
   const firewall =
     "table inet firewall { chain input { type filter hook input priority 0; udp dport 4789 drop; }; }";
   await on("node3", "run", "-d", "--name", "client", "--network", "app", "--rootfs", "/", "sleep", "1000");
   await host.weft(["lab", "exec", "node3", "nft", firewall]);
   const trace = await host.weft(["lab", "exec", "node1", "weft", "trace", "client", "web:80"], { status: 1 });
-  expect(trace.includes('"udp dport 4789 drop" of inet firewall input'), "the trace does not name the rule");
+  expect(
+    trace.includes('"udp dport 4789 drop" in inet firewall input'),
+    "weft trace did not report the firewall rule",
+  );
 
-  say("The nodes probe each other, so they notice it too:");
+  say("The nodes probe each other, so weft status reports the problem too:");
   const status = await host.weft(["lab", "exec", "node1", "weft", "status"], { status: 1 });
-  expect(status.includes("4789/udp from node1 to node3 is lost"), "the status does not name the port");
+  expect(
+    status.includes("4789/udp from node1 to node3 is blocked"),
+    "weft status did not report the blocked port",
+  );
 
   say("Remove the hosts:");
   await host.weft(["lab", "down"]);
@@ -150,21 +164,21 @@ async function fullDemo(): Promise<void> {
     await server.end();
     env.tearDown();
   }
-  say(`Nothing is left. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
+  say(`Cleanup complete. The demo took ${((performance.now() - start) / 1000).toFixed(1)} s.`);
 }
 
 /** Unlike the other demos, this one leaves its lab running. */
 async function mapDemo(): Promise<void> {
   const host = new Shell("/proc/self/ns/net", "host ");
   await startLabShop(host);
-  say(`The shop runs. Try these in another terminal, and watch the map:
+  say(`The demo shop is running. Try these commands in another terminal and watch the map:
 
   alias weft='${node} ${weftProgram}'
   weft lab exec node1 weft service scale app=5
   weft lab cut node2 node3
   weft lab heal
 
-Ctrl-C ends the map, and the lab stays. \`weft lab ui\` shows it again, and \`weft lab down\` removes it. The map's address:
+Ctrl-C closes the map and leaves the lab running. Run \`weft lab ui\` to reopen the map, or \`weft lab down\` to remove the lab. Open the map at:
 `);
   process.exitCode = spawnSync(node, [weftProgram, "lab", "ui"], { stdio: "inherit" }).status ?? 1;
 }

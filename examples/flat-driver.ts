@@ -67,7 +67,7 @@ export default function flatDriver({
 
     checkNetwork({ options: { vni = "1" } }: Pick<DriverNetwork, "options">): AddressingNeeds {
       if (!/^[1-9]\d{0,6}$/.test(vni))
-        throw new WeftError("INVALID_OPTION", `invalid vni ${vni}: it should be 1 to 9999999`);
+        throw new WeftError("INVALID_OPTION", `invalid vni ${vni}: must be between 1 and 9999999`);
       return { skipGateway: [4, 6] };
     }
 

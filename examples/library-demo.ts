@@ -27,7 +27,7 @@ function expect(condition: boolean, what: string): void {
   if (!condition) throw new Error(`the demo failed: ${what}`);
 }
 
-const env = await step("make a throw-away host and a namespace outside of it", createDemoEnv);
+const env = await step("create a temporary host and an external namespace", createDemoEnv);
 const launcher = new Launcher({ root: env.root });
 const servers: Container[] = [];
 let controller: Controller | undefined;
@@ -70,7 +70,7 @@ function subnets(network: Network): string {
 }
 
 try {
-  const opened = await step("open a controller there", () =>
+  const opened = await step("open a controller on the host", () =>
     // The throwaway host has no upstream DNS server.
     Controller.open({ root: env.root, hostNetns: env.host, resolvConf: `${env.root}/no-resolv.conf` }),
   );
@@ -83,7 +83,7 @@ try {
   const back = await step("create network back", () => opened.createNetwork("bridge", "back"));
   show(subnets(back));
 
-  const web = await step("create sandbox web on front, its port 80 published on the host's 8000", () =>
+  const web = await step("create sandbox web on front, publishing port 80 on host port 8000", () =>
     opened.createSandbox("web", { hostname: "web", ports: ["8000:80"], endpoints: [{ network: front }] }),
   );
   const client = await step("create sandbox client on front", () =>
@@ -94,40 +94,43 @@ try {
   );
 
   await step("start a web server in web", () => serve(web, "80", "hello from web"));
-  await step("start a web server outside", () =>
+  await step("start an external web server", () =>
     serve(unmanaged("outside", env.outside), "8080", "hello from outside"),
   );
 
   const byName = await step("client fetches http://web/ by name", () =>
     fetchIn(client, 2000, "http://web/", "http://web.front/"),
   );
-  expect(byName.split("hello from web").length === 3, "the client does not reach web by its names");
+  expect(byName.split("hello from web").length === 3, "the client cannot reach web by name");
 
-  const outward = await step("client fetches from the outside through NAT", () =>
+  const outward = await step("client fetches from the external server through NAT", () =>
     fetchIn(client, 2000, "http://192.0.2.2:8080/", "http://[2001:db8::2]:8080/"),
   );
   expect(
     outward.includes("192.0.2.1") && outward.includes("2001:db8::1"),
-    "the outside does not see the host's addresses",
+    "the external server did not see the host's addresses",
   );
 
-  const inward = await step("the outside and the host itself fetch from the published port", async () => {
+  const inward = await step("fetch from the published port, externally and from the host", async () => {
     const [outside, host] = [unmanaged("outside", env.outside), unmanaged("host", env.host)];
     return (
       (await fetchIn(outside, 2000, "http://192.0.2.1:8000/", "http://[2001:db8::1]:8000/")) +
       (await fetchIn(host, 2000, "http://127.0.0.1:8000/", "http://[::1]:8000/"))
     );
   });
-  expect(inward.split("hello from web").length === 5, "the published port does not lead to web");
+  expect(inward.split("hello from web").length === 5, "web is unreachable through the published port");
 
   const { ipv4Address } = (await web.endpoints()[0]?.info()) ?? {};
   const webUrl = `http://${ipv4Address?.split("/")[0]}/`;
-  const denied = await step(`outsider tries web by name and by address, ${webUrl}`, () =>
+  const denied = await step(`outsider tries to reach web by name and by IP address (${webUrl})`, () =>
     fetchIn(isolated, 500, "http://web/", webUrl),
   );
-  expect(!denied.includes("hello") && denied.split("failed").length === 3, "the other network reaches web");
+  expect(
+    !denied.includes("hello") && denied.split("failed").length === 3,
+    "web is reachable from the other network",
+  );
 
-  await step("end the programs", () =>
+  await step("stop the servers", () =>
     Promise.all(
       servers.splice(0).map(async (server) => {
         await server.stop({ graceMs: 1000 });
@@ -141,10 +144,10 @@ try {
   await step("delete the networks", async () => {
     for (const network of [front, back]) await network.delete();
   });
-  await step("wait until the kernel has let go of everything", () => opened.idle());
+  await step("wait for kernel cleanup to finish", () => opened.idle());
 } finally {
   await Promise.all(servers.map((server) => launcher.remove(server.id)));
-  await step("remove the throw-away host", async () => {
+  await step("remove the temporary host", async () => {
     await controller?.purge();
     await launcher.close();
     env.tearDown();

@@ -49,7 +49,7 @@ const { values: options, positionals } = parseArgs({
   },
 });
 if (options.node !== undefined && positionals.length !== 1)
-  throw new Error("--node needs the one architecture that the program is for: amd64 or arm64");
+  throw new Error("--node requires exactly one architecture, matching the binary: amd64 or arm64");
 process.umask(0o022);
 const { version, description, engines } = readJson("package.json");
 if (options["pin-node"]) pinNode();
@@ -95,14 +95,15 @@ function addNode(platform, pins, target) {
   }
   if (pins === undefined) {
     console.error(
-      `warning: no Node is pinned for ${platform}, so the package needs the host's Node ${engines.node}, which Debian 12 lacks: use --pin-node or --node`,
+      `warning: no Node build is pinned for ${platform}, so the package will depend on system Node ${engines.node}, which Debian 12 does not provide. Use --pin-node or --node`,
     );
     return [];
   }
   const dir = join(options.output, "node");
   const packages = installFromConda(platform, Object.keys(pins), dir);
   for (const { spec, sha256, licenses } of packages) {
-    if (pins[spec] !== sha256) throw new Error(`${spec} has the checksum ${sha256}, not ${pins[spec]}`);
+    if (pins[spec] !== sha256)
+      throw new Error(`checksum mismatch for ${spec}: got ${sha256}, expected ${pins[spec]}`);
     if (existsSync(licenses)) copy(licenses, join(target, "licenses", spec));
   }
   const libraries = readdirSync(join(dir, "lib")).filter((file) => file.includes(".so."));
@@ -143,7 +144,7 @@ function pinNode() {
       const packages = installFromConda(platform, [nodeLine], dir);
       pins[platform] = Object.fromEntries(packages.map(({ spec, sha256 }) => [spec, sha256]));
     } catch (error) {
-      console.error(`${nodeLine} is not pinned for ${platform}: ${error.message}`);
+      console.error(`cannot pin ${nodeLine} for ${platform}: ${error.message}`);
     }
   }
   rmSync(dir, { recursive: true, force: true });
@@ -155,7 +156,7 @@ function installFromConda(platform, specs, dir) {
   rmSync(dir, { recursive: true, force: true });
   if (spawnSync("micromamba", ["--version"]).error !== undefined) {
     console.error(
-      "micromamba is missing, which fetches Node: install it, or name a Node of its makers with --node FILE",
+      "micromamba is required to download Node. Install it, or pass an official Node binary with --node FILE",
     );
     process.exit(1);
   }
@@ -311,6 +312,6 @@ function readJson(file) {
 function run(program, args, stdout = "inherit") {
   const result = spawnSync(program, args, { encoding: "utf8", stdio: ["ignore", stdout, "inherit"] });
   if (result.error !== undefined) throw result.error;
-  if (result.status !== 0) throw new Error(`${program} ended with status ${result.status}`);
+  if (result.status !== 0) throw new Error(`${program} exited with code ${result.status}`);
   return result;
 }

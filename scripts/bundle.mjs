@@ -86,7 +86,7 @@ const command = await build({
 for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
   writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
 // Build client and daemon chunks separately: the daemon loads native modules a client may not have.
-const isClientPart = ([, source]) => ["src/cli", "src/cli/ui"].some((dir) => source.startsWith(resolve(dir)));
+const isClientPart = ([name, source]) => source.startsWith(resolve("src/cli")) && name !== "lab";
 const buildParts = (isWanted) =>
   build({
     ...modules,

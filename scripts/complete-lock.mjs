@@ -15,7 +15,8 @@ for (const { dev, optionalDependencies = {} } of Object.values(packages)) {
 /** Derives a lockfile entry from the name's OS, CPU and optional libc suffix: `cli-linux-x64-musl`. */
 function platformPackage(name, range, dev) {
   const found = /(android|darwin|freebsd|linux|openbsd|win32)-([a-z0-9]+)(?:-(musl|glibc))?$/.exec(name);
-  if (found === null) throw new Error(`${name} is missing in ${file}, and its name tells no platform`);
+  if (found === null)
+    throw new Error(`${name} is missing from ${file}, and its platform cannot be inferred from its name`);
   const [, os, cpu, libc] = found;
   return {
     version: range.replace(/^[\^~]/, ""),

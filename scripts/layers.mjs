@@ -19,6 +19,7 @@ export const layers = {
     "core",
   ],
   "src/cli/ui": ["page", "server", "watch", "map", "."],
+  "src/diagnostics": [".", "doctor", "metrics", "capture", "trace", "stats", "events", "probes"],
   "src/services": ["docker-api", "exec", ".", "agent", "manager", "scheduler", "model", "secrets"],
   "src/containers": ["networking", ".", "images", "volumes", "runtime"],
   "src/cluster": [

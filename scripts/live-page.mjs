@@ -10,8 +10,8 @@ export function writeLivePage(name, text) {
   if (at < 0 && lines.length === written.length) return;
   const line = at < 0 ? lines.length : at;
   console.error(
-    `docs/internals/${name}.md is not what this host shows: run npm run ${name}. Its line ${line + 1} is\n` +
-      `  ${written[line]}\nand should be\n  ${lines[line]}`,
+    `docs/internals/${name}.md does not match the output on this host. Run npm run ${name}. Line ${line + 1} is\n` +
+      `  ${written[line]}\nbut should be\n  ${lines[line]}`,
   );
   process.exit(1);
 }

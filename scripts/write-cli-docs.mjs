@@ -15,7 +15,7 @@ const prose = written.slice(0, written.indexOf(marker) + marker.length);
 const text = `${prose}\n${commandsBelow([]).map(section).join("\n")}`;
 if (process.argv.includes("--check")) {
   if (text !== written) {
-    console.error("docs/reference/cli.md is not what the commands say; run `npm run cli-docs`");
+    console.error("docs/reference/cli.md is out of date. Run `npm run cli-docs`");
     process.exit(1);
   }
 } else writeFileSync(page, text);

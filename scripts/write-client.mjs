@@ -19,13 +19,13 @@ import { BaseClient } from "./base-client.ts";
 import type { Channel } from "./channel.ts";
 
 /**
- * A client of the host's daemon over its Unix socket. It has a method for each route. A method takes the name or id in the
- * path, then the body, then the query, as far as the route has them.
+ * Client for the daemon API over its Unix socket, with one method per route. Arguments are the name or ID in
+ * the path, the body, and the query, in that order, omitting any that the route does not use.
  *
- * When the daemon refuses a request, the method throws the daemon's WeftError. Every method also throws:
- * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN when it could not send the request.
- * - RESPONSE_LOST when it sent the request but got no whole answer. The daemon may have carried out the request.
- * - ABORTED when the client's signal fired.
+ * If the daemon rejects a request, the method throws the daemon's WeftError. Any method can also throw:
+ * - DAEMON_UNREACHABLE or DAEMON_FORBIDDEN if the request could not be sent.
+ * - RESPONSE_LOST if no complete response was received. The request may still have taken effect.
+ * - ABORTED if the client's signal was aborted.
  */
 export class WeftClient extends BaseClient {
 ${routes.map(methodOf).join("\n")}
@@ -34,7 +34,7 @@ ${routes.map(methodOf).join("\n")}
 
 if (!process.argv.includes("--check")) writeFileSync(root + path, text);
 else if (!existsSync(root + path) || readFileSync(root + path, "utf8") !== text) {
-  console.error(`${path} is not what the routes say: run npm run openapi`);
+  console.error(`${path} is out of date. Run npm run openapi`);
   process.exit(1);
 }
 
@@ -80,7 +80,7 @@ function queryType(schema) {
   const { type } = z.toJSONSchema(schema, { io: "input" });
   if (type === "integer") return "number";
   if (type === "string" || type === "boolean") return type;
-  throw new Error(`the client has no type for a query parameter of type ${type}: add it to queryType`);
+  throw new Error(`unsupported query parameter type ${type}. Add it to queryType`);
 }
 
 /** Returns the BaseClient method that reads this kind of response, and its return type. */
@@ -105,7 +105,7 @@ function resultOf(response) {
 
 function nameOf(schema) {
   if (!schemaNames.has(schema))
-    throw new Error("src/api/schema has to export the schemas of all bodies and answers, with their types");
+    throw new Error("src/api/schema must export every request and response schema, along with its type");
   return schemaNames.get(schema);
 }
 

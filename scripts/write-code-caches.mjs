@@ -27,7 +27,7 @@ async function writeCodeCaches(dir) {
       const bundle = join(dir, name);
       const { exports, script } = loadBundle(bundle);
       if ((await run(exports, environmentFor(socket))) !== 0)
-        throw new Error(`the command of ${name} has failed`);
+        throw new Error(`warm-up command for ${name} failed`);
       writeFileSync(cacheOf(bundle), script.createCachedData());
     }
   } finally {

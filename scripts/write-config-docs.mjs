@@ -1,12 +1,12 @@
 // Generates config.schema.json and policy.schema.json in docs/reference, and the config table in
-// docs/guides/daemon.md, from the zod schemas. Run after a build. --check verifies them instead.
+// docs/reference/daemon.md, from the zod schemas. Run after a build. --check verifies them instead.
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { z } from "zod";
 import { DaemonConfig } from "../dist/src/daemon/config.js";
 import { Policy } from "../dist/src/network/policy-rules/policy.js";
 
 const schemaFile = new URL("../docs/reference/config.schema.json", import.meta.url);
-const page = new URL("../docs/guides/daemon.md", import.meta.url);
+const page = new URL("../docs/reference/daemon.md", import.meta.url);
 const [begin, end] = ["<!-- Made by `npm run config-docs`. -->\n", "<!-- Until here. -->\n"];
 
 const schema = { title: "weft's daemon", ...z.toJSONSchema(DaemonConfig, { io: "input" }) };
@@ -17,13 +17,14 @@ const rows = Object.entries(schema.properties).map(
 const table = ["| key | value | default | meaning |", "| --- | --- | --- | --- |", ...rows, ""].join("\n");
 const written = readFileSync(page, "utf8");
 const [before, after] = [written.split(begin)[0], written.split(end)[1]];
-if (after === undefined) throw new Error(`docs/guides/daemon.md has no ${begin.trim()} and ${end.trim()}`);
+if (after === undefined)
+  throw new Error(`docs/reference/daemon.md must contain the markers ${begin.trim()} and ${end.trim()}`);
 
 let stale = false;
 writeOrCheck(schemaFile, `${JSON.stringify(schema, null, 2)}\n`);
 writeOrCheck(page, before + begin + table + end + after);
 const policyFile = {
-  title: "weft's network policies",
+  title: "weft network policies",
   ...z.toJSONSchema(z.union([Policy, z.array(Policy)]), { io: "input" }),
 };
 // The CLI reads label values verbatim, so numbers and booleans are valid too.
@@ -38,7 +39,7 @@ if (stale) process.exit(1);
 function writeOrCheck(file, text) {
   if (!process.argv.includes("--check")) writeFileSync(file, text);
   else if (!existsSync(file) || readFileSync(file, "utf8") !== text) {
-    console.error(`${file.pathname} is not what the schema in src/ says: run npm run config-docs`);
+    console.error(`${file.pathname} is out of date. Run npm run config-docs`);
     stale = true;
   }
 }
@@ -59,7 +60,7 @@ function typeOf({
   if (type === "array")
     return `a list of ${items.type === "object" ? fieldsOf(items.properties) : `${items.type}s`}`;
   if (properties !== undefined) return fieldsOf(properties);
-  if (type === "object") return `an object of ${additionalProperties.type}s`;
+  if (type === "object") return `a map of ${additionalProperties.type}s`;
   return type === "integer" ? `${minimum} to ${maximum}` : type;
 }
 

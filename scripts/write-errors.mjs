@@ -8,8 +8,8 @@ const rows = Object.entries(errorCatalog).map(
 );
 const text = `# Errors
 
-Every error that weft throws is a \`WeftError\` with a stable \`code\`, a \`kind\` that says whose fault it is,
-and a message with the value that was wrong and what would be right. This page is made from the catalog in
+Every error that weft throws is a \`WeftError\` with a stable \`code\`, a \`kind\` that classifies the cause,
+and a message that gives the offending value and what was expected. This page is generated from
 src/core/error-catalog.ts by \`npm run errors\`.
 
 | code | kind | when |
@@ -19,6 +19,6 @@ ${rows.join("\n")}
 
 if (!process.argv.includes("--check")) writeFileSync(file, text);
 else if (readFileSync(file, "utf8") !== text) {
-  console.error("docs/reference/errors.md is not what the catalog says: run npm run errors");
+  console.error("docs/reference/errors.md is out of date. Run npm run errors");
   process.exit(1);
 }

@@ -7,6 +7,6 @@ const text = `${JSON.stringify(openApi(), null, 2)}\n`;
 
 if (!process.argv.includes("--check")) writeFileSync(file, text);
 else if (!existsSync(file) || readFileSync(file, "utf8") !== text) {
-  console.error("docs/reference/openapi.json is not what the routes say: run npm run openapi");
+  console.error("docs/reference/openapi.json is out of date. Run npm run openapi");
   process.exit(1);
 }

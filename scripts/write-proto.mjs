@@ -16,12 +16,14 @@ for (const proto of protos.sort()) {
   const text = withoutEnums(generated(join(root, "src", proto)));
   if (!check) writeFileSync(target, text);
   else if (tryRead(target) !== text) {
-    console.error(`${target} is not what its .proto says: run npm run proto`);
+    console.error(`${target} is out of date. Run npm run proto`);
     stale++;
   }
 }
 if (stale > 0) process.exit(1);
-console.log(`${protos.length} .proto files: ${check ? "their TypeScript is up to date" : "written"}`);
+console.log(
+  `${protos.length} .proto files: ${check ? "generated TypeScript is up to date" : "TypeScript generated"}`,
+);
 
 function generated(proto) {
   const out = mkdtempSync(join(tmpdir(), "weft-proto-"));

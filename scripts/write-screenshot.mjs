@@ -9,7 +9,7 @@ import { startUi } from "../dist/test/cli/ui/running-ui.js";
 
 async function capture(map) {
   await map.line("denied", "report", "db").waitFor();
-  await map.panel.getByText("What the map lacks").waitFor({ state: "detached" });
+  await map.panel.getByText("Missing data").waitFor({ state: "detached" });
   await (await map.rowsOf("Flows"))
     .filter({ hasText: /db\.1.*B\/s/ })
     .nth(2)

@@ -62,6 +62,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/packaging/deb.full.test.ts",
     "test/packaging/npm.full.test.ts",
     "test/packaging/workflow.full.test.ts",
+    "test/docs/quick-start.full.test.ts",
     "test/docs/readme.full.test.ts",
     "test/cli/ui/page/looks.full.test.ts",
   ],

@@ -39,7 +39,7 @@ test("reports a leaked file descriptor", async () => {
   const leaking = withNetns(1, ([ns]) => {
     fd = openNetns(ns.path);
   });
-  await assert.rejects(leaking, /left behind: fd \d+ \(namespace/);
+  await assert.rejects(leaking, /leaked: fd \d+ \(namespace/);
   sys.close(fd);
 });
 
@@ -48,7 +48,7 @@ test("reports a leaked process", async () => {
   const leaking = withNetns(["host"], ({ host }) => {
     child = host.run(() => spawn("sleep", ["1000"], { stdio: "ignore" }));
   });
-  await assert.rejects(leaking, /left behind: process \d+ \(sleep 1000\) in host/);
+  await assert.rejects(leaking, /leaked: process \d+ \(sleep 1000\) in host/);
   child?.kill("SIGKILL");
 });
 

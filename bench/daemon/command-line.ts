@@ -86,7 +86,7 @@ function cniAdd(daemon: TestDaemon, netns: string): TimedCommand {
     CNI_NETNS: netns,
   };
   const input = JSON.stringify({ cniVersion: "1.0.0", name: "bridge", type: "weft-cni" });
-  const add: TimedCommand = { what: "a CNI ADD", argv: [process.execPath, weftProgram, "cni"], env, input };
+  const add: TimedCommand = { what: "CNI ADD", argv: [process.execPath, weftProgram, "cni"], env, input };
   return { ...add, after: async () => timeOf({ ...add, env: { ...env, CNI_COMMAND: "DEL" } }) };
 }
 

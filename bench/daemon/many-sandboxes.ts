@@ -36,7 +36,7 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
     figures.push(
       { what: `${title}: create all`, unit: "s", figure: createTime },
       { what: "  daemon RSS with no containers", unit: "MB", figure: before.daemon },
-      { what: `  with ${sandboxes}`, unit: "MB", figure: after.daemon },
+      { what: `  with ${sandboxes} containers`, unit: "MB", figure: after.daemon },
       { what: "  per container", unit: "kB", figure: each(after.daemon - before.daemon) },
       {
         what: "  RSS of one conmon process",
@@ -54,7 +54,7 @@ export async function manySandboxes(sandboxes: number, rounds: number): Promise<
     await daemon.kill();
     const restart = await seconds(() => daemon.start());
     figures.push(
-      { what: `  ready again after kill -9 with ${sandboxes}`, unit: "ms", figure: restart * 1000 },
+      { what: `  restart after kill -9 with ${sandboxes} containers`, unit: "ms", figure: restart * 1000 },
       { what: "  daemon RSS after the restart", unit: "MB", figure: rssOf(daemon.pid) },
     );
     await assertHostMatches(daemon, await inventoryOf(daemon));

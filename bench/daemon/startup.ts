@@ -27,7 +27,9 @@ export async function emptyStarts(rounds: number): Promise<readonly DaemonFigure
       },
       { started: false },
     );
-  return [{ what: "ready without a store", unit: "ms", figure: quantile(samples, 0.5), target: 500 }];
+  return [
+    { what: "startup with no existing store", unit: "ms", figure: quantile(samples, 0.5), target: 500 },
+  ];
 }
 
 /** Measures restart time with many endpoints and published ports, and checks that connections survive. */
@@ -58,7 +60,7 @@ export async function fullStarts(endpoints: number, rounds: number): Promise<rea
     },
     { prepare: joinToHost },
   );
-  const what = `ready with ${endpoints} endpoints and published ports,`;
+  const what = `startup with ${endpoints} endpoints and published ports,`;
   return [
     { what: `${what} after SIGTERM`, unit: "ms", figure: quantile(stops, 0.5), target: 3000 },
     { what: `${what} after kill -9`, unit: "ms", figure: quantile(kills, 0.5), target: 3000 },

@@ -58,6 +58,6 @@ function figuresOf(output: string): LoadFigures {
   const perSecond = /Queries per second: +([0-9.]+)/.exec(output)?.[1];
   const lost = /Queries lost: +([0-9]+)/.exec(output)?.[1];
   if (wrong !== null || perSecond === undefined || lost === undefined || latenciesMs.length === 0)
-    throw new Error(`dnsperf did not get answers: ${wrong?.[0] ?? ""} ${output.slice(-1000)}`);
+    throw new Error(`dnsperf queries failed: ${wrong?.[0] ?? ""} ${output.slice(-1000)}`);
   return { queriesPerSecond: Number(perSecond), lost: Number(lost), latenciesMs };
 }

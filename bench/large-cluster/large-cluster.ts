@@ -95,8 +95,8 @@ class LargeCluster {
     const etcd = etcdPid(this.#lab, this.#leader);
     const memory = `${["VmRSS", "RssAnon", "VmHWM"].map(megabytes).join(", ")}${etcd ? `, etcd ${memoryOf(etcd).toFixed(0)} MB` : ""}`;
     this.#record(
-      `${when}: leader's load, memory, heaps, peak`,
-      `${((cpuTimeOf(daemon) - before) / 200).toFixed(0)} % of a core, ${memory}`,
+      `${when}: leader CPU, RSS, heap, peak RSS`,
+      `${((cpuTimeOf(daemon) - before) / 200).toFixed(0)}% CPU, ${memory}`,
     );
     const spread = async () => this.#fakeNodes.run({ to: "hear", service: await this.#createService(0) });
     this.#record(

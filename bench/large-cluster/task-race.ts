@@ -102,7 +102,7 @@ export function taskRace(rounds: number): Promise<ClusterScaleFigures> {
       for (let round = 0; round < rounds; round++)
         for (const [one, seconds] of times) seconds.push(await race(one));
       const rows = Array.from(times, ([{ name }, seconds]) => [
-        `${replicas} tasks run on three nodes: ${name}`,
+        `start ${replicas} tasks on three nodes: ${name}`,
         `${timingOf(seconds).medianMs.toFixed(0)} s`,
       ]);
       return Object.fromEntries(rows);

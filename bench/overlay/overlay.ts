@@ -100,11 +100,8 @@ async function trafficRows(
     }
     return [
       await trafficRow(paths, rounds * 2, new Samples("one TCP stream", "Gbit/s"), streamRate),
-      await trafficRow(
-        paths,
-        rounds * 10,
-        new Samples("datagrams of 32 bytes", "per second"),
-        ({ packets }) => packets.datagramRate(),
+      await trafficRow(paths, rounds * 10, new Samples("32-byte datagrams", "per second"), ({ packets }) =>
+        packets.datagramRate(),
       ),
       await trafficRow(paths, rounds * 10, new Samples("TCP round trip", "µs"), ({ packets }) =>
         packets.requestTime(),

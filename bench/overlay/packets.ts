@@ -50,7 +50,7 @@ export class PacketBench {
     return medianTime(() => {
       sys.send(this.#client, payload, "send", "a request");
       receive(this.#server);
-      sys.send(this.#server, payload, "send", "an answer");
+      sys.send(this.#server, payload, "send", "a response");
       receive(this.#client);
     });
   }

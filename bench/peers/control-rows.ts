@@ -71,7 +71,7 @@ async function timedResult<T>(work: () => Promise<T>): Promise<readonly [T, numb
 
 function teardownSamples(work: string) {
   const answered = new Samples(`${work}, until the call returns`, "ms");
-  const complete = new Samples(`${work}, until complete`, "ms");
+  const complete = new Samples(`${work}, total time`, "ms");
   return {
     add: (who: Contestant, time: TeardownTime) => {
       answered.add(who, time.answered);
@@ -95,9 +95,9 @@ const warmUpMs = 3000;
  */
 export async function portRows(hosts: BenchHosts, rounds: number): Promise<readonly ComparisonRow[]> {
   const without = new Samples("start a container (weft: create a sandbox)", "ms");
-  const withPorts = new Samples("the same with 100 published ports", "ms");
-  const difference = new Samples("publish 100 ports (the difference)", "ms");
-  const first = new Samples("the first one with 100 published ports", "ms");
+  const withPorts = new Samples("  with 100 published ports", "ms");
+  const difference = new Samples("overhead of publishing 100 ports", "ms");
+  const first = new Samples("cold start with 100 published ports", "ms");
   for (const [who, { peer, path }] of hosts) {
     await peer.createNetwork("ports");
     first.add(who, await verifiedStart(peer, path));

@@ -7,7 +7,7 @@ const width = 11;
 export function comparisonTable({ versions, rows }: Comparison): readonly string[] {
   const names = Object.entries(versions).map(([name, version]) => `${name} ${version}`);
   const columns = contestants.filter((who) => rows.some(({ median }) => who in median));
-  const head = columns.map((who) => who.padStart(width) + (who === "weft" ? "" : "weft is".padStart(width)));
+  const head = columns.map((who) => who.padStart(width) + (who === "weft" ? "" : "speedup".padStart(width)));
   return [
     `medians of interleaved rounds: ${names.join(", ")}`,
     "",

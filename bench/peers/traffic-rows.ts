@@ -40,7 +40,7 @@ export class Traffic {
 
   async streamRows(rounds: number): Promise<readonly ComparisonRow[]> {
     const direct = new Samples("one TCP stream, container to container on one bridge", "Gbit/s");
-    const published = new Samples("one TCP stream, neighbor through a published port", "Gbit/s");
+    const published = new Samples("one TCP stream, LAN host to a published port", "Gbit/s");
     await this.#interleave(rounds, direct, (paths) => paths.direct && streamRate(paths.direct));
     await this.#interleave(rounds, published, (paths) => streamRate(paths.published));
     return [direct.row(), published.row()];

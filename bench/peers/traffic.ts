@@ -74,7 +74,7 @@ export async function assertReachable(
   const server = await startWebServer(netns, port);
   try {
     const answer = await runProgram(client, "busybox", ["wget", "-qO-", `http://${address}:${port}/`]);
-    if (answer !== "ok") throw new Error(`${address}:${port} answers ${answer}`);
+    if (answer !== "ok") throw new Error(`unexpected response from ${address}:${port}: ${answer}`);
   } finally {
     await server.stop();
   }

@@ -62,17 +62,17 @@ export class DatagramSender {
       connected([client, path.from, 0], path.address, firstSink),
     );
     const sender = new DatagramSender(path, sinks, known, others);
-    sys.send(known, datagram, "send", "a known flow");
+    sys.send(known, datagram, "send", "an established flow");
     const [, sink = -1] = sinks;
     sys.connect(sink, socketAddress(parseAddress(path.seen), knownPort), path.seen);
-    sys.send(sink, datagram, "send", "a known flow");
+    sys.send(sink, datagram, "send", "an established flow");
     return sender;
   }
 
   /** Returns the time per datagram on the established flow, in µs. */
   known(): number {
     const start = performance.now();
-    for (let i = 0; i < knownBatch; i++) sys.send(this.#known, datagram, "send", "a known flow");
+    for (let i = 0; i < knownBatch; i++) sys.send(this.#known, datagram, "send", "an established flow");
     return ((performance.now() - start) * 1000) / knownBatch;
   }
 

@@ -20,7 +20,7 @@ type PathName = keyof PortHost["ways"];
 
 const pathNames = {
   published: "through a published port",
-  outward: "from a sandbox to the outside",
+  outward: "outbound from a sandbox",
 } as const satisfies Readonly<Record<PathName, string>>;
 
 const rates: readonly (readonly [what: string, measure: (path: TrafficPath) => Promise<number>])[] = [
@@ -68,8 +68,8 @@ async function datagramRows(
     const known = await interleave(hosts, rounds * knownRounds, (host) => of(host).known());
     const first = await interleave(hosts, rounds * firstRounds, (host) => of(host).first());
     return [
-      rowOf(`a datagram of a known flow, ${pathNames[direction]}`, "µs", known),
-      rowOf(`the first datagram of a flow, ${pathNames[direction]}`, "µs", first),
+      rowOf(`datagram on an established flow, ${pathNames[direction]}`, "µs", known),
+      rowOf(`first datagram of a flow, ${pathNames[direction]}`, "µs", first),
     ];
   } finally {
     for (const sender of senders.values()) sender.close();
@@ -111,6 +111,6 @@ async function roundTripRate({ client, address }: TrafficPath): Promise<number> 
   const program = fileURLToPath(new URL("./udp-round-trips.js", import.meta.url));
   const args = [program, address, String(echoPort), String(seconds)];
   const rate = Number(await runProgram(client, process.execPath, args));
-  if (!(rate > 0)) throw new Error(`no datagram came back from ${address}`);
+  if (!(rate > 0)) throw new Error(`no UDP reply from ${address}`);
   return rate;
 }

@@ -92,14 +92,14 @@ async function manySandboxes(
   const many = `${sandboxes} sandboxes with ${portsEach} ports each`;
   return [
     { what: `create ${many}`, unit: "ms", figure: total },
-    { what: "  each, the first 50", unit: "ms", figure: median(times.slice(0, 50)) },
-    { what: "  each, the last 50", unit: "ms", figure: median(times.slice(-50)) },
-    { what: `open a controller again, with ${many}`, unit: "ms", figure: restart },
-    { what: "delete all of them, until complete", unit: "ms", figure: removal },
-    { what: "resident memory before them", unit: "MB", figure: before },
+    { what: "  per sandbox, first 50", unit: "ms", figure: median(times.slice(0, 50)) },
+    { what: "  per sandbox, last 50", unit: "ms", figure: median(times.slice(-50)) },
+    { what: `restart the controller, ${many}`, unit: "ms", figure: restart },
+    { what: "delete all sandboxes, total time", unit: "ms", figure: removal },
+    { what: "RSS with no sandboxes", unit: "MB", figure: before },
     { what: `  with ${many}`, unit: "MB", figure: created },
-    { what: "  after the restart, in the same process", unit: "MB", figure: restarted },
-    { what: "  after they were deleted", unit: "MB", figure: residentMegabytes() },
+    { what: "  after an in-process restart", unit: "MB", figure: restarted },
+    { what: "  after deleting all sandboxes", unit: "MB", figure: residentMegabytes() },
   ];
 }
 

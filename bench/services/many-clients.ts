@@ -21,8 +21,8 @@ export function manyClientsFigures(rounds: number): Promise<readonly ServiceFigu
       flushed.push(await msOf(() => task.sandbox.delete().then(() => host.controller.idle())));
     }
     return [
-      figureOf("a new task reaches 200 sandboxes", "ms", added),
-      figureOf("a draining task leaves 200 sandboxes", "ms", drained),
+      figureOf("propagate a new task to 200 sandboxes", "ms", added),
+      figureOf("propagate a task drain to 200 sandboxes", "ms", drained),
       figureOf("200 sandboxes flush their flows to a dead task", "ms", flushed),
     ];
   });

@@ -37,12 +37,12 @@ export async function nodeDeathFigures(rounds: number): Promise<readonly Service
   }
   return [
     figureOf(
-      "a node dies: the last request fails after",
+      "node failure: time until requests stop failing",
       "s",
       runs.map(({ lastFailure }) => lastFailure),
     ),
     figureOf(
-      "a node dies: its task runs elsewhere after",
+      "node failure: time until a replacement task responds",
       "s",
       runs.map(({ replaced }) => replaced),
     ),
@@ -76,7 +76,7 @@ async function partitionNode(lab: TestLab): Promise<Recovery> {
   let replaced: number | undefined;
   while (replaced === undefined || now() < lastFailure + quietMs) {
     const sent = now();
-    if (sent > limitMs) throw new Error(`the service has not recovered after ${limitMs} ms`);
+    if (sent > limitMs) throw new Error(`the service did not recover within ${limitMs} ms`);
     requests.push(
       request(requests.length % 2 === 0 ? one : two).then((task) => {
         if (task === undefined) lastFailure = Math.max(lastFailure, sent);

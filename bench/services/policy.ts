@@ -118,9 +118,9 @@ async function changeFigures(host: ServiceHost, rounds: number): Promise<readonl
   );
   const closing = await repeated((round) => set({ ...all, [round % 2 === 0 ? "egress" : "ingress"]: [] }));
   return [
-    figureOf("1,000 endpoints: a new rule for all", "ms", rule),
+    figureOf("1,000 endpoints: apply a new rule to all", "ms", rule),
     figureOf("1,000 endpoints: switch the isolated direction", "ms", closing),
-    figureOf("1,000 endpoints: the network's first policy", "ms", first),
+    figureOf("1,000 endpoints: apply the network's first policy", "ms", first),
     figureOf("1,000 endpoints: add one, vs. no policy", "ms", await repeated(start), without),
   ];
 }

@@ -61,7 +61,7 @@ export class Shell {
     for (const line of output.trimEnd().split("\n"))
       if (output !== "") console.log(`${" ".repeat(11)}${line}`);
     if (status !== expected)
-      throw new Error(`the demo failed: that ended with ${status} and not ${expected}`);
+      throw new Error(`the demo failed: command exited with code ${status}, expected ${expected}`);
     return output;
   }
 

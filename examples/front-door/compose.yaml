@@ -1,8 +1,9 @@
-# Traefik as the HTTPS front door of all stacks, with certificates from Let's Encrypt. The file is what it would be for Docker's swarm:
+# Traefik as an HTTPS reverse proxy for all stacks, with Let's Encrypt certificates. This is a standard Docker Swarm
+# stack file. Deploy it with:
 #
 #   DOMAIN=shop.example.org EMAIL=you@example.org weft stack deploy --discovery-socket door
 #
-# Other stacks join the network `public`, and have labels like those of `site`.
+# To put another service behind the proxy, attach it to the `public` network and label it like `site` below.
 services:
   traefik:
     image: traefik:v3.7
@@ -13,7 +14,7 @@ services:
       - --entryPoints.http.http.redirections.entryPoint.to=https
       - --entryPoints.https.address=:443
       - --entryPoints.https.http.tls.certResolver=acme
-      - --certificatesResolvers.acme.acme.email=${EMAIL:?the address for notices about your certificates}
+      - --certificatesResolvers.acme.acme.email=${EMAIL:?set it to an email address for certificate notices}
       - --certificatesResolvers.acme.acme.caServer=${ACME_SERVER:-https://acme-v02.api.letsencrypt.org/directory}
       - --certificatesResolvers.acme.acme.storage=/certificates/acme.json
       - --certificatesResolvers.acme.acme.tlsChallenge=true
@@ -24,7 +25,7 @@ services:
       - certificates:/certificates
     deploy:
       placement:
-        constraints: [node.role==manager] # only managers know all services
+        constraints: [node.role==manager] # only managers can list all services
 
   site:
     image: nginx:1.27
@@ -36,7 +37,7 @@ services:
       replicas: 3
       labels:
         traefik.enable: "true"
-        traefik.http.routers.site.rule: Host(`${DOMAIN:?the name that leads to your nodes}`)
+        traefik.http.routers.site.rule: Host(`${DOMAIN:?set it to a domain that points to your nodes}`)
         traefik.http.services.site.loadBalancer.server.port: "80"
 
 networks:
@@ -45,4 +46,4 @@ networks:
 volumes:
   certificates:
     labels:
-      weft.disposable: "true" # Traefik can request new certificates, so it may fail over to another manager
+      weft.disposable: "true" # Traefik can request new certificates, so it's safe to fail over to another manager

@@ -1,5 +1,5 @@
-# A proxy, an application, PostgreSQL and Redis. docs/guides/application.md deploys it on three empty machines.
-# It needs the file db_password beside it, and APP_IMAGE: the name under which you have pushed the image of the folder app.
+# A web app with an nginx reverse proxy, PostgreSQL and Redis. See docs/guides/application.md for a walkthrough.
+# Before deploying, create a db_password file in this directory, build and push ./app, and set APP_IMAGE to that image.
 services:
   proxy:
     image: nginx:1.27
@@ -12,7 +12,7 @@ services:
       update_config: { order: start-first }
 
   app:
-    image: ${APP_IMAGE:?push the image of the folder app, and name it}
+    image: ${APP_IMAGE:?set it to the image that you built and pushed from ./app}
     networks: [front, back]
     secrets: [db_password]
     deploy:
@@ -35,11 +35,11 @@ services:
       start_period: 2m
     deploy:
       placement:
-        constraints: [node.labels.database==true] # its data stays on one node
+        constraints: [node.labels.database==true] # selects the node that stores the data
 
   cache:
     image: redis:7
-    tmpfs: [/data] # a cache needs no volume
+    tmpfs: [/data] # cached data doesn't need to persist
     networks: [back]
 
 networks:

@@ -1,5 +1,6 @@
 #!/bin/sh
-# PostgreSQL's image sets the password only in a new database. This script sets it at each start, so that it follows the secret.
+# The postgres image sets the password only when it initializes a database. Set it on every start instead, so that
+# rotating the secret takes effect.
 (
   until pg_isready --quiet --host localhost; do sleep 1; done
   psql --quiet --username postgres <<'SQL'

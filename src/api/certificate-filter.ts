@@ -150,7 +150,7 @@ function hasKeyOfP256(certificate: Buffer): boolean {
  * without a length, in which OpenSSL could find another key than weft.
  */
 function derValue(bytes: Buffer, at: number, tag: number): { readonly start: number; readonly end: number } {
-  if (bytes[at] !== tag) throw new RangeError(`the byte at ${at} is not the tag ${tag}`);
+  if (bytes[at] !== tag) throw new RangeError(`expected DER tag ${tag} at offset ${at}`);
   const first = bytes.readUInt8(at + 1);
   if (first < 0x80) return { start: at + 2, end: at + 2 + first };
   const start = at + 2 + (first - 0x80);

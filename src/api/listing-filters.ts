@@ -22,7 +22,7 @@ export function filterBy<T>(filters: Filters, keys: FilterKeys<T>): (item: T) =>
     if (matcher === undefined) {
       throw new WeftError(
         "INVALID_OPTION",
-        `invalid filter ${JSON.stringify(rawKey)}: it should be one of ${Object.keys(keys).join(", ")}`,
+        `invalid filter ${JSON.stringify(rawKey)}: must be one of ${Object.keys(keys).join(", ")}`,
       );
     }
     const predicates = values.map((value) =>
@@ -68,7 +68,7 @@ function parsePattern(key: string, value: string): RegExp {
   } catch (error) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid filter ${key}=${value}: it should be a regular expression, such as ^web$`,
+      `invalid filter ${key}=${value}: must be a regular expression, such as ^web$`,
       { cause: error },
     );
   }
@@ -87,17 +87,14 @@ export function parseFlag(key: string, value: string): boolean {
   if (value === "false" || value === "0") return false;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid filter ${key}=${value}: it should be ${key}=true or ${key}=false`,
+    `invalid filter ${key}=${value}: must be ${key}=true or ${key}=false`,
   );
 }
 
 /** Returns `value` if it is one of `known`. Throws INVALID_OPTION. */
 export function parseEnum(key: string, value: string, known: readonly string[]): string {
   if (known.includes(value)) return value;
-  throw new WeftError(
-    "INVALID_OPTION",
-    `invalid filter ${key}=${value}: it should be one of ${known.join(", ")}`,
-  );
+  throw new WeftError("INVALID_OPTION", `invalid filter ${key}=${value}: must be one of ${known.join(", ")}`);
 }
 
 /** Builds a case-insensitive enum filter. `fieldOf` returns the item's value to compare. */
@@ -123,7 +120,7 @@ export function parsePorts(key: string, value: string): (ports: readonly Exposed
     if (!isWeftError(error, "INVALID_PORT")) throw error;
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid filter ${key}=${value}: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
+      `invalid filter ${key}=${value}: must be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
       { cause: error },
     );
   }

@@ -79,9 +79,7 @@ export class CliContext {
   get socketPath(): string {
     const { address } = this.daemon;
     if (typeof address === "string") return address;
-    throw new UsageError(
-      `this command needs a daemon on this machine, but you have selected ${address.host}`,
-    );
+    throw new UsageError(`this command requires a local daemon, but the selected host is ${address.host}`);
   }
 
   /** Whether the daemon is reached over SSH, in which case its paths and PIDs are not local. */

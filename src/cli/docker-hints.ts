@@ -4,27 +4,27 @@
 /** Maps space-separated command or flag names to a hint. */
 type Hints = Readonly<Record<string, string>>;
 
-const unsupportedCommand = "weft lacks this command of Docker";
-const unsupportedOption = "weft lacks this option of Docker";
-const noBuilds = "weft only runs images: build and push them with Docker, Podman or Buildah";
-const noTemplates = "weft keeps the data itself, as it is";
-const noLock = "weft does not lock a manager's records: encrypt its disk";
-const ownCa = "weft's cluster always makes its own certificate authority";
-const oneLogFormat = "weft has one format for logs: --log-opt limits their size";
+const unsupportedCommand = "weft does not support this Docker command";
+const unsupportedOption = "weft does not support this Docker option";
+const noBuilds = "weft only runs images. Build and push them with Docker, Podman or Buildah";
+const noTemplates = "weft stores the data as is, without external drivers or templating";
+const noLock = "locking managers is not supported. Use disk encryption instead";
+const ownCa = "weft clusters always generate their own certificate authority";
+const oneLogFormat = "log drivers are not supported. Use --log-opt to limit log size";
 
 const topLevel: Hints = {
   "build builder commit export history manifest push save search trust": noBuilds,
-  plugin: "weft installs no plugins, but uses the network plugins that run on this host",
+  plugin: "weft does not install plugins, but can use network plugins already running on this host",
   system: "use weft info, weft events or weft network prune",
-  compose: "use weft stack deploy, or docker compose with weft's networks after weft engine add docker",
-  cp: "weft copies no files: mount a directory with -v, or use weft exec with tar",
+  compose: "use weft stack deploy, or run weft engine add docker to use weft networks with docker compose",
+  cp: "copying files is not supported. Mount a directory with -v, or use weft exec with tar",
   "pause unpause": "use weft kill with --signal SIGSTOP or SIGCONT",
-  "rename update": "weft cannot change a sandbox: remove it, and run it again",
+  "rename update": "containers cannot be modified. Remove and recreate the container instead",
   "--debug -D --log-level -l": "set log-level in the daemon's configuration",
   "--tls --tlscacert --tlscert --tlskey --tlsverify":
-    "weft's daemon has only a Unix socket: reach other hosts by -H ssh://USER@HOST",
+    "the daemon only listens on a Unix socket. For remote hosts, use -H ssh://USER@HOST",
   "checkpoint diff prune": unsupportedCommand,
-  "--config": "the command line has no configuration; the daemon's is named by weft up --config",
+  "--config": "the CLI has no configuration file. To configure the daemon, use weft up --config",
 };
 
 const run: Hints = {
@@ -33,30 +33,30 @@ const run: Hints = {
   "--log-driver": oneLogFormat,
   "--label-file": "use --label for each label",
   "--volume-driver --volumes-from":
-    "weft has only the volume driver local, and a volume is shared by its name: use -v",
+    "only the local volume driver is supported. To share a volume, mount it by name with -v",
   "--cpu-count --cpu-percent --cpu-period --cpu-quota --cpu-rt-period --cpu-rt-runtime --cpu-shares -c --cpuset-cpus --cpuset-mems":
-    "weft limits processors only by --cpus",
+    "the only supported CPU limit is --cpus",
   "--kernel-memory --memory-reservation --memory-swap --memory-swappiness --oom-kill-disable --oom-score-adj":
-    "weft limits memory only by --memory",
+    "the only supported memory limit is --memory",
   "--blkio-weight --blkio-weight-device --device-read-bps --device-read-iops --device-write-bps --device-write-iops --io-maxbandwidth --io-maxiops --storage-opt":
-    "weft does not limit the use of disks",
+    "disk I/O and storage limits are not supported",
   "--annotation --attach -a --cgroup-parent --cgroupns --cidfile --device-cgroup-rule --gpus --group-add --ipc --isolation --pid --runtime --sig-proxy --use-api-socket --userns --uts":
     unsupportedOption,
 };
 
 const service: Hints = {
   "--generic-resource --generic-resource-add --generic-resource-rm":
-    "weft reserves only memory and CPUs: choose nodes with --constraint",
+    "only memory and CPUs can be reserved. Use --constraint to select nodes",
   "--placement-pref --placement-pref-add --placement-pref-rm":
-    "weft spreads tasks evenly over all nodes that fit: choose nodes with --constraint, or use --mode global",
+    "tasks are spread evenly across all eligible nodes. Use --constraint or --mode global to control placement",
   "--rollback-delay --rollback-failure-action --rollback-max-failure-ratio --rollback-monitor --rollback-order --rollback-parallelism":
-    "a rollback follows the options of updates, such as --update-delay",
-  "--update-max-failure-ratio": "the first task that fails leads to the --update-failure-action",
-  "--restart-window": "weft counts a task that ran for 5 minutes as a success",
-  "--max-concurrent": "weft has no jobs: use --restart-condition none for tasks that run once",
-  "--group --group-add --group-rm": "a task has one group: use --user USER:GROUP",
+    "rollbacks use the update options, such as --update-delay",
+  "--update-max-failure-ratio": "the first task failure triggers --update-failure-action",
+  "--restart-window": "a task is considered successful after running for 5 minutes",
+  "--max-concurrent": "jobs are not supported. Use --restart-condition none for one-off tasks",
+  "--group --group-add --group-rm": "tasks can only have one group. Use --user USER:GROUP",
   "--log-driver": oneLogFormat,
-  "--credential-spec --isolation": "only Docker on Windows has this option",
+  "--credential-spec --isolation": "this option only applies to Docker on Windows",
   "--oom-score-adj": unsupportedOption,
 };
 
@@ -64,13 +64,13 @@ const clusterSettings: Hints = {
   "--autolock": noLock,
   "--external-ca": ownCa,
   "--dispatcher-heartbeat":
-    "weft cluster update --heartbeat-timeout sets how long a node may be silent, and the heartbeats follow",
-  "--max-snapshots --snapshot-interval": "weft keeps its records small by itself",
-  "--task-history-limit": "weft always keeps the last 4 ended tasks of each replica",
+    "the heartbeat interval is derived from the timeout. Use weft cluster update --heartbeat-timeout",
+  "--max-snapshots --snapshot-interval": "weft compacts the cluster state automatically",
+  "--task-history-limit": "task history is fixed at 4 finished tasks per replica",
 };
 
 const taskList: Hints = { "--no-resolve": "weft always prints names" };
-const inspect: Hints = { "--pretty": "weft prints JSON: choose fields with --format" };
+const inspect: Hints = { "--pretty": "output is JSON. Use --format to select fields" };
 const stop: Hints = { "--signal -s": "use weft kill --signal, or weft run --stop-signal" };
 
 /** Hints keyed by parent command. */
@@ -79,7 +79,10 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
   "weft run": run,
   "weft create": run,
   "weft exec": { "--detach -d --detach-keys": "weft exec always runs in the foreground" },
-  "weft ps": { "--last -n --latest -l": "weft ps -a lists the newest first", "--size -s": unsupportedOption },
+  "weft ps": {
+    "--last -n --latest -l": "use weft ps -a, which lists the newest containers first",
+    "--size -s": unsupportedOption,
+  },
   "weft logs": { "--details": unsupportedOption },
   "weft inspect": { "--size -s": unsupportedOption },
   "weft attach": { "--sig-proxy": unsupportedOption },
@@ -93,7 +96,7 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
     "--link -l": unsupportedOption,
   },
   "weft network create": {
-    "--ingress": "create an overlay network with the name ingress",
+    "--ingress": "create an overlay network named ingress instead",
   },
   "weft cluster": { "unlock unlock-key": noLock },
   "weft cluster init": {
@@ -102,28 +105,28 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
   },
   "weft cluster update": clusterSettings,
   "weft cluster join": {
-    "--availability": "only a manager decides that: run weft node update --availability there",
-    "--listen-addr": "use --advertise-addr; all managers have the port of the first one",
+    "--availability": "run weft node update --availability on a manager instead",
+    "--listen-addr": "use --advertise-addr. All managers listen on the same port as the first manager",
   },
   "weft cluster ca": {
     "--ca-cert --ca-key --external-ca": ownCa,
     "--cert-expiry": "use weft cluster update --cert-expiry",
-    "--detach -d --quiet -q": "weft always replaces the authority in the background",
+    "--detach -d --quiet -q": "CA rotation always runs in the background",
   },
   "weft context": {
-    update: "remove the context, and create it again",
-    "export import": "a context is only an address: see weft context ls",
+    update: "remove and recreate the context instead",
+    "export import": "contexts only store an address, which you can view with weft context ls",
   },
   "weft context create": { "--docker --from": "use --host ssh://USER@HOST" },
   "weft node inspect": inspect,
   "weft node ps": taskList,
-  "weft service create": { ...service, "--image": "the image is the first word after the options" },
+  "weft service create": { ...service, "--image": "pass the image as the first argument after the options" },
   "weft service update": service,
   "weft service inspect": inspect,
   "weft service ps": taskList,
   "weft service logs": {
     "--no-resolve --no-task-ids --no-trunc --details":
-      "each line begins with the names of its task and its node, or with nothing for --raw",
+      "lines are prefixed with the task and node name. Use --raw to omit the prefix",
   },
   "weft stack config": { "--skip-interpolation": unsupportedOption },
   "weft image": { "build history push save": noBuilds },
@@ -132,7 +135,7 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
     "--all-tags -a": unsupportedOption,
   },
   "weft image import": {
-    "--change -c --message -m --platform": "give the command and its settings to weft run",
+    "--change -c --message -m --platform": "pass the command and its options to weft run instead",
   },
   "weft secret create": { "--driver -d --template-driver": noTemplates },
   "weft config create": { "--template-driver": noTemplates },

@@ -69,79 +69,83 @@ const otherHeading = "Other:";
 const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
   "Networks:": [
     { name: "network", summary: "Manage networks", configure: networkCommand },
-    { name: "policy", summary: "Say which containers may reach which", configure: policyCommand },
-    { name: "flows", summary: "Show who talks to whom, and what policies deny", configure: flowsCommand },
-    { name: "ui", summary: "Show a live map in the browser", configure: uiCommand },
-    { name: "graph", summary: "Print the map for Graphviz or Mermaid", configure: graphCommand },
+    { name: "policy", summary: "Manage network policies", configure: policyCommand },
+    { name: "flows", summary: "Show traffic flows and policy denials", configure: flowsCommand },
+    { name: "ui", summary: "Open a live network map in the browser", configure: uiCommand },
+    { name: "graph", summary: "Export the network map for Graphviz or Mermaid", configure: graphCommand },
   ],
   "Containers:": [
-    { name: "run", summary: "Run an image or a command in a new sandbox", configure: runCommand },
+    { name: "run", summary: "Create and run a new container", configure: runCommand },
     { name: "create", summary: "Create a container without starting it", configure: createCommand },
-    { name: "exec", summary: "Run a command in an existing sandbox", configure: execCommand },
-    { name: "ps", summary: "List sandboxes", configure: psCommand },
-    { name: "logs", summary: "Print the output of a sandbox's command", configure: logsCommand },
-    { name: "port", summary: "List the published ports of a sandbox", configure: portCommand },
+    { name: "exec", summary: "Run a command in an existing container", configure: execCommand },
+    { name: "ps", summary: "List containers", configure: psCommand },
+    { name: "logs", summary: "Show container logs", configure: logsCommand },
+    { name: "port", summary: "List a container's published ports", configure: portCommand },
     {
       name: "port-forward",
-      summary: "Forward local ports to a service, task or sandbox",
+      summary: "Forward local ports to a service, task or container",
       configure: portForwardCommand,
     },
-    { name: "top", summary: "List the processes of a sandbox", configure: topCommand },
+    { name: "top", summary: "List the processes running in a container", configure: topCommand },
     {
       name: "inspect",
       summary: "Print details of any object as JSON",
       configure: inspectCommand,
     },
-    { name: "attach", summary: "Attach this terminal to a running command", configure: attachCommand },
-    { name: "start", summary: "Start stopped sandboxes", configure: startCommand },
-    { name: "stop", summary: "Stop sandboxes", configure: stopCommand },
-    { name: "restart", summary: "Restart sandboxes", configure: restartCommand },
-    { name: "kill", summary: "Send a signal to sandboxes", configure: killCommand },
-    { name: "wait", summary: "Wait for sandboxes to stop and print exit statuses", configure: waitCommand },
-    { name: "rm", summary: "Remove sandboxes", configure: rmCommand },
+    { name: "attach", summary: "Attach this terminal to a running container", configure: attachCommand },
+    { name: "start", summary: "Start stopped containers", configure: startCommand },
+    { name: "stop", summary: "Stop containers", configure: stopCommand },
+    { name: "restart", summary: "Restart containers", configure: restartCommand },
+    { name: "kill", summary: "Send a signal to containers", configure: killCommand },
+    {
+      name: "wait",
+      summary: "Wait for containers to stop and print their exit codes",
+      configure: waitCommand,
+    },
+    { name: "rm", summary: "Remove containers", configure: rmCommand },
     { name: "container", summary: "Manage containers", configure: containerCommand },
     { name: "sandbox", summary: "Manage bare network namespaces", configure: sandboxCommand },
   ],
   "Images and volumes:": [
     { name: "image", summary: "Manage images", configure: imageCommand },
     { name: "login", summary: "Log in to a registry", configure: loginCommand },
-    { name: "logout", summary: "Forget the login at a registry", configure: logoutCommand },
+    { name: "logout", summary: "Log out of a registry", configure: logoutCommand },
     { name: "volume", summary: "Manage volumes", configure: volumeCommand },
   ],
   "Cluster:": [
     {
       name: "cluster",
       alias: "swarm",
-      summary: "Create, join or leave a cluster of hosts",
+      summary: "Create, join or leave a cluster",
       configure: clusterCommand,
     },
-    { name: "node", summary: "Manage the nodes of the cluster", configure: nodeCommand },
-    { name: "service", summary: "Run containers on the cluster's nodes", configure: serviceCommand },
-    { name: "stack", summary: "Run the services of a Compose file", configure: stackCommand },
-    { name: "secret", summary: "Manage the secrets of services", configure: secretCommand("secret") },
+    { name: "node", summary: "Manage cluster nodes", configure: nodeCommand },
+    { name: "service", summary: "Manage cluster services", configure: serviceCommand },
+    { name: "stack", summary: "Deploy and manage stacks from Compose files", configure: stackCommand },
+    { name: "secret", summary: "Manage secrets", configure: secretCommand("secret") },
     {
       name: "config",
-      summary: "Manage the configuration files of services",
+      summary: "Manage service configuration files",
       configure: secretCommand("config"),
     },
   ],
   "Host:": [
     {
       name: "plan",
-      summary: "Print what a command would change in the kernel",
+      summary: "Preview the kernel changes a command would make",
       configure: (command, context) => planCommand(command, context, perform),
     },
     {
       name: "drift",
-      summary: "List and repair unexpected changes in the kernel",
+      summary: "Detect and repair drift in kernel network state",
       configure: driftCommand,
     },
-    { name: "status", summary: "Show the problems, nodes, networks and services", configure: statusCommand },
-    { name: "trace", summary: "Send a probe, and say why it does not arrive", configure: traceCommand },
+    { name: "status", summary: "Summarize problems, nodes, networks and services", configure: statusCommand },
+    { name: "trace", summary: "Trace a packet's path to diagnose connectivity", configure: traceCommand },
     { name: "doctor", summary: "Check the kernel and the host for problems", configure: doctorCommand },
-    { name: "capture", summary: "Record a container's packets", configure: captureCommand },
-    { name: "stats", summary: "Show the traffic, CPU and memory of containers", configure: statsCommand },
-    { name: "events", summary: "Print events as they happen", configure: eventsCommand },
+    { name: "capture", summary: "Capture a container's network traffic", configure: captureCommand },
+    { name: "stats", summary: "Show container network, CPU and memory usage", configure: statsCommand },
+    { name: "events", summary: "Stream events in real time", configure: eventsCommand },
     { name: "metrics", summary: "Print metrics in Prometheus format", configure: metricsCommand },
   ],
   "Daemon:": [
@@ -150,12 +154,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "daemon", summary: "Run the daemon in the foreground", configure: daemonCommand },
     { name: "store", summary: "Back up, restore and check the store", configure: storeCommand },
     { name: "info", summary: "Print information about the daemon", configure: infoCommand },
-    { name: "context", summary: "Choose the daemon, here or on another host", configure: contextCommand },
-    { name: "engine", summary: "Let Docker and Podman use weft's networks", configure: engineCommand },
+    { name: "context", summary: "Manage contexts for local and remote daemons", configure: contextCommand },
+    { name: "engine", summary: "Manage Docker and Podman integration", configure: engineCommand },
   ],
   [otherHeading]: [
-    { name: "lab", summary: "Try weft on several hosts within this machine", configure: labCommand },
-    { name: "version", summary: "Print the versions of weft and the daemon", configure: versionCommand },
+    { name: "lab", summary: "Try weft on simulated hosts on this machine", configure: labCommand },
+    { name: "version", summary: "Print the client and daemon versions", configure: versionCommand },
     { name: "completion", summary: "Print a shell completion script", configure: completionCommand },
   ],
 };
@@ -244,19 +248,22 @@ export function weftProgram(context: CliContext, only?: string, omitOthers = fal
     context.environment.stdout.write(text);
   };
   const program = new WeftCommand("weft")
-    .description("Networks, names and published ports for commands and containers on Linux")
+    .description("Multi-host container networking for Linux")
     .usage("[options] COMMAND [ARG…]")
-    .option("-H, --host <socket>", "Daemon: unix://PATH or ssh://[USER@]HOST[:PORT] (default: $WEFT_HOST)")
+    .option(
+      "-H, --host <socket>",
+      "Daemon address: unix://PATH or ssh://[USER@]HOST[:PORT] (default: $WEFT_HOST)",
+    )
     .addOption(
       new Option(
         "-c, --context <context>",
-        "Context of the daemon (default: $WEFT_CONTEXT, or the current one)",
+        "Context to use (default: $WEFT_CONTEXT or the current context)",
       ).conflicts("host"),
     )
     .version(`weft version ${weftVersion}`, "-v, --version", "Print the version")
-    .helpOption("-h, --help", "Print the help")
+    .helpOption("-h, --help", "Show help")
     .commandsGroup(otherHeading)
-    .helpCommand("help [COMMAND]", "Print the help of a command")
+    .helpCommand("help [COMMAND]", "Show help for a command")
     .enablePositionalOptions()
     .exitOverride()
     .configureOutput({ writeOut: print, writeErr: print })
@@ -291,10 +298,10 @@ Examples:
   weft network create web                            create a network
   weft run -d --name hello --network web -p 8080:80 nginx
   weft run --rm --network web busybox wget -qO- http://hello
-  weft ps                                            list running sandboxes
-  weft rm -f hello && weft network rm web            remove everything
+  weft ps                                            list running containers
+  weft rm -f hello && weft network rm web            clean up
 
-Run \`weft COMMAND --help\` for more about a command.`;
+Run \`weft COMMAND --help\` for more information on a command.`;
 
 /** Docker's top-level shortcuts for `image` subcommands. */
 const imageShortcuts: ReadonlyMap<string, string> = new Map([

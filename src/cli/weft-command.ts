@@ -233,13 +233,13 @@ export function collect(text: string, previous: readonly string[] = []): string[
 /** Collects `KEY=VALUE` pairs. A bare `KEY` gets an empty value. */
 export function collectKeyValues(text: string, previous?: Readonly<Record<string, string>>) {
   const [key, value = ""] = splitAtEquals(text);
-  if (key === "") throw new InvalidArgumentError("It should be KEY=VALUE.");
+  if (key === "") throw new InvalidArgumentError("Expected KEY=VALUE.");
   return { ...previous, [key]: value };
 }
 
 /** Collects `KEY=VALUE`, where the value is required. */
 export function collectPairs(text: string, previous?: Readonly<Record<string, string>>) {
-  if (!text.includes("=")) throw new InvalidArgumentError("It should be KEY=VALUE.");
+  if (!text.includes("=")) throw new InvalidArgumentError("Expected KEY=VALUE.");
   return collectKeyValues(text, previous);
 }
 
@@ -247,7 +247,7 @@ export function collectPairs(text: string, previous?: Readonly<Record<string, st
 export function collectFilters(text: string, previous: Filters = {}): Filters {
   const [key, value] = splitAtEquals(text);
   if (key === "" || value === undefined) {
-    throw new InvalidArgumentError("It should be KEY=VALUE, such as name=web or label=tier=front.");
+    throw new InvalidArgumentError("Expected KEY=VALUE, such as name=web or label=tier=front.");
   }
   return { ...previous, [key]: [...(previous[key] ?? []), value] };
 }
@@ -267,7 +267,7 @@ export function csvFields(text: string): string[] {
   const fields = [...line.matchAll(/,(?:"((?:[^"]|"")*)"|([^",]*))/gy)];
   if (fields.map(([field]) => field).join("") !== line)
     throw new InvalidArgumentError(
-      'Double quotes should enclose a whole field, such as name=web,"driver-opt=KEY=A,B".',
+      'Double quotes must enclose an entire field, as in name=web,"driver-opt=KEY=A,B".',
     );
   return fields.map(([, quoted, plain = ""]) => quoted?.replaceAll('""', '"') ?? plain);
 }
@@ -276,21 +276,21 @@ export function csvFields(text: string): string[] {
 export function count(text: string): number {
   const number = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(number)) return number;
-  throw new InvalidArgumentError("It should be a whole number, 0 or more.");
+  throw new InvalidArgumentError("Must be a non-negative integer.");
 }
 
 /** Parses a signed integer. */
 export function integer(text: string): number {
   const number = Number(text);
   if (/^[+-]?\d+$/.test(text) && Number.isSafeInteger(number)) return number;
-  throw new InvalidArgumentError("It should be a whole number.");
+  throw new InvalidArgumentError("Must be an integer.");
 }
 
 /** Parses a size such as `64k` or `10m` into bytes. */
 export function byteSize(text: string): number {
   const bytes = parseByteSize(text);
   if (bytes !== undefined) return bytes;
-  throw new InvalidArgumentError("It should be a size, such as 512m or 2g.");
+  throw new InvalidArgumentError("Expected a size, such as 512m or 2g.");
 }
 
 /** A duration option, parsed into seconds. */
@@ -301,6 +301,6 @@ export function time(flags: string, help: string): FieldOption<number> {
 /** Parses a duration such as `10s` into seconds. */
 export function seconds(value: string): number {
   const ms = parseDuration(value);
-  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 10s.");
+  if (ms === undefined) throw new InvalidArgumentError("Expected a duration, such as 10s.");
   return ms / 1000;
 }

@@ -13,7 +13,7 @@ export function checkTunnelPorts(facts: Pick<HostFacts, "udpPortUsers">, dataPor
     if (users.length === 0) continue;
     throw new WeftError(
       "PORT_IN_USE",
-      `the cluster needs the UDP ports ${clear} and ${encrypted} for itself, but ${port} is in use by ${users.join(" and ")}: free the port, or create the cluster with another --data-path-port`,
+      `the cluster requires UDP ports ${clear} and ${encrypted}, but ${port} is in use by ${users.join(" and ")}. Free the port, or create the cluster with a different --data-path-port`,
     );
   }
 }
@@ -28,7 +28,7 @@ export function checkWireguardPort(
   if (users.length > 0)
     throw new WeftError(
       "PORT_IN_USE",
-      `WireGuard needs the UDP port ${port}, but it is in use by ${users.join(" and ")}: free the port, or ${advice}`,
+      `WireGuard requires UDP port ${port}, which is in use by ${users.join(" and ")}. Free the port, or ${advice}`,
     );
 }
 
@@ -38,6 +38,6 @@ export function checkGossipPort(dataPort: number, gossipPort: number): void {
   if (gossipPort !== clear && gossipPort !== encrypted) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `overlay networks need the UDP ports ${clear} and ${encrypted}: choose another --gossip-port or --data-path-port`,
+    `UDP ports ${clear} and ${encrypted} are reserved for overlay networks. Choose a different --gossip-port or --data-path-port`,
   );
 }

@@ -80,7 +80,7 @@ export class ContainerLifecycle {
     this.#init = init;
     setMaxListeners(0, this.#shutdown.signal); // one listener per stopping container
     const { clock, jobs, lock, onError } = init;
-    this.#timers = new ContainerTimers(clock, (error) => onError("restart a command", error));
+    this.#timers = new ContainerTimers(clock, (error) => onError("restart container", error));
     this.#retries = new RetryQueue({ jobs, lock, work: (id) => this.#saveNow(id) });
   }
 
@@ -164,7 +164,7 @@ export class ContainerLifecycle {
     options: { readonly attached: boolean },
   ): Promise<Container> {
     const { Command } = record.config;
-    if (Command === undefined) throw new TypeError("a sandbox without a command cannot be started");
+    if (Command === undefined) throw new TypeError("cannot start a sandbox that has no command");
     const { openSandboxes, images, volumes, runner } = this.#init;
     const volumeDirs = new Map<string, string>();
     for (const { Type, Source: Name, Volume = { Labels: {}, Options: {} } } of Command.Mounts)
@@ -210,7 +210,7 @@ export class ContainerLifecycle {
     this.#init.onRun(record, run);
     run.exited
       .then((code) => this.#onExit(id, run, code))
-      .catch((error: unknown) => this.#init.onError("follow a command", error));
+      .catch((error: unknown) => this.#init.onError("wait for container exit", error));
   }
 
   /** Handles a container exit, unless {@link stop} already did. */
@@ -347,7 +347,7 @@ export class ContainerLifecycle {
     this.#ready.delete(record.id);
     await this.#retries.run(record.id);
     await this.removeFiles(record).catch((error: unknown) => {
-      this.#init.onError(`remove the files of sandbox ${record.name}`, error);
+      this.#init.onError(`remove files for container ${record.name}`, error);
     });
     this.#exits.emit(record.id, record);
     this.#init.emit("destroy", record);

@@ -214,20 +214,20 @@ export class ContainerManager implements ContainerOperations {
       if (isActive(record) && !force) {
         throw new WeftError(
           "CONTAINER_RUNNING",
-          `cannot remove sandbox ${record.name}: it is running: stop it first, or use force`,
+          `cannot remove container ${record.name}: it is running. Stop it first, or use --force`,
         );
       }
       if (this.#openSandboxes.get(id)?.info().handover === true && !force)
         throw new WeftError(
           "CONTAINER_RUNNING",
-          `cannot remove sandbox ${record.name}: Docker runs it: use docker rm, or force`,
+          `cannot remove container ${record.name}: it is managed by Docker. Run docker rm, or use --force`,
         );
       const [guest] = this.#openSandboxes.guestsOf(id);
       if (guest !== undefined && !force) {
         const user = registry.get(guest)?.name ?? shortId(guest); // no record until it starts
         throw new WeftError(
           "CONTAINER_RUNNING",
-          `cannot remove sandbox ${record.name}: sandbox ${user} uses its network: stop that sandbox first, or use force`,
+          `cannot remove container ${record.name}: container ${user} shares its network namespace. Stop that container first, or use --force`,
         );
       }
       if (isActive(record)) await this.#lifecycle.stop(record, 0, { signal: "SIGKILL" });
@@ -244,7 +244,7 @@ export class ContainerManager implements ContainerOperations {
       }),
     );
     throwAll(
-      "remove sandboxes",
+      "remove containers",
       results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
     );
   }
@@ -264,7 +264,7 @@ export class ContainerManager implements ContainerOperations {
     const { ended } = await this.#locked(reference, async (record) => {
       requireCommand(record);
       if (record.process !== undefined)
-        throw new WeftError("CONTAINER_RUNNING", `sandbox ${record.name} is already running`);
+        throw new WeftError("CONTAINER_RUNNING", `container ${record.name} is already running`);
       await this.#lifecycle.start({ ...record, restarts: 0 });
       this.#emit("start", record);
       return { ended: this.#lifecycle.nextExit(record.id, signal) }; // subscribe before the exit can be recorded
@@ -345,7 +345,10 @@ export class ContainerManager implements ContainerOperations {
     return this.#locked(id, async (record) => {
       const run = this.#lifecycle.run(id);
       if (run === undefined && !(stops && record.restarting === true))
-        throw new WeftError("CONTAINER_NOT_RUNNING", `cannot kill sandbox ${record.name}: it is not running`);
+        throw new WeftError(
+          "CONTAINER_NOT_RUNNING",
+          `cannot kill container ${record.name}: it is not running`,
+        );
       await run?.kill(signal);
       this.#emit("kill", record, { signal });
       if (stops) await this.#lifecycle.keepStopped(id, run);

@@ -159,7 +159,10 @@ export class ContainerNetworks {
     const name = isRecorded ? networkReference : this.#controller.network(networkReference).name;
     const networks = record.networks.filter(({ Network }) => Network !== name);
     if (networks.length === record.networks.length) {
-      throw new WeftError("ENDPOINT_NOT_FOUND", `sandbox ${record.name} is not connected to network ${name}`);
+      throw new WeftError(
+        "ENDPOINT_NOT_FOUND",
+        `container ${record.name} is not connected to network ${name}`,
+      );
     }
     if (record.config.NetworkMode === "host") {
       throw new WeftError(

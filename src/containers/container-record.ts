@@ -103,12 +103,12 @@ export function requireCommand({ config, name }: ContainerRecord): void {
 /** Returns a running container's process. Throws CONTAINER_NOT_RUNNING. */
 export function requireProcess({ name, process }: ContainerRecord): ProcessIdentity {
   if (process !== undefined) return process.identity;
-  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
+  throw new WeftError("CONTAINER_NOT_RUNNING", `container ${name} is not running`);
 }
 
 /** Throws CONTAINER_NOT_RUNNING, with Docker's message, if the container has exited or is restarting. */
 export function assertAttachable({ name, process, restarting, ending }: ContainerRecord): void {
   if (process !== undefined || (ending === undefined && restarting !== true)) return;
   const state = restarting === true ? "is restarting, wait until it is running" : "is not running";
-  throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} ${state}`);
+  throw new WeftError("CONTAINER_NOT_RUNNING", `container ${name} ${state}`);
 }

@@ -77,7 +77,10 @@ export class ContainerRegistry {
     const record = id === undefined ? undefined : this.#records.get(id);
     if (record !== undefined) return record;
     const advice = this.#adviceFor(reference);
-    throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${reference}${advice ? `; ${advice}` : ""}`);
+    throw new WeftError(
+      "CONTAINER_NOT_FOUND",
+      `no such container: ${reference}${advice ? `; ${advice}` : ""}`,
+    );
   }
 
   /** Returns a known container's current record. Throws CONTAINER_NOT_FOUND if it has been removed. */
@@ -103,10 +106,10 @@ export class ContainerRegistry {
     const taken = sameName(this.#names.keys(), name);
     const user = taken === undefined ? undefined : this.#names.get(taken);
     if (user !== undefined) {
-      const spelling = taken === name ? "" : `, as ${JSON.stringify(taken)}`;
+      const spelling = taken === name ? "" : ` (as ${JSON.stringify(taken)})`;
       throw new WeftError(
         "CONTAINER_EXISTS",
-        `the sandbox name ${JSON.stringify(name)} is already in use by sandbox ${shortId(user)}${spelling}: remove that sandbox or choose another name`,
+        `the container name ${JSON.stringify(name)} is already in use by container ${shortId(user)}${spelling}. Remove that container or choose another name`,
       );
     }
     this.#names.set(name, id);

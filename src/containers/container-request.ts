@@ -63,7 +63,7 @@ export function parseNetworkMode(text: string): NetworkMode {
   if (container !== undefined) return { mode: "shared", container };
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid network mode ${JSON.stringify(text)}: it should be host, none or container:CONTAINER`,
+    `invalid network mode ${JSON.stringify(text)}: must be host, none or container:CONTAINER`,
   );
 }
 
@@ -105,7 +105,7 @@ export function checkRequest(record: Pick<ContainerRecord, "config" | "id">): vo
   if (unknown !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid --security-opt ${JSON.stringify(unknown)}: it should be no-new-privileges, seccomp=FILE|unconfined or apparmor=PROFILE|unconfined`,
+      `invalid --security-opt ${JSON.stringify(unknown)}: must be no-new-privileges, seccomp=FILE|unconfined or apparmor=PROFILE|unconfined`,
     );
   }
   checkContainer((sandbox) => containerInit(record, Command, sandbox, { attached: false }));
@@ -126,40 +126,36 @@ function checkMounts({ Mounts, Devices = [] }: CommandConfig): void {
   if (duplicate !== undefined) fail(`duplicate mount point: ${duplicate}`); // as in Docker
   for (const { Type, Source, Target, Options, Volume } of Mounts) {
     if (Type === "volume" && Source !== "") checkVolume({ Name: Source, Options: Volume?.Options ?? {} });
-    else if (Volume !== undefined)
-      fail(`the mount at ${Target} has options of a volume, but names no volume`);
+    else if (Volume !== undefined) fail(`invalid mount at ${Target}: volume options require a named volume`);
     const known = [...relabeling, ...(Type === "bind" ? propagations : ["nocopy"])];
     const unknown = Type === "tmpfs" ? undefined : Options.find((option) => !known.includes(option));
     if (unknown !== undefined)
       fail(
-        `invalid option ${JSON.stringify(unknown)} of the mount at ${Target}: use ro, ${known.join(", ")}`,
+        `invalid option ${JSON.stringify(unknown)} for the mount at ${Target}: must be one of ro, ${known.join(", ")}`,
       );
   }
   const relative = Devices.flatMap(({ Source, Target }) => [Source, Target]).find(
     (path) => !isAbsolute(path),
   );
-  if (relative !== undefined)
-    fail(`invalid device ${JSON.stringify(relative)}: it should be an absolute path`);
+  if (relative !== undefined) fail(`invalid device ${JSON.stringify(relative)}: must be an absolute path`);
 }
 
 /** Throws INVALID_OPTION for conflicting options. */
 function checkCombination(config: ContainerCreate): void {
   const { NetworkMode, Networks, Netns, Command, AutoRemove, RestartPolicy } = config;
   const message = [
-    Command?.Image !== undefined &&
-      Command.Rootfs !== "" &&
-      "a sandbox cannot have both an image and a rootfs",
+    Command?.Image !== undefined && Command.Rootfs !== "" && "cannot specify both an image and a rootfs",
     NetworkMode !== "" &&
       Networks.length > 0 &&
       `network mode ${NetworkMode} cannot be combined with other networks`,
-    NetworkMode !== "" && Netns !== "" && "a sandbox in an existing namespace cannot have a network mode",
+    NetworkMode !== "" &&
+      Netns !== "" &&
+      "cannot specify both a network mode and an existing network namespace",
     parseNetworkMode(NetworkMode).mode === "shared" && sharedNamespaceConflict(config),
     AutoRemove &&
       Command === undefined &&
-      "a sandbox without a command cannot be removed automatically, because it has no end",
-    AutoRemove &&
-      RestartPolicy.Name !== "no" &&
-      "a sandbox that is removed automatically cannot have a restart policy",
+      "auto-remove requires a command, because a bare sandbox never exits",
+    AutoRemove && RestartPolicy.Name !== "no" && "cannot specify both auto-remove and a restart policy",
     RestartPolicy.MaximumRetryCount > 0 &&
       RestartPolicy.Name !== "on-failure" &&
       `maximum retry count cannot be used with restart policy '${RestartPolicy.Name}'`,
@@ -190,7 +186,7 @@ function sharedNamespaceConflict({
   const [sysctl] = Object.keys(Sysctls);
   return sysctl === undefined
     ? undefined
-    : `sysctl ${JSON.stringify(sysctl)} not allowed in the network namespace of another sandbox`;
+    : `sysctl ${JSON.stringify(sysctl)} not allowed in another container's network namespace`;
 }
 
 /** Returns the namespaces that a container gets when it isn't sharing another container's. */
@@ -215,7 +211,7 @@ export function checkCapabilities({ Command }: ContainerCreate, owner: Container
     : [];
   if (ineffective.length === 0) return [];
   return [
-    `${ineffective.join(", ")} will have no effect, because a sandbox with NET_ADMIN has a user namespace of its own: if the command needs more, use --privileged`,
+    `${ineffective.join(", ")} will have no effect because a container with NET_ADMIN runs in its own user namespace. Use --privileged if it needs more privileges`,
   ];
 }
 
@@ -234,7 +230,7 @@ export function warningsFor(config: ContainerCreate, networks: readonly Network[
     ...(etc === undefined
       ? []
       : [
-          `when a program on the host replaces resolv.conf, hosts or hostname in ${etc.Source}, the sandbox loses its own until its next start`,
+          `if a host process replaces resolv.conf, hosts or hostname in ${etc.Source}, the container loses its own copy of that file until it restarts`,
         ]),
   ];
 }
@@ -249,7 +245,7 @@ function discardedPorts(
   const names = networks.map((network) =>
     network.info().internal
       ? `the internal network ${network.name}`
-      : `the ${network.driver} network ${network.name}, where the sandbox's own address is open`,
+      : `the ${network.driver} network ${network.name}, where the container is directly reachable at its own address`,
   );
   const cause = NetworkMode === "" ? names.join(" and ") : `${NetworkMode} network mode`;
   return [`Published ports are discarded when using ${cause}`];
@@ -360,7 +356,7 @@ export function environmentOf(entries: readonly string[]): Readonly<Record<strin
       if (name !== undefined && value !== undefined) return [name, value];
       throw new WeftError(
         "INVALID_OPTION",
-        `invalid environment variable ${JSON.stringify(entry)}: it should be NAME=value`,
+        `invalid environment variable ${JSON.stringify(entry)}: expected NAME=value`,
       );
     }),
   );

@@ -86,7 +86,7 @@ export class HealthChecker {
       const failure = await this.#container.exec(Args, done.signal, keepTail).then(
         (status) => (status === 0 ? undefined : `exited with code ${status ?? "unknown"}`),
         (error: unknown) =>
-          done.signal.aborted ? `took more than ${Timeout} s` : `could not run: ${messageOf(error)}`,
+          done.signal.aborted ? `timed out after ${Timeout}s` : `could not run: ${messageOf(error)}`,
       );
       signal.throwIfAborted();
       if (failure === undefined) return undefined;

@@ -15,7 +15,10 @@ export function withImage(request: ContainerCreate, { config: image }: ImageReco
   // Overriding the entrypoint discards the image's CMD, which holds arguments for the original one.
   const Args = Command.Args.length > 0 || Command.Entrypoint !== undefined ? Command.Args : image.Cmd;
   if (Entrypoint.length + Args.length === 0)
-    throw new WeftError("INVALID_COMMAND", `image ${Command.Image} has no command: name one after the image`);
+    throw new WeftError(
+      "INVALID_COMMAND",
+      `image ${Command.Image} has no default command. Specify one after the image name`,
+    );
   const variables = new Map([...image.Env, ...Command.Env].map((entry) => [entry.split("=")[0], entry]));
   const mounted = Command.Mounts.map(({ Target }) => resolve("/", Target));
   const volumes = image.Volumes.filter((path) => !mounted.includes(path));
@@ -46,6 +49,6 @@ export function withImage(request: ContainerCreate, { config: image }: ImageReco
 export function imageWarnings({ architecture }: ImageRecord): readonly string[] {
   if (architecture === hostArchitecture || architecture === "") return [];
   return [
-    `the image is for ${architecture}, but this host is ${hostArchitecture}: it runs only with an emulator`,
+    `the image architecture (${architecture}) does not match the host (${hostArchitecture}), so it requires an emulator to run`,
   ];
 }

@@ -35,12 +35,12 @@ export function whyNotListening(
   if (onPort.length > 0) {
     const bound = new Set(onPort.map((listener) => formatSocketAddress(listener.address, port)).sort());
     const family = onPort.some((listener) => isUnspecified(listener.address))
-      ? `, not for IPv${familyOf(address)}`
+      ? `, not on IPv${familyOf(address)}`
       : "";
     return `listens on ${[...bound].slice(0, maxListed).join(" and ")} only${family}`;
   }
   const ports = [...new Set(appListeners.map((listener) => listener.port))].sort((a, b) => a - b);
-  if (ports.length === 0) return `listens on no port, so not on ${port}`;
+  if (ports.length === 0) return `is not listening on ${port} or any other port`;
   return `listens on ${ports.slice(0, maxListed).join(", ")}${ports.length > maxListed ? " and more" : ""}, not on ${port}`;
 }
 

@@ -144,7 +144,7 @@ export class OpenSandboxes {
     if (sandbox === undefined) {
       throw new WeftError(
         "CONTAINER_NOT_RUNNING",
-        `cannot join the network namespace of sandbox ${owner.name}: it is not running`,
+        `cannot join the network namespace of container ${owner.name}: it is not running`,
       );
     }
     this.#guests.set(id, owner.id);
@@ -197,7 +197,7 @@ function existingNetwork(controller: Pick<Controller, "network">, name: string, 
     if (!isWeftError(error, "NETWORK_NOT_FOUND")) throw error;
     throw new WeftError(
       "NETWORK_NOT_FOUND",
-      `network ${name} not found: create it again, or run \`weft network disconnect ${name} ${container}\``,
+      `network ${name} not found. Recreate it, or run \`weft network disconnect ${name} ${container}\``,
       { cause: error },
     );
   }
@@ -225,7 +225,7 @@ function linksByAlias(links: readonly string[]): Readonly<Record<string, string>
     links.map((link) => {
       const [, name, alias] = /^([^:]+)(?::([^:]+))?$/.exec(link) ?? [];
       if (name !== undefined) return [alias ?? name, name];
-      throw new WeftError("INVALID_OPTION", `invalid link ${JSON.stringify(link)}: it should be NAME:ALIAS`);
+      throw new WeftError("INVALID_OPTION", `invalid link ${JSON.stringify(link)}: expected NAME:ALIAS`);
     }),
   );
 }
@@ -241,7 +241,7 @@ function extraHosts(entries: readonly string[]): Readonly<Record<string, readonl
     if (name === undefined || address === undefined) {
       throw new WeftError(
         "INVALID_OPTION",
-        `invalid extra host ${JSON.stringify(entry)}: it should be NAME:ADDRESS`,
+        `invalid extra host ${JSON.stringify(entry)}: expected NAME:ADDRESS`,
       );
     }
     const known = Object.hasOwn(hosts, name) ? hosts[name] : undefined;

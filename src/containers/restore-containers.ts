@@ -31,17 +31,19 @@ export async function restoreContainers(deps: RestoreDeps): Promise<void> {
   const orphans = openSandboxes.restore();
   for (const record of [...registry.all()]) {
     const restore = async () => {
-      await attempt(`disconnect sandbox ${record.name}`, () => networks.removeUnrecorded(record));
+      await attempt(`disconnect container ${record.name}`, () => networks.removeUnrecorded(record));
       await restoreContainer(record, deps);
     };
-    await attempt(`restore sandbox ${record.name}`, () => lock.run(record.id, restore));
+    await attempt(`restore container ${record.name}`, () => lock.run(record.id, restore));
   }
   // Orphaned sandboxes are left over from a crash during creation or removal.
   for (const sandbox of orphans)
-    await attempt(`remove the remains of sandbox ${sandbox.containerId}`, () => sandbox.delete());
+    await attempt(`clean up orphaned sandbox ${sandbox.containerId}`, () => sandbox.delete());
   for (const { endpoint, network } of networks.unjoined())
-    await attempt(`remove endpoint ${endpoint.record().name} of network ${network}`, () => endpoint.delete());
-  await attempt("remove the remains of unknown containers", () =>
+    await attempt(`remove endpoint ${endpoint.record().name} from network ${network}`, () =>
+      endpoint.delete(),
+    );
+  await attempt("clean up orphaned containers", () =>
     runner.removeOthers((id) => registry.get(id) !== undefined),
   );
 }

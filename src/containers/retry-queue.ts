@@ -44,7 +44,7 @@ export class RetryQueue {
     const { jobs, lock, work } = this.#init;
     const stop = new AbortController();
     this.#retries.set(id, stop);
-    const job = jobs.group(stop.signal, "containers").add(`record the state of sandbox ${shortId(id)}`);
+    const job = jobs.group(stop.signal, "containers").add(`save state for container ${shortId(id)}`);
     job.fail(error);
     return job.retry({ delayMs: 50, maxDelayMs: 10_000 }, () =>
       lock.run(id, async () => {

@@ -23,7 +23,7 @@ export async function stopContainers(
     }),
   );
   throwAll(
-    "end commands",
+    "stop containers",
     results.flatMap((one) => (one.status === "rejected" ? [one.reason] : [])),
   );
 }

@@ -12,17 +12,17 @@ const interfaceName = /^(?=.*[a-z])[\w.-]{1,15}$/i;
 export function parseSelector(text: string): string | undefined {
   const invalid = (advice: string, cause?: unknown) =>
     new WeftError("INVALID_PORT", `invalid host address ${JSON.stringify(text)}: ${advice}`, { cause });
-  if (text === "localhost") throw invalid("write 127.0.0.1 or ::1");
+  if (text === "localhost") throw invalid("use 127.0.0.1 or ::1");
   if (interfaceName.test(text)) return text;
   let subnet: Prefix;
   try {
     subnet = asSubnet(text);
   } catch (cause) {
-    throw invalid("it should be an address, a subnet such as 10.0.0.0/24, or an interface's name", cause);
+    throw invalid("must be an IP address, a subnet such as 10.0.0.0/24, or an interface name", cause);
   }
   const address = addressPart(subnet);
-  if (address.startsWith("::ffff:")) throw invalid("write it as an IPv4 address, without ::ffff:");
-  if (isIpv6(address) && isLinkLocal(address)) throw invalid("use an address that is not link-local");
+  if (address.startsWith("::ffff:")) throw invalid("use the IPv4 address without the ::ffff: prefix");
+  if (isIpv6(address) && isLinkLocal(address)) throw invalid("link-local addresses are not supported");
   if (text.includes("/")) return subnet;
   return address === "0.0.0.0" || address === "::" ? undefined : address;
 }

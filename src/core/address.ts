@@ -74,7 +74,10 @@ export function addressToBytes(address: IpAddress): Uint8Array {
 export function addressFromBytes(bytes: Uint8Array): IpAddress {
   if (bytes.length === 4) return bytes.join(".") as Ipv4; // dotted decimal is already canonical
   if (bytes.length === 16) return formatIpv6(bytes);
-  throw new WeftError("INVALID_ADDRESS", `invalid address of ${bytes.length} bytes: it should have 4 or 16`);
+  throw new WeftError(
+    "INVALID_ADDRESS",
+    `invalid address length: expected 4 or 16 bytes, got ${bytes.length}`,
+  );
 }
 
 /** Returns the address as an unsigned integer. */
@@ -92,7 +95,8 @@ export function addressFromBigInt(family: Family, value: bigint): IpAddress {
     bytes[i] = Number(rest & 0xffn);
     rest >>= 8n;
   }
-  if (rest !== 0n) throw new WeftError("INVALID_ADDRESS", `${value} is no IPv${family} address`);
+  if (rest !== 0n)
+    throw new WeftError("INVALID_ADDRESS", `${value} is out of range for an IPv${family} address`);
   return addressFromBytes(bytes);
 }
 

@@ -35,7 +35,7 @@ export function findByPrefix(ids: Iterable<Id>, prefix: string): Id | undefined 
   if (matches.length > 1) {
     throw new WeftError(
       "AMBIGUOUS_ID",
-      `${prefix} is ambiguous (${matches.length} matches found based on ID prefix): give more digits`,
+      `${prefix} is ambiguous (${matches.length} matches found based on ID prefix). Use a longer prefix`,
     );
   }
   return matches[0];
@@ -57,6 +57,6 @@ export function rejectShortId(what: keyof typeof notFound, reference: string, na
   if (reference === name || reference.length >= minDeletePrefix) return;
   throw new WeftError(
     notFound[what],
-    `${what} ${reference} not found: to remove ${what} ${name} by its id, give at least ${minDeletePrefix} digits`,
+    `${what} ${reference} not found. To remove ${what} ${name} by ID, use at least ${minDeletePrefix} characters of the ID`,
   );
 }

@@ -145,7 +145,7 @@ export class Job {
 
   /** Clears the failure state. Long-running work, such as a stream, calls this on first progress. */
   succeed(): void {
-    if (this.#loggedReason !== undefined) this.group.deps.log.info(this.#logFields, "works again");
+    if (this.#loggedReason !== undefined) this.group.deps.log.info(this.#logFields, "recovered");
     this.#failure = undefined;
     this.#failures = 0;
     this.#loggedReason = undefined;
@@ -155,12 +155,12 @@ export class Job {
   /** Records a failure and logs it, unless the message is the same as last time. */
   fail(error: unknown): void {
     if (this.group.signal.aborted) return;
-    this.#failure = error ?? new Error("no reason was given");
+    this.#failure = error ?? new Error("unknown error");
     this.#failures++;
     this.#failing.add(this);
     if (messageOf(error) === this.#loggedReason || this.cause?.failure !== undefined) return;
     this.#loggedReason = messageOf(error);
-    this.group.deps.log.warn({ ...this.#logFields, err: error }, "failed: trying again");
+    this.group.deps.log.warn({ ...this.#logFields, err: error }, "failed, retrying");
   }
 
   get #logFields() {

@@ -18,7 +18,7 @@ export function parseUntrustedJson(
     else if (isInString) continue;
     else if (character === "]" || character === "}") depth--;
     else if ((character === "[" || character === "{") && ++depth > maxDepth)
-      throw new SyntaxError(`with at most ${maxDepth} levels of lists and objects`);
+      throw new SyntaxError(`maximum nesting depth of ${maxDepth} exceeded`);
   }
   return JSON.parse(text, reviver);
 }

@@ -14,10 +14,10 @@ const macPattern = /^[0-9a-f]{2}([:-])([0-9a-f]{2}\1){4}[0-9a-f]{2}$/i;
 export function parseMac(text: string): MacAddress {
   const invalid = (why: string) =>
     new WeftError("INVALID_MAC", `invalid MAC address ${JSON.stringify(text)}: ${why}`);
-  if (!macPattern.test(text)) throw invalid("it should be six hexadecimal bytes, xx:xx:xx:xx:xx:xx");
+  if (!macPattern.test(text)) throw invalid("expected six hexadecimal bytes (xx:xx:xx:xx:xx:xx)");
   const bytes = Buffer.from(text.replace(/[:-]/g, ""), "hex");
-  if (((bytes[0] ?? 0) & 1) === 1) throw invalid("it is a multicast address");
-  if (bytes.every((byte) => byte === 0)) throw invalid("it is all zero");
+  if (((bytes[0] ?? 0) & 1) === 1) throw invalid("must not be a multicast address");
+  if (bytes.every((byte) => byte === 0)) throw invalid("must not be all zeros");
   return macFromBytes(bytes);
 }
 
@@ -25,7 +25,8 @@ const hexOf = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStar
 
 /** Formats six bytes as a MAC address. Throws INVALID_MAC for any other length. */
 export function macFromBytes(bytes: Uint8Array): MacAddress {
-  if (bytes.length !== 6) throw new WeftError("INVALID_MAC", `invalid MAC address of ${bytes.length} bytes`);
+  if (bytes.length !== 6)
+    throw new WeftError("INVALID_MAC", `invalid MAC address length: ${bytes.length} bytes`);
   let text = "";
   for (const byte of bytes) text += `${text === "" ? "" : ":"}${hexOf[byte]}`;
   return text as MacAddress;

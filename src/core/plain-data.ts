@@ -10,7 +10,7 @@ export function canonicalJson(value: unknown): string {
   if (typeof value === "number") return String(value);
   if (Array.isArray(value)) return `[${value.map(canonicalJson).join(",")}]`;
   if (value instanceof Uint8Array) return `x"${Buffer.from(value).toString("hex")}"`;
-  if (types.isKeyObject(value)) throw new TypeError("a secret key has no text");
+  if (types.isKeyObject(value)) throw new TypeError("cannot serialize a secret key");
   if (typeof value === "object" && value !== null) {
     const members = Object.entries(value)
       .filter(([, member]) => member !== undefined)

@@ -26,7 +26,7 @@ function split(text: string): { address: IpAddress; length: number } {
   const lengthPart = slash < 0 ? "" : text.slice(slash + 1);
   const invalid = (why: string, cause?: unknown) =>
     new WeftError("INVALID_PREFIX", `invalid CIDR ${JSON.stringify(text)}: ${why}`, { cause });
-  if (!lengthPattern.test(lengthPart)) throw invalid("it should be ADDRESS/LENGTH");
+  if (!lengthPattern.test(lengthPart)) throw invalid("expected ADDRESS/LENGTH");
   let address: IpAddress;
   try {
     address = parseAddress(text.slice(0, slash));
@@ -35,7 +35,7 @@ function split(text: string): { address: IpAddress; length: number } {
   }
   const length = Number(lengthPart);
   const bits = bitsOf(familyOf(address));
-  if (length > bits) throw invalid(`the length should be at most ${bits}`);
+  if (length > bits) throw invalid(`prefix length must be at most ${bits}`);
   return { address, length };
 }
 

@@ -18,6 +18,6 @@ export function parseTime(what: string, text: string, now: number): number {
   if (!Number.isNaN(time)) return time;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${JSON.stringify(text)}: it should be a time such as 2026-11-21T16:07:06Z, seconds since 1970, or 10m for 10 minutes ago`,
+    `invalid ${what} ${JSON.stringify(text)}: expected a timestamp (2026-11-21T16:07:06Z), Unix time in seconds, or a relative time (10m for 10 minutes ago)`,
   );
 }

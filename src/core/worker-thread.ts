@@ -97,7 +97,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
   async close(last: Request): Promise<void> {
     if (this.#closedError === undefined) {
       const response = this.call(last);
-      this.#closedError = new WeftError("CONTROLLER_CLOSED", `the thread ${this.#init.name} was closed`);
+      this.#closedError = new WeftError("CONTROLLER_CLOSED", `worker thread ${this.#init.name} was closed`);
       await response.catch(() => {}); // the caller releases the remaining resources after the exit
       await this.#worker.terminate();
     }
@@ -131,7 +131,7 @@ export class WorkerThread<Request extends object, Result, Notice extends object 
       });
       this.#worker.on("exit", (code) => {
         const why = cause === undefined ? `exit code ${code}` : messageOf(cause);
-        const message = `the thread ${this.#init.name} ended unexpectedly: ${why}`;
+        const message = `worker thread ${this.#init.name} exited unexpectedly: ${why}`;
         const error = new WeftError("INTERNAL", message, { cause });
         reject(error); // no effect if the thread was ready
         this.#end(error);

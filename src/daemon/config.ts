@@ -4,16 +4,11 @@ import { z } from "zod";
 import { messageOf, parseAddress, parseInterfaceAddress, parsePrefix, WeftError } from "../core/index.ts";
 import type { ControllerOptions, EngineDirs, PredefinedNetworks } from "../network/cnm/index.ts";
 
-const address = z.string().refine(isAcceptedBy(parseAddress), "it should be an IPv4 or IPv6 address");
-const subnet = z
-  .string()
-  .refine(isAcceptedBy(parseInterfaceAddress), "it should be a subnet such as 10.0.0.0/8");
+const address = z.string().refine(isAcceptedBy(parseAddress), "must be an IPv4 or IPv6 address");
+const subnet = z.string().refine(isAcceptedBy(parseInterfaceAddress), "must be a subnet such as 10.0.0.0/8");
 const bridgeAddress = z
   .string()
-  .refine(
-    isAcceptedBy(parseInterfaceAddress),
-    "it should be an address with its prefix length, such as 172.20.0.1/16",
-  );
+  .refine(isAcceptedBy(parseInterfaceAddress), "must be an address in CIDR notation, such as 172.20.0.1/16");
 
 /**
  * The schema of the daemon's JSON config file. Keys shared with Docker's daemon.json have the same meaning
@@ -24,79 +19,81 @@ export const DaemonConfig = z.strictObject({
   "default-address-pools": z
     .array(z.strictObject({ base: subnet, size: z.number().int().min(1).max(128) }))
     .default([])
-    .describe("Address pools from which weft chooses subnets for networks without one."),
+    .describe("Address pools for networks created without an explicit subnet."),
   "default-network-opts": z
     .record(z.string(), z.record(z.string(), z.string()))
     .default({})
-    .describe("Driver options of new networks, by driver."),
-  bip: bridgeAddress.optional().describe("The IPv4 address of the network `bridge`, with its prefix length."),
-  bip6: bridgeAddress
-    .optional()
-    .describe("The IPv6 address of the network `bridge`, with its prefix length."),
+    .describe("Default driver options for new networks, keyed by driver."),
+  bip: bridgeAddress.optional().describe("IPv4 address of the default `bridge` network, in CIDR notation."),
+  bip6: bridgeAddress.optional().describe("IPv6 address of the default `bridge` network, in CIDR notation."),
   "fixed-cidr": subnet
     .optional()
-    .describe("The part of the IPv4 subnet from which endpoints of the network `bridge` get addresses."),
+    .describe("IPv4 range for container addresses on the default `bridge` network."),
   "fixed-cidr-v6": subnet
     .optional()
-    .describe("The part of the IPv6 subnet from which endpoints of the network `bridge` get addresses."),
+    .describe("IPv6 range for container addresses on the default `bridge` network."),
   "default-gateway": address
     .optional()
-    .describe("The IPv4 gateway of endpoints on the network `bridge`, instead of the bridge itself."),
+    .describe("IPv4 gateway for containers on the default `bridge` network. Defaults to the bridge address."),
   "default-gateway-v6": address
     .optional()
-    .describe("The IPv6 gateway of endpoints on the network `bridge`, instead of the bridge itself."),
-  bridge: z.literal("none").optional().describe("`none` removes the network `bridge`."),
-  ipv6: z.boolean().default(false).describe("Whether the network `bridge` has IPv6."),
-  mtu: z.number().int().min(68).max(65_535).optional().describe("The MTU of the network `bridge` in bytes."),
+    .describe("IPv6 gateway for containers on the default `bridge` network. Defaults to the bridge address."),
+  bridge: z.literal("none").optional().describe("Set to `none` to remove the default `bridge` network."),
+  ipv6: z.boolean().default(false).describe("Enable IPv6 on the default `bridge` network."),
+  mtu: z
+    .number()
+    .int()
+    .min(68)
+    .max(65_535)
+    .optional()
+    .describe("MTU of the default `bridge` network, in bytes."),
   icc: z
     .boolean()
     .default(true)
-    .describe("Whether endpoints of the network `bridge` may talk to each other."),
-  ip: address
-    .optional()
-    .describe("The host's address for published ports of the network `bridge` that name no address."),
+    .describe("Allow inter-container communication on the default `bridge` network."),
+  ip: address.optional().describe("Default host IP for ports published on the default `bridge` network."),
   "ip-masq": z
     .boolean()
     .default(true)
-    .describe("Whether packets from the network `bridge` to the outside get the host's address."),
+    .describe("Enable IP masquerading for outbound traffic from the default `bridge` network."),
   dns: z
     .array(address)
     .default([])
-    .describe("DNS servers for sandboxes that name none, instead of the host's."),
+    .describe("Default DNS servers for containers. Overrides the host's settings."),
   "dns-search": z
     .array(z.string())
     .default([])
-    .describe("Search domains for sandboxes that name none, instead of the host's."),
+    .describe("Default DNS search domains for containers. Overrides the host's settings."),
   "dns-opts": z
     .array(z.string())
     .default([])
-    .describe("Resolver options for sandboxes that name none, instead of the host's."),
+    .describe("Default DNS resolver options for containers. Overrides the host's settings."),
   "host-gateway-ips": z
     .array(address)
     .max(2)
     .default([])
-    .describe("The addresses that `host-gateway` stands for in `--add-host`."),
+    .describe("IP addresses that `host-gateway` resolves to in `--add-host`."),
   "log-level": z
     .enum(["trace", "debug", "info", "warn", "error", "fatal"])
     .default("info")
-    .describe("The lowest level of messages in the daemon's log."),
+    .describe("Minimum log level for the daemon."),
   "log-opts": z
     .strictObject({
       "max-size": z
         .string()
-        .regex(/^[1-9][0-9]{0,8}[kmg]?$/, "it should be bytes, such as 10m")
+        .regex(/^[1-9][0-9]{0,8}[kmg]?$/, "must be a size such as 10m")
         .optional(),
       "max-file": z
         .string()
-        .regex(/^[1-9][0-9]?$/, "it should be a number of files, 1 to 99")
+        .regex(/^[1-9][0-9]?$/, "must be a number from 1 to 99")
         .optional(),
     })
     .default({})
-    .describe("How much output of each sandbox's command to keep."),
+    .describe("Log retention limits for each container."),
   "registry-mirrors": z
-    .array(z.string().regex(/^https?:\/\/[^/\s@]+\/?$/, "it should be like https://mirror.example.org"))
+    .array(z.string().regex(/^https?:\/\/[^/\s@]+\/?$/, "must be a URL such as https://mirror.example.org"))
     .default([])
-    .describe("Registries that weft asks for the images of Docker Hub, before it asks Docker Hub."),
+    .describe("Registry mirrors to try before pulling from Docker Hub."),
   "insecure-registries": z
     .array(
       z
@@ -104,51 +101,55 @@ export const DaemonConfig = z.strictObject({
         .refine(
           (text) =>
             /\/\d+$/.test(text) ? isAcceptedBy(parsePrefix)(text) : /^(https?:\/\/)?[^/\s@]+\/?$/.test(text),
-          "it should be HOST:PORT, or a subnet such as 10.0.0.0/8",
+          "must be HOST:PORT or a subnet such as 10.0.0.0/8",
         ),
     )
     .default([])
-    .describe("Registries that may speak plain HTTP or have any certificate, as `HOST:PORT` or as a subnet."),
-  group: z.string().default("weft").describe("The group whose members may use the daemon's socket."),
+    .describe(
+      "Registries allowed to use plain HTTP or an untrusted certificate, as `HOST:PORT` or a subnet.",
+    ),
+  group: z.string().default("weft").describe("Group that can access the daemon socket."),
   "metrics-addr": z
     .string()
-    .regex(/^127\.0\.0\.1:[0-9]{1,5}$/, "it should be 127.0.0.1:PORT")
-    .refine((text) => Number(text.split(":")[1]) <= 65_535, "the port should be 65535 or less")
+    .regex(/^127\.0\.0\.1:[0-9]{1,5}$/, "must be 127.0.0.1:PORT")
+    .refine((text) => Number(text.split(":")[1]) <= 65_535, "port must be at most 65535")
     .optional()
-    .describe("An address that serves metrics, in addition to the socket."),
+    .describe("Address to serve metrics on, in addition to the daemon socket."),
   "weft-cni-dir": z
     .string()
-    .refine(isAbsolute, "it should be an absolute path")
+    .refine(isAbsolute, "must be an absolute path")
     .optional()
     .describe(
-      "The folder in which container engines look for CNI networks, usually `/etc/cni/net.d`. weft writes a file for each of its networks there.",
+      "Directory where container engines look for CNI networks, usually `/etc/cni/net.d`. weft writes one file per network there.",
     ),
   "weft-netavark-dir": z
     .string()
-    .refine(isAbsolute, "it should be an absolute path")
+    .refine(isAbsolute, "must be an absolute path")
     .optional()
     .describe(
-      "The folder in which Podman 5 looks for networks, usually `/etc/containers/networks`. weft writes a file for each of its networks there.",
+      "Directory where Podman 5 looks for networks, usually `/etc/containers/networks`. weft writes one file per network there.",
     ),
   "weft-drivers": z
-    .array(z.string().refine(isAbsolute, "it should be an absolute path"))
+    .array(z.string().refine(isAbsolute, "must be an absolute path"))
     .default([])
-    .describe("JavaScript modules that each make a network driver. They run in the daemon, as root."),
+    .describe("JavaScript modules to load as network drivers. They run inside the daemon as root."),
   "weft-plugin-timeout": z
     .number()
     .min(1)
     .max(600)
     .default(30)
-    .describe("How long a network or IPAM plugin may take for an answer, in seconds."),
+    .describe("Timeout for network and IPAM plugin requests, in seconds."),
   "weft-self-repair": z
     .boolean()
     .default(true)
-    .describe("Whether to repair weft's objects on the host when other programs change them."),
+    .describe(
+      "Automatically repair weft's network configuration on the host when another process changes it.",
+    ),
   "weft-keep-bridge-netfilter": z
     .boolean()
     .default(false)
     .describe(
-      "Whether to keep bridge-nf-call-iptables on. By default weft turns it off when no other program needs it.",
+      "Keep bridge-nf-call-iptables enabled. By default, weft disables it when nothing else needs it.",
     ),
 });
 export type DaemonConfig = z.infer<typeof DaemonConfig>;

@@ -13,7 +13,7 @@ export function imageDigests(
 ): DigestOf {
   return async (image, credentials) => {
     if (await images.isLocalOnly(image))
-      throw new WeftError("IMAGE_UNAVAILABLE", "this node has the image, but not from a registry");
+      throw new WeftError("IMAGE_UNAVAILABLE", "the image on this node was not pulled from a registry");
     const signal = AbortSignal.timeout(registryTimeoutMs);
     const { docker } = engines;
     try {
@@ -24,7 +24,7 @@ export function imageDigests(
       if (!signal.aborted) throw cause;
       throw new WeftError(
         "IMAGE_UNAVAILABLE",
-        `its registry has not answered within ${registryTimeoutMs / 1000} s`,
+        `the registry did not respond within ${registryTimeoutMs / 1000}s`,
         { cause },
       );
     }

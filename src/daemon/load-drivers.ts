@@ -26,7 +26,7 @@ export function loadDrivers(paths: readonly string[]): readonly Driver[] {
       throw invalid(messageOf(error).split("\n")[0] ?? "", error);
     }
     if (!DriverShape.safeParse(driver).success)
-      throw invalid("its default export should be a function that returns a driver");
+      throw invalid("the default export must be a function that returns a driver");
     return driver as Driver; // zod's output would drop the other methods
   });
 }

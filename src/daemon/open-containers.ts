@@ -32,7 +32,7 @@ export async function openContainers(deps: ContainerDeps, undo: (() => unknown)[
   const { root, controller, registry, docker, discovery, events, config, clock, random, jobs, log } = deps;
   const onError = (what: string, error: unknown) =>
     log.error({ component: "containers", what, err: error }, "failed");
-  const launcher = new Launcher({ root, onLogError: (error) => onError("rotate a log", error) });
+  const launcher = new Launcher({ root, onLogError: (error) => onError("rotate container log", error) });
   undo.push(() => launcher.close());
   const health = new HealthWatch(launcher, clock);
   undo.push(() => health.close());
@@ -73,6 +73,6 @@ export async function openContainers(deps: ContainerDeps, undo: (() => unknown)[
   undo.push(() => manager.close());
   await images.restore();
   await manager.restore();
-  await jobs.add("files of removed volumes").attempt(() => volumes.restore());
+  await jobs.add("clean up removed volumes").attempt(() => volumes.restore());
   return { launcher, health, images, volumes, manager };
 }

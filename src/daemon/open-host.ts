@@ -108,7 +108,7 @@ const features: readonly ClusterFeature[] = [serviceFeature, secretFeature, poli
 export async function openHost(options: HostOptions): Promise<OpenHost> {
   for (const dir of [options.root, options.run]) {
     if (!isAbsolute(dir))
-      throw new WeftError("INVALID_CONFIG", `invalid directory ${dir}: it should be an absolute path`);
+      throw new WeftError("INVALID_CONFIG", `invalid directory ${dir}: must be an absolute path`);
   }
   const config = options.config === undefined ? defaultConfig : readConfig(options.config);
   const log = openLog(options.purge ? "silent" : config["log-level"]);
@@ -137,7 +137,7 @@ async function createPredefined(controller: Controller, config: DaemonConfig, jo
     const job = jobs.add("network bridge");
     job.fail(error);
     void job.retry({ delayMs: 1000 }, create);
-    return [`weft runs without the network bridge for now: ${error.message}`];
+    return [`weft is running without the default bridge network for now: ${error.message}`];
   }
 }
 
@@ -178,7 +178,10 @@ async function open(
       plugins: dockerPlugins({
         timeoutMs: config["weft-plugin-timeout"] * 1000,
         onLeak: (error) => {
-          log.warn({ component: "plugins", err: error }, "left to the plugin");
+          log.warn(
+            { component: "plugins", err: error },
+            "plugin cleanup failed, resources may be left behind",
+          );
           options.onLeftover?.(`a driver could not clean up: ${error.message}`);
         },
         isFinal: options.purge === true,
@@ -227,7 +230,7 @@ async function open(
   const realRoot = realpathSync(root); // the OCI runtime rejects symlinks
   const discovery = new DiscoverySocket({ run, node, clock, jobs });
   undo.push(() => discovery.close());
-  if (options.purge !== true) await jobs.add("discovery socket").attempt(() => discovery.listen());
+  if (options.purge !== true) await jobs.add("Docker API socket").attempt(() => discovery.listen());
   const docker = new DockerImages(() => engines.dockerSocket);
   const { launcher, health, images, volumes, manager } = await openContainers(
     { root: realRoot, controller, registry, docker, discovery, events, config, clock, random, jobs, log },
@@ -323,7 +326,7 @@ async function open(
     await jobs.add("save driver paths").attempt(() => saveDriverPaths(root, config["weft-drivers"]));
     agent.start();
     names.keepRegistered();
-    const labels = jobs.group(closing.signal, "podman").add("labels of containers");
+    const labels = jobs.group(closing.signal, "podman").add("container labels");
     void labels.repeat({ delayMs: labelPollMs }, () => engines.refreshLabels());
     const rotation = jobs.group(closing.signal).add("log rotation");
     void rotation.repeat({ delayMs: 5000 }, () => rotateDaemonLog(join(run, "daemon.log")));

@@ -32,7 +32,7 @@ export async function purgeHost(dirs: Dirs, options: PurgeOptions): Promise<stri
     if (node.isQuorumMember)
       throw new WeftError(
         "CLUSTER_IN_USE",
-        "the cluster's other managers count on this manager: run weft up and weft cluster leave first",
+        "this manager still counts toward the cluster's quorum. Run weft up and weft cluster leave first",
       );
     const engines = await service.engines.engines();
     await options.confirm(await networkLossWarnings(engines, service.host.containers({}, { all: true })));
@@ -69,7 +69,7 @@ async function removeWorkloads(
   // Leave last, because the managers then start this node's tasks elsewhere.
   await node.decommission().catch((error: unknown) => {
     if (isWeftError(error, "NODE_CLONED") || isWeftError(error, "NODE_REMOVED")) return; // not a member
-    onLeftover(`cannot leave the cluster (${messageOf(error)}): run weft node rm on a manager`);
+    onLeftover(`cannot leave the cluster (${messageOf(error)}). Run weft node rm on a manager`);
   });
 }
 

@@ -59,7 +59,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     const signal = await stopped;
     isShuttingDown = signal === "SIGPWR";
     options.onStopping?.();
-    log.info({ component: "daemon", signal }, "ending");
+    log.info({ component: "daemon", signal }, "shutting down");
     await server.close(shutdownTimeoutMs, () => manager.abortWaits());
   } finally {
     await open.close();

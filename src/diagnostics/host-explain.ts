@@ -77,7 +77,8 @@ export class HostExplain implements ExplainOperations {
   capture(reference: string, query: CaptureQuery): AsyncIterable<Uint8Array> {
     const { id, name } = this.#init.registry.find(reference);
     const sandbox = this.#init.controller.sandboxes().find((one) => one.id === id);
-    if (sandbox === undefined) throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${name} is not running`);
+    if (sandbox === undefined)
+      throw new WeftError("CONTAINER_NOT_RUNNING", `container ${name} is not running`);
     return capture(this.#init, sandbox, query);
   }
 

@@ -59,7 +59,7 @@ export class Attachments {
       if (endpoint !== undefined) return endpoint;
       throw new WeftError(
         "ENDPOINT_NOT_FOUND",
-        `sandbox ${record.name} has left network ${network.name} meanwhile`,
+        `container ${record.name} was disconnected from network ${network.name} during setup`,
       );
     });
   }
@@ -137,7 +137,7 @@ function rejectLatePorts(published: readonly string[], ports: readonly string[])
   if (late !== undefined)
     throw new WeftError(
       "INVALID_PORT",
-      `cannot publish port ${late}: name it for the container's first network`,
+      `cannot publish port ${late}: ports must be specified on the container's first network`,
     );
 }
 

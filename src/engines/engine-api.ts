@@ -62,10 +62,7 @@ export class EngineApi {
     const response = await this.#checkStatus(await this.#send(call, JSON.stringify(body)), `POST ${path}`);
     if (response.statusCode === 101) return Object.assign(response.socket, { allowHalfOpen: true });
     response.destroy();
-    throw new WeftError(
-      "ENGINE",
-      `${this.name} has answered POST ${path} without an upgrade of the connection`,
-    );
+    throw new WeftError("ENGINE", `${this.name} did not upgrade the connection for POST ${path}`);
   }
 
   async delete(path: string): Promise<void> {
@@ -118,7 +115,7 @@ export class EngineApi {
       call.once("response", resolve).end(body);
       call.on("error", (cause) =>
         reject(
-          new WeftError("ENGINE", `${this.name} does not answer at ${this.socketPath}: ${cause.message}`, {
+          new WeftError("ENGINE", `cannot connect to ${this.name} at ${this.socketPath}: ${cause.message}`, {
             cause,
           }),
         ),
@@ -131,7 +128,7 @@ export class EngineApi {
     const body = await text(response);
     const { data } = ErrorBody.safeParse(tryParseJson(body));
     const reason = data?.message ?? body;
-    throw new WeftError("ENGINE", `${this.name} refused ${request}: ${reason}`, { details: { reason } });
+    throw new WeftError("ENGINE", `${this.name} rejected ${request}: ${reason}`, { details: { reason } });
   }
 }
 

@@ -18,7 +18,7 @@ export async function pullImage(
   const wanted = digest !== undefined || /:[^/]*$/.test(image) ? image : `${image}:latest`;
   const failure = (reason: string) => {
     const needsAuth = /unauthorized|auth credentials|authentication required|denied/i.test(reason);
-    const remedy = `: check the name, and use --with-registry-auth, or run weft login ${registry} on the node`;
+    const remedy = `. Check the image name. To authenticate, use --with-registry-auth or run weft login ${registry} on the node`;
     return new WeftError("ENGINE", `cannot pull image ${image}: ${reason}${needsAuth ? remedy : ""}`);
   };
   const progress = await withAuth(api, image, login)
@@ -45,7 +45,7 @@ export async function digestViaDocker(
   signal: AbortSignal,
 ): Promise<string> {
   const found = await withAuth(api, image, login).find(`/distribution/${image}/json`, Distribution, signal);
-  if (found === undefined) throw new WeftError("ENGINE", "its registry has no such image");
+  if (found === undefined) throw new WeftError("ENGINE", "image not found in the registry");
   return found.Descriptor.digest;
 }
 

@@ -94,7 +94,7 @@ export class HostEngines implements EngineOperations {
       await this.#start(record).catch((error: unknown) =>
         this.#init.log.error(
           { component: record.name, err: error },
-          "an engine's containers cannot use weft's networks",
+          "failed to set up weft networking for container engine",
         ),
       );
   }
@@ -111,7 +111,7 @@ export class HostEngines implements EngineOperations {
         Tested,
         Problems = [],
       } = (await this.engines()).find((one) => one.Name === Name) ?? {};
-      const untested = Tested ? [] : [`weft is not tested with version ${Version} of ${Name}`];
+      const untested = Tested ? [] : [`weft has not been tested with ${Name} ${Version}`];
       return { Changes, Warnings: [...Warnings, ...untested, ...Problems, ...this.#volumeWarnings(before)] };
     });
   }
@@ -126,8 +126,8 @@ export class HostEngines implements EngineOperations {
     const after = this.#taskRuntime;
     return (after === before ? [] : this.#init.taskVolumes()).map(
       (name) =>
-        `${after} runs this node's new tasks, and they will not see the files in ${before}'s volume ${name}: ` +
-        `if you need these files, stop the service and copy them (${before} volume inspect ${name} shows where they are), or undo this command`,
+        `new tasks on this node will run in ${after} and will not see the data in ${before} volume ${name}. ` +
+        `If you need the data, stop the service and copy it (${before} volume inspect ${name} shows the path), or undo this command`,
     );
   }
 
@@ -156,10 +156,10 @@ export class HostEngines implements EngineOperations {
     const { Changes, Warnings } = writePodmanFiles(backend, this.#root);
     await this.#put(record);
     const dir = this.#dirsWith(backend)[backend];
-    if (isNew) Changes.push(`keeps a file for each network in ${dir}`);
+    if (isNew) Changes.push(`enabled syncing of network config files to ${dir}`);
     if (!existsSync(socket))
       Warnings.push(
-        "weft learns the labels of Podman's containers only by Podman's API: run systemctl enable --now podman.socket",
+        "weft needs the Podman API to read container labels. Run systemctl enable --now podman.socket",
       );
     return { Changes, Warnings };
   }
@@ -171,7 +171,7 @@ export class HostEngines implements EngineOperations {
       if (record === undefined)
         throw new WeftError(
           "ENGINE_NOT_FOUND",
-          `engine ${JSON.stringify(name)} not found: weft engine ls lists them`,
+          `engine ${JSON.stringify(name)} not found. Run weft engine ls to list engines`,
         );
       const before = this.#taskRuntime;
       const changes =
@@ -185,7 +185,7 @@ export class HostEngines implements EngineOperations {
     if (this.#docker === undefined) await this.#start(record);
     const names = (await this.#docker?.removeNetworks()) ?? [];
     await this.close();
-    return names.map((name) => `removed Docker's network ${name}`);
+    return names.map((name) => `removed Docker network ${name}`);
   }
 
   async #removePodman(): Promise<readonly string[]> {
@@ -196,7 +196,7 @@ export class HostEngines implements EngineOperations {
     if (users.length > 0)
       throw new WeftError(
         "ENGINE",
-        `containers of Podman use weft's networks: stop ${users.join(", ")} first`,
+        `weft networks are in use by Podman containers. Stop ${users.join(", ")} first`,
       );
     await controller.setEngineDirs(engineDirs);
     return removePodmanFiles(this.#root);
@@ -217,7 +217,7 @@ export class HostEngines implements EngineOperations {
       if (description !== undefined) await attachments.describe(request.Container, description);
     } catch (err) {
       if (!this.#warned.has(request.Container))
-        log.warn({ component: "podman", container: request.Name, err }, "cannot read a container's labels");
+        log.warn({ component: "podman", container: request.Name, err }, "failed to read container labels");
       this.#warned.add(request.Container);
     }
   }
@@ -264,13 +264,13 @@ export class HostEngines implements EngineOperations {
       Problems.push(messageOf(error));
       return "";
     });
-    const hint = `run weft engine add ${name} again`;
+    const hint = `Run weft engine add ${name} again`;
     if (name === "docker")
-      Problems.push(...(this.#docker?.problems ?? [`weft's plugin does not run: ${hint}`]));
+      Problems.push(...(this.#docker?.problems ?? [`the weft plugin is not running. ${hint}`]));
     else if (Version !== "" && backendOf(Version) !== record.backend)
-      Problems.push(`Podman was set up for another major version: ${hint}`);
+      Problems.push(`weft was set up for a different major version of Podman. ${hint}`);
     else if (!hasPodmanFiles(record.backend, this.#root))
-      Problems.push(`Podman lacks weft's plugin or settings: ${hint}`);
+      Problems.push(`the weft plugin or its Podman settings are missing. ${hint}`);
     if (name === "docker" && Version !== "" && this.#docker !== undefined)
       Problems.push(...(await this.#docker.lostContainers().catch((error: unknown) => [messageOf(error)])));
     return { Name: name, Socket: socket, Version, Tested: isTested(name, Version), Problems };

@@ -24,12 +24,12 @@ export async function findPodmanVersion(socket: string, root: string): Promise<s
   if (fromApi !== "") return fromApi;
   const binary = findBinary("podman");
   if (binary === undefined)
-    throw new WeftError("ENGINE", "Podman is not installed, or not on the PATH of weft's daemon");
+    throw new WeftError("ENGINE", "Podman is not installed or is not in the weft daemon's PATH");
   const version = await podmanVersion(binary, root);
   if (version !== "") return version;
   throw new WeftError(
     "ENGINE",
-    `cannot tell the version of ${binary}: run systemctl enable --now podman.socket, and try again`,
+    `cannot determine the version of ${binary}. Run systemctl enable --now podman.socket and try again`,
   );
 }
 

@@ -56,12 +56,12 @@ export function writePodmanFiles(backend: PodmanBackend, root: string): EngineCh
   if (existsSync(file) && readFileSync(file, "utf8") === settings(backend)) return changes;
   mkdirSync(dirname(file), { recursive: true });
   writeFileSync(file, settings(backend));
-  const also = backend === "cni" ? ", and Podman uses CNI" : "";
-  changes.Changes.push(`wrote ${file}: weft reserves published ports${also}`);
+  const also = backend === "cni" ? " and switch Podman to CNI" : "";
+  changes.Changes.push(`wrote ${file} to let weft reserve published ports${also}`);
   const hidden = backend === "cni" ? netavarkNetworks(root) : [];
   if (hidden.length > 0)
     changes.Warnings.push(
-      `with CNI, Podman does not know its networks ${hidden.join(", ")}: create them again, or go back by weft engine rm podman`,
+      `existing Podman networks (${hidden.join(", ")}) are unavailable with the CNI backend. Recreate them, or revert with weft engine rm podman`,
     );
   return changes;
 }

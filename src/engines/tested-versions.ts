@@ -19,17 +19,17 @@ export function engineFindings({ Name, Version, Tested, Problems }: Engine): rea
       ...check,
       Level: "problem",
       Found,
-      Advice: `docs/guides/${Name}.md says what the engine needs`,
+      Advice: `see docs/guides/${Name}.md for the requirements`,
     }),
   );
   if (Version === "") return problems;
   const version: Finding = Tested
-    ? { ...check, Level: "ok", Found: `version ${Version}, with which weft is tested`, Advice: "" }
+    ? { ...check, Level: "ok", Found: `version ${Version} (tested with weft)`, Advice: "" }
     : {
         ...check,
         Level: "warning",
-        Found: `version ${Version}, with which weft is not tested`,
-        Advice: `it may work; weft is tested with the major versions ${testedVersions[Name].join(", ")}`,
+        Found: `version ${Version} (not tested with weft)`,
+        Advice: `it may still work. Tested major versions: ${testedVersions[Name].join(", ")}`,
       };
   return [version, ...problems];
 }

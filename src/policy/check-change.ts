@@ -30,7 +30,7 @@ export function checkChange(
   throwOnIssues([
     ...put.flatMap(({ name: policy, network }, at) => [
       ...(put.findIndex(({ name }) => name === policy) < at
-        ? [{ policy, path: "name", text: "two policies have this name" }]
+        ? [{ policy, path: "name", text: "duplicate policy name" }]
         : []),
       ...survey.obstacles
         .filter((one) => one.network === network)
@@ -49,7 +49,7 @@ export function checkChange(
     const left = before.get(policy)?.network ?? network;
     return left === network
       ? []
-      : { policy, path: "network", text: `the policy with this name no longer holds on network ${left}` };
+      : { policy, path: "network", text: `this policy no longer applies to network ${left}` };
   });
   const actionOf = (policy: Policy) =>
     !before.has(policy.name)

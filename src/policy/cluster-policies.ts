@@ -77,7 +77,7 @@ export class PolicyFollower {
   constructor(records: NodeRecords, policies: Pick<Policies, "set">, jobs: Jobs) {
     this.#records = records;
     this.#policies = policies;
-    this.#job = jobs.add("policies of the cluster");
+    this.#job = jobs.add("cluster policy sync");
     const follow = () => {
       if (
         !jobs.signal.aborted &&

@@ -200,7 +200,10 @@ export class HostPolicies implements PolicyOperations {
   policy(name: string): PolicyInfo {
     const found = this.policies({}).find(({ Name }) => Name === name);
     if (found === undefined)
-      throw new WeftError("POLICY_NOT_FOUND", `policy ${name} not found: weft policy ls lists them`);
+      throw new WeftError(
+        "POLICY_NOT_FOUND",
+        `policy ${name} not found. Run weft policy ls to list policies`,
+      );
     return found;
   }
 
@@ -226,14 +229,14 @@ export class HostPolicies implements PolicyOperations {
       Warnings: [
         ...all
           .filter(({ mode }) => mode === "audit")
-          .map((policy) => `policy ${policy.name} is only audited, so the matrix leaves it out`),
+          .map((policy) => `policy ${policy.name} is in audit mode and is not included in the matrix`),
         ...(record.internal
-          ? [`network ${name} is internal, so nothing passes to or from outside, whatever the policies allow`]
+          ? [`network ${name} is internal, so external traffic is blocked regardless of policy`]
           : []),
         ...[optionBlockerOf(record)].flatMap((obstacle) => obstacle?.text ?? []),
         ...(all.length === 0 ? [] : [...obstacles.map(({ text }) => text), ...warnings]),
-        ...unreachable.map(({ Node, Reason }) => `the containers of ${Node} are missing: ${Reason}`),
-        ...(groups.length === maxGroups ? [`the matrix has only the first ${maxGroups} groups`] : []),
+        ...unreachable.map(({ Node, Reason }) => `containers on ${Node} are not shown: ${Reason}`),
+        ...(groups.length === maxGroups ? [`the matrix shows only the first ${maxGroups} groups`] : []),
       ],
     };
   }
@@ -258,10 +261,10 @@ function checkNames(
       return {
         policy,
         path: "network",
-        text: `network ${network} not found: weft network ls lists the names`,
+        text: `network ${network} not found. Run weft network ls to list networks`,
       };
     if (put.findIndex(({ name }) => name === policy) < at)
-      return { policy, path: "name", text: "two policies have this name" };
+      return { policy, path: "name", text: "duplicate policy name" };
     const scope = scopes.get(network) === "local" ? "local" : "swarm";
     const sameName = existing.filter(({ Name }) => Name === policy);
     // If a bridge network was recreated as an overlay, its policy is allowed to move to the cluster.
@@ -274,7 +277,7 @@ function checkNames(
       : {
           policy,
           path: "name",
-          text: `${owner} has a policy with this name: choose another one, or remove that policy`,
+          text: `${owner} already has a policy with this name. Choose a different name, or remove the existing policy`,
         };
   });
 }

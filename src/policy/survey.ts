@@ -108,7 +108,7 @@ export function serveSurveys(deps: PolicyDeps): void {
           ({
             kind: "gap",
             network,
-            text: `weft doctor lists ${gaps.length - limits.gaps} more warnings`,
+            text: `run weft doctor to see ${gaps.length - limits.gaps} more warnings`,
           }) as const,
       ),
       ...cut.slice(0, limits.cuts).map((flow) => ({ kind: "cut", flow }) as const),
@@ -139,7 +139,7 @@ export async function survey(
     if (item.kind === "gap") warnings.push(text);
     else if (isLocal || containers.some((one) => one.network === network && one.hostname === hostname))
       obstacles.push({ network, text });
-    else warnings.push(`${text}; until then, no container can join network ${network} there`);
+    else warnings.push(`${text}. Until then, containers on that node cannot join network ${network}`);
   }
   return {
     containers,

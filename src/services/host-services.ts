@@ -267,7 +267,7 @@ export class HostServices implements ServiceOperations {
     this.#policies.emitChanges(changes.filter(({ Kind }) => Kind === "policy"));
     const unreached = networks.length === 0 ? [] : await this.#policies.untilEnforced();
     const unenforced = unreached.map(
-      ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
+      ({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`,
     );
     return changes.map((change) => {
       if (change === changes.find(({ Kind }) => Kind === "policy") && unenforced.length > 0)
@@ -348,7 +348,7 @@ export function checkContainer(spec: ServiceSpec): string[] {
   const needsMesh = spec.Ports.some(({ Mode }) => Mode === "ingress");
   if (Image !== undefined)
     return [
-      `with NET_ADMIN, a task of ${spec.Name} that Docker or Podman runs can enter every network on its node, unless the engine uses user namespaces: see SECURITY.md`,
+      `NET_ADMIN lets ${spec.Name} tasks running under Docker or Podman access every network on their node, unless the engine uses user namespaces. See SECURITY.md`,
       ...(needsMesh ? [`on a node without Docker or Podman, ${noMeshWithNetAdmin}`] : []),
     ];
   if (needsMesh) throw new WeftError("INVALID_OPTION", noMeshWithNetAdmin);

@@ -42,8 +42,8 @@ export async function pinImage(
   } catch (error) {
     const keepsDigest = isSame && prior !== Image;
     const outcome = keepsDigest
-      ? `service ${spec.Name} keeps the digest that it has`
-      : `each node runs its own copy for service ${spec.Name}, or pulls one`;
+      ? `service ${spec.Name} keeps its current digest`
+      : `each node running service ${spec.Name} will use its local image or pull it independently`;
     const warning = `cannot pin image ${Image} to a digest, so ${outcome}: ${messageOf(error)}`;
     return { spec: keepsDigest ? withImage(prior) : spec, warnings: [warning] };
   }

@@ -36,7 +36,7 @@ export async function removeStack(
   await hostPolicies.removeFromCluster(policies, true);
   const changes = await services.deploy({ name, networks: [], services: [], prune: true });
   if (changes.length + secrets.length + networks.length + policies.length === 0)
-    throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found: weft stack ls lists the stacks`);
+    throw new WeftError("STACK_NOT_FOUND", `stack ${name} not found. Run weft stack ls to list stacks`);
 
   await untilTasksStop(node, name, signal);
 
@@ -53,7 +53,7 @@ export async function removeStack(
   // Remove policies last, so they still protect stopping tasks and any network that has to stay.
   const { UnreachableNodes } = await hostPolicies.removeFromCluster(policies, false);
   const Warnings = UnreachableNodes.map(
-    ({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`,
+    ({ Node, Reason }) => `${Node} may still enforce the previous policies: ${Reason}`,
   );
   return [
     ...changes,
@@ -88,7 +88,7 @@ export async function prunePolicies(
     if (serviceTable.list(transaction).some(({ spec }) => removed("service").includes(spec.Name)))
       throw new WeftError(
         "INVALID_REQUEST",
-        `somebody has deployed stack ${stack} meanwhile, so its former policies stay: deploy it again`,
+        `stack ${stack} was redeployed concurrently, so its old policies were not removed. Deploy it again`,
       );
     writePolicies(transaction, { put: [], remove: removed("policy") });
   });

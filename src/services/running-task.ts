@@ -38,8 +38,8 @@ export function runningTask(manager: ManagerDeps, reference: string): TaskRecord
       : newest?.status.state;
   const what =
     service === undefined
-      ? `task ${newest?.name} does not run: its state is ${state}`
+      ? `task ${newest?.name} is not running (state: ${state})`
       : `service ${reference} has no running task`;
   const name = newest === undefined ? reference : serviceNameOf(newest);
-  throw new WeftError("TASK_NOT_RUNNING", `${what}; see weft service ps ${name}`);
+  throw new WeftError("TASK_NOT_RUNNING", `${what}. See weft service ps ${name}`);
 }

@@ -107,7 +107,7 @@ function taskViews(
   const notReadyReason = (task: TaskRecord) => {
     if (hasEnded(task)) return "";
     if (task.node === undefined)
-      return task.spec.notBefore > manager.clock.now() ? "it waits for the restart delay" : "";
+      return task.spec.notBefore > manager.clock.now() ? "waiting for the restart delay" : "";
     if (task.spec.isHeld && task.status.state === "ready") return "waiting for any previous task to stop";
     const status = manager.statusOf(task.node);
     return status.state === "ready" ? "" : `node ${hostname(task)} is ${status.state}: ${status.reason}`;

@@ -34,9 +34,9 @@ export function whereTasksRun(node: ClusterNode, reference: string): string | un
           .some(({ spec }) => spec.Name === service)
       : [...records.all(virtualTable).values()].some(({ name }) => name === service));
   if (!isService) return undefined;
-  const commands = `see weft service ps ${service} and weft service logs ${service}${node.isManager ? "" : " on a manager"}`;
+  const commands = `See weft service ps ${service} and weft service logs ${service}${node.isManager ? "" : " on a manager"}`;
   if (placed.length === 0)
-    return `service ${service} runs no such task${node.isManager ? "" : " on this node"}: ${commands}`;
+    return `service ${service} has no such task running${node.isManager ? "" : " on this node"}. ${commands}`;
   const isLocal = (task: TaskRecord) => task.node === records.member?.node;
   const places = [...placed.filter(isLocal), ...placed.filter((task) => !isLocal(task))]
     .slice(0, maxListed)
@@ -44,5 +44,5 @@ export function whereTasksRun(node: ClusterNode, reference: string): string | un
       const hostname = records.nodes.find(({ id }) => id === task.node)?.hostname;
       return `task ${task.name} runs on ${isLocal(task) ? "this node" : hostname}`;
     });
-  return `${places.join(", ")}: use weft service exec, or a task's whole name on its node, or ${commands}`;
+  return `${places.join(", ")}. Use weft service exec, or use the full task name on its node. ${commands}`;
 }

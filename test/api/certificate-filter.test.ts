@@ -58,17 +58,21 @@ for (const [what, content, expected] of [
   ["no certificate", chain(), "pass"],
   ["two honest certificates", chain(honest, honest), "pass"],
   ["another curve", chain(otherCurve), "refuse"],
-  ["another curve in the second certificate", chain(honest, otherCurve), "refuse"],
-  ["another curve in the second message", Buffer.concat([message(8), chain(otherCurve)]), "refuse"],
+  ["an unsupported curve in the second certificate", chain(honest, otherCurve), "refuse"],
+  ["an unsupported curve in the second message", Buffer.concat([message(8), chain(otherCurve)]), "refuse"],
   ["a compressed point", chain(changed("03420004", "03420002")), "refuse"],
-  ["an honest key in another place", chain(Buffer.concat([otherCurve, hex(honestKey)])), "refuse"],
-  ["no version, so that OpenSSL counts other fields", chain(changed("a003020102", "0203020102")), "refuse"],
+  ["a valid key at the wrong offset", chain(Buffer.concat([otherCurve, hex(honestKey)])), "refuse"],
   [
-    "a value without a length",
+    "no version field, which shifts the fields OpenSSL reads",
+    chain(changed("a003020102", "0203020102")),
+    "refuse",
+  ],
+  [
+    "an indefinite-length value",
     chain(Buffer.concat([hex("3080"), honest.subarray(4), hex("0000")])),
     "refuse",
   ],
-  ["a certificate that ends early", chain(honest.subarray(0, 40)), "refuse"],
+  ["a truncated certificate", chain(honest.subarray(0, 40)), "refuse"],
   ["a compressed certificate", message(25, honest), "refuse"],
 ] as const)
   test(`a handshake with ${what}: ${expected}`, () => {

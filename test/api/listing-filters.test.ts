@@ -32,10 +32,7 @@ suite("list filters", () => {
     assert.deepEqual(found({ "label!": ["tier=front"] }), ["db", "cache"]);
     assert.deepEqual(found({ "label!": ["tier=front", "tier=back"] }), ["cache"]);
     assert.deepEqual(found({ "name!": ["web"], label: ["eu"] }), ["db"]);
-    assert.throws(
-      () => found({ "color!": ["x"] }),
-      /invalid filter "color!": it should be one of name, label/,
-    );
+    assert.throws(() => found({ "color!": ["x"] }), /invalid filter "color!": must be one of name, label/);
   });
   test("matches a label by key alone", () => assert.deepEqual(found({ label: ["eu"] }), ["web", "db"]));
   test("matches a label with an empty value", () =>
@@ -46,7 +43,7 @@ suite("list filters", () => {
     for (const key of ["color", "constructor"])
       assert.throws(() => found({ [key]: ["x"] }), {
         code: "INVALID_OPTION",
-        message: `invalid filter "${key}": it should be one of name, label`,
+        message: `invalid filter "${key}": must be one of name, label`,
       });
   });
   test("validates filter values up front", () => {
@@ -82,7 +79,7 @@ suite("list filters", () => {
       assert.equal(named({ id: [value] }).length > 0, isFound, value);
     assert.throws(() => named({ name: ["web("] }), {
       code: "INVALID_OPTION",
-      message: "invalid filter name=web(: it should be a regular expression, such as ^web$",
+      message: "invalid filter name=web(: must be a regular expression, such as ^web$",
     });
   });
   test("matches a port or port range, defaulting to TCP", () => {
@@ -104,7 +101,7 @@ suite("list filters", () => {
     for (const value of ["", "x", "0", "70000", "90-80", "80:80", "80/foo", "-1"])
       assert.throws(() => parsePorts("expose", value), {
         code: "INVALID_OPTION",
-        message: `invalid filter expose=${value}: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
+        message: `invalid filter expose=${value}: must be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp`,
       });
   });
   test("parses boolean filter values", () => {

@@ -154,7 +154,7 @@ test("port-forward stays on its task after a failed connection, and fails over w
     await assert.rejects(get(), { code: "ECONNRESET" });
     assert.equal(await get(), "two");
   });
-  assert.match(stdout, /^Forwarding 127\.0\.0\.1:\d+.* to port 80 of task 1\nForwarding to task 2 now\n$/);
+  assert.match(stdout, /^Forwarding 127\.0\.0\.1:\d+.* to port 80 of task 1\nNow forwarding to task 2\n$/);
   assert.deepEqual([status, stderr], [0, "weft: cannot forward a connection: it listens on no port\n"]);
 });
 
@@ -168,8 +168,8 @@ test("port-forward falls back to a container when no task matches", async (t) =>
 });
 
 for (const [code, message] of [
-  ["SERVICE_NOT_FOUND", "no such service, task or sandbox: web"],
-  ["NOT_A_MANAGER", "no such sandbox: web; if it is a service or a task, why"],
+  ["SERVICE_NOT_FOUND", "no such service, task or container: web"],
+  ["NOT_A_MANAGER", "no such container: web. Service and task lookup also failed: why"],
   ["NOT_IN_CLUSTER", "no such sandbox"],
   ["TASK_NOT_RUNNING", "why"],
 ] as const)
@@ -180,10 +180,10 @@ for (const [code, message] of [
   });
 
 for (const [operand, message] of [
-  ["web:80", /it should be \[ADDRESS:\]LOCALPORT:TARGET:PORT/],
-  ["1:web:0", /a port should be 1 to 65535/],
-  ["1:web:65536", /a port should be 1 to 65535/],
-  ["65536:web:80", /a port should be 1 to 65535/],
+  ["web:80", /expected \[ADDRESS:\]LOCALPORT:TARGET:PORT/],
+  ["1:web:0", /port must be between 1 and 65535/],
+  ["1:web:65536", /port must be between 1 and 65535/],
+  ["65536:web:80", /port must be between 1 and 65535/],
   ["53:web:53/udp", /only TCP/],
   ["host:1:web:80", /host is not an IP address/],
 ] as const)
@@ -212,7 +212,10 @@ for (const [one, other, overlap] of [
     const operands = [`${one}:web:80`, `${other}:db:80`];
     for (const words of [operands, operands.toReversed()]) {
       const { status, stderr } = await weft(["port-forward", ...words], { service });
-      assert.match(stderr, overlap ? /the local port 80 is given twice/ : /the operands have passed/);
+      assert.match(
+        stderr,
+        overlap ? /local port 80 is specified more than once/ : /the operands have passed/,
+      );
       assert.equal(status, overlap ? 2 : 1);
     }
   });
@@ -224,13 +227,13 @@ test("port-forward starts no forwards if any local port is in use", async (t) =>
   const { port } = server.address() as AddressInfo; // TCP listener
   const { status, stdout, stderr } = await weft(["port-forward", "0:web:80", `127.0.0.1:${port}:web:81`]);
   assert.deepEqual([status, stdout], [1, ""]);
-  assert.match(stderr, /cannot listen on port \d+ of 127.0.0.1: another program uses it/);
+  assert.match(stderr, /cannot listen on 127.0.0.1 port \d+: address already in use/);
 });
 
 test("port-forward doesn't treat a short name as a container ID prefix", async () => {
   const service = { taskStream: throwing("SERVICE_NOT_FOUND", "none") };
   const { status, stderr } = await weft(["port-forward", "0:ab:80"], { service });
-  assert.deepEqual([status, stderr], [1, "weft: no such service, task or sandbox: ab\n"]);
+  assert.deepEqual([status, stderr], [1, "weft: no such service, task or container: ab\n"]);
 });
 
 test("port-forward opens a new session after many resets without dropping open connections", async (t) => {
@@ -295,7 +298,7 @@ test("port-forward binds the same port on 127.0.0.1 and ::1, and works without I
   assert.equal(attempts.length, 2);
   standIns.push(taken);
   const rejected = await weft(["port-forward", `${attempts[1]?.port}:web:80`], { service });
-  assert.match(rejected.stderr, /of ::1: another program uses it/);
+  assert.match(rejected.stderr, /on ::1 port \d+: address already in use/);
   standIns.push({ host: "192.0.2.1", port: 0 });
   assert.match(await printed(`${attempts[1]?.port}:web:80`), /^Forwarding 127\.0\.0\.1:\d+ to/);
   await printed("[::]:0:web:80");

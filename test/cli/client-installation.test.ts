@@ -29,7 +29,7 @@ test("works as an SSH client without koffi and lmdb, while daemon commands repor
       assert.deepEqual(archives, ["the laptop's file"]);
       assert.match(
         (await weft(socketPath, "store check")).stderr,
-        /^weft: this command needs the package (koffi|lmdb), /,
+        /^weft: this command requires the (koffi|lmdb) package, /,
       );
 
       // Only the daemon-side lazy chunks may depend on native modules.
@@ -39,13 +39,7 @@ test("works as an SSH client without koffi and lmdb, while daemon commands repor
       const failing: string[] = [];
       for (const part of new Set([...parts, "client.js"]))
         await import(path.join(bundle, part)).catch(() => failing.push(part));
-      assert.deepEqual(failing.sort(), [
-        "command-streams.js",
-        "daemon.js",
-        "kernel.js",
-        "lab.js",
-        "runtime.js",
-      ]);
+      assert.deepEqual(failing.sort(), ["container-streams.js", "daemon.js", "kernel.js", "lab.js"]);
     }),
   );
 });

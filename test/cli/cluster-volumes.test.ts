@@ -28,5 +28,8 @@ for (const [command, isListed] of [
       sampleWebService,
     ];
     const { stderr } = await weft(["node", ...command.split(" "), "east"], { service: { services } });
-    assert.match(stderr, isListed ? /^weft: warning: service web is stranded: volume data .*\n$/ : /^$/);
+    assert.match(
+      stderr,
+      isListed ? /^weft: warning: service web cannot move off \S+ because volume data .*\n$/ : /^$/,
+    );
   });

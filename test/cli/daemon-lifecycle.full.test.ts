@@ -86,7 +86,7 @@ test("rejects a second daemon with the same socket or data directory", () =>
     const socket = path.join(dir, "run/weft.sock");
     assert.match(
       (await weft(...up)).stderr,
-      new RegExp(`^weft: a daemon runs already at ${socket}, as process \\d+\n$`),
+      new RegExp(`^weft: a daemon is already running at ${socket} \\(PID \\d+\\)\n$`),
     );
     const other = await weft(
       "up",
@@ -97,7 +97,7 @@ test("rejects a second daemon with the same socket or data directory", () =>
       host.path,
     );
     assert.equal(other.status, 1);
-    assert.match(other.stderr, /^weft: another controller \(pid \d+\)/);
+    assert.match(other.stderr, /^weft: root directory \S+ is in use by another controller \(pid \d+\)/);
   }));
 
 test("backs up, restores and checks the store", () =>
@@ -109,7 +109,10 @@ test("backs up, restores and checks the store", () =>
     assert.deepEqual(await weft("store", "backup", "--plaintext", backup), silentOk);
     await weft("network", "rm", "web");
     const busy = await weft("store", "restore", ...dirs, backup);
-    assert.deepEqual([busy.status, busy.stderr.split("(")[0]], [1, "weft: another controller "]);
+    assert.deepEqual(
+      [busy.status, busy.stderr.split("(")[0]],
+      [1, `weft: root directory ${path.join(dir, "root")} is in use by another controller `],
+    );
     await weft("down", ...dirs);
     assert.deepEqual(await weft("store", "restore", ...dirs, backup), silentOk);
     assert.match(

@@ -33,21 +33,24 @@ test("every Docker command and option is either supported or has a hint", () => 
 });
 
 for (const [line, message] of [
-  ["push nginx", /^weft: unknown command 'push': weft only runs images: .*or Buildah\n$/],
+  ["push nginx", /^weft: unknown command 'push': weft only runs images\. .*or Buildah\n$/],
   ["container pause web", /^weft: unknown command 'pause': use weft kill/],
-  ["container ls --latest", /^weft: unknown option '--latest': weft ps -a/],
+  ["container ls --latest", /^weft: unknown option '--latest': use weft ps -a/],
   ["container create --volumes-from db nginx", /^weft: unknown option '--volumes-from': .*-v/],
   ["compose up", /^weft: unknown command 'compose': use weft stack deploy/],
-  ["swarm unlock", /^weft: unknown command 'unlock': weft does not lock/],
-  ["swarm init --autolock=true", /^weft: unknown option '--autolock': weft does not lock/],
+  ["swarm unlock", /^weft: unknown command 'unlock': locking managers is not supported/],
+  ["swarm init --autolock=true", /^weft: unknown option '--autolock': locking managers is not supported/],
   ["swarm ca --rotate --ca-cert x", /^weft: unknown option '--ca-cert': /],
-  ["service create --name a --image nginx", /^weft: unknown option '--image': the image is the first word/],
+  [
+    "service create --name a --image nginx",
+    /^weft: unknown option '--image': pass the image as the first argument/,
+  ],
   [
     "service update web --generic-resource-add gpu=1",
-    /^weft: unknown option '--generic-resource-add': weft reserves only/,
+    /^weft: unknown option '--generic-resource-add': only memory and CPUs can be reserved/,
   ],
   ["service update --rollback --env-add A=1 web", /--rollback cannot be combined/],
-  ["service update -d web", /nothing to change/],
+  ["service update -d web", /no changes specified/],
   ["stack rm -d shop", /always waits/],
 ] as const)
   test(`weft ${line} fails with a hint and sends no request`, async () => {

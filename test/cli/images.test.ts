@@ -71,14 +71,14 @@ test("reports a failed or interrupted pull, suggesting --rootfs only if the name
     },
   });
   const notFound = failing({ Step: "failed", Bytes: 0, Error: "no such image" });
-  assert.match((await run("pull a", failing())).stderr, /has not said how the pull of a has ended/);
+  assert.match((await run("pull a", failing())).stderr, /did not report the result of pulling a/);
   assert.equal((await run("run -d not-a-program", notFound)).stderr, "weft: no such image\n");
   const { status, stderr, calls } = await run("run -d -e A=b sh -c a;b", notFound);
   assert.deepEqual(
     [status, stderr, calls.length],
     [
       125,
-      "weft: no such image; to run this host's sh instead: weft run -d -e A=b --rootfs / sh -c 'a;b'\n",
+      "weft: no such image. To run the host's sh binary instead: weft run -d -e A=b --rootfs / sh -c 'a;b'\n",
       1,
     ],
   );
@@ -135,11 +135,11 @@ test("login stores only valid credentials, with mode 0600, and sends them only t
 });
 
 for (const [line, message] of [
-  ["run -v a/b:/data nginx", /for a path, write .\/a\/b/],
-  ["service create --name a --secret source=a,mode=4755 nginx", /like source=NAME/],
-  ["login --password-stdin", /needs --username/],
+  ["run -v a/b:/data nginx", /For a host path, use .\/a\/b/],
+  ["service create --name a --secret source=a,mode=4755 nginx", /such as source=NAME/],
+  ["login --password-stdin", /requires --username/],
   ["login -u a -p b --password-stdin", /cannot be combined/],
-  ["login -u a --password-stdin", /needs a user name and a password/],
+  ["login -u a --password-stdin", /username and password are required/],
   ["login -u a", /cannot prompt without a terminal/],
 ] as const)
   test(`rejects weft ${line}`, async () => {
@@ -172,7 +172,7 @@ test("stack deploy shares credentials only with --with-registry-auth", async (t)
       WithRegistryAuth,
       Resolve,
     });
-  assert.match((await deployed("--with-registry-auth ", anonymous)).stderr, /no login at example.org/);
+  assert.match((await deployed("--with-registry-auth ", anonymous)).stderr, /no credentials for example.org/);
 });
 
 test("rewrites the Docker socket mount only with --discovery-socket, leaving other mounts alone", async () => {
@@ -202,7 +202,7 @@ test("service update suggests --force when the image name is unchanged", async (
     ["--image other", false],
   ] as const)
     assert.equal(
-      /add --force/.test((await run(`service update -d ${options} web`, { service })).stderr),
+      /use --force/.test((await run(`service update -d ${options} web`, { service })).stderr),
       showsHint,
       options,
     );

@@ -56,7 +56,8 @@ for (const [code, expected] of [
 }
 
 test("suggests weft up when the daemon isn't running", async () => {
-  const message = "weft: cannot reach the daemon at /not/there: is it running? start it with `weft up`\n";
+  const message =
+    "weft: cannot reach the daemon at /not/there. If it is not running, start it with `weft up`\n";
   assert.deepEqual(await weftAt("/not/there", ["network", "ls"]), { status: 1, stdout: "", stderr: message });
   assert.deepEqual(await weftAt("/not/there", ["run", "-d", "--rootfs", "/", "true"]), {
     status: 125,
@@ -73,7 +74,7 @@ test("prefers --host, then WEFT_HOST, then legacy WEFT_SOCKET, each as a path or
       [[], { WEFT_HOST: "", WEFT_SOCKET: host }],
     ] as const) {
       const { stderr } = await weftAt("/not/there", [...argv, "network", "ls"], { env });
-      assert.match(stderr, /daemon at \/elsewhere:/);
+      assert.match(stderr, /daemon at \/elsewhere\. /);
     }
   }
 });
@@ -84,7 +85,7 @@ test("rejects a tcp:// daemon URL", async () => {
   assert.equal(status, 2);
   assert.equal(
     stderr,
-    "weft: cannot connect to tcp://10.0.0.1:2375: weft's daemon has only a Unix socket, such as unix:///run/weft/weft.sock; for another host, use ssh://USER@HOST\n",
+    "weft: cannot connect to tcp://10.0.0.1:2375: the daemon only listens on a Unix socket, such as unix:///run/weft/weft.sock. For a remote host, use ssh://USER@HOST\n",
   );
   assert.equal((await weftAt("/not/there", ["__complete", "--", "network", "rm", ""], { env })).status, 0);
 });
@@ -113,7 +114,10 @@ test("inspect prints the objects it finds and an error for each missing one", as
 
 test("lists the valid fields when --format uses an unknown one", async () => {
   const { status, stderr } = await weft(["network", "inspect", "--format", "{{.IPAM.Foo}}", "web"]);
-  assert.equal(stderr, "weft: --format: no field .IPAM.Foo: the fields are Driver, Options, Config\n");
+  assert.equal(
+    stderr,
+    "weft: --format: unknown field .IPAM.Foo (available fields: Driver, Options, Config)\n",
+  );
   assert.equal(status, 2);
 });
 
@@ -277,12 +281,12 @@ test("foreground run and attach check for root before sending any request", asyn
   const run = await weft(["run", "--rootfs", "/", "true"], { isRoot: false });
   assert.deepEqual(
     [run.status, run.stderr, run.calls],
-    [125, "weft: weft run needs root to connect to the command: use sudo, or add --detach\n", []],
+    [125, "weft: weft run requires root to attach to the container. Use sudo or add --detach\n", []],
   );
   const attach = await weft(["attach", "--no-stdin", "db"], { isRoot: false });
   assert.deepEqual(
     [attach.status, attach.stderr, attach.calls],
-    [1, "weft: weft attach needs root: to see the output without root, use weft logs -f\n", []],
+    [1, "weft: weft attach requires root. To view output without root, use weft logs -f\n", []],
   );
   const detached = await weft(["run", "-d", "--rootfs", "/", "true"], { isRoot: false });
   assert.equal(detached.status, 0);
@@ -306,7 +310,10 @@ test("down doesn't kill a local process when the daemon's PID is from another co
     for (const purge of [[], ["--purge", "--force"]]) {
       const { status, stderr } = await weft(["down", ...purge], { service: { info: () => info } });
       assert.equal(status, 1);
-      assert.match(stderr, /^weft: the daemon at .* runs in another container: run weft down there\n$/);
+      assert.match(
+        stderr,
+        /^weft: the daemon at .* is running in another container\. Run weft down in that container\n$/,
+      );
     }
     assert.equal(sleeping.exitCode ?? sleeping.signalCode, null);
   } finally {

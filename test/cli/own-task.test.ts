@@ -26,7 +26,7 @@ const service = {
 for (const [name, used, message] of [
   ["web.1", `web.1.${id}`, /^$/],
   ["web.10", `web.10.${id}`, /^$/],
-  ["db", `db.2.${id}`, /db is a service: weft uses only its task db\.2\./],
+  ["db", `db.2.${id}`, /db is a service\. Using only its local task db\.2\./],
   ["agent", `agent.${id}`, /agent is a service/],
   ["cache", "cache", /^$/],
   ["web", "web", /no such sandbox: web\n/],

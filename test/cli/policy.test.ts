@@ -35,12 +35,12 @@ test("policy apply warns about unreachable nodes, and --dry-run lists connection
   assert.equal(real.stdout, "policy db updated\n");
   assert.equal(
     real.stderr,
-    "weft: warning: stdin:3: policy db: select: nobody\nweft: warning: west may still enforce the former policies: it is down\n",
+    "weft: warning: stdin:3: policy db: select: nobody\nweft: warning: west may still be enforcing the previous policies: it is down\n",
   );
   const dry = await weft([...apply, "--dry-run"], options);
   assert.match(
     dry.stdout,
-    /^policy db would be updated\n\nThese open connections would be cut:\n.*\n.* api\.1 +db +5432\/tcp/,
+    /^policy db would be updated\n\nThese open connections would be dropped:\n.*\n.* api\.1 +db +5432\/tcp/,
   );
   assert.match(JSON.stringify(dry.calls), /"DryRun":true/);
 });
@@ -70,7 +70,7 @@ test("flows warns about missing records and sanitizes control characters in name
   ];
   const { stdout, stderr } = await weft(["flows"], { service: { flows: () => toAsync(reports) } });
   assert.ok(!stdout.includes("\u001b") && stdout.split("\n").length === 3);
-  assert.match(stderr, /east has left out 9 .* of web.*\n.*flows of west are missing: it is down/);
+  assert.match(stderr, /east omitted 9 .* from web.*\n.*flows from west are unavailable: it is down/);
 });
 
 test("suggested policies allow the observed flows and deny everything else", () => {
@@ -106,8 +106,8 @@ test("suggested policies allow the observed flows and deny everything else", () 
     [
       [],
       [
-        "the policies do not allow what is denied now: weft flows --denied lists it",
-        "the policies do not allow icmp from api to db: only a rule without ports would",
+        "the suggested policies exclude traffic that is currently denied. See weft flows --denied",
+        "the suggested policies exclude icmp from api to db. To allow it, add a rule without ports",
       ],
     ],
   );

@@ -402,7 +402,7 @@ for (const [line, ...expected] of table) {
 test("cluster ca rotate reports that rotation continues in the background", async () => {
   const { status, stderr, calls } = await weft(["cluster", "ca", "rotate"]);
   assert.deepEqual([status, calls], [0, [["inspect"], ["rotateCa"]]]);
-  assert.match(stderr, /goes on in the background/);
+  assert.match(stderr, /continues in the background/);
 });
 
 function withoutUndefined(calls: readonly Call[]): unknown {

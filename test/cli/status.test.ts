@@ -39,7 +39,7 @@ test("status exits 0 on warnings and truncates a long list of them", async () =>
     Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "fix it")),
   );
   assert.equal(status, 0);
-  assert.match(stdout, /east: w11: found\n +fix it\nand 3 more: see weft doctor\n/);
+  assert.match(stdout, /east: w11: found\n +fix it\nand 3 more \(see weft doctor\)\n/);
 });
 
 for (const [code, Scope] of [
@@ -55,7 +55,7 @@ for (const [code, Scope] of [
     };
     const { status, stdout } = await weft(["status"], { service });
     assert.match(stdout, /^PROBLEM {2}vxlan: found\n\nENGINE +VERSION\ndocker +28/);
-    assert.deepEqual([status, stdout.includes("one node's view")], [1, Scope === "node"]);
+    assert.deepEqual([status, stdout.includes("Showing this node only")], [1, Scope === "node"]);
   });
 
 test("attributes a cluster finding to a worker if no manager also reports it", async () => {

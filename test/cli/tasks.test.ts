@@ -39,7 +39,7 @@ test("filters by column on the client for lists that the daemon doesn't filter",
     "docker\n",
     "",
   ]);
-  assert.match(await names("size=1"), /invalid filter "size": it should be one of name, version/);
+  assert.match(await names("size=1"), /invalid filter "size": must be one of name, version/);
 });
 
 const at = (seconds: number) =>
@@ -100,9 +100,13 @@ for (const [line, service, printed] of [
   [
     "web",
     { ...noContainer, service: fails("NOT_IN_CLUSTER") },
-    /no such sandbox, network, image or volume: web\n$/,
+    /no such container, network, image or volume: web\n$/,
   ],
-  ["web", { ...noContainer, service: fails("NOT_A_MANAGER") }, /only managers know services, .*use node1\n$/],
+  [
+    "web",
+    { ...noContainer, service: fails("NOT_A_MANAGER") },
+    /Looking up services, nodes and tasks requires a manager, .*use node1\n$/,
+  ],
 ] as const)
   test(`weft inspect ${line} prints ${printed}`, async () => {
     const { stdout, stderr } = await weft(["inspect", ...line.split(" ")], { service });
@@ -116,6 +120,6 @@ for (const [code, isPrinted] of [
   test(`cluster join ${isPrinted ? "warns" : "does not warn"} if the follow-up inspect fails with ${code}`, async () => {
     const service = { inspect: () => Promise.reject(new WeftError(code, "the reason")) };
     const { stdout, stderr } = await weft(["cluster", "join", "--token", "t", "192.0.2.1"], { service });
-    assert.match(stdout, /is now node/);
+    assert.match(stdout, /joined the cluster as node/);
     assert.equal(stderr.includes("warning: the reason"), isPrinted);
   });

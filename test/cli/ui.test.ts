@@ -44,8 +44,8 @@ test("serves the page and its assets without putting the token on the browser's 
 
 for (const [env, warning] of [
   [{}, /no display.*ssh -L (\d+):127.0.0.1:\1/],
-  [{ BROWSER: "missing" }, /missing does not start/],
-  [{ BROWSER: "/bin/false" }, /status 1/],
+  [{ BROWSER: "missing" }, /missing failed to start/],
+  [{ BROWSER: "/bin/false" }, /exited with code 1/],
 ] as const)
   test(`ui warns with ${warning} when it can't open a browser`, () =>
     withUi([], env, ({ errors }) => until("the warning is printed", () => warning.test(errors()), errors)));
@@ -53,7 +53,7 @@ for (const [env, warning] of [
 test("ui honors --listen and --no-open, and reports a port conflict", () =>
   withUi(["--no-open", "--listen", "127.0.0.2:0"], {}, async ({ url, errors }) => {
     const { stderr } = await weft(["ui", "--listen", new URL(url).host]);
-    assert.match(stderr, /cannot listen on port \d+ of 127.0.0.2: another program uses it/);
+    assert.match(stderr, /cannot listen on 127.0.0.2 port \d+: address already in use/);
     assert.equal(errors(), "");
   }));
 
@@ -86,7 +86,7 @@ test("graph prints the topology, warns about missing data, and prints no graph o
     service: { ...service, pingNodes: fail },
   });
   assert.match(partial.stdout, /^flowchart LR\n {2}subgraph g0 \["node1"\]/);
-  assert.equal(partial.stderr, "weft: warning: cannot read the probes: not now\n");
+  assert.equal(partial.stderr, "weft: warning: cannot load probes: not now\n");
   const failed = await weft(["graph", "--for", "0s"], { service: { ...service, nodes: fail } });
   assert.deepEqual([failed.status, failed.stdout, failed.stderr], [1, "", "weft: not now\n"]);
 });

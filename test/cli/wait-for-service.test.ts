@@ -20,9 +20,9 @@ const cases: readonly (readonly [string, readonly Partial<Service>[], string])[]
   ["needs no update", [{}], ""],
   ["completes", [{ ...update("updating", 5), Settled: false }, update("completed", 5)], ""],
   ["follows a failed update", [update("paused", 4, 4)], ""],
-  ["changes nothing after a rollback", [update("rolled-back", 5, 4)], ""],
+  ["is a no-op after a rollback", [update("rolled-back", 5, 4)], ""],
   ["is not visible yet", [{ Version: 4, ...broken }, {}], ""],
-  ["completes after a later scaling", [{ Version: 6, ...update("completed", 5) }], ""],
+  ["completes after a later scale operation", [{ Version: 6, ...update("completed", 5) }], ""],
   [
     "pauses",
     [update("paused", 5, 5)],

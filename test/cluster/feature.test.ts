@@ -73,7 +73,7 @@ test("replicates a table only to its audience, triggers jobs on change, and repo
   const { store } = manager.node.manager;
   await assert.rejects(
     store.transact((transaction) => perNode.put(transaction, one.node.records.joined.node, 1)),
-    /a node's id and a slash/,
+    /a node ID and a slash/,
   );
   const key = `${one.node.records.joined.node}/x`;
   await store.transact((transaction) => {
@@ -88,7 +88,7 @@ test("replicates a table only to its audience, triggers jobs on change, and repo
 });
 
 test("rejects duplicate table names", () => {
-  assert.throws(() => tablesWith([noteFeature, noteFeature]), /two tables have the folder notes\//);
+  assert.throws(() => tablesWith([noteFeature, noteFeature]), /duplicate table prefix notes\//);
 });
 
 test("the example in CONTRIBUTING.md matches example-feature.ts", () => {

@@ -53,7 +53,7 @@ suite("container lifecycle", () => {
       const digits = Id.slice(0, 3);
       await assert.rejects(manager.removeContainer(digits, { force: true }), {
         code: "CONTAINER_NOT_FOUND",
-        message: `container ${digits} not found: to remove container web by its id, give at least 4 digits`,
+        message: `container ${digits} not found. To remove container web by ID, use at least 4 characters of the ID`,
       });
       await manager.removeContainer(Id.slice(0, 4), { force: false });
       await manager.createContainer(withCommand("db"), { start: false });
@@ -388,7 +388,7 @@ suite("container network attachments", () => {
     await world.controller.network(id).delete();
     await assert.rejects(manager.startContainer("one"), {
       code: "NETWORK_NOT_FOUND",
-      message: "network gone not found: create it again, or run `weft network disconnect gone one`",
+      message: "network gone not found. Recreate it, or run `weft network disconnect gone one`",
     });
     await manager.connect("one", { Network: "back" });
     assert.equal(await manager.disconnect("one", "gone"), "gone");
@@ -427,7 +427,7 @@ suite("container network attachments", () => {
     await assert.rejects(fixture.manager.removeContainer("web", { force: false }), {
       code: "CONTAINER_RUNNING",
       message:
-        "cannot remove sandbox web: sandbox third uses its network: stop that sandbox first, or use force",
+        "cannot remove container web: container third shares its network namespace. Stop that container first, or use --force",
     });
     await fixture.manager.startContainer("web");
     assert.equal(fixture.manager.openSandboxes.get(id)?.id, before);
@@ -524,7 +524,7 @@ suite("a client that attaches before the container starts", () => {
     const ended = fixture.manager.wait("job", forever);
     fixture.commands.only().finish(1);
     await ended;
-    const rejected = { code: "CONTAINER_NOT_RUNNING", message: "sandbox job is not running" };
+    const rejected = { code: "CONTAINER_NOT_RUNNING", message: "container job is not running" };
     await assert.rejects(fixture.manager.attach("job"), rejected);
     assert.deepEqual(fixture.sandboxNames(), [], "attach must not reallocate an address");
 
@@ -533,7 +533,7 @@ suite("a client that attaches before the container starts", () => {
     });
     fixture.commands.only().finish(1);
     await until(() => statusOf(fixture.record("web")) === "restarting");
-    const restarting = "sandbox web is restarting, wait until it is running";
+    const restarting = "container web is restarting, wait until it is running";
     await assert.rejects(fixture.manager.attach("web"), {
       code: "CONTAINER_NOT_RUNNING",
       message: restarting,
@@ -651,7 +651,7 @@ containerTest("host network mode rejects connect and disconnect", async ({ manag
   );
   assert.equal(
     await rejectionOf(manager.disconnect("web", "bridge")),
-    "sandbox web is not connected to network bridge",
+    "container web is not connected to network bridge",
   );
   assert.deepEqual(registry.find("web"), before);
 });
@@ -669,7 +669,7 @@ containerTest(
     );
     assert.equal(
       await rejectionOf(manager.disconnect("web", "host")),
-      "sandbox web is not connected to network host",
+      "container web is not connected to network host",
     );
     assert.equal(
       await rejectionOf(manager.connect("web", { Network: "none" })),
@@ -681,7 +681,7 @@ containerTest(
     );
     assert.equal(
       await rejectionOf(manager.disconnect("beside", "bridge")),
-      "sandbox beside is not connected to network bridge",
+      "container beside is not connected to network bridge",
     );
     assert.deepEqual([registry.find("web"), registry.find("beside")], before);
   },

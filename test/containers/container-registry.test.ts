@@ -18,5 +18,8 @@ containerTest("rejects a corrupt container record", async (fixture) => {
   const own = fixture.world.controller.own("damaged");
   const corrupt = { ...record, config: { ...record.config, Ports: 80 } };
   await own.transact((transaction) => transaction.put(record.id, corrupt));
-  assert.throws(() => new ContainerRegistry(own), { code: "STORE", message: /its field config is invalid/ });
+  assert.throws(() => new ContainerRegistry(own), {
+    code: "STORE",
+    message: /because field config is invalid/,
+  });
 });

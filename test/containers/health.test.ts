@@ -51,7 +51,7 @@ test("waits for a timed-out health check to be cleaned up before running the nex
     resolveCheck({ Args: ["check"], Retries: 2 }) ?? assert.fail(),
     clock,
   );
-  assert.match(await health.untilUnhealthy(signal), /took more than 30 s/);
+  assert.match(await health.untilUnhealthy(signal), /timed out after 30s/);
   assert.deepEqual(events, ["start", "cleaned up", "start", "cleaned up"]);
 });
 

@@ -62,10 +62,13 @@ test("fills in unset request fields from the image config", () => {
 test("requires a command if the image has none, and warns about an architecture mismatch", () => {
   assert.throws(
     () => withImage(ContainerCreate.parse({ Command: { Image: "bare" } }), imageWith({})),
-    /image bare has no command/,
+    /image bare has no default command/,
   );
   assert.deepEqual(imageWarnings(image), []);
-  assert.match(imageWarnings({ ...image, architecture: "s390x" }).join(), /is for s390x, but this host is/);
+  assert.match(
+    imageWarnings({ ...image, architecture: "s390x" }).join(),
+    /architecture \(s390x\) does not match the host/,
+  );
 });
 
 test("rejects invalid mounts and devices", () => {
@@ -81,8 +84,8 @@ test("rejects invalid mounts and devices", () => {
       /duplicate mount point: \/a$/,
     ],
     [{ Mounts: [{ Type: "volume", Source: "../a", Target: "/a" }] }, /invalid volume name/],
-    [{ Mounts: [{ Type: "volume", Target: "a" }] }, /should be absolute/],
-    [{ Mounts: [{ Type: "volume", Target: "/a", Volume: {} }] }, /names no volume/],
+    [{ Mounts: [{ Type: "volume", Target: "a" }] }, /must be absolute/],
+    [{ Mounts: [{ Type: "volume", Target: "/a", Volume: {} }] }, /volume options require a named volume/],
     [
       { Mounts: [{ Type: "volume", Source: "a", Target: "/a", Options: ["rslave"] }] },
       /invalid option "rslave"/,

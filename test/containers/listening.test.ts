@@ -37,9 +37,9 @@ for (const [ports, listeners, expected] of [
   ["80", ["tcp 10.0.0.2 80"], "; ready"],
   ["80", ["tcp 127.0.0.1 80", "tcp ::1 80"], "listens on 127.0.0.1:80 and [::1]:80 only"],
   ["80", ["tcp 0.0.0.0 3000", "udp 0.0.0.0 80"], "listens on 3000, not on 80"],
-  ["80", ["tcp 127.0.0.11 4444"], "listens on no port, so not on 80; silent"],
+  ["80", ["tcp 127.0.0.11 4444"], "is not listening on 80 or any other port; silent"],
   ["80 443", ["tcp 0.0.0.0 80"], "listens on 80, not on 443"],
-  ["443/udp 443", ["tcp 0.0.0.0 443"], "listens on no port, so not on 443 (UDP); ready"],
+  ["443/udp 443", ["tcp 0.0.0.0 443"], "is not listening on 443 or any other port (UDP); ready"],
   ["53/udp", ["udp 127.0.0.1 53"], "listens on 127.0.0.1:53 only (UDP)"],
   ["9/sctp", [], "; ready"],
 ] as const)
@@ -47,7 +47,7 @@ for (const [ports, listeners, expected] of [
     assert.equal(check(ports, listeners), expected));
 
 test("flags an IPv6-only listener on an IPv4-only network", () => {
-  assert.equal(check("80", ["tcp :: 80 !"], ["10.0.0.2/24"]), "listens on [::]:80 only, not for IPv4");
+  assert.equal(check("80", ["tcp :: 80 !"], ["10.0.0.2/24"]), "listens on [::]:80 only, not on IPv4");
 });
 
 test("skips the listener check for a container with no IP address", () => {

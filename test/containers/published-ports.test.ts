@@ -53,7 +53,7 @@ suite("published ports", () => {
   containerTest("warns when no attached network can publish ports", async (fixture) => {
     await createNetworks(fixture);
     const discarded = "Published ports are discarded when using";
-    const lan = "the macvlan network lan, where the sandbox's own address is open";
+    const lan = "the macvlan network lan, where the container is directly reachable at its own address";
     const causes: readonly (readonly [networks: string, cause: string])[] = [
       ["inside", "the internal network inside"],
       ["lan", lan],

@@ -68,11 +68,7 @@ test("logs each distinct failure and the recovery only once", async () => {
   delete state.reason;
   await job.attempt(work);
   await job.attempt(work);
-  assert.deepEqual(log, [
-    "keys: failed: trying again: a",
-    "keys: failed: trying again: b",
-    "keys: works again",
-  ]);
+  assert.deepEqual(log, ["keys: failed, retrying: a", "keys: failed, retrying: b", "keys: recovered"]);
 });
 
 test("lists a job as failing until it succeeds or its group is stopped", async () => {
@@ -104,7 +100,7 @@ test("suppresses a job's failure while the job it depends on is failing", () => 
   assert.deepEqual([names(), log.length], [["keys"], 1]);
   cause.succeed();
   job.fail(new Error("b"));
-  assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed: trying again: b"]);
+  assert.deepEqual([names(), log.at(-1)], [["heartbeats"], "heartbeats: failed, retrying: b"]);
 });
 
 test("wake() interrupts the sleep, and calls during a run coalesce into one rerun", async () => {

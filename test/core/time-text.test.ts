@@ -25,6 +25,6 @@ suite("API timestamps", () => {
 
   for (const text of ["", "yesterday", "12:00", "2026-13-45", "1x", "1h 30m", "h"]) {
     test(`rejects the time "${text}"`, () =>
-      assert.throws(() => parseTime("until", text, now), /invalid until .*it should be a time/));
+      assert.throws(() => parseTime("until", text, now), /invalid until .*expected a timestamp/));
   }
 });

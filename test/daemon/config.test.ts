@@ -44,12 +44,12 @@ suite("daemon configuration", () => {
     ["an array instead of an object", "[]", /^file: .*expected object/],
     ["an unknown key", '{"iptables": true}', /^file: unknown key "iptables"$/],
     ["an unknown nested key", '{"log-opts": {"tag": "x"}}', /^file: unknown key "tag" in log-opts$/],
-    ["an invalid address", '{"dns": ["8.8.8"]}', /^file: dns\.0: it should be an IPv4 or IPv6 address$/],
-    ["an invalid subnet", '{"fixed-cidr": "10.0.0.1"}', /^file: fixed-cidr: it should be a subnet/],
+    ["an invalid address", '{"dns": ["8.8.8"]}', /^file: dns\.0: must be an IPv4 or IPv6 address$/],
+    ["an invalid subnet", '{"fixed-cidr": "10.0.0.1"}', /^file: fixed-cidr: must be a subnet/],
     [
       "a bridge address without a prefix length",
       '{"bip": "172.30.0.1"}',
-      /^file: bip: it should be an address with its prefix/,
+      /^file: bip: must be an address in CIDR notation/,
     ],
     [
       "a pool without a size",
@@ -60,18 +60,14 @@ suite("daemon configuration", () => {
     [
       "an out-of-range port",
       '{"metrics-addr": "127.0.0.1:65536"}',
-      /metrics-addr: the port should be 65535 or less/,
+      /metrics-addr: port must be at most 65535/,
     ],
     [
-      "metrics on all addresses",
+      "a wildcard metrics address",
       '{"metrics-addr": "0.0.0.0:9323"}',
-      /metrics-addr: it should be 127\.0\.0\.1:PORT/,
+      /metrics-addr: must be 127\.0\.0\.1:PORT/,
     ],
-    [
-      "a size that is not a number",
-      '{"log-opts": {"max-size": "ten"}}',
-      /log-opts\.max-size: it should be bytes/,
-    ],
+    ["a non-numeric size", '{"log-opts": {"max-size": "ten"}}', /log-opts\.max-size: must be a size/],
   ];
   for (const [why, text, pattern] of invalid)
     test(`rejects ${why}`, () =>

@@ -16,6 +16,6 @@ test("reports a driver module that is missing or does not export a driver factor
   const message = "weft-drivers: /not/there.js: Cannot find module '/not/there.js'";
   assert.throws(() => loadDrivers(["/not/there.js"]), { code: "INVALID_CONFIG", message });
   assert.throws(() => loadDrivers([pathOf("../containers/networking/no-cluster.js")]), {
-    message: /its default export should be a function that returns a driver/,
+    message: /the default export must be a function that returns a driver/,
   });
 });

@@ -64,7 +64,7 @@ test("purge reports leftovers in plain text and exits with code 1", () =>
       const { status, stderr } = await purge(daemon);
       assert.match(
         stderr,
-        /^weft: warning: a driver could not clean up: .*custom.*\nweft: the purge is incomplete.*\n$/,
+        /^weft: warning: a driver could not clean up: .*custom.*\nweft: purge incomplete.*\n$/,
       );
       assert.equal(status, 1);
     },

@@ -26,10 +26,10 @@ labTest("reports the node pair, direction and port of blocked traffic", async ({
   const [one, , three] = nodes;
   assert.match(await one.ok("node", "ping"), /^FROM .*(\nnode\d +node\d +[\d.]+ ms +1500){6}$/);
   for (const [match, lost] of [
-    ["udp dport 4789", "4789/udp from node2 to node3 is lost"],
-    ["udp dport 4789 @th,312,8 6", "TCP inside the tunnel on 4789/udp between node2 and node3 is lost"],
-    ["udp dport 7946", "7946/udp from node2 to node3 is lost"],
-    ["tcp dport 7946", "7946/tcp from node2 to node3 is lost"],
+    ["udp dport 4789", "4789/udp from node2 to node3 is blocked"],
+    ["udp dport 4789 @th,312,8 6", "TCP inside the tunnel on 4789/udp between node2 and node3 is blocked"],
+    ["udp dport 7946", "7946/udp from node2 to node3 is blocked"],
+    ["tcp dport 7946", "7946/tcp from node2 to node3 is blocked"],
   ] as const) {
     await whileDropping(three, `ip saddr 198.18.0.2 ${match}`, async () => {
       const { status, stdout } = await one.weft("status");
@@ -48,9 +48,9 @@ labTest("reports the node pair, direction and port of blocked traffic", async ({
 labTest("detects a blocked manager port automatically", async ({ nodes: [one, , three] }) => {
   await whileDropping(one, `ip saddr ${three.ipv4} tcp dport 2377`, async () => {
     await until("the manager reports the blocked port", async () =>
-      (await one.client.node("node3")).Message.includes("2377/tcp from node3 to node1 is lost"),
+      (await one.client.node("node3")).Message.includes("2377/tcp from node3 to node1 is blocked"),
     );
-    assert.deepEqual(await problemsOn(three), ["2377/tcp from node3 to node1 is lost"]);
+    assert.deepEqual(await problemsOn(three), ["2377/tcp from node3 to node1 is blocked"]);
   });
   await until("node3 has recovered", async () => (await one.client.node("node3")).Message === "");
 });
@@ -66,7 +66,7 @@ labTest(
       assert.equal(status, 0);
       assert.match(
         stderr,
-        /^weft: warning: 4789\/udp from node3 to node2 is lost: containers on these nodes/m,
+        /^weft: warning: 4789\/udp from node3 to node2 is blocked: containers on these nodes/m,
       );
     });
     await one.ok("node", "ping");
@@ -118,8 +118,8 @@ labTest("a manager shows containers, stats and events from all nodes", async ({ 
     await one.ok("stats", "--all-nodes", "client"),
     /^NODE .*\nnode3 +client +[\d.]+% +[\d.]+\w+ .* [\d.]+kB \/ [\d.]+kB +1$/,
   );
-  assert.match(await two.fails("ps", "--all-nodes"), /this node is a worker: run this command on a manager/);
-  assert.match(await two.ok("status"), /This is one node's view/);
+  assert.match(await two.fails("ps", "--all-nodes"), /this node is a worker\. Run this command on a manager/);
+  assert.match(await two.ok("status"), /Showing this node only/);
   assert.match(await one.ok("doctor", "--all-nodes"), /^all +drift +ok/m);
   const events = await one.ok("events", "--since", since, "--until", "0s");
   for (const event of [
@@ -173,7 +173,7 @@ labTest("a capture is filtered by port and readable by tcpdump", async ({ lab, n
     /^.* IP 172\.17\.0\.1\.\d+ > 172\.17\.0\.2\.7777: UDP.*\n.* IP 172\.17\.0\.2\.7777 > /,
   );
   assert.doesNotMatch(printed, /ICMP/);
-  assert.match(await one.fails("capture", "nobody", "-w", `${lab.dir}/none`), /no such sandbox: nobody/);
+  assert.match(await one.fails("capture", "nobody", "-w", `${lab.dir}/none`), /no such container: nobody/);
   assert.equal(execFileSync("ls", [lab.dir], { encoding: "utf8" }).includes("none"), false);
 });
 
@@ -202,19 +202,19 @@ labTest(
     ]);
     assert.match(
       update.stderr,
-      /update rolled back: task web\.1\.\w+ failed: it listens on 127\.0\.0\.1:80 only/,
+      /update rolled back: task web\.1\.\w+ failed: container listens on 127\.0\.0\.1:80 only/,
     );
     assert.match(
       other.stderr,
-      /^weft: warning: a published port does not reach task other\.1\.\w+: it listens on 3000, not on 80\n$/,
+      /^weft: warning: cannot reach task other\.1\.\w+ on a published port: container listens on 3000, not on 80\n$/,
     );
     assert.deepEqual([update.status, other.status], [1, 0]);
-    assert.match(await one.ok("service", "ps", "other"), /it listens on 3000, not on 80/);
+    assert.match(await one.ok("service", "ps", "other"), /container listens on 3000, not on 80/);
     const { status, stdout } = await one.weft("doctor");
     assert.equal(status, 1);
     assert.match(
       stdout,
-      /^CHECK .*\nservice other +problem .*listens on 3000, not on 80\ncontainer plain +problem +it listens on 7777, not on 80\n/,
+      /^CHECK .*\nservice other +problem .*listens on 3000, not on 80\ncontainer plain +problem +the container listens on 7777, not on 80\n/,
     );
     await one.ok("service", "update", "-q", "--publish-rm", "8081:80", "--publish-add", "8081:3000", "other");
     await until(
@@ -242,7 +242,7 @@ labTest(
       assert.equal(status, 1);
       assert.match(
         stdout,
-        /node2 has sent the tunnel's packet with the probe to node3.*not seen.*\nRun the same trace on a manager/,
+        /node2 sent the tunnel packet carrying the probe to node3.*could not be traced.*\nRun the same trace on a manager/,
       );
 
       const tables = async () =>
@@ -266,7 +266,7 @@ labTest("an isolated leader reports the blocked etcd port, and events continue",
   const since = new Date().toISOString();
   await whileDropping(leader, "tcp dport 2378 drop; tcp sport 2378", async () => {
     await until("the old leader reports the blocked port", async () =>
-      (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is lost`),
+      (await problemsOn(leader)).includes(`2378/tcp from ${leader.name} to ${other.name} is blocked`),
     );
     await until("another manager reports the new leader", async () => {
       const { stdout } = await other.weft("events", "--since", since, "--until", "0s");

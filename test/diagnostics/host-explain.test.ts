@@ -53,14 +53,14 @@ test("cluster-wide doctor includes probe losses that are reported during the che
   losses.push({ from, to, channel: "tunnel", isDirected: true });
   assert.deepEqual(
     (await cluster.during(lists)).map(({ Items }) => Items.map(({ Found }) => Found).join("")),
-    ["4789/udp from host2 to host3 is lost", "", ""],
+    ["4789/udp from host2 to host3 is blocked", "", ""],
   );
 });
 
 test("reports a node's events as missing, both before and after the node is marked down", async () => {
   const { cluster, hosts, manager } = await threeHosts();
   await hosts[2].powerOff();
-  for (const reason of [/has not answered yet/, /^it is down$/]) {
+  for (const reason of [/has not responded yet/, /^node is down$/]) {
     const query = { since: "1h", until: "0s", filters: {}, signal: new AbortController().signal };
     const [event, ...others] = await cluster.during(collectAll(manager.events(query)));
     assert.deepEqual([event?.Action, event?.Actor.Name, others], ["events-missing", "host3", []]);
@@ -74,13 +74,22 @@ test("explains why a trace cannot start", async () => {
   const traceError = (explain: HostExplain, From: string, To = "db") =>
     cluster.during(explain.trace(TraceRequest.parse({ From, To })).then(() => "", String));
   for (const { controller } of hosts.slice(1)) await cluster.during(controller.createSandbox("twin", {}));
-  assert.match(await traceError(manager, "twin"), /name one, as in twin@host2 or twin@host3$/);
-  assert.match(await traceError(manager, "nobody"), /no container, service or node is called nobody/);
-  assert.match(await traceError(worker, "nobody"), /only a manager can start a trace on another node$/);
-  assert.match(await traceError(worker, "host3"), /cannot send a probe on host3: only a manager can ask it$/);
+  assert.match(await traceError(manager, "twin"), /Specify twin@host2 or twin@host3$/);
+  assert.match(await traceError(manager, "nobody"), /no container, service or node named nobody/);
+  assert.match(await traceError(worker, "nobody"), /Only a manager can start a trace on another node$/);
+  assert.match(
+    await traceError(worker, "host3"),
+    /cannot send a probe from host3: only managers can query other nodes$/,
+  );
   for (const all of ["0.0.0.0", "::"])
-    assert.match(await traceError(manager, "host1", all), /listens on all addresses: trace to one of them/);
+    assert.match(
+      await traceError(manager, "host1", all),
+      /cannot trace to wildcard address \S+\. Specify an IP address/,
+    );
   await hosts[2].powerOff();
-  assert.match(await traceError(manager, "nobody"), /has a container nobody, and host3 was not asked: it /);
-  assert.match(await traceError(manager, "host3"), /cannot send a probe on host3: it /);
+  assert.match(
+    await traceError(manager, "nobody"),
+    /container nobody not found on any reachable node\. Could not query host3: (node is|no response) /,
+  );
+  assert.match(await traceError(manager, "host3"), /cannot send a probe from host3: (node is|no response) /);
 });

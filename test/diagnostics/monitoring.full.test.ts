@@ -56,13 +56,13 @@ labTest(
       used.filter((name) => !metrics.includes(`# TYPE ${name} `)),
       [],
     );
-    const guide = readFileSync(pathOf("docs/guides/daemon.md"), "utf8");
+    const reference = readFileSync(pathOf("docs/reference/metrics.md"), "utf8");
     const names = Array.from(
       metrics.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm),
       ([, name]) => name,
     );
     assert.deepEqual(
-      names.filter((name) => !guide.includes(`\`${name}\``)),
+      names.filter((name) => !reference.includes(`\`${name}\``)),
       [],
     );
   },

@@ -26,3 +26,27 @@ test("the docs index links to every page", () => {
   const missing = docs.filter((page) => !linked.includes(page));
   assert.deepEqual(missing, []);
 });
+
+/** Returns the anchors that GitHub generates for a page's headings. */
+function anchorsOf(page: string): readonly string[] {
+  const headings = readFileSync(path.join(root, page), "utf8").matchAll(/^#+ (.+)$/gm);
+  return [...headings].map(([, text = ""]) =>
+    text
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
+}
+
+test("every link to a section points to an existing heading", () => {
+  const broken = [...readdirSync(root).filter(isPage), ...docs].flatMap((page) => {
+    const links = readFileSync(path.join(root, page), "utf8").matchAll(
+      /\]\((?!https?:)([^)#\s]*)#([^)\s]+)\)/g,
+    );
+    return [...links].flatMap(([link, file, anchor = ""]) => {
+      const target = file ? path.join(path.dirname(page), file) : page;
+      return anchorsOf(target).includes(anchor) ? [] : [`${page}: ${link}`];
+    });
+  });
+  assert.deepEqual(broken, []);
+});

@@ -57,9 +57,9 @@ async function runExamples(
   return lines;
 }
 
-test("the README examples produce the documented output", () =>
+test("the examples in docs/getting-started.md produce the documented output", () =>
   withHost(async (sessions, host) => {
-    const lines = await runExamples("README.md", sessions);
+    const lines = await runExamples("docs/getting-started.md", sessions);
     assert.ok(lines.some(({ where }) => where === "other"));
     assert.equal(leftovers(host), "");
   }));
@@ -114,7 +114,7 @@ for (const name of ["docs/reference/api.md", "docs/guides/daemon.md"]) {
     }));
 }
 
-test("docs/guides/daemon.md lists exactly the weft-specific metrics", () =>
+test("docs/reference/metrics.md lists exactly the metrics of a standalone daemon", () =>
   withHost(async (sessions) => {
     const shell = sessions[""];
     for (const command of ["weft up", "weft run -d --name web -p 8080:80 --rootfs / busybox httpd -f"])
@@ -122,7 +122,8 @@ test("docs/guides/daemon.md lists exactly the weft-specific metrics", () =>
     await shell?.type("weft exec web busybox nslookup nobody 127.0.0.11");
     const printed = (await shell?.type("weft metrics"))?.printed ?? "";
     const names = [...printed.matchAll(/^# TYPE (weft_(?!process_|nodejs_)\w+) /gm)].map(([, name]) => name);
-    const cells = [...documentOf("docs/guides/daemon.md").matchAll(/^\| (`weft_[^|]+) \|/gm)];
+    const [standalone = ""] = documentOf("docs/reference/metrics.md").split("## Cluster metrics");
+    const cells = [...standalone.matchAll(/^\| (`weft_[^|]+) \|/gm)];
     const fromDoc = cells.flatMap(([, cell = ""]) => [...cell.matchAll(/`(\w+)`/g)].map(([, name]) => name));
     assert.deepEqual(fromDoc.toSorted(), names.toSorted());
   }));

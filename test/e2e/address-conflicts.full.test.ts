@@ -93,7 +93,7 @@ test("rejects an address in use by an external machine, reports its MAC and leak
       await assert.rejects(sandbox.connect(network, asked), {
         code: "ADDRESS_CONFLICT",
         kind: "Conflict",
-        message: new RegExp(`^address ${address} is held by ${mac} on ${bridge}:`),
+        message: new RegExp(`^address ${address} is already in use by ${mac} on ${bridge}\\. `),
         details: { address, mac, link: bridge },
       });
       assert.deepEqual(network.endpoints(), []);

@@ -74,7 +74,8 @@ test("rejects a second sandbox in the same namespace, even via a symlink", async
     await assert.rejects(
       host.controller.createSandbox("second", { netnsPath: alias }),
       (error) =>
-        isWeftError(error, "SANDBOX_EXISTS") && /sandbox own already uses the namespace/.test(error.message),
+        isWeftError(error, "SANDBOX_EXISTS") &&
+        /network namespace .* is already in use by sandbox own /.test(error.message),
     );
     await host.controller.sandbox("own").delete();
     await host.controller.createSandbox("second", { netnsPath: alias });
@@ -101,7 +102,7 @@ test("allows only one of several sandboxes created concurrently in the same name
         assert.ok(isWeftError(rejection, "SANDBOX_EXISTS"), String(rejection));
         assert.match(
           rejection.message,
-          /sandbox a already uses the namespace at .*: a namespace can have only one sandbox$/,
+          /network namespace .* is already in use by sandbox a and cannot be shared$/,
         );
       }
       assert.deepEqual(
@@ -124,7 +125,7 @@ test("rejects a second sandbox in a namespace that weft created, even via a syml
         host.controller.createSandbox("second", { netnsPath }),
         (error) =>
           isWeftError(error, "SANDBOX_EXISTS") &&
-          /sandbox own already uses the namespace/.test(error.message),
+          /network namespace .* is already in use by sandbox own /.test(error.message),
       );
     }
     assert.deepEqual(await host.controller.drift(), []);

@@ -94,7 +94,10 @@ async function floodIsLimited(fixture: OverlayFixture): Promise<void> {
         `frames to ${to} are dropped`,
         async () => (await countDelivered(fixture, 3000, to)) < 3000,
       );
-    assert.match(floodFindings(facts, host.controller)[0]?.Found ?? "", /^\d+ frames of box did not reach/);
+    assert.match(
+      floodFindings(facts, host.controller)[0]?.Found ?? "",
+      /^\d+ frames from box were dropped before reaching/,
+    );
   } finally {
     facts.close();
   }

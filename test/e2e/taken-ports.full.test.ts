@@ -114,7 +114,7 @@ test("a service keeps its published port when another process binds it during a 
   withTask([], async (host, publish) => {
     assert.equal(await publish(), "");
     await assertKeepsPort(host, "service web", async () => {
-      assert.match(await publish(), /another program has taken 0\.0\.0\.0:80\/tcp/);
+      assert.match(await publish(), /another process is bound to 0\.0\.0\.0:80\/tcp/);
     });
     assert.equal(await publish(), "");
   }));

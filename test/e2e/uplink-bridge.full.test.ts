@@ -143,7 +143,10 @@ suite("bridge attached to a LAN", () => {
       ] as const) {
         await assert.rejects(create({}, gateways), (error: WeftError) => {
           assert.equal(error.code, "ADDRESS_CONFLICT");
-          assert.match(error.message, new RegExp(`^address ${held}, which this host would have as gateway`));
+          assert.match(
+            error.message,
+            new RegExp(`^gateway address ${held} for network \\S+ is already in use`),
+          );
           assert.ok(held === machineAddresses.ipv4 || error.message.includes(`by ${mac} on ${uplink}`));
           return true;
         });

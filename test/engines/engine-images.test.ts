@@ -45,7 +45,7 @@ test("resolves an image digest through Docker", async (t) => {
   const digest = `sha256:${"1".repeat(64)}`;
   const { api } = await engineWith(t, { "/distribution/box:1/json": { Descriptor: { digest } } });
   assert.equal(await digestViaDocker(api, "box:1", undefined, signal), digest);
-  await assert.rejects(digestViaDocker(api, "box:2", undefined, signal), /no such image/);
+  await assert.rejects(digestViaDocker(api, "box:2", undefined, signal), /image not found in the registry/);
 });
 
 test("distinguishes locally built from pulled images, and finds none if Docker is absent", async (t) => {
@@ -59,7 +59,7 @@ test("distinguishes locally built from pulled images, and finds none if Docker i
     { id: "i2", digests: ["pulled@sha256:1"] },
     undefined,
   ]);
-  await assert.rejects(images.save("i1", signal), /has just removed/);
+  await assert.rejects(images.save("i1", signal), /was removed from Docker/);
   for (const path of ["/not/there", "/dev/null"])
     assert.equal(await new DockerImages(() => path).find("built"), undefined);
 });

@@ -46,7 +46,7 @@ for (const [reason, before, after] of [
   ["was already present under another name", { "/images/json?all=1": [image] }, {}],
   ["the user has tagged", {}, { "/images/sha256:a1/json": { ...image, RepoTags: [name, "mine:1"] } }],
   ["a container uses", {}, { "/containers/json?all=1": [{ ImageID: "a1" }] }],
-  ["another image is built on", {}, { "/images/json?all=1": [{ Id: "b2", ParentId: image.Id }] }],
+  ["is the parent of another image", {}, { "/images/json?all=1": [{ Id: "b2", ParentId: image.Id }] }],
 ] as const)
   test(`keeps an image that ${reason}`, async (t) => {
     assert.deepEqual(await deletions(t, before, after), []);

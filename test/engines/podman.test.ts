@@ -34,7 +34,7 @@ for (const [version, plugin, file, usesCni] of [
       const { Changes, Warnings } = await add(fixture);
       assert.deepEqual(
         [Changes.map((line) => line.split(" ")[0]), Warnings],
-        [["linked", "wrote", "keeps"], []],
+        [["linked", "wrote", "enabled"], []],
       );
       const link = join(root, "usr/local/lib", plugin);
       assert.match(
@@ -67,7 +67,7 @@ engineTest(
     put(fixture, "etc/containers/networks/old.json", "{}");
     const { Changes, Warnings } = await add(fixture);
     assert.doesNotMatch(Changes.join(), /linked/);
-    assert.match(Warnings.join(), /does not know its networks old:/);
+    assert.match(Warnings.join(), /existing Podman networks \(old\) are unavailable/);
   },
 );
 
@@ -76,15 +76,15 @@ engineTest("doctor reports Podman version and config changes since setup", async
     (await fixture.engines.engines()).flatMap(engineFindings).map(({ Level, Found }) => `${Level}: ${Found}`);
   fixture.engine.version = "4.3.1";
   await add(fixture);
-  assert.deepEqual(await found(), ["ok: version 4.3.1, with which weft is tested"]);
+  assert.deepEqual(await found(), ["ok: version 4.3.1 (tested with weft)"]);
   fixture.engine.version = "6.1.1";
   assert.deepEqual(await found(), [
-    "warning: version 6.1.1, with which weft is not tested",
-    "problem: Podman was set up for another major version: run weft engine add podman again",
+    "warning: version 6.1.1 (not tested with weft)",
+    "problem: weft was set up for a different major version of Podman. Run weft engine add podman again",
   ]);
-  assert.deepEqual((await add(fixture)).Warnings, ["weft is not tested with version 6.1.1 of podman"]);
+  assert.deepEqual((await add(fixture)).Warnings, ["weft has not been tested with podman 6.1.1"]);
   rmSync(join(fixture.root, settings));
-  assert.match((await found()).join(), /problem: Podman lacks weft's plugin or settings/);
+  assert.match((await found()).join(), /problem: the weft plugin or its Podman settings are missing/);
 });
 
 engineTest("reads a container's labels and DNS servers from the Podman API", async (fixture) => {
@@ -118,7 +118,7 @@ engineTest("reads a container's labels and DNS servers from the Podman API", asy
     [["192.0.2.9"], ["192.0.2.7"]],
   );
   assert.ok(!engine.requests.includes("GET /containers/pod/json"));
-  await assert.rejects(engines.removeEngine("podman"), /stop web, db first/);
+  await assert.rejects(engines.removeEngine("podman"), /Stop web, db first/);
 });
 
 engineTest("leaves a container's labels unknown until a retry gets them from Podman", async (fixture) => {
@@ -161,8 +161,11 @@ engineTest("removing Podman keeps a plugin that weft did not install", async (fi
 engineTest("warns about task volumes when tasks move between weft and an engine", async (fixture) => {
   fixture.engine.version = "4.3.1";
   fixture.taskVolumes.push("data");
-  assert.match((await add(fixture)).Warnings.join(), /^podman runs .* files in weft's volume data:/);
+  assert.match(
+    (await add(fixture)).Warnings.join(),
+    /^new tasks on this node will run in podman .* data in weft volume data\./,
+  );
   assert.deepEqual((await add(fixture)).Warnings, []);
   const { Warnings } = await fixture.engines.removeEngine("podman");
-  assert.match(Warnings.join(), /^weft runs .* files in podman's volume data:/);
+  assert.match(Warnings.join(), /^new tasks on this node will run in weft .* data in podman volume data\./);
 });

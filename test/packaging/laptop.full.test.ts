@@ -38,42 +38,44 @@ test("creates a cluster on fresh hosts and deploys a stack from a laptop", (t) =
 async function failedChecksChangeNothing({ run, hosts: { a } }: Laptop): Promise<void> {
   const errorOf = async (command: string) => lastLine(await run(command, 1));
   a.run("! command -v node && ! command -v runc");
-  assert.equal(await run("weft ps", 1), "weft: a has no weft: install it with `weft node add root@a`\n");
+  assert.equal(
+    await run("weft ps", 1),
+    "weft: weft is not installed on a. Install it with `weft node add root@a`\n",
+  );
   assert.match(
     await run("weft -H ssh://nobody@a ps", 1),
-    /^weft: a refuses the login \(.*Permission denied.*\n$/,
+    /^weft: SSH authentication to a failed \(.*Permission denied.*\n$/,
   );
   assert.match(
     await run("weft -H ssh://a:23 ps", 1),
-    /^weft: cannot reach a by ssh: .*Connection refused\n$/,
+    /^weft: cannot reach a over SSH: .*Connection refused\n$/,
   );
 
   await run('mv known_hosts right_hosts && echo "192.0.2.1 $(cat key.pub)" > known_hosts');
   assert.match(
     await run(addFirst, 1),
-    /^weft: the host key of a differs from the one in \S+known_hosts:1, .*\n$/,
+    /^weft: the host key for a does not match the one in \S+known_hosts:1\. .*\n$/,
   );
   await run(": > known_hosts");
-  assert.match(await run(addFirst, 1), /^weft: ssh does not know the host key of a: run `ssh root@a` .*\n$/);
+  assert.match(await run(addFirst, 1), /^weft: unknown SSH host key for a\. Run `ssh root@a` .*\n$/);
   await run("test ! -s known_hosts && mv right_hosts known_hosts");
 
   assert.match(
     await errorOf("weft node add guest@a --init"),
-    /^weft: guest@a is not root, and cannot use sudo/,
+    /^weft: guest@a is not root and cannot use sudo/,
   );
   assert.match(
     await errorOf("weft node add root@a --init"),
-    /cannot copy itself to a: add --package weft_VERSION_/,
+    /cannot copy weft to a because the local copy was not installed from a package\. Use --package weft_VERSION_/,
   );
   a.run("mount -o remount,size=200m /var/lib");
-  assert.match(await errorOf(addFirst), /^weft: the disk of a is too full: \/usr has \S+ free, and/);
+  assert.match(await errorOf(addFirst), /^weft: not enough disk space on a: \/usr has \S+ free, but/);
   a.run("mount -o remount,size=2g /var/lib");
   assert.equal(a.run(listFiles), "");
 }
 
 async function resumesInterruptedInstall({ run, start, hosts: { a } }: Laptop): Promise<void> {
-  const broke =
-    /^weft: the ssh connection to root@a broke.*: run the command again, and it finishes the work$/;
+  const broke = /^weft: lost the SSH connection to root@a.*\. Run the command again to resume$/;
   const copying = start(addFirst);
   await until(
     "the upload is in progress",
@@ -118,12 +120,12 @@ async function joinsHosts({ run, hosts: { b, c } }: Laptop): Promise<void> {
   );
   assert.match(
     await run("weft -H ssh://admin@b ps", 1),
-    /^weft: admin@b may not use the socket .*\?sudo'\n$/,
+    /^weft: admin@b does not have permission to access the daemon socket\. .*\?sudo'\n$/,
   );
   assert.equal(await run("weft -H 'ssh://admin@b?sudo' ps -q"), "");
   assert.match(
     lastLine(await run("weft node add admin@b --init", 1)),
-    /^weft: b is a worker of a cluster already/,
+    /^weft: b is already a worker in a cluster/,
   );
 
   await run(
@@ -158,10 +160,10 @@ async function neverDowngrades({ run, hosts: { b } }: Laptop): Promise<void> {
   const add = `weft node add root@b --package weft-${version}-linux-*.tar.xz`;
   await run(`mv weft.tar.xz weft-${version}-linux-$(dpkg --print-architecture).tar.xz`);
   fakeVersion(version, "99.0.0");
-  assert.match(await run(add), /^b: keeping its weft 99\.0\.0$/m);
+  assert.match(await run(add), /^b: weft 99\.0\.0 is already installed$/m);
   assert.equal(daemon(), before);
   fakeVersion("99.0.0", "0.0.1");
-  assert.match(await run(add), /^b: installing weft \S+ in place of 0\.0\.1/m);
+  assert.match(await run(add), /^b: installing weft \S+ \(replacing 0\.0\.1\)/m);
   assert.notEqual(daemon(), before);
   assert.equal(
     b.run(`weft --version; ${listFiles}`),
@@ -192,10 +194,13 @@ async function uploadsLocalFiles({ run, dir }: Laptop): Promise<void> {
   await run(
     "echo secret > passphrase && weft cluster backup --passphrase-file passphrase cluster.backup && test -s cluster.backup",
   );
-  assert.match(await run("weft run -d -v ./site:/site box", 125), /^weft: .*\.\/site is on this machine/);
+  assert.match(
+    await run("weft run -d -v ./site:/site box", 125),
+    /^weft: .*cannot use local path \.\/site with a remote daemon/,
+  );
   assert.match(
     await run("weft down", 1),
-    /: run `ssh root@a weft down`; for this machine, use weft --context default\n$/,
+    /\. Run `ssh root@a weft down`, or use weft --context default to target this machine\n$/,
   );
 }
 
@@ -241,7 +246,7 @@ async function forwardsStreamsAndSignals({ run, start, hosts: { a } }: Laptop): 
   a.run(breakConnections);
   for (const command of [forward, ui]) {
     assert.equal(await command.status, 1);
-    assert.match(lastLine(command.printed()), /^weft: the ssh connection to root@a broke/);
+    assert.match(lastLine(command.printed()), /^weft: lost the SSH connection to root@a/);
   }
   await page.status;
 }

@@ -16,16 +16,16 @@ test("validates a policy change only against the networks it affects", () => {
   const open = { ...db, name: "open", ingress: [{}] };
   const warnings = (more: Partial<PolicySurvey>) =>
     checkChange([db, open], { put: [moved], remove: [] }, { ...survey, ...more }).Warnings;
-  const move = "policy db: network: the policy with this name no longer holds on network app";
+  const move = "policy db: network: this policy no longer applies to network app";
   assert.deepEqual(warnings({}), [
     move,
-    "policy db: select: no container on network other matches { container: db } now",
+    "policy db: select: no container on network other currently matches { container: db }",
   ]);
   assert.deepEqual(warnings({ unreachable: [{ Node: "west", Reason: "it is down" }] }), [move]);
   assert.deepEqual(checkChange([db], { put: [moved], remove: [] }, survey).Changes, [
     { Name: "db", Action: "updated" },
   ]);
-  assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /two policies have this name/);
+  assert.throws(() => checkChange([], { put: [db, db], remove: [] }, survey), /duplicate policy name/);
 });
 
 test("rejects a policy for an overlay with the lan option", () => {
@@ -34,7 +34,7 @@ test("rejects a policy for an overlay with the lan option", () => {
     checkPolicySupport(put, [{ name: "app", driver, options: { lan } }]);
   assert.throws(
     () => check("overlay", ""),
-    /policy db: network: a network with the option lan takes no policy/,
+    /policy db: network: policies are not supported on networks with the lan option/,
   );
   check("overlay", "false");
   check("plugin", "");

@@ -36,7 +36,7 @@ test("apply waits for all reachable nodes to enforce the policy and lists the un
       ["api", "db", "web", "outside"],
       [["all"], ["5432"], ["all"], ["all"]],
       [["all"], [], ["all"], null],
-      ["policy trial is only audited, so the matrix leaves it out"],
+      ["policy trial is in audit mode and is not included in the matrix"],
     ],
   );
   assert.deepEqual(
@@ -70,13 +70,13 @@ test("rejects a change that breaks a policy test, lists every failure and applie
   };
   await apply([closed, guard]);
   const open = { ...dbPolicy, ingress: [{}], tests: [webIsDenied] };
-  const failure = "tests.0: the test fails: web would reach db on port 5432";
+  const failure = "tests.0: test failed: web would be able to reach db on port 5432";
   await assert.rejects(apply([open]), {
     code: "POLICY_REJECTED",
     details: { problems: [`policy guard: ${failure}`, `policy db: ${failure}`] },
   });
   await assert.rejects(during(policies.removePolicies(["closed"])), { message: `policy guard: ${failure}` });
-  await assert.rejects(apply([dbPolicy, dbPolicy]), /policy db: name: two policies have this name/);
+  await assert.rejects(apply([dbPolicy, dbPolicy]), /policy db: name: duplicate policy name/);
   await assert.rejects(
     apply([dbPolicy, { ...closed, network: "none-such" }]),
     /policy closed: network: network none-such not found/,
@@ -96,22 +96,25 @@ test("rejects an unenforceable policy and warns about networks that remain open"
   assert.deepEqual(
     (await apply([{ ...dbPolicy, ingress: [{ from: [{ service: "nobody" }] }] }], { DryRun: true })).Warnings,
     [
-      "policy db: ingress.0.from.0: no container on network front matches { service: nobody } now",
-      "on host2, db is also on network side, where its ingress is open: give that network a policy too",
+      "policy db: ingress.0.from.0: no container on network front currently matches { service: nobody }",
+      "on host2, db is also on network side, where its ingress is unrestricted: apply a policy to that network too",
     ],
   );
   await during(worker.controller.createNetwork("null", "nothing"));
   await assert.rejects(
     apply([{ ...dbPolicy, network: "nothing" }], { on: 2 }),
-    /network: the frames of a network with the driver null pass no rules/,
+    /network: traffic on null networks bypasses the host firewall/,
   );
   worker.facts.sysctls.delete("net/bridge/bridge-nf-call-iptables");
   await assert.rejects(
     apply([dbPolicy]),
-    /policy db: network: on host2, the kernel has not loaded br_netfilter.*modprobe/,
+    /policy db: network: on host2, the br_netfilter kernel module, .* is not loaded.*modprobe/,
   );
   await during(sandboxes.db.delete());
-  assert.match((await apply([dbPolicy])).Warnings.join(), /no container can join network front there/);
+  assert.match(
+    (await apply([dbPolicy])).Warnings.join(),
+    /containers on that node cannot join network front/,
+  );
   await assert.rejects(
     during(
       worker.controller.createSandbox("late", {
@@ -129,7 +132,7 @@ test("local policies survive deleting their network and leaving the cluster", as
   await apply([dbPolicy]);
   await assert.rejects(
     apply([{ ...dbPolicy, network: "side" }], { on: 2 }),
-    /the cluster has a policy with this name/,
+    /the cluster already has a policy with this name/,
   );
   await apply([{ name: "own", network: "side", select: {}, ingress: [] }], { on: 2 });
   await during(side.delete());
@@ -152,14 +155,14 @@ test("policy names are unique across scopes, and a policy can move to the cluste
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
   const own = { ...dbPolicy, network: "side" };
-  await assert.rejects(apply([own, dbPolicy]), /two policies have this name/);
+  await assert.rejects(apply([own, dbPolicy]), /duplicate policy name/);
   await apply([own]);
-  await assert.rejects(apply([dbPolicy]), /this host has a policy with this name/);
+  await assert.rejects(apply([dbPolicy]), /this host already has a policy with this name/);
   await during(side.delete());
   await during(node.networks.create({ ...front, name: "side" }));
   assert.match(
     controller.policies.gaps()[0]?.text ?? "",
-    /^network side is open: policy db is for a former network/,
+    /^network side is unprotected because policy db belongs to a previous network/,
   );
   await during(controller.createNetwork("bridge", "home"));
   await apply([{ ...own, name: "home", network: "home" }]);
@@ -241,10 +244,13 @@ test("enforces a stack's policies before its first task starts and removes them 
       .filter(({ Kind }) => Kind === "policy")
       .map(({ Name, Action, Warnings = [] }) => [Name, Action, ...Warnings].join(" "));
   };
-  await assert.rejects(deploy({ Policies: [{ ...own, ingress: [] }] }), /shop_api would not reach shop_db/);
+  await assert.rejects(
+    deploy({ Policies: [{ ...own, ingress: [] }] }),
+    /shop_api would not be able to reach shop_db/,
+  );
   await assert.rejects(
     deploy({ Policies: [{ ...own, network: "other" }] }),
-    /the cluster has no network other/,
+    /network other not found in the cluster/,
   );
   assert.deepEqual(await services.services({}), []);
   assert.deepEqual(await deploy({ Policies: [own] }), ["shop_db created"]);
@@ -252,11 +258,11 @@ test("enforces a stack's policies before its first task starts and removes them 
   assert.equal(new Set([...closedOn(1), ...closedOn(2)]).size, 1);
   await assert.rejects(
     deploy({ Services: [service("shop_db", "db"), service("shop_api", "web")], Policies: [own] }),
-    /would not reach/,
+    /would not be able to reach/,
   );
   await assert.rejects(
     during(services.deployStack("other", StackSpec.parse({ Services: [], Policies: [own] }))),
-    /is no part of stack other/,
+    /is not part of stack other/,
   );
   const guard = {
     name: "guard",
@@ -271,7 +277,10 @@ test("enforces a stack's policies before its first task starts and removes them 
     /policy guard: tests.0/,
   );
   await during(policies.removePolicies(["guard"]));
-  assert.match((await deploy({})).join(), /shop_db still holds.*--prune/);
+  assert.match(
+    (await deploy({})).join(),
+    /shop_db is no longer in the stack files but is still enforced.*--prune/,
+  );
   const tasksAtRemoval: number[] = [];
   const unwatch = policyTable.watch(node.manager.store, () =>
     tasksAtRemoval.push(fixture.tasks().flat().length),

@@ -7,7 +7,7 @@ import { front, ServiceFixture } from "../cluster/simulation/service-fixture.ts"
 import { dbPolicy } from "./policy-fixture.ts";
 
 const reason =
-  "a network with the option lan takes no policy, because its containers can choose their addresses";
+  "policies are not supported on networks with the lan option, because containers can choose their own addresses";
 const withAdvice = `${reason}: use an overlay network without this option`;
 const rejection = { code: "POLICY_REJECTED", details: { problems: [`policy db: network: ${withAdvice}`] } };
 

@@ -18,13 +18,13 @@ function check(CapAdd: readonly string[], Mode: "ingress" | "host", Image?: stri
 test("rejects NET_ADMIN with the routing mesh, and warns about ineffective capabilities", () => {
   assert.deepEqual(check(["SYS_NICE"], "ingress"), []);
   assert.deepEqual(check(["NET_ADMIN"], "host"), []);
-  assert.throws(() => check(["NET_ADMIN"], "ingress"), /publish with mode=host/);
+  assert.throws(() => check(["NET_ADMIN"], "ingress"), /Publish the port with mode=host/);
   assert.match(check(["NET_ADMIN", "SYS_NICE"], "host").join(), /^SYS_NICE will have no effect/);
 });
 
 test("allows NET_ADMIN with the routing mesh for image-based tasks, with a security warning", () => {
   assert.deepEqual(check([], "ingress", "pihole"), []);
-  assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /can enter every network on its node/);
+  assert.match(check(["NET_ADMIN"], "ingress", "pihole").join(), /access every network on their node/);
 });
 
 test("a service cannot have both an image and a rootfs", () => {

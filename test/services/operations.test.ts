@@ -76,7 +76,7 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
   const messages = (await services.tasks("agent")).map(({ Node, Message }) => `${Node}: ${Message}`).sort();
   assert.deepEqual(messages, [
     "host1: ",
-    "host2: node host2 is away: its daemon was stopped, and its containers go on",
+    "host2: node host2 is away: daemon was stopped, but containers are still running",
   ]);
   await services.removeService("web");
   await assert.rejects(services.service("web"), { code: "SERVICE_NOT_FOUND" });
@@ -143,17 +143,17 @@ test("filters tasks across services, and points users to a task's node or to a m
     assert.equal((await services.clusterTasks(filters)).map(({ Service }) => Service).join(), expected);
   await assert.rejects(services.clusterTasks({ node: ["host9"] }), { code: "NODE_NOT_FOUND" });
   await assert.rejects(services.clusterTasks({ state: ["up"] }), { code: "INVALID_OPTION" });
-  await assert.rejects(onWorker.clusterTasks({}), /run this command on a manager: host1 \(.+\)$/);
+  await assert.rejects(onWorker.clusterTasks({}), /Run this command on a manager: host1 \(.+\)$/);
 
   const [{ Name, Id, Networks } = assert.fail()] = await services.tasks("web");
   assert.deepEqual(Networks, ["front"]);
   const where = (host: number, name: string) => whereTasksRun(fixture.host(host).node, name) ?? "";
   for (const name of ["web", "web.1", Name, Id, Id.slice(0, 12)]) {
-    assert.match(where(1, name), new RegExp(`^task ${Name} runs on host2: `));
-    assert.match(where(2, name), new RegExp(`^task ${Name} runs on this node: `));
+    assert.match(where(1, name), new RegExp(`^task ${Name} runs on host2\\. `));
+    assert.match(where(2, name), new RegExp(`^task ${Name} runs on this node\\. `));
   }
-  assert.match(where(1, "web.2"), /^service web runs no such task: /);
-  assert.match(where(2, "db.1"), /^service db runs no such task on this node: .* on a manager$/);
+  assert.match(where(1, "web.2"), /^service web has no such task running\. /);
+  assert.match(where(2, "db.1"), /^service db has no such task running on this node\. .* on a manager$/);
   assert.deepEqual([where(1, "we"), where(2, "webs.1"), where(1, "")], ["", "", ""]);
 });
 
@@ -164,7 +164,7 @@ test("create and update warn when an alias collides with another service's name"
       Container: { Command: { Args: ["serve"] }, Networks: [{ Network: "front", Aliases }] },
     });
   const warning = (one: string, other: string) =>
-    `on network front, the name db leads to service ${one} and to ${other}: each stack finds its own service, but other containers find only the service db`;
+    `on network front, service ${one} shares the name db with ${other}. Each stack resolves it to its own service, but other containers always resolve it to service db`;
   assert.deepEqual((await services.createService(withAliases("old", "db", "sql"))).Warnings, []);
   assert.deepEqual((await services.createService(withAliases("db", "sql"))).Warnings, [warning("db", "old")]);
   const { Spec, Version } = await services.service("old");

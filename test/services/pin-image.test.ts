@@ -21,10 +21,17 @@ const cases = [
     "always",
     "is away",
     `app:latest${old}`,
-    /service web keeps the digest that it has: no route$/,
+    /service web keeps its current digest: no route$/,
   ],
-  ["app:2", `app:1${old}`, "always", "is away", "app:2", /each node runs its own copy/],
-  ["app", "app", "always", "is away", "app", /each node runs its own copy/],
+  [
+    "app:2",
+    `app:1${old}`,
+    "always",
+    "is away",
+    "app:2",
+    /each node running service web will use its local image/,
+  ],
+  ["app", "app", "always", "is away", "app", /each node running service web will use its local image/],
 ] as const;
 
 test("pins the image to a digest, and keeps the current digest if the registry is unreachable", async () => {

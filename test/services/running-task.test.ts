@@ -18,11 +18,11 @@ test("resolves a service name to its lowest-slot running task on a reachable nod
 
   assert.throws(() => find("we"), { code: "SERVICE_NOT_FOUND", message: "no such service or task: we" });
   assert.throws(() => find("idle"), {
-    message: "service idle has no running task; see weft service ps idle",
+    message: "service idle has no running task. See weft service ps idle",
   });
   assert.throws(() => find("stuck.1"), {
     code: "TASK_NOT_RUNNING",
-    message: /^task stuck\.1\.\w+ does not run: its state is pending; see weft service ps stuck$/,
+    message: /^task stuck\.1\.\w+ is not running \(state: pending\)\. See weft service ps stuck$/,
   });
 
   await fixture.host(first.node === fixture.idOf(2) ? 2 : 3).stop();

@@ -12,7 +12,7 @@ export function repositoryDir(): string {
       if (name === "weft") return dir;
     }
     const parent = path.dirname(dir);
-    if (parent === dir) throw new Error("no package.json of weft above the tests");
+    if (parent === dir) throw new Error("cannot find weft's package.json in any parent directory");
     dir = parent;
   }
 }

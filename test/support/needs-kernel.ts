@@ -13,5 +13,5 @@ export function needsKernel(...names: readonly KernelNeed[]): void {
   const missing = unmetNeeds(names);
   if (missing.length === 0) return;
   const list = missing.map(({ name, module }) => `${name} (module ${module})`).join(", ");
-  throw new Error(`this kernel lacks ${list}; npm run test:vm runs these tests on one that has it`);
+  throw new Error(`missing kernel features: ${list}; use npm run test:vm to run these tests in a VM`);
 }

@@ -153,11 +153,11 @@ class NetnsGroup {
     } finally {
       this.remove();
     }
-    if (existsSync(this.#dir)) leaks.push(`folder ${this.#dir}`);
+    if (existsSync(this.#dir)) leaks.push(`directory ${this.#dir}`);
     leaks.push(...mountsBelow(this.#dir));
     // Concurrent tests share one fd table, so only the last one to finish checks for leaked fds.
     if (active.size === 0) leaks.push(...(await pollLeaks(fdsSince)));
-    if (leaks.length > 0) throw new Error(`the test left behind: ${leaks.join(", ")}`);
+    if (leaks.length > 0) throw new Error(`the test leaked: ${leaks.join(", ")}`);
   }
 
   /** Removes the namespaces and their directory. Synchronous so that it can run on process exit. */

@@ -1,4 +1,4 @@
-"""A shop's front page. It counts its visitors in Redis and its starts in PostgreSQL, and goes on while one of them is away."""
+"""Demo web app. Counts visitors in Redis and app starts in PostgreSQL, and keeps serving if either is down."""
 
 import os
 import time
@@ -14,7 +14,7 @@ cache = redis.Redis("cache", socket_timeout=1, socket_connect_timeout=1)
 
 
 def ask_database(statement):
-    """Returns the first value of the answer, or None while the database is away or has another password."""
+    """Returns the first value of the result, or None if the database is down or rejects the password."""
     try:
         with closing(psycopg2.connect(host="db", user="postgres", password=password, connect_timeout=2)) as connection:
             with connection, connection.cursor() as cursor:
@@ -41,7 +41,7 @@ class Page(BaseHTTPRequestHandler):
         self.wfile.write(page)
 
 
-# The port opens, and so the task gets healthy, only when the database has accepted the password.
+# Don't listen until the database accepts the password, so that the health check can't pass too early.
 while ask_database("create table if not exists starts (at timestamp); insert into starts values (now()) returning 1") is None:
     time.sleep(1)
 ThreadingHTTPServer(("", 8000), Page).serve_forever()

@@ -68,6 +68,6 @@ function parse<T>(text: string): T {
     // startup.
     return (text === "" ? undefined : JSON.parse(text)) as T;
   } catch (cause) {
-    throw new WeftError("INVALID_RESPONSE", "the daemon's answer is not valid JSON", { cause });
+    throw new WeftError("INVALID_RESPONSE", "the daemon's response is not valid JSON", { cause });
   }
 }

@@ -37,7 +37,7 @@ function segment(reference: string): string {
   if (reference === "" || reference === "." || reference === "..")
     throw new WeftError(
       "INVALID_NAME",
-      `invalid reference ${JSON.stringify(reference)}: it should be a name, an id, or the beginning of an id`,
+      `invalid reference ${JSON.stringify(reference)}: must be a name, ID, or ID prefix`,
     );
   return encodeURIComponent(reference);
 }

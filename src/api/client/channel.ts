@@ -139,14 +139,14 @@ export class Channel {
   #lost(): WeftError {
     return new WeftError(
       "RESPONSE_LOST",
-      `the connection to ${this.peer} broke: a daemon on the way has ended, or does not answer`,
+      `lost connection to ${this.peer}: a daemon handling the connection stopped or is not responding`,
     );
   }
 
   #invalid(): WeftError {
     return new WeftError(
       "INVALID_RESPONSE",
-      `cannot read the answer of ${this.peer}: its daemon may have another version of weft`,
+      `invalid response from ${this.peer}. Its daemon may be running a different version of weft`,
     );
   }
 }

@@ -71,11 +71,11 @@ export function connectTls(options: ConnectionOptions): TLSSocket {
 }
 
 function tooLarge(): Error {
-  const error = new Error(`its handshake has more than ${maxHandshakeBytes} bytes`);
+  const error = new Error(`TLS handshake exceeds ${maxHandshakeBytes} bytes`);
   return Object.assign(error, { code: "ERR_TLS_HANDSHAKE_TOO_LARGE" });
 }
 
 function unsupportedKey(): Error {
-  const error = new Error("its handshake is invalid, or has a key that is not of the curve P-256");
+  const error = new Error("TLS handshake is invalid or uses a key type other than P-256");
   return Object.assign(error, { code: "ERR_TLS_CERT_KEY" });
 }

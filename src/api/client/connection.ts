@@ -185,7 +185,7 @@ export class ApiConnection {
     if (unreachable !== undefined) return unreachable;
     return new WeftError(
       "RESPONSE_LOST",
-      `the connection to ${subject} broke before it answered: the request may have been carried out or not`,
+      `lost connection to ${subject} before it responded. The request may or may not have taken effect`,
       { cause: error },
     );
   }
@@ -205,20 +205,20 @@ function daemonFailure(daemon: DaemonAddress, cause: unknown): Failure {
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
   const code = codeOf(cause);
   if (code === "EACCES" || code === "EPERM") {
-    const message = `permission denied for the socket of ${subject}: run as root, or join the group that owns the socket`;
+    const message = `permission denied while connecting to ${subject}. Run as root, or join the group that owns the socket`;
     return { subject, unreachable: new WeftError("DAEMON_FORBIDDEN", message, init) };
   }
   const message =
     code === "EAGAIN"
-      ? `${subject} accepts no more connections: try again later`
-      : `cannot reach ${subject}: is it running? ${howToStart(path)}`;
+      ? `${subject} has too many pending connections. Try again later`
+      : `cannot reach ${subject}. If it is not running, ${howToStart(path)}`;
   return { subject, unreachable: new WeftError("DAEMON_UNREACHABLE", message, init) };
 }
 
 function certificateHint(code: string): string {
-  if (/EXPIRED|NOT_YET/.test(code)) return ": set the clocks of both machines";
+  if (/EXPIRED|NOT_YET/.test(code)) return ". Check that the clocks on both hosts are correct";
   if (!/SELF_SIGNED|UNABLE_TO_(VERIFY|GET)/.test(code)) return "";
-  return ". If it is one, the cluster has replaced its CA without this host, and a thief may speak in this node's name: remove the node, and let it join again";
+  return ". If it is a manager, this node missed a CA rotation and an attacker may be impersonating it. Remove this node from the cluster and rejoin";
 }
 
 function managerFailure(
@@ -230,11 +230,11 @@ function managerFailure(
   // Node uses OpenSSL's codes for TLS handshake errors, such as CERT_HAS_EXPIRED.
   if (/CERT|SIGNATURE|_TLS_|_SSL_|PURPOSE|INVALID_CA|PATH_LENGTH|UNSPECIFIED/.test(String(codeOf(cause)))) {
     const hint = certificateHint(String(codeOf(cause)));
-    const message = `the machine at ${host}, port ${port}, does not prove that it is a manager of this cluster: ${messageOf(cause)}${hint}`;
+    const message = `cannot verify that ${host}, port ${port}, is a manager of this cluster: ${messageOf(cause)}${hint}`;
     return { subject, unreachable: new WeftError("CERTIFICATE_REJECTED", message, init) };
   }
   if (!isConnectError(cause)) return { subject, unreachable: undefined };
-  const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}`;
+  const message = `cannot reach a manager at ${host}, port ${port}: ${messageOf(cause)}`;
   return { subject, unreachable: new WeftError("MANAGER_UNREACHABLE", message, init) };
 }
 
@@ -303,7 +303,7 @@ export function errorOfResponse(status: number, text: string): WeftError {
   if (body === undefined)
     return new WeftError(
       "INVALID_RESPONSE",
-      `the daemon answered with status ${status}, but without an error message`,
+      `the daemon returned HTTP status ${status} with no error message`,
     );
   const { message, code, details } = body;
   if (isErrorCode(code)) return new WeftError(code, message, { details });

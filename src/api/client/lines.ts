@@ -5,7 +5,7 @@ const maxBytes = 256 * 1024 * 1024;
 
 /** Throws INVALID_RESPONSE if a response or line exceeds the size limit. */
 export function checkLength(bytes: number): void {
-  if (bytes > maxBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's answer has no end");
+  if (bytes > maxBytes) throw new WeftError("INVALID_RESPONSE", "the daemon's response is too large");
 }
 
 /** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
@@ -54,6 +54,6 @@ export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGener
 function parseLogLine(line: Buffer): LogLine {
   const [head = "", time = "", stream, part] = format.exec(line.toString("latin1", 0, 80)) ?? [];
   if (stream !== "stdout" && stream !== "stderr")
-    throw new WeftError("INVALID_RESPONSE", "the daemon answered an invalid log line");
+    throw new WeftError("INVALID_RESPONSE", "the daemon returned an invalid log line");
   return { time, stream, text: line.subarray(head.length, part === "P" ? -1 : undefined) };
 }

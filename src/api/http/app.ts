@@ -177,7 +177,7 @@ function isSupported(context: AppContext, { method, path, response, canDryRun }:
   if (context.env.exchange === undefined && canDryRun !== true)
     throw new WeftError(
       "INVALID_REQUEST",
-      `${method} ${path} cannot be planned: only changes of networks and sandboxes can`,
+      `${method} ${path} does not support dry runs. Only network and container changes do`,
     );
   const isStream = response.kind === "lines" || response.kind === "bytes";
   return !isStream || context.req.method !== "HEAD";
@@ -216,7 +216,7 @@ async function parseInput({ req, env }: AppContext, route: RouteInfo): Promise<R
     return { reference, query, body: check(route.body, body, "body"), signal };
   }
   if (exchange === undefined ? env.body !== undefined : hasBody(exchange.incoming))
-    throw invalid(`body: ${route.method} ${route.path} accepts no body`);
+    throw invalid(`${route.method} ${route.path} does not accept a body`);
   return { reference, query, body: undefined, signal };
 }
 
@@ -276,7 +276,7 @@ async function sendResponse(
       return context.body(jsonText(result), response.status, { "Content-Type": "application/json" });
   }
   if (exchange === undefined)
-    throw new WeftError("INTERNAL", "a stream cannot be the answer to a request in memory");
+    throw new WeftError("INTERNAL", "cannot stream a response to an in-memory request");
   const { outgoing, limits } = exchange;
   // Each route's type guarantees these casts, but the route table erases it.
   switch (response.kind) {
@@ -315,7 +315,7 @@ async function finishResponse(context: AppContext, sending: Promise<void>): Prom
     await sending;
   } catch (error) {
     const { method, path } = context.req;
-    if (!signal.aborted) log?.error({ err: error, method, path }, "answer cut off");
+    if (!signal.aborted) log?.error({ err: error, method, path }, "response interrupted");
     await nextTurn(); // Node 26 buffers the last writes until the end of this tick
     exchange?.incoming.socket.destroySoon(); // flushes written data without terminating the body
   }
@@ -346,11 +346,11 @@ function noSuchRoute(context: AppContext, methodsOf: MethodFinder): WeftError {
   if (methods.length > 0)
     return new WeftError(
       "METHOD_NOT_ALLOWED",
-      `${path} does not support ${method}: use ${methods.join(", ")}`,
+      `${path} does not support ${method}. Use ${methods.join(", ")}`,
     );
   return new WeftError(
     "ROUTE_NOT_FOUND",
-    `no such path ${JSON.stringify(path)}: GET /v1/openapi.json describes all paths`,
+    `no such path ${JSON.stringify(path)}. See GET /v1/openapi.json for available paths`,
   );
 }
 

@@ -66,7 +66,7 @@ export class ConnectionGuard {
       socket,
       new WeftError(
         "TOO_MANY_CONNECTIONS",
-        `the daemon already has ${max} connections, which is the limit: try again later`,
+        `the daemon has reached its limit of ${max} connections. Try again later`,
       ),
     );
   }
@@ -96,14 +96,11 @@ function toApiError(error: NodeJS.ErrnoException, limits: HttpLimits): WeftError
   if (error.code === "ERR_HTTP_REQUEST_TIMEOUT")
     return new WeftError(
       "REQUEST_TIMEOUT",
-      `the request took too long: its headers must arrive within ${limits.headersMs} ms, and its body within ${limits.bodyMs} ms after them`,
+      `request timed out: headers must arrive within ${limits.headersMs} ms, and the body within another ${limits.bodyMs} ms`,
     );
   if (error.code === "HPE_HEADER_OVERFLOW")
-    return new WeftError(
-      "HEADERS_TOO_LARGE",
-      "the request's headers are too large: the limit is 16384 bytes",
-    );
-  return new WeftError("INVALID_REQUEST", `invalid request: not HTTP/1.1: ${error.message}`);
+    return new WeftError("HEADERS_TOO_LARGE", "request headers are too large: the limit is 16384 bytes");
+  return new WeftError("INVALID_REQUEST", `invalid request: malformed HTTP/1.1 (${error.message})`);
 }
 
 /** Writes a raw HTTP error response and closes the connection without reading any more input. */

@@ -15,7 +15,7 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
     Object.assign(paths[route.path] ?? {}, { [route.method.toLowerCase()]: operation(route, schemas) });
   }
   const errorResponse = {
-    description: "The request was refused and changed nothing.",
+    description: "The request was rejected. No changes were made.",
     content: jsonContent(schemas.answer(ErrorBody)),
   };
   const document = {
@@ -23,12 +23,12 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
     info: {
       title: "weft",
       description:
-        "The interface of the daemon on one host. It listens on a Unix socket, /run/weft/weft.sock. " +
-        "The daemon refuses requests with fields that are not described here. In later versions, answers may have more fields.",
+        "The weft daemon API, served on each host at the Unix socket /run/weft/weft.sock. " +
+        "Requests with unknown fields are rejected. Future versions may add fields to responses.",
       version: "1",
       license: { name: "Apache-2.0", identifier: "Apache-2.0" },
     },
-    servers: [{ url: "http://localhost", description: "The Unix socket. The host name has no meaning." }],
+    servers: [{ url: "http://localhost", description: "The Unix socket. The hostname is ignored." }],
     paths,
     components: { responses: { Refusal: errorResponse } },
   };
@@ -38,7 +38,7 @@ export function openApiDocument(routes: readonly AnyRoute[]): Record<string, unk
 function pathItem(path: string): Record<string, unknown> {
   const name = path.match(/\{(\w+)\}/)?.[1];
   if (name === undefined) return {};
-  const description = `The ${name}'s name, its id, or the beginning of its id.`;
+  const description = `Name, ID, or ID prefix of the ${name}.`;
   return { parameters: [{ name, in: "path", required: true, description, schema: { type: "string" } }] };
 }
 
@@ -66,7 +66,7 @@ function queryParameters(query: z.ZodObject, schemas: SchemaCollection): readonl
         name,
         in: "query",
         description:
-          "Filters as JSON. An object must match every key. For each key it must match at least one value, but for `label` all values. For a key with `!` at its end, such as `label!`, it must match none.",
+          "JSON-encoded filters. Results must match every key. Multiple values for a key are ORed, except for `label`, where all must match. Append `!` to a key, as in `label!`, to exclude results that match any of its values.",
         content: jsonContent({ $ref: "#/components/schemas/Filters" }),
       };
     const type = param as z.ZodType; // a shape's values are schemas
@@ -86,16 +86,19 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
     case "json":
       return {
         [response.status]: {
-          description: response.status === 201 ? "Created." : "Done.",
+          description: response.status === 201 ? "Created." : "Success.",
           content: jsonContent(schemas.answer(response.schema)),
         },
       };
     case "list":
       return {
-        200: { description: "The list.", content: jsonContent(schemas.answer(z.array(response.item))) },
+        200: {
+          description: "A list of results.",
+          content: jsonContent(schemas.answer(z.array(response.item))),
+        },
       };
     case "nothing":
-      return { 204: { description: "Done." } };
+      return { 204: { description: "Success." } };
     case "text":
       return {
         200: {
@@ -106,8 +109,7 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
     case "lines":
       return {
         200: {
-          description:
-            "A stream with one JSON document per line. Empty lines only show that the daemon is alive.",
+          description: "A stream of newline-delimited JSON. Empty lines are keepalives.",
           content: { "application/x-ndjson": { schema: schemas.answer(response.item) } },
         },
       };
@@ -116,7 +118,7 @@ function responsesOf(response: ResponseShape, schemas: SchemaCollection): Json {
     case "upgrade":
       return {
         101: {
-          description: `The request needs the headers \`Connection: Upgrade\` and \`Upgrade: ${upgradeProtocol}\`. The connection then carries HTTP/2, as docs/internals/channels.md describes.`,
+          description: `Requires the \`Connection: Upgrade\` and \`Upgrade: ${upgradeProtocol}\` headers. The connection then switches to HTTP/2. See docs/internals/channels.md.`,
         },
       };
   }

@@ -33,7 +33,7 @@ export async function readJson(
   if (hasBody(incoming) && !jsonType.test(type))
     throw new WeftError(
       "UNSUPPORTED_MEDIA_TYPE",
-      `unsupported Content-Type ${JSON.stringify(type)}: it should be application/json`,
+      `unsupported Content-Type ${JSON.stringify(type)}: must be application/json`,
     );
   if (Number(incoming.headers["content-length"] ?? 0) > bodyBytes) throw tooLarge(bodyBytes);
   if (awaitsContinue) outgoing.writeContinue();
@@ -76,7 +76,7 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
     };
     const onClose = () => {
       cleanup();
-      reject(new WeftError("ABORTED", "the client disconnected before the end of its request"));
+      reject(new WeftError("ABORTED", "the client disconnected before sending the full request"));
     };
     incoming.on("data", onData).on("end", onEnd).on("close", onClose).on("error", onClose);
     if (incoming.destroyed) onClose(); // the client disconnected during admission
@@ -86,25 +86,27 @@ function readBody(incoming: IncomingMessage, limit: number): Promise<Buffer> {
 /** Also rejects invalid UTF-8, and `__proto__` keys to prevent prototype pollution. */
 function parseBody(bytes: Uint8Array): unknown {
   if (bytes.length === 0)
-    throw new WeftError("INVALID_REQUEST", "invalid request: body: missing; expected a JSON object");
+    throw new WeftError("INVALID_REQUEST", "invalid request: missing body; expected a JSON object");
   try {
     const text = utf8.decode(bytes);
     return parseUntrustedJson(text, text.includes("__proto__") ? rejectProto : undefined);
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : String(cause);
-    throw new WeftError("INVALID_REQUEST", `invalid request: body: expected JSON, ${reason}`, { cause });
+    throw new WeftError("INVALID_REQUEST", `invalid request: cannot parse the JSON body (${reason})`, {
+      cause,
+    });
   }
 }
 
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 
 function rejectProto(key: string, value: unknown): unknown {
-  if (key === "__proto__") throw new SyntaxError('without the key "__proto__"');
+  if (key === "__proto__") throw new SyntaxError('key "__proto__" is not allowed');
   return value;
 }
 
 function tooLarge(limit: number): WeftError {
-  return new WeftError("BODY_TOO_LARGE", `the request's body is too large: the limit is ${limit} bytes`);
+  return new WeftError("BODY_TOO_LARGE", `request body is too large: the limit is ${limit} bytes`);
 }
 
 /** Maximum number of validation errors per message. */
@@ -153,7 +155,7 @@ function fieldErrorOf(issue: z.core.$ZodIssue, schema: z.ZodType, where: string)
   if (issue.code === "unrecognized_keys") {
     const unknown = issue.keys.map((key) => JSON.stringify(key)).join(", ");
     const known = knownKeys(schema, issue.path);
-    const hint = known.length === 0 ? "none are allowed" : `known are ${known.join(", ")}`;
+    const hint = known.length === 0 ? "none are allowed" : `expected one of ${known.join(", ")}`;
     return { field, problem: `unknown ${where === "query" ? "parameter" : "field"} ${unknown}; ${hint}` };
   }
   if (issue.code === "invalid_type" && issue.input === undefined)
@@ -187,7 +189,7 @@ function sizeText(origin: string, bound: string, size: number | bigint): string 
 const typeNames: Readonly<Record<string, string>> = {
   string: "a string",
   number: "a number",
-  int: "a whole number",
+  int: "an integer",
   boolean: "true or false",
   array: "a list",
   object: "an object",

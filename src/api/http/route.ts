@@ -144,7 +144,7 @@ export const Seconds = wholeNumber.optional().meta({
   type: "integer",
   minimum: 0,
   maximum: 999_999_999,
-  description: "Seconds until SIGKILL. Default: the sandbox's StopTimeout.",
+  description: "Seconds to wait before sending SIGKILL. Default: the container's StopTimeout.",
 });
 
 /** A line count, or undefined for all lines. */
@@ -153,13 +153,13 @@ export const Tail = z
     error: "expected a whole number of at most 9 digits, or all",
   })
   .optional()
-  .meta({ description: "The number of lines from the end, or `all`. Default: all." });
+  .meta({ description: "Number of lines to return from the end of the logs, or `all`. Default: all." });
 
 /** The `since` or `until` bound of a log query. */
 export const LogTime = z
   .string()
   .optional()
-  .meta({ description: "RFC 3339, seconds since 1970, or a duration before now, such as 10m." });
+  .meta({ description: "An RFC 3339 timestamp, a Unix timestamp, or a relative time such as 10m." });
 
 /** JSON-encoded filters, as in the Docker API: `?filters={"driver":["bridge"]}`. */
 export const FiltersParam = z
@@ -170,7 +170,7 @@ export const FiltersParam = z
     if (filters.success) return filters.data;
     context.issues.push({
       code: "custom",
-      message: 'expected JSON with lists of strings, such as {"driver":["bridge"]}',
+      message: 'expected a JSON map of string lists, such as {"driver":["bridge"]}',
       input: text,
     });
     return z.NEVER;

@@ -190,7 +190,7 @@ function serveMetrics(server: http.Server, service: HostService, log: HttpLog): 
   server.on("request", (incoming, outgoing) => {
     sendMetrics(incoming, outgoing, service).catch((error: unknown) => {
       const status = statusOf(error);
-      if (status >= 500) log.error({ err: error, path: incoming.url, status }, "metrics failed");
+      if (status >= 500) log.error({ err: error, path: incoming.url, status }, "failed to serve metrics");
       outgoing.writeHead(status, { "Content-Type": "application/json", Connection: "close" });
       outgoing.end(jsonText(errorBody(error)));
     });
@@ -209,7 +209,7 @@ async function sendMetrics(
       `no such path ${JSON.stringify(path)}: this port serves only /metrics`,
     );
   if (method !== "GET" && method !== "HEAD")
-    throw new WeftError("METHOD_NOT_ALLOWED", `/metrics does not support ${method}: use GET`);
+    throw new WeftError("METHOD_NOT_ALLOWED", `/metrics does not support ${method}. Use GET`);
   const text = await service.host.metrics();
   outgoing.writeHead(200, { "Content-Type": metricsType, "Content-Length": Buffer.byteLength(text) });
   outgoing.end(text);

@@ -24,7 +24,7 @@ export interface SocketAccess {
 export async function claimSocketPath(socketPath: string): Promise<void> {
   const max = maxPathBytes - suffix.length;
   if (Buffer.byteLength(socketPath) > max)
-    throw invalid(`the path of the socket is too long: ${socketPath}: the limit is ${max} bytes`);
+    throw invalid(`socket path ${socketPath} is too long: the limit is ${max} bytes`);
   const dir = path.dirname(socketPath);
   if (statOf(dir) === undefined)
     // Checked explicitly because libuv would report ENOENT as a misleading EACCES.
@@ -32,7 +32,7 @@ export async function claimSocketPath(socketPath: string): Promise<void> {
   const found = statOf(socketPath);
   if (found === undefined) return;
   if (!found.isSocket())
-    throw invalid(`${socketPath} exists and is not a socket: remove it, or choose another path`);
+    throw invalid(`${socketPath} exists and is not a socket. Remove it, or choose another path`);
   if (await isAlive(socketPath))
     throw new WeftError("SOCKET_IN_USE", `another daemon is already listening on ${socketPath}`);
 }

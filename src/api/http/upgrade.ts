@@ -48,14 +48,11 @@ export function checkUpgrade(exchange: HttpExchange | undefined, response: Respo
   const { incoming } = exchange;
   const isUpgrading = upgrading.has(incoming);
   if (isUpgrading && hasBody(incoming))
-    throw new WeftError(
-      "INVALID_REQUEST",
-      "invalid request: a request with a body cannot have the header Upgrade",
-    );
+    throw new WeftError("INVALID_REQUEST", "invalid request: an Upgrade request cannot have a body");
   if (response.kind === "upgrade" && !(isUpgrading && incoming.headers.upgrade === upgradeProtocol))
     throw new WeftError(
       "INVALID_REQUEST",
-      `invalid request: it needs the headers "Connection: Upgrade" and "Upgrade: ${upgradeProtocol}"`,
+      `invalid request: the "Connection: Upgrade" and "Upgrade: ${upgradeProtocol}" headers are required`,
     );
 }
 

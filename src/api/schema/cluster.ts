@@ -4,7 +4,9 @@ import { StringMap, Time } from "./fields.ts";
 /** An address range from which overlay subnets are allocated. */
 export const AddressPool = z
   .strictObject({
-    Base: z.string().meta({ description: "The block's prefix, such as 10.64.0.0/10 or fd00:1::/48." }),
+    Base: z
+      .string()
+      .meta({ description: "Address pool in CIDR notation, such as 10.64.0.0/10 or fd00:1::/48." }),
     Size: z.number().int().min(1).max(128).meta({ description: "The prefix length of each subnet." }),
   })
   .meta({ id: "AddressPool" });
@@ -12,24 +14,25 @@ export type AddressPool = z.infer<typeof AddressPool>;
 
 const AdvertiseAddr = z.string().optional().meta({
   description:
-    "The address at which the other nodes reach this host, or the interface that has it. With WireGuard, it may be the address of a router that forwards the ports.",
+    "Address or interface advertised to other nodes. With WireGuard, this can be the address of a router that forwards the ports.",
 });
 const DataPathAddr = z.string().optional().meta({
-  description: "The host's address for the packets of overlay networks. Default: AdvertiseAddr.",
+  description: "Address to use for overlay network traffic. Default: AdvertiseAddr.",
 });
 
 const WireguardPort = z.number().int().min(1).max(65_535).optional().meta({
-  description: "This host's UDP port in a cluster with WireGuard. Default: 51820.",
+  description: "WireGuard UDP port on this host. Default: 51820.",
 });
 
 const CertificateExpiry = z
   .number()
   .int()
   .min(3600)
-  .meta({ description: "The lifetime of the nodes' certificates in seconds." });
+  .meta({ description: "Validity period of node certificates, in seconds." });
 
 const Availability = z.enum(["active", "pause", "drain"]).meta({
-  description: "Whether the node takes tasks of services: active: yes; pause: no new ones; drain: none.",
+  description:
+    "Scheduling availability. active: accepts new tasks; pause: keeps existing tasks but accepts no new ones; drain: runs no tasks.",
 });
 
 /** Body of POST /v1/cluster/init: settings for a new cluster and its first manager. */
@@ -38,7 +41,7 @@ export const ClusterInit = z
     AdvertiseAddr,
     ListenAddr: z.string().optional().meta({
       description:
-        "The address and port at which the manager accepts other nodes. Default: port 2377 of every address.",
+        "Address and port that the manager listens on for other nodes. Default: port 2377 on all addresses.",
     }),
     DataPathAddr,
     // Same range as Docker (https://docs.docker.com/reference/cli/docker/swarm/init/#data-path-port).
@@ -48,24 +51,21 @@ export const ClusterInit = z
       .min(1024)
       .max(49_151)
       .default(4789)
-      .meta({ description: "The UDP port of VXLAN on every node. Encrypted networks use the next port." }),
+      .meta({ description: "VXLAN UDP port on all nodes. Encrypted networks use this port + 1." }),
     GossipPort: z
       .number()
       .int()
       .min(1024)
       .max(49_151)
       .default(7946)
-      .meta({ description: "The TCP and UDP port by which the nodes talk to each other." }),
-    Wireguard: z
-      .boolean()
-      .optional()
-      .meta({ description: "Whether the nodes talk to each other by WireGuard." }),
+      .meta({ description: "TCP and UDP port for gossip between nodes." }),
+    Wireguard: z.boolean().optional().meta({ description: "Use WireGuard for traffic between nodes." }),
     WireguardPort,
     WireguardSubnet: z.string().optional().meta({
-      description: "An IPv4 subnet of /16 for the nodes' addresses inside WireGuard. Default: 198.19.0.0/16.",
+      description: "IPv4 /16 subnet for WireGuard tunnel addresses. Default: 198.19.0.0/16.",
     }),
     DefaultAddrPools: z.array(AddressPool).default([]).meta({
-      description: "Default: subnets of /24 from 10.0.0.0/8, and IPv6 subnets of the cluster's own.",
+      description: "Default: /24 subnets from 10.0.0.0/8, and IPv6 subnets unique to the cluster.",
     }),
     CertificateExpiry: CertificateExpiry.optional(),
     Availability: Availability.optional(),
@@ -84,20 +84,21 @@ export const ClusterRestore = ClusterInit.pick({
   DataPathAddr: true,
   WireguardPort: true,
 })
-  .extend({ Backup: z.string().meta({ description: "The answer of GET /v1/cluster/backup, in base64." }) })
+  .extend({
+    Backup: z.string().meta({ description: "Base64-encoded response from GET /v1/cluster/backup." }),
+  })
   .meta({ id: "ClusterRestore" });
 export type ClusterRestore = z.infer<typeof ClusterRestore>;
 
 /** Body of POST /v1/cluster/join. */
 export const ClusterJoin = z
   .strictObject({
-    Token: z
-      .string()
-      .optional()
-      .meta({ description: "A node of the cluster needs none to turn to a manager's new address." }),
+    Token: z.string().optional().meta({
+      description: "Join token. Not required when pointing an existing node at a new manager address.",
+    }),
     Manager: z
       .string()
-      .meta({ description: "A manager's address, with its port if it is not 2377: HOST or HOST:PORT." }),
+      .meta({ description: "Manager address, as HOST or HOST:PORT. The default port is 2377." }),
     AdvertiseAddr,
     DataPathAddr,
     WireguardPort,
@@ -113,11 +114,11 @@ export type ClusterMembership = z.infer<typeof ClusterMembership>;
 
 const HeartbeatTimeout = z.number().min(3).max(3600).meta({
   description:
-    "Seconds without a heartbeat after which a node gets no tasks. The tasks of a dead host then move.",
+    "Seconds without a heartbeat before a node stops receiving tasks. If the host is down, its tasks are rescheduled.",
 });
 const RestartGrace = z.number().min(0).max(86_400).meta({
   description:
-    "Seconds for which a node whose daemon is away keeps its tasks and names, while its host answers.",
+    "Seconds that a node keeps its tasks and DNS records while its daemon is down but the host is still reachable.",
 });
 
 export const Cluster = z
@@ -125,25 +126,25 @@ export const Cluster = z
     Id: z.string(),
     Created: Time,
     DataPathPort: z.number().int(),
-    WireguardSubnet: z
-      .string()
-      .optional()
-      .meta({ description: "Set if the nodes talk to each other by WireGuard." }),
+    WireguardSubnet: z.string().optional().meta({ description: "Set if the cluster uses WireGuard." }),
     DefaultAddrPools: z.array(AddressPool),
     CertificateExpiry,
     HeartbeatTimeout,
     RestartGrace,
-    Nodes: z.number().int().meta({ description: "The number of nodes, with the managers." }),
+    Nodes: z.number().int().meta({ description: "Number of nodes, including managers." }),
     Managers: z.number().int(),
     Quorum: z.strictObject({
-      Reached: z.boolean().meta({ description: "Whether this manager takes changes." }),
-      Required: z.number().int().meta({ description: "How many managers have to answer." }),
-      FaultTolerance: z.number().int().meta({ description: "How many more managers may fail." }),
-      Unreachable: z.array(z.string()).meta({ description: "The managers that do not answer." }),
+      Reached: z.boolean().meta({ description: "Whether this manager has quorum and accepts changes." }),
+      Required: z.number().int().meta({ description: "Number of managers required for quorum." }),
+      FaultTolerance: z
+        .number()
+        .int()
+        .meta({ description: "Number of additional manager failures that the cluster can tolerate." }),
+      Unreachable: z.array(z.string()).meta({ description: "Managers that are not responding." }),
       Leader: z
         .boolean()
-        .meta({ description: "Whether this manager places the tasks and replaces the keys." }),
-      Advice: z.string().meta({ description: "What to do. Empty if all is well." }),
+        .meta({ description: "Whether this manager is the leader, which schedules tasks and rotates keys." }),
+      Advice: z.string().meta({ description: "Suggested action. Empty if none is needed." }),
     }),
   })
   .meta({ id: "Cluster" });
@@ -177,13 +178,17 @@ export const ClusterKeys = z
         z.strictObject({
           Id: z
             .string()
-            .meta({ description: "The beginning of the key's SHA-256 digest. The key itself is secret." }),
-          Use: z.enum(["send", "receive"]).meta({ description: "receive: a key that comes or goes." }),
+            .meta({ description: "Prefix of the key's SHA-256 digest. The key itself is secret." }),
+          Use: z
+            .enum(["send", "receive"])
+            .meta({ description: "receive: the key is being rotated in or out." }),
         }),
       )
-      .meta({ description: "One key, or two while a key is being replaced." }),
+      .meta({ description: "One key, or two during key rotation." }),
     Changed: Time,
-    Lagging: z.array(z.string()).meta({ description: "The nodes that do not follow the last change yet." }),
+    Lagging: z
+      .array(z.string())
+      .meta({ description: "Nodes that have not applied the latest key change yet." }),
   })
   .meta({ id: "ClusterKeys" });
 export type ClusterKeys = z.infer<typeof ClusterKeys>;
@@ -191,7 +196,7 @@ export type ClusterKeys = z.infer<typeof ClusterKeys>;
 /** Only `ready` nodes are assigned new tasks, and only `down` nodes have their tasks rescheduled. */
 export const NodeState = z.enum(["ready", "unready", "away", "disconnected", "down"]).meta({
   description:
-    "unready: it answers, but cannot take tasks; away: its daemon has ended in order; disconnected: no manager hears it; down: its tasks run elsewhere.",
+    "unready: reachable but cannot accept tasks; away: the daemon shut down gracefully; disconnected: not in contact with any manager; down: its tasks are rescheduled on other nodes.",
 });
 export type NodeState = z.infer<typeof NodeState>;
 
@@ -217,10 +222,10 @@ export const Node = z
     Id: z.string(),
     Hostname: z
       .string()
-      .meta({ description: "The host's name when it joined, or the name that a user gave it." }),
+      .meta({ description: "The hostname at the time the node joined, unless the node has been renamed." }),
     UniqueName: z.string().optional().meta({
       description:
-        "Set if another node had the hostname first. Tasks, flows and traces then name the node so.",
+        "Set if the hostname was already taken by another node. Identifies the node in tasks, flows and traces.",
     }),
     Version: z.string().meta({ description: "The version of weft on the node." }),
     Role: NodeRole,
@@ -229,34 +234,36 @@ export const Node = z
     Status: NodeState,
     StatusCode: NodeStatusCode,
     Message: z.string().meta({
-      description:
-        "Why the node is not ready, is skipped by constraints, or holds up a replacement of the CA.",
+      description: "Why the node is not ready, is skipped by constraints, or is blocking CA rotation.",
     }),
-    Address: z.string().meta({ description: "The address at which the other nodes reach the node." }),
-    DataAddress: z.string().meta({ description: "The address at which the node's tunnels end." }),
+    Address: z.string().meta({ description: "Address advertised to other nodes." }),
+    DataAddress: z.string().meta({ description: "The node's tunnel endpoint address." }),
     Wireguard: z
       .strictObject({
         PublicKey: z.string(),
         Endpoint: z.string().meta({
           description:
-            "The node's address and port outside the tunnel, as far as the node that answers knows.",
+            "The node's address and port outside the tunnel, as seen by the node serving the request.",
         }),
-        Relay: z.boolean().meta({ description: "Whether the node passes on the packets of others." }),
+        Relay: z.boolean().meta({ description: "Whether the node relays traffic for other nodes." }),
         Path: z.string().meta({
           description:
-            "From the node that answers: direct, or relay NAME. (silent) follows if nothing arrives. Empty for that node itself.",
+            "Path from the node serving the request: `direct` or `relay NAME`, followed by `(silent)` if no traffic is received. Empty for the serving node itself.",
         }),
       })
       .optional()
       .meta({
-        description: "Set in a cluster with WireGuard. Address and DataAddress are inside the tunnel then.",
+        description:
+          "Set if the cluster uses WireGuard, in which case Address and DataAddress are tunnel addresses.",
       }),
     Machine: z
       .strictObject({ Architecture: z.string(), MemoryBytes: z.number().int(), Cpus: z.number().int() })
       .optional()
-      .meta({ description: "What constraints and reservations find on the node." }),
+      .meta({
+        description: "Node architecture and resources, used to evaluate constraints and reservations.",
+      }),
     Joined: Time,
-    Self: z.boolean().meta({ description: "True for the node that answers." }),
+    Self: z.boolean().meta({ description: "True for the node serving the request." }),
   })
   .meta({ id: "Node" });
 export type Node = z.infer<typeof Node>;
@@ -268,13 +275,18 @@ export const NodeUpdate = z
     Hostname: z.string().optional().meta({ description: "A new name. A node cannot rename itself." }),
     Availability: Availability.optional(),
     Relay: z.boolean().optional().meta({
-      description: "Whether a worker passes on the packets of other nodes. It can read and forge them.",
+      description:
+        "Whether this worker relays traffic for other nodes. A relay can read and forge that traffic.",
     }),
-    Force: z.boolean().optional().meta({ description: "Ends a relay also if other nodes may need it." }),
-    Labels: StringMap.optional().meta({ description: "Labels to add, or to give another value." }),
+    Force: z
+      .boolean()
+      .optional()
+      .meta({ description: "Stop relaying even if other nodes may depend on this relay." }),
+    Labels: StringMap.optional().meta({ description: "Labels to add or update." }),
     RemovedLabels: z.array(z.string()).optional().meta({ description: "The keys of labels to remove." }),
     ConfirmedAddress: z.string().optional().meta({
-      description: "Confirms that the node, and no thief, has renewed its certificate at this address.",
+      description:
+        "Confirms that the certificate renewal from this address came from the node itself and not from an attacker.",
     }),
   })
   .meta({ id: "NodeUpdate" });

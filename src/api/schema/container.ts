@@ -8,7 +8,7 @@ export const Mount = z
   .strictObject({
     Type: z.enum(["bind", "tmpfs", "volume"]),
     Source: z.string().default("").meta({
-      description: "A path on the host, or a volume's name. A volume without a name ends with its sandbox.",
+      description: "Host path or volume name. Anonymous volumes are removed with their container.",
     }),
     Target: z.string(),
     ReadOnly: z.boolean().default(false),
@@ -17,11 +17,11 @@ export const Mount = z
     }),
     Options: z.array(z.string()).default([]).meta({
       description:
-        "For tmpfs those of mount(8), such as size=64m. For bind a propagation, such as rslave. For volume nocopy. Only engines use z and Z.",
+        "tmpfs: mount(8) options, such as size=64m. bind: a propagation mode, such as rslave. volume: nocopy. z and Z apply only to Docker and Podman.",
     }),
     Volume: VolumeCreate.pick({ Labels: true, Options: true })
       .optional()
-      .meta({ description: "The settings of the named volume, if the host has to create it." }),
+      .meta({ description: "Settings used to create the named volume if it does not exist." }),
   })
   .meta({ id: "Mount" });
 export type Mount = z.infer<typeof Mount>;
@@ -29,11 +29,11 @@ export type Mount = z.infer<typeof Mount>;
 /** A host device exposed to a container. */
 const Device = z
   .strictObject({
-    Source: z.string().meta({ description: "A device on the host, or a directory with devices." }),
+    Source: z.string().meta({ description: "Path to a host device or a directory of devices." }),
     Target: z.string(),
     Permissions: z
       .string()
-      .regex(/^[rwm]{1,3}$/, "expected some of the letters rwm")
+      .regex(/^[rwm]{1,3}$/, "expected a combination of r, w and m")
       .default("rwm"),
   })
   .meta({ id: "Device" });
@@ -43,20 +43,20 @@ export const HealthCheck = z
   .strictObject({
     Args: z.array(z.string()).optional().meta({
       description:
-        "A program in the sandbox that exits with 0 if all is well. Empty turns an image's check off.",
+        "Command to run in the container. Exit code 0 means healthy. An empty list disables the image's health check.",
     }),
-    Interval: Seconds.min(0.01).optional().meta({ description: "Seconds between two checks. Default: 30." }),
+    Interval: Seconds.min(0.01).optional().meta({ description: "Seconds between checks. Default: 30." }),
     Timeout: Seconds.min(0.01)
       .optional()
-      .meta({ description: "Seconds after which a check has failed. Default: 30." }),
+      .meta({ description: "Seconds before a check times out. Default: 30." }),
     Retries: z
       .number()
       .int()
       .min(1)
       .optional()
-      .meta({ description: "After so many failures in a row, the command is unhealthy. Default: 3." }),
+      .meta({ description: "Consecutive failures before the container is marked unhealthy. Default: 3." }),
     StartPeriod: Seconds.optional().meta({
-      description: "Seconds after the start in which failures do not count. Default: 0.",
+      description: "Startup grace period in seconds, during which failures are not counted. Default: 0.",
     }),
     StartInterval: Seconds.min(0.01).optional().meta({
       description: "Seconds between checks during the start period. Default: backs off from 0.5 to 5.",
@@ -79,12 +79,12 @@ export const CommandConfig = z
   .strictObject({
     Image: z.string().optional().meta({
       description:
-        "The image with the root file system and the defaults of the command. The host must have it.",
+        "Image that provides the container's root filesystem and defaults. Must already exist on the host.",
     }),
     Entrypoint: z
       .array(z.string())
       .optional()
-      .meta({ description: "The words before Args. Default: the image's." }),
+      .meta({ description: "Executable and arguments prepended to Args. Default: the image's entrypoint." }),
     Args: z.array(z.string()).default([]).meta({ description: "Default: the image's command." }),
     Env: z.array(z.string()).default([]).meta({ description: "NAME=value" }),
     WorkingDir: z.string().default(""),
@@ -95,7 +95,7 @@ export const CommandConfig = z
     Tty: z.boolean().default(false),
     OpenStdin: z.boolean().default(false),
     Rootfs: z.string().default("").meta({
-      description: "Without an image, the directory whose copy is the root file system. Default: /.",
+      description: "Directory to copy as the root filesystem when no image is specified. Default: /.",
     }),
     ReadonlyRootfs: z.boolean().default(false),
     CapAdd: z.array(z.string()).default([]),
@@ -108,22 +108,27 @@ export const CommandConfig = z
     Init: z
       .boolean()
       .default(false)
-      .meta({ description: "Run a small init as process 1. It forwards signals and reaps zombies." }),
+      .meta({ description: "Run a minimal init as PID 1 to forward signals and reap zombies." }),
     Mounts: z.array(Mount).default([]),
     Devices: z.array(Device).optional(),
-    Memory: z.number().int().min(0).default(0).meta({ description: "Bytes. 0 means no limit." }),
+    Memory: z
+      .number()
+      .int()
+      .min(0)
+      .default(0)
+      .meta({ description: "Memory limit in bytes. 0 means no limit." }),
     NanoCpus: z
       .number()
       .int()
       .min(0)
       .default(0)
-      .meta({ description: "Billionths of a CPU. 0 means no limit." }),
+      .meta({ description: "CPU limit in billionths of a CPU. 0 means no limit." }),
     PidsLimit: z
       .number()
       .int()
       .min(0)
       .default(0)
-      .meta({ description: "Number of processes. 0 means no limit." }),
+      .meta({ description: "Maximum number of processes. 0 means no limit." }),
     Ulimits: z.array(Ulimit).default([]),
   })
   .meta({ id: "CommandConfig" });
@@ -138,7 +143,7 @@ export const RestartPolicy = z
       .int()
       .min(0)
       .default(0)
-      .meta({ description: "The number of restarts. 0 means no limit. Only for on-failure." }),
+      .meta({ description: "Maximum number of restarts. 0 means no limit. Applies only to on-failure." }),
   })
   .meta({ id: "RestartPolicy" });
 export type RestartPolicy = z.infer<typeof RestartPolicy>;
@@ -147,19 +152,16 @@ export type RestartPolicy = z.infer<typeof RestartPolicy>;
 const LogConfig = z
   .strictObject({
     MaxSize: z.number().int().min(4096).optional().meta({
-      description: "Bytes of one file. Default: 10 MiB, or the value in the daemon's configuration.",
+      description: "Maximum log file size in bytes. Default: 10 MiB, unless set in the daemon configuration.",
     }),
-    MaxFile: z
-      .number()
-      .int()
-      .min(1)
-      .max(100)
-      .optional()
-      .meta({ description: "Number of files. Default: 3, or the value in the daemon's configuration." }),
+    MaxFile: z.number().int().min(1).max(100).optional().meta({
+      description: "Maximum number of log files. Default: 3, unless set in the daemon configuration.",
+    }),
     Driver: z.string().optional().meta({
-      description: "For tasks that an engine runs: its log driver. weft's own logs have one format.",
+      description:
+        "Log driver for tasks run by Docker or Podman. Native weft containers use a fixed log format.",
     }),
-    Options: StringMap.optional().meta({ description: "Further options of that driver, such as tag." }),
+    Options: StringMap.optional().meta({ description: "Additional log driver options, such as tag." }),
   })
   .meta({ id: "LogConfig" });
 
@@ -170,7 +172,7 @@ export const ContainerCreate = z
     Labels: StringMap.default({}),
     NetworkMode: z.string().default("").meta({
       description:
-        "host, none or container:CONTAINER. If this and Networks are empty, the sandbox is on the network `bridge`.",
+        "host, none or container:CONTAINER. If both this and Networks are empty, the container connects to the `bridge` network.",
     }),
     Networks: z.array(EndpointConfig).default([]),
     Netns: z.string().default("").meta({ description: "The path of an existing network namespace to use." }),
@@ -191,7 +193,7 @@ export const ContainerCreate = z
     RestartPolicy: RestartPolicy.prefault({}),
     AutoRemove: z.boolean().default(false),
     Health: HealthCheck.optional(),
-    StopSignal: z.string().optional().meta({ description: "Default: the image's, or SIGTERM." }),
+    StopSignal: z.string().optional().meta({ description: "Default: the image's stop signal, or SIGTERM." }),
     StopTimeout: z
       .number()
       .int()
@@ -215,19 +217,18 @@ export const ContainerState = z
   .strictObject({
     Status: ContainerStatus,
     Running: z.boolean(),
-    Pid: z
-      .number()
-      .int()
-      .meta({ description: "The process id on the host. 0 if the command is not running." }),
+    Pid: z.number().int().meta({ description: "Process ID on the host. 0 if the container is not running." }),
     ExitCode: z.number().int().nullable().meta({
       description:
-        "128 + n if signal n ended the command. null while the command runs, and if the status is unknown.",
+        "Exit code, or 128 + n if killed by signal n. null if the container is still running or the code is unknown.",
     }),
-    Error: z.string().meta({ description: "Why the command could not be started. Otherwise empty." }),
+    Error: z
+      .string()
+      .meta({ description: "Error message if the container failed to start. Otherwise empty." }),
     Health: z
       .strictObject({ Status: z.enum(["starting", "healthy", "unhealthy"]), Message: z.string() })
       .optional()
-      .meta({ description: "Only while a command with a health check runs." }),
+      .meta({ description: "Present only for running containers that have a health check." }),
     RestartCount: z.number().int(),
     StartedAt: Time,
     FinishedAt: Time,
@@ -266,20 +267,20 @@ export const Container = z
     Name: z.string(),
     Created: Time,
     Labels: StringMap,
-    Image: z.string().optional().meta({ description: "The id of its image." }),
+    Image: z.string().optional().meta({ description: "Image ID." }),
     State: ContainerState,
     Config: ContainerCreate,
     SandboxKey: z
       .string()
-      .meta({ description: "The path of the sandbox's network namespace. Empty if it has none." }),
+      .meta({ description: "Path to the container's network namespace. Empty if it has none." }),
     LogPath: z.string(),
     NetworkMode: z.string(),
     Networks: z
       .record(z.string(), ContainerEndpoint)
-      .meta({ description: "The endpoints by the names of their networks." }),
+      .meta({ description: "Endpoints, keyed by network name." }),
     Ports: z.record(z.string(), z.array(PortBinding)).meta({
       description:
-        "Published ports, by `port/protocol`. On networks with gateway mode `routed`, HostIp is the sandbox's own address.",
+        "Published ports, keyed by `port/protocol`. On networks with gateway mode `routed`, HostIp is the container's address.",
     }),
   })
   .meta({ id: "Container" });
@@ -296,14 +297,15 @@ export const ContainerSummary = z
     State: ContainerStatus,
     Status: z
       .string()
-      .meta({ description: "The state for people to read: Up 3 minutes, Exited (0) 2 hours ago." }),
+      .meta({ description: "Human-readable status, such as `Up 3 minutes` or `Exited (0) 2 hours ago`." }),
     Health: z.enum(["starting", "healthy", "unhealthy"]).optional(),
     Ports: z.string(),
     Labels: StringMap,
     Networks: z.array(z.string()),
     IPAddresses: z.array(z.string()),
     Engine: z.enum(["docker", "podman", "cni"]).optional().meta({
-      description: "Absent for weft's own containers. cni stands for every other user of the CNI plugin.",
+      description:
+        "Omitted for native weft containers. cni means any other runtime that uses the CNI plugin.",
     }),
   })
   .meta({ id: "ContainerSummary" });
@@ -321,13 +323,13 @@ export const ContainerConsole = z
     Id: z.string(),
     Socket: z.string().meta({
       description:
-        "The path of conmon's socket, of type SOCK_SEQPACKET. Each message from it is one byte, 2 for standard output or 3 for standard error, followed by output.",
+        "Path to conmon's SOCK_SEQPACKET socket. Each message starts with a stream byte (2 for stdout, 3 for stderr), followed by the output.",
     }),
     Control: z.string().meta({
-      description: "A FIFO that accepts the size of the terminal as `1 ROWS COLUMNS` and a newline.",
+      description: "FIFO for resizing the terminal. Write `1 ROWS COLUMNS` followed by a newline.",
     }),
     ExitFile: z.string().meta({
-      description: "A file that conmon writes when the command has ended. It contains the exit status.",
+      description: "File that conmon writes the exit code to when the container exits.",
     }),
     Tty: z.boolean(),
     OpenStdin: z.boolean(),
@@ -352,7 +354,7 @@ export type ExecCreateInput = z.input<typeof ExecCreate>;
 /** A process running in a container. */
 export const ContainerProcess = z
   .strictObject({
-    Pid: z.number().int().meta({ description: "The process id on the host." }),
+    Pid: z.number().int().meta({ description: "Process ID on the host." }),
     ParentPid: z.number().int(),
     Uid: z.number().int(),
     CpuSeconds: z.number(),

@@ -21,7 +21,7 @@ export type EngineAdd = z.infer<typeof EngineAdd>;
 /** The host changes made while adding or removing an engine. */
 export const EngineChanges = z
   .strictObject({
-    Changes: z.array(z.string()).meta({ description: "What weft has changed outside of its own folders." }),
+    Changes: z.array(z.string()).meta({ description: "Changes that weft made outside its own directories." }),
     Warnings: z.array(z.string()),
   })
   .meta({ id: "EngineChanges" });
@@ -32,9 +32,9 @@ export const Engine = z
   .strictObject({
     Name: EngineName,
     Socket: z.string().meta({ description: "The path of the engine's Unix socket." }),
-    Version: z.string().meta({ description: "Empty if the engine has not told it." }),
-    Tested: z.boolean().meta({ description: "Whether weft's tests run with this major version." }),
-    Problems: z.array(z.string()).meta({ description: "What does not work, and what to do about it." }),
+    Version: z.string().meta({ description: "Empty if the engine has not reported its version." }),
+    Tested: z.boolean().meta({ description: "Whether weft is tested against this major version." }),
+    Problems: z.array(z.string()).meta({ description: "Detected problems and how to fix them." }),
   })
   .meta({ id: "Engine" });
 export type Engine = z.infer<typeof Engine>;
@@ -42,12 +42,13 @@ export type Engine = z.infer<typeof Engine>;
 /** Body of POST /v1/attachments, which connects an engine's container to one network. */
 export const Attach = z
   .strictObject({
-    Container: z.string().min(1).meta({ description: "The engine's id of the container." }),
+    Container: z.string().min(1).meta({ description: "Container ID assigned by the engine." }),
     Netns: z.string().min(1).meta({ description: "The path of the container's network namespace." }),
     Endpoint: EndpointConfig,
-    Name: z
-      .string()
-      .meta({ description: "This and the fields below count at the container's first network." }),
+    Name: z.string().meta({
+      description:
+        "This and the following fields apply only when the container connects to its first network.",
+    }),
     Hostname: z.string().default(""),
     Labels: StringMap.default({}),
     Ports: z.array(z.string()).default([]).meta({ description: "In the format of `weft run --publish`." }),
@@ -62,7 +63,7 @@ export type AttachInput = z.input<typeof Attach>;
 /** The body of POST /v1/attachments/detach. */
 export const Detach = z
   .strictObject({
-    Container: z.string().meta({ description: "The engine's id of the container." }),
+    Container: z.string().meta({ description: "Container ID assigned by the engine." }),
     Interface: z.string().meta({ description: "The name of the interface in the container." }),
   })
   .meta({ id: "Detach" });

@@ -3,7 +3,9 @@ import { z } from "zod";
 /** Body of an error response. */
 export const ErrorBody = z
   .strictObject({
-    message: z.string().meta({ description: "What is wrong, with the value, and what to do." }),
+    message: z
+      .string()
+      .meta({ description: "Describes the error, the value that caused it, and how to fix it." }),
     code: z.string().meta({ description: "A stable error code. docs/reference/errors.md lists all codes." }),
     details: z.record(z.string(), z.unknown()).optional(),
   })

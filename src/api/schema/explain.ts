@@ -28,16 +28,17 @@ export const NodePing = z
   .strictObject({
     From: z.string(),
     To: z.string(),
-    RoundTripMs: z.number().optional().meta({ description: "Through the tunnel, from daemon to daemon." }),
-    MTU: z
+    RoundTripMs: z
       .number()
-      .int()
       .optional()
-      .meta({ description: "The largest IP packet that travels whole between the hosts, in bytes." }),
-    Path: z
-      .string()
-      .optional()
-      .meta({ description: "With WireGuard: direct, or relay NAME. (silent) follows if nothing arrives." }),
+      .meta({ description: "Round-trip time between the daemons, measured through the tunnel." }),
+    MTU: z.number().int().optional().meta({
+      description: "Largest IP packet that can be sent between the hosts without fragmentation, in bytes.",
+    }),
+    Path: z.string().optional().meta({
+      description:
+        "WireGuard path: `direct` or `relay NAME`, followed by `(silent)` if no traffic is received.",
+    }),
     Problems: z.array(
       z.strictObject({
         Code: z.enum(["packet-loss", "no-response", "not-probed"]),
@@ -60,7 +61,7 @@ function nodeList<Item extends z.ZodType>(item: Item, id: string) {
   const Failure = z
     .string()
     .optional()
-    .meta({ description: "Why the node has not answered, or not wholly." });
+    .meta({ description: "Why the node's response is missing or incomplete." });
   return z.strictObject({ Node: z.string(), Items: z.array(item), Failure }).meta({ id });
 }
 

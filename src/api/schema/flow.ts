@@ -10,13 +10,14 @@ export const FlowEnd = z
   .strictObject({
     Kind: z.enum(["container", "node", "external"]),
     Name: Text.meta({
-      description: "Of an outside server, the name that the client has looked up. Otherwise its address.",
+      description:
+        "For an external server, the DNS name that the client resolved, falling back to its address.",
     }),
     Address: z
       .union([z.ipv4(), z.ipv6(), z.literal("")])
-      .meta({ description: "After NAT. Empty for a name that was not looked up." }),
+      .meta({ description: "Address after NAT. Empty if the name was not resolved." }),
     Service: Text.optional(),
-    Network: Text.optional().meta({ description: "Only a container has one." }),
+    Network: Text.optional().meta({ description: "Set only for containers." }),
   })
   .meta({ id: "FlowEnd" });
 export type FlowEnd = z.infer<typeof FlowEnd>;
@@ -26,27 +27,27 @@ export const Flow = z
   .strictObject({
     Type: z.literal("flow"),
     Time: Time.max(30),
-    Node: Text.meta({ description: "The node that has seen it." }),
+    Node: Text.meta({ description: "The node that observed the flow." }),
     From: FlowEnd,
     To: FlowEnd,
     Protocol: Text.meta({
-      description: "tcp, udp, sctp, icmp, or the protocol's number. dns stands for a lookup.",
+      description: "tcp, udp, sctp, icmp, an IP protocol number, or dns for a DNS query.",
     }),
     Port: Count.max(65_535).optional(),
-    Verdict: z
-      .enum(["allowed", "denied", "audited"])
-      .meta({ description: "An audited flow passes, but a policy in the mode audit would deny it." }),
+    Verdict: z.enum(["allowed", "denied", "audited"]).meta({
+      description: "audited: the flow was allowed, but a policy in audit mode would deny it if enforced.",
+    }),
     Policies: z
       .array(Text)
       .max(20)
-      .meta({ description: "Those that have decided. None if both ends are open." }),
+      .meta({ description: "Policies that determined the verdict. Empty if neither side is restricted." }),
     Reason: Text,
     Outdated: z.literal(true).optional().meta({ description: "Denied, but current policies allow it." }),
     Count: Count.meta({
-      description: "The number of connections. Of a denied flow, the number of packets or queries.",
+      description: "Number of connections or, for a denied flow, packets or queries.",
     }),
     Bytes: Count.optional().meta({
-      description: "Of both directions. The kernel counts them only while somebody follows the flows.",
+      description: "Total bytes in both directions. Counted only while a client is following flows.",
     }),
   })
   .meta({ id: "Flow" });
@@ -58,13 +59,13 @@ export const FlowReport = z
     Flow,
     z
       .strictObject({ Type: z.literal("lost"), Node: Text, Source: Text, Count })
-      .meta({ description: "So many packets or flows of one source were over its limit." }),
+      .meta({ description: "Number of packets or flows omitted because their source exceeded its limit." }),
     z
       .strictObject({ Type: z.literal("complete"), Node: Text })
-      .meta({ description: "The node has told all that it knew at first." }),
+      .meta({ description: "The node has finished sending its initial snapshot." }),
     z
       .strictObject({ Type: z.literal("missing"), Node: Text, Reason: Text })
-      .meta({ description: "Flows of this node are missing." }),
+      .meta({ description: "Flows from this node are unavailable." }),
   ])
   .meta({ id: "FlowReport" });
 export type FlowReport = z.infer<typeof FlowReport>;

@@ -20,7 +20,7 @@ export const Info = z
   .strictObject({
     Name: z
       .string()
-      .meta({ description: "The name of the host in flows and traces. In a cluster, that of its node." }),
+      .meta({ description: "Hostname shown in flows and traces. In a cluster, this is the node name." }),
     Pid: z.number().int(),
     RootDir: z.string(),
     RunDir: z.string(),
@@ -30,7 +30,7 @@ export const Info = z
     StartedAt: Time,
     MemoryBytes: z.number().int().meta({ description: "The daemon's resident memory in bytes." }),
     StoreRevision: z.number().int(),
-    NodeId: z.string().optional().meta({ description: "The host's id in its cluster, if it is in one." }),
+    NodeId: z.string().optional().meta({ description: "Node ID, if the host is part of a cluster." }),
     NodeRole: NodeRole.optional(),
   })
   .meta({ id: "Info" });
@@ -43,7 +43,7 @@ export const DriftItem = z
     Object: z.string(),
     UsedBy: z.array(z.string()).meta({
       description:
-        "Whose object it is, such as `network front` or `web on front`. Empty if the whole host shares it.",
+        "Resources that use the object, such as `network front` or `web on front`. Empty for host-wide objects.",
     }),
     EndpointIDs: z.array(z.string()).optional().meta({ description: "The endpoints that use the object." }),
     Expected: z.unknown().optional(),
@@ -69,7 +69,7 @@ export const Finding = z
     Check: z.string(),
     Level: z.enum(["ok", "note", "warning", "problem"]),
     Found: z.string(),
-    Advice: z.string().meta({ description: "What to do about it. Empty if there is nothing to do." }),
+    Advice: z.string().meta({ description: "Suggested action. Empty if none is needed." }),
   })
   .meta({ id: "Finding" });
 export type Finding = z.infer<typeof Finding>;
@@ -77,7 +77,7 @@ export type Finding = z.infer<typeof Finding>;
 /** An entry in the host or cluster event log. */
 export const Event = z
   .strictObject({
-    Id: z.string().meta({ description: "Pass this as `since` to continue with the next event." }),
+    Id: z.string().meta({ description: "Pass this as `since` to resume from the next event." }),
     Time,
     Type: z.enum(["network", "policy", "container", "host", "daemon", "node", "service", "task", "cluster"]),
     Action: z.string(),
@@ -90,7 +90,9 @@ export type Event = z.infer<typeof Event>;
 export const PlanRequest = z
   .strictObject({
     Method: z.enum(["POST", "DELETE"]),
-    Path: z.string().meta({ description: "The path with its query, such as /v1/networks/web?force=true" }),
+    Path: z
+      .string()
+      .meta({ description: "Request path and query string, such as /v1/networks/web?force=true" }),
     Body: z.unknown().optional(),
   })
   .meta({ id: "PlanRequest" });
@@ -99,7 +101,7 @@ export type PlanRequest = z.infer<typeof PlanRequest>;
 /** Result of a dry run: the kernel changes that the request would make, and its response. */
 export const Plan = z
   .strictObject({
-    Status: z.number().int().meta({ description: "The HTTP status that the request would get." }),
+    Status: z.number().int().meta({ description: "The HTTP status code that the request would return." }),
     Response: z.unknown(),
     Steps: z.array(
       z.strictObject({

@@ -5,7 +5,9 @@ import { StringMap, Time } from "./fields.ts";
 /** Registry credentials. */
 export const AuthConfig = z
   .strictObject({
-    Registry: z.string().meta({ description: "Its host, perhaps with a port. Docker Hub is docker.io." }),
+    Registry: z
+      .string()
+      .meta({ description: "Registry host and optional port. Use docker.io for Docker Hub." }),
     Username: z.string().max(1000),
     Password: z.string().max(20_000),
   })
@@ -18,13 +20,13 @@ export const RegistryAccess = z
     AuthConfigs: z
       .array(AuthConfig)
       .default([])
-      .meta({ description: "The manager uses them to ask for digests." }),
+      .meta({ description: "Registry credentials that the manager uses to resolve image digests." }),
     WithRegistryAuth: z.boolean().default(false).meta({
-      description: "The managers keep the logins as secrets, and the nodes of the tasks pull with them.",
+      description:
+        "Store the credentials as secrets on the managers so that nodes can use them to pull task images.",
     }),
     Resolve: z.enum(["always", "changed", "never"]).default("always").meta({
-      description:
-        "When an image's tag is pinned to its digest. changed: only if the service had another image before.",
+      description: "When to pin the image tag to a digest. changed: only when the service's image changes.",
     }),
   })
   .meta({ id: "RegistryAccess" });
@@ -34,9 +36,11 @@ export type RegistryAccess = z.infer<typeof RegistryAccess>;
 export const ImagePull = z
   .strictObject({
     Name: z.string(),
-    AuthConfig: AuthConfig.optional().meta({ description: "Default: the login of the daemon's user." }),
+    AuthConfig: AuthConfig.optional().meta({
+      description: "Default: the credentials of the user running the daemon.",
+    }),
     IfMissing: z.boolean().default(false).meta({
-      description: "Ask no registry if the host has the image, or if the host's Docker has it.",
+      description: "Skip the registry if the image already exists locally, in weft or Docker.",
     }),
   })
   .meta({ id: "ImagePull" });
@@ -46,8 +50,8 @@ export type ImagePull = z.infer<typeof ImagePull>;
 export const PullProgress = z
   .strictObject({
     Step: z.string(),
-    Bytes: z.number().int().meta({ description: "How much has been fetched." }),
-    Id: z.string().optional().meta({ description: "The image's id." }),
+    Bytes: z.number().int().meta({ description: "Bytes downloaded so far." }),
+    Id: z.string().optional().meta({ description: "Image ID." }),
     Error: z.string().optional(),
   })
   .meta({ id: "PullProgress" });
@@ -71,10 +75,14 @@ export const Image = z
     RepoTags: z.array(z.string()),
     RepoDigests: z.array(z.string()),
     PulledAs: z.string().optional().meta({
-      description: "The reference by which a task pulled the image. Only such images are garbage-collected.",
+      description:
+        "The reference that a task used to pull the image. Only images pulled by tasks are garbage-collected.",
     }),
     Created: Time,
-    Size: z.number().int().meta({ description: "Bytes of all its layers. Other images may share them." }),
+    Size: z
+      .number()
+      .int()
+      .meta({ description: "Total size of all layers in bytes, including layers shared with other images." }),
     Architecture: z.string(),
     Config: z.strictObject({
       User: z.string(),
@@ -88,7 +96,7 @@ export const Image = z
       Labels: StringMap,
       Health: HealthCheck.optional(),
     }),
-    Layers: z.array(z.string()).meta({ description: "The ids of its layers, the base first." }),
+    Layers: z.array(z.string()).meta({ description: "Layer IDs, base layer first." }),
   })
   .meta({ id: "Image" });
 export type Image = z.infer<typeof Image>;

@@ -7,14 +7,13 @@ export const IpamConfig = z
     Subnet: z
       .string()
       .optional()
-      .meta({ description: "The subnet's prefix, such as 10.1.0.0/24 or fd00::/64." }),
+      .meta({ description: "Subnet in CIDR notation, such as 10.1.0.0/24 or fd00::/64." }),
     IPRange: z.string().optional().meta({
-      description:
-        "The part of the subnet from which endpoints get their addresses. Default: the whole subnet.",
+      description: "Range within the subnet to allocate endpoint addresses from. Default: the whole subnet.",
     }),
     Gateway: z.string().optional(),
     AuxiliaryAddresses: StringMap.optional().meta({
-      description: "Addresses that endpoints do not get, by name.",
+      description: "Reserved addresses that are not allocated to endpoints, keyed by name.",
     }),
   })
   .meta({ id: "IpamConfig" });
@@ -27,7 +26,7 @@ export const NetworkCreate = z
     Driver: z.string().default("bridge"),
     Scope: z.enum(["local", "global", "swarm"]).optional().meta({
       description:
-        "global, or Docker's word swarm: the network is for all nodes of the cluster. Default: the driver's scope.",
+        "global (or swarm, as in Docker) makes the network available on all cluster nodes. Default: the driver's scope.",
     }),
     EnableIPv4: z.boolean().default(true),
     EnableIPv6: z.boolean().default(false),
@@ -37,7 +36,7 @@ export const NetworkCreate = z
     ConfigFrom: z
       .string()
       .optional()
-      .meta({ description: "The config-only network whose configuration this network copies." }),
+      .meta({ description: "The config-only network to copy the configuration from." }),
     IPAM: z
       .strictObject({
         Driver: z.string().optional(),
@@ -61,9 +60,10 @@ export type Created = z.infer<typeof Created>;
 /** Response to exposing a network to host processes. */
 export const Exposure = z
   .strictObject({
-    Domain: z.string().meta({ description: "The domain of the network's names, such as app.weft.internal." }),
+    Domain: z.string().meta({ description: "The network's DNS domain, such as app.weft.internal." }),
     Warnings: z.array(z.string()).meta({
-      description: "What keeps the host's programs from the names or the containers, and what to do.",
+      description:
+        "Problems that prevent host processes from resolving or reaching containers, and how to fix them.",
     }),
   })
   .meta({ id: "Exposure" });
@@ -90,8 +90,10 @@ const ClusterEndpoint = z
     IPv4Address: z.string().meta({ description: "Empty if there is none." }),
     IPv6Address: z.string(),
     MacAddress: z.string().meta({ description: "Empty unless the network is an overlay." }),
-    VTEP: z.string().meta({ description: "The address to which the tunnel sends the endpoint's frames." }),
-    NodeAlive: z.boolean().meta({ description: "Whether gossip hears the endpoint's node." }),
+    VTEP: z
+      .string()
+      .meta({ description: "Address of the VXLAN tunnel endpoint that receives this endpoint's traffic." }),
+    NodeAlive: z.boolean().meta({ description: "Whether the endpoint's node is reachable over gossip." }),
   })
   .meta({ id: "ClusterEndpoint" });
 
@@ -100,14 +102,15 @@ const NetworkService = z
     Name: z.string(),
     Aliases: z.array(z.string()),
     VIPs: z.array(z.string()),
-    Ports: z.array(z.string()).meta({ description: "Those of the routing mesh, such as 8080->80/tcp." }),
+    Ports: z
+      .array(z.string())
+      .meta({ description: "Ports published on the routing mesh, such as 8080->80/tcp." }),
     Tasks: z.array(
       z.strictObject({
         Name: z.string(),
-        Weight: z
-          .number()
-          .int()
-          .meta({ description: "Its share of new connections. 0 while it starts or stops." }),
+        Weight: z.number().int().meta({
+          description: "Load balancing weight for new connections. 0 while the task is starting or stopping.",
+        }),
       }),
     ),
   })
@@ -119,7 +122,7 @@ export const NetworkParent = z
     Interface: z.string(),
     Origin: z.enum(["created", "adopted", "dummy"]).meta({
       description:
-        "created: a VLAN sub-interface that weft created. adopted: a link that weft did not create. dummy: a link that leads nowhere, for a network without the option parent.",
+        "created: a VLAN sub-interface created by weft. adopted: an existing interface. dummy: an isolated interface, used when the `parent` option is not set.",
     }),
     MTU: z.number().int().meta({ description: "Bytes." }),
     VLAN: z
@@ -127,7 +130,7 @@ export const NetworkParent = z
         Interface: z
           .string()
           .optional()
-          .meta({ description: "The link below. Absent if it is in another network namespace." }),
+          .meta({ description: "The underlying interface. Omitted if it is in another network namespace." }),
         Id: z.number().int(),
         Protocol: z.enum(["802.1Q", "802.1ad"]),
       })
@@ -142,7 +145,7 @@ export const Network = z
     Id: z.string(),
     Created: Time,
     Scope: z.enum(["local", "global"]).meta({
-      description: "local: the network is on this host only. global: it is on all nodes of the cluster.",
+      description: "local: available on this host only. global: available on all cluster nodes.",
     }),
     Driver: z.string(),
     EnableIPv4: z.boolean(),
@@ -156,24 +159,28 @@ export const Network = z
       .meta({ description: "The name of the config-only network. Empty if there is none." }),
     Options: StringMap,
     NoPolicy: z.string().optional().meta({
-      description: "Present if the network's options allow no policy. It says why, and what to do.",
+      description:
+        "Present if the network's options are incompatible with policies. Explains why and how to fix it.",
     }),
     Labels: StringMap,
     Containers: z
       .record(z.string(), NetworkEndpoint)
-      .meta({ description: "The endpoints by the ids of their sandboxes. Empty in lists." }),
+      .meta({ description: "Endpoints, keyed by container ID. Empty in list responses." }),
     Exposed: z
       .literal(true)
       .optional()
-      .meta({ description: "Present if the programs of this host get the network's names and VIPs." }),
-    Absent: z.string().optional().meta({ description: "Why this node lacks a network of the cluster." }),
+      .meta({ description: "Present if the network's DNS names and VIPs are exposed to this host." }),
+    Absent: z
+      .string()
+      .optional()
+      .meta({ description: "Why this cluster network is unavailable on this node." }),
     Parent: NetworkParent.optional().meta({
-      description: "Present if the network is built on a link of the host. Absent in lists.",
+      description: "Present if the network has a parent interface on the host. Omitted in list responses.",
     }),
     Interface: z
       .string()
       .optional()
-      .meta({ description: "The network's link on the host. Only with `verbose`." }),
+      .meta({ description: "The network's host interface. Returned only with `verbose`." }),
     IPAMStatus: z
       .array(
         z.strictObject({
@@ -181,19 +188,19 @@ export const Network = z
           AddressesInUse: z.number().int(),
           AddressesFree: z
             .string()
-            .meta({ description: "A whole number. For IPv6 it may have up to 39 digits." }),
+            .meta({ description: "An integer encoded as a string, up to 39 digits for IPv6." }),
         }),
       )
       .optional()
-      .meta({ description: "Only with `verbose`." }),
+      .meta({ description: "Returned only with `verbose`." }),
     Endpoints: z.array(ClusterEndpoint).optional().meta({
       description:
-        "The endpoints on all nodes, as gossip has told this node. Only with `verbose`, for networks of a cluster.",
+        "Endpoints on all nodes, as learned through gossip. Returned only for cluster networks, with `verbose`.",
     }),
     Services: z
       .array(NetworkService)
       .optional()
-      .meta({ description: "As this node knows them. Present with `Endpoints`." }),
+      .meta({ description: "Services known to this node. Returned together with `Endpoints`." }),
   })
   .meta({ id: "Network" });
 export type Network = z.infer<typeof Network>;
@@ -201,12 +208,11 @@ export type Network = z.infer<typeof Network>;
 /** Settings for connecting a container to a network. */
 export const EndpointConfig = z
   .strictObject({
-    Network: z.string().meta({ description: "The network's name or id." }),
+    Network: z.string().meta({ description: "Network name or ID." }),
     Aliases: z.array(z.string()).optional(),
-    Links: z
-      .array(z.string())
-      .optional()
-      .meta({ description: "Aliases for other sandboxes that only this sandbox can use, as `name:alias`." }),
+    Links: z.array(z.string()).optional().meta({
+      description: "Aliases for other containers, as `name:alias`. Visible only to this container.",
+    }),
     IPv4Address: z.string().optional(),
     IPv6Address: z.string().optional(),
     LinkLocalIPs: z.array(z.string()).optional(),

@@ -5,14 +5,13 @@ import { Flow } from "./flow.ts";
 /** The body of POST /v1/policies. */
 export const PolicyApply = z
   .strictObject({
-    Policies: z
-      .array(Policy)
-      .min(1)
-      .meta({ description: "Each replaces the policy with its name. Other policies stay." }),
-    DryRun: z
-      .boolean()
-      .default(false)
-      .meta({ description: "Change nothing, and list the open connections that the change would cut." }),
+    Policies: z.array(Policy).min(1).meta({
+      description:
+        "Each policy replaces any existing policy with the same name. Other policies are unchanged.",
+    }),
+    DryRun: z.boolean().default(false).meta({
+      description: "List the open connections that would be dropped, without applying the policies.",
+    }),
   })
   .meta({ id: "PolicyApply" });
 export type PolicyApply = z.infer<typeof PolicyApply>;
@@ -29,15 +28,17 @@ export const PolicyReport = z
     Changes: z.array(
       z.strictObject({ Name: z.string(), Action: z.enum(["created", "updated", "unchanged", "removed"]) }),
     ),
-    Warnings: z
-      .array(z.string())
-      .meta({ description: "One about a place in a policy begins as `policy db: ingress.0.from.1: `." }),
+    Warnings: z.array(z.string()).meta({
+      description:
+        "Warnings about a specific field start with its location, such as `policy db: ingress.0.from.1: `.",
+    }),
     UnreachableNodes: z.array(z.strictObject({ Node: z.string(), Reason: z.string() })).meta({
-      description: "The nodes that may still enforce the former policies. All others enforce the new ones.",
+      description:
+        "Nodes that may still be enforcing the previous policies. All other nodes enforce the new ones.",
     }),
     DroppedFlows: z
       .array(Flow)
-      .meta({ description: "With DryRun, the open connections that the change would cut." }),
+      .meta({ description: "With DryRun, the open connections that would be dropped." }),
   })
   .meta({ id: "PolicyReport" });
 export type PolicyReport = z.infer<typeof PolicyReport>;
@@ -46,13 +47,14 @@ export type PolicyReport = z.infer<typeof PolicyReport>;
 export const PolicyInfo = z
   .strictObject({
     Name: z.string(),
-    Scope: z
-      .enum(["local", "swarm"])
-      .meta({ description: "Whether it belongs to this host or to the cluster, as its network does." }),
+    Scope: z.enum(["local", "swarm"]).meta({
+      description:
+        "Whether the policy is local to this host or cluster-wide. Matches the scope of its network.",
+    }),
     Stack: z.string().optional(),
     HasNetwork: z.boolean().meta({
       description:
-        "A policy outlasts its network, and holds again for a new one with the same name and scope.",
+        "Whether the network exists. A policy outlives its network and applies to any new network with the same name and scope.",
     }),
     Spec: Policy,
   })
@@ -71,11 +73,11 @@ export const PolicyMatrix = z
       )
       .meta({
         description:
-          "The policies say the same about all members of a group. A service's name stands for its tasks.",
+          "Groups whose members are treated identically by the policies. A service name represents all of its tasks.",
       }),
     Ports: z.array(z.array(z.array(z.string()).nullable())).meta({
       description:
-        'A row for each group as the client, and in it the open ports of each group. ["all"] includes ping. Null where no policy has a say.',
+        'Allowed ports, with a row per source group and a column per destination group. ["all"] includes ping. null if no policy applies.',
     }),
     Warnings: z.array(z.string()),
   })

@@ -10,7 +10,7 @@ export const SecretCreate = z
     Labels: StringMap.default({}),
     Data: z
       .string()
-      .meta({ description: "In base64. Up to 500 KiB for a secret, and 1000 KiB for a config." }),
+      .meta({ description: "Base64-encoded data, up to 500 KiB for a secret or 1000 KiB for a config." }),
   })
   .meta({ id: "SecretCreate" });
 export type SecretCreate = z.infer<typeof SecretCreate>;
@@ -18,16 +18,18 @@ export type SecretCreate = z.infer<typeof SecretCreate>;
 /** A stored secret or config. */
 export const Secret = z
   .strictObject({
-    Id: z.string().meta({ description: "Each version has its own id." }),
+    Id: z.string().meta({ description: "Each version has its own ID." }),
     Name: z.string(),
     Version: z
       .number()
       .int()
-      .meta({ description: "Counts from 1. A deployment with other data adds a version." }),
+      .meta({ description: "Starts at 1 and increases each time a deployment changes the data." }),
     Created: Time,
     Labels: StringMap,
-    UsedBy: z.array(z.string()).meta({ description: "The names of the services that have it." }),
-    Data: z.string().optional().meta({ description: "In base64. Only for a config, and not in lists." }),
+    UsedBy: z.array(z.string()).meta({ description: "Names of the services that use it." }),
+    Data: z.string().optional().meta({
+      description: "Base64-encoded data. Returned only for configs, and omitted in list responses.",
+    }),
   })
   .meta({ id: "Secret" });
 export type Secret = z.infer<typeof Secret>;
@@ -45,7 +47,8 @@ export const SecretReference = z
     Name: z.string(),
     Id: z.string().optional().meta({ description: "Selects a version. Default: the latest." }),
     Target: z.string().default("").meta({
-      description: "The file. Default: Name. A relative path begins in /run/secrets, and for a config in /.",
+      description:
+        "File path in the container. Relative paths resolve against /run/secrets for secrets and / for configs. Default: Name.",
     }),
     Uid: UnixId,
     Gid: UnixId,

@@ -28,15 +28,16 @@ export const ServicePort = z
       .min(0)
       .max(65_535)
       .default(0)
-      .meta({ description: "The port of the nodes. For 0, weft chooses one from 30000 to 32767." }),
+      .meta({ description: "Port to publish on the nodes. If 0, weft assigns one from 30000 to 32767." }),
     HostAddress: z.string().max(64).optional().meta({
       description:
-        "Opens the port only at this address of the nodes, at their addresses in this subnet, or at those of this interface. 0.0.0.0 and :: mean all addresses.",
+        "Publish the port only on node addresses that match this IP address, subnet or interface. 0.0.0.0 and :: mean all addresses.",
     }),
-    Target: z.number().int().min(1).max(65_535).meta({ description: "The port in the task." }),
+    Target: z.number().int().min(1).max(65_535).meta({ description: "Port inside the container." }),
     Protocol: z.enum(["tcp", "udp", "sctp"]).default("tcp"),
     Mode: z.enum(["ingress", "host"]).default("ingress").meta({
-      description: "ingress: on every node, by the routing mesh. host: on each node that runs a task.",
+      description:
+        "ingress: publish on every node through the routing mesh. host: publish only on nodes that run a task.",
     }),
   })
   .meta({ id: "ServicePort" });
@@ -59,15 +60,15 @@ const UpdateConfig = z
       .int()
       .min(0)
       .default(1)
-      .meta({ description: "How many tasks are replaced at a time. 0 means all." }),
-    Delay: Seconds.default(0).meta({ description: "Seconds between two steps." }),
+      .meta({ description: "Number of tasks to update at a time. 0 means all." }),
+    Delay: Seconds.default(0).meta({ description: "Seconds to wait between batches." }),
     Order: z.enum(["stop-first", "start-first"]).default("stop-first"),
     FailureAction: z
       .enum(["pause", "continue", "rollback"])
       .default("pause")
-      .meta({ description: "What follows when a new task fails." }),
+      .meta({ description: "Action to take when an updated task fails." }),
     Monitor: Seconds.default(5).meta({
-      description: "How many seconds a new task has to run before it counts as good.",
+      description: "Seconds to monitor each updated task for failure.",
     }),
   })
   .meta({ id: "UpdateConfig" });
@@ -87,31 +88,32 @@ export const ServiceSpec = z
       .min(0)
       .max(10_000, "a service can have at most 10000 replicas")
       .default(1)
-      .meta({ description: "Only for replicated." }),
+      .meta({ description: "Applies only to replicated services." }),
     Container: TaskContainer.prefault({}),
     Secrets: z.array(SecretReference).default([]),
     Configs: z.array(SecretReference).default([]),
     Health: HealthCheck.optional(),
     EndpointMode: z.enum(["vip", "dnsrr"]).default("vip").meta({
-      description: "Whether the service's name leads to a virtual IP, or to the tasks' own addresses.",
+      description:
+        "Whether the service name resolves to a virtual IP (vip) or to the task addresses (dnsrr).",
     }),
     FixedVIPs: z.array(z.string()).optional().meta({
       description:
-        "The service's virtual IPs, at most one in each subnet of its networks. The managers choose the others.",
+        "Static virtual IPs, at most one per subnet of the service's networks. The rest are allocated automatically.",
     }),
     Balance: z
       .enum(["round-robin", "client"])
       .default("round-robin")
-      .meta({ description: "client: all connections from one address lead to the same task." }),
+      .meta({ description: "client: route all connections from the same source address to the same task." }),
     ForceUpdate: z
       .number()
       .int()
       .default(0)
-      .meta({ description: "Another number replaces all tasks, although nothing else has changed." }),
+      .meta({ description: "Change this value to replace all tasks even if nothing else has changed." }),
     Ports: z.array(ServicePort).default([]),
     Constraints: z.array(z.string()).default([]).meta({
       description:
-        "Such as node.labels.zone==a or node.role!=manager. Also node.id, node.hostname, node.platform.os and node.platform.arch.",
+        "Placement constraints, such as node.labels.zone==a or node.role!=manager. Other supported keys are node.id, node.hostname, node.platform.os and node.platform.arch.",
     }),
     MaxReplicasPerNode: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
     Reservations: Reservations.prefault({}),
@@ -124,12 +126,12 @@ export const ServiceSpec = z
         Condition: z.enum(["any", "on-failure", "none"]).default("any"),
         Delay: Seconds.default(5).meta({
           description:
-            "Seconds before a task is replaced. Each failure in a row doubles them, up to 5 minutes.",
+            "Seconds to wait before replacing a task. Doubles with each consecutive failure, up to 5 minutes.",
         }),
         MaxAttempts: z.number().int().min(0).default(0).meta({ description: "0 means no limit." }),
       })
       .prefault({})
-      .meta({ description: "When a task that has ended is replaced." }),
+      .meta({ description: "Restart policy for tasks that exit." }),
     Update: UpdateConfig.prefault({}),
   })
   .meta({ id: "ServiceSpec" });
@@ -177,16 +179,18 @@ export const Service = z
     Id: z.string(),
     Created: Time,
     Updated: Time,
-    Version: z.number().int().meta({ description: "Counts the changes of the configuration." }),
+    Version: z.number().int().meta({ description: "Incremented on each configuration change." }),
     Spec: ServiceSpec,
-    Running: z.number().int().meta({ description: "The number of tasks that run." }),
-    Desired: z.number().int().meta({ description: "The number of tasks that should run." }),
+    Running: z.number().int().meta({ description: "Number of running tasks." }),
+    Desired: z.number().int().meta({ description: "Desired number of tasks." }),
     VirtualIPs: z
       .record(z.string(), z.array(z.string()))
-      .meta({ description: "By the names of the networks." }),
-    Settled: z.boolean().meta({ description: "Whether the last change has reached all tasks." }),
-    Stable: z.boolean().meta({ description: "Whether every running task has outlasted the monitor period." }),
-    Problems: z.array(z.string()).meta({ description: "Why tasks are missing." }),
+      .meta({ description: "Virtual IPs, keyed by network name." }),
+    Settled: z.boolean().meta({ description: "Whether the latest change has been rolled out to all tasks." }),
+    Stable: z
+      .boolean()
+      .meta({ description: "Whether every running task has been up for longer than the monitor period." }),
+    Problems: z.array(z.string()).meta({ description: "Reasons why some tasks are not running." }),
     FailedTask: z.string().optional().meta({
       description: "The name of the task that most recently exited or failed, if it explains a problem.",
     }),
@@ -195,14 +199,14 @@ export const Service = z
       .meta({ description: "Data that the running tasks will lose when they are replaced." }),
     BoundNodes: z
       .record(z.string(), z.array(z.string()))
-      .meta({ description: "The volumes that tie its tasks to a node, by node ID." }),
+      .meta({ description: "Volumes that pin the service's tasks to a node, keyed by node ID." }),
     CrowdedNode: z
       .string()
       .optional()
-      .meta({ description: "The node that runs all replicas, if other nodes could run some." }),
+      .meta({ description: "Set to the node running all replicas when other nodes are also eligible." }),
     ClosedPorts: z
       .array(PortProblem)
-      .meta({ description: "Why published ports are closed on some nodes, or in some tasks." }),
+      .meta({ description: "Why published ports are unavailable on some nodes or tasks." }),
     UpdateStatus: UpdateStatus.optional(),
   })
   .meta({ id: "Service" });
@@ -232,27 +236,27 @@ export const TaskState = z
   .meta({
     id: "TaskState",
     description:
-      "pending: no node has it yet; ready: its node has prepared it and is waiting to start it; starting: it runs, but is not healthy yet; complete: its command ended with status 0; rejected: its node could not start it; shutdown: it was stopped; orphaned: its node is gone.",
+      "pending: not yet assigned to a node; ready: prepared and waiting to start; starting: running but not yet healthy; complete: exited with code 0; rejected: the node could not start it; shutdown: stopped; orphaned: its node is gone.",
   });
 export type TaskState = z.infer<typeof TaskState>;
 
 export const Task = z
   .strictObject({
     Id: z.string(),
-    Name: z.string().meta({ description: "Also the name of its sandbox on the node." }),
+    Name: z.string().meta({ description: "Task name, also used as the container name." }),
     Service: z.string(),
-    Slot: z.number().int().meta({ description: "Counts a service's replicas from 1. 0 for mode global." }),
-    Node: z.string().meta({ description: "The node's hostname. Empty while no node has the task." }),
-    Networks: z.array(z.string()).meta({ description: "The names of its networks." }),
+    Slot: z.number().int().meta({ description: "Replica number, starting at 1. 0 for global services." }),
+    Node: z.string().meta({ description: "The node's hostname. Empty until the task is assigned." }),
+    Networks: z.array(z.string()).meta({ description: "Names of the task's networks." }),
     Image: z.string().optional(),
-    Ports: z.array(ServicePort).optional().meta({ description: "Its ports of mode host." }),
+    Ports: z.array(ServicePort).optional().meta({ description: "Ports published in host mode." }),
     DesiredState: z.enum(["running", "shutdown"]),
     State: TaskState,
-    Message: z.string().meta({ description: "Why the task waits or has ended." }),
+    Message: z.string().meta({ description: "Why the task is waiting or has stopped." }),
     Created: Time,
     Changed: Time,
     NotBefore: Time.optional().meta({
-      description: "The end of the pause before it replaces an ended task.",
+      description: "When the restart delay ends and this replacement task can start.",
     }),
   })
   .meta({ id: "Task" });
@@ -260,17 +264,17 @@ export type Task = z.infer<typeof Task>;
 
 /** Selects the services to watch. */
 export const ServiceProgressRequest = z
-  .strictObject({ Services: z.array(z.string()).meta({ description: "Names or ids." }) })
+  .strictObject({ Services: z.array(z.string()).meta({ description: "Service names or IDs." }) })
   .meta({ id: "ServiceProgressRequest" });
 
 /** An incremental update on the watched services and their tasks. */
 export const ServiceProgress = z
   .strictObject({
-    Services: z.array(Service).meta({ description: "In the order of the request." }),
-    Tasks: z.array(Task).meta({ description: "At first all their tasks, and then those that have changed." }),
-    RemovedTasks: z
-      .array(z.string())
-      .meta({ description: "The ids of the tasks that are no longer listed." }),
+    Services: z.array(Service).meta({ description: "Services, in the order requested." }),
+    Tasks: z
+      .array(Task)
+      .meta({ description: "All tasks in the first message, then only those that changed." }),
+    RemovedTasks: z.array(z.string()).meta({ description: "IDs of tasks that are no longer listed." }),
   })
   .meta({ id: "ServiceProgress" });
 export type ServiceProgress = z.infer<typeof ServiceProgress>;
@@ -284,7 +288,7 @@ export const TaskOutput = z
     Stream: z.enum(["stdout", "stderr"]),
     Text: z
       .string()
-      .meta({ description: "Without the line's end. A very long line comes as several lines." }),
+      .meta({ description: "Log line without the trailing newline. Very long lines are split." }),
   })
   .meta({ id: "TaskOutput" });
 export type TaskOutput = z.infer<typeof TaskOutput>;

@@ -11,11 +11,11 @@ export const StackSpec = z
     Networks: z
       .array(NetworkCreate.extend({ Driver: z.literal("overlay").default("overlay") }))
       .default([])
-      .meta({ description: "The stack's own networks. Its services can use other networks too." }),
+      .meta({ description: "Networks managed by the stack. Its services can also use external networks." }),
     Secrets: z
       .array(SecretCreate)
       .default([])
-      .meta({ description: "The stack's own secrets. One whose data has changed gets a new version." }),
+      .meta({ description: "Secrets managed by the stack. Changing a secret's data creates a new version." }),
     Configs: z.array(SecretCreate).default([]),
     Services: z.array(ServiceSpec),
     Policies: z.array(Policy).default([]),
@@ -23,7 +23,7 @@ export const StackSpec = z
     Prune: z
       .boolean()
       .default(false)
-      .meta({ description: "Remove the stack's other services and policies." }),
+      .meta({ description: "Remove services and policies that are no longer part of the stack." }),
   })
   .meta({ id: "StackSpec" });
 export type StackSpec = z.infer<typeof StackSpec>;

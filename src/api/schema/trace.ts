@@ -9,37 +9,30 @@ export const TraceRequest = z
   .strictObject({
     From: z.string().min(1).max(400).meta({
       description:
-        "A container of any engine, a service, a task or a node. CONTAINER@NODE names a container's node too.",
+        "Source container (any engine), service, task or node. Use CONTAINER@NODE to specify the container's node.",
     }),
-    To: z.string().min(1).max(253).meta({ description: "A name or an address." }),
+    To: z.string().min(1).max(253).meta({ description: "Destination name or IP address." }),
     Port: z
       .number()
       .int()
       .min(1)
       .max(65_535)
       .optional()
-      .meta({ description: "Without it, the probe is a ping." }),
+      .meta({ description: "Destination port. If omitted, the trace sends a ping." }),
     Protocol: z.enum(["tcp", "udp"]).default("tcp"),
     IPv6: z
       .boolean()
       .default(false)
-      .meta({ description: "Whether to take a name's IPv6 addresses, although it has IPv4." }),
-    Size: z
-      .number()
-      .int()
-      .min(100)
-      .max(65_000)
-      .optional()
-      .meta({ description: "If a small probe is answered, a packet of so many bytes follows." }),
-    Verbose: z
-      .boolean()
-      .default(false)
-      .meta({ description: "Whether the hops list each rule that has matched." }),
+      .meta({ description: "Use IPv6 even if the name also resolves to an IPv4 address." }),
+    Size: z.number().int().min(100).max(65_000).optional().meta({
+      description: "Size in bytes of a second probe, sent if the initial small probe gets a reply.",
+    }),
+    Verbose: z.boolean().default(false).meta({ description: "Include the matching rules for each hop." }),
   })
   .meta({ id: "TraceRequest" });
 export type TraceRequest = z.infer<typeof TraceRequest>;
 
-/** Why a probe got no reply. Each cause is explained in docs/guides/troubleshooting.md. */
+/** Why a probe got no reply. Each cause is explained in docs/reference/diagnostics.md. */
 export const TraceCause = z
   .enum([
     ...["unknown-name", "no-shared-network", "dead-name-server"],
@@ -57,7 +50,7 @@ export type TraceCause = z.infer<typeof TraceCause>;
 export const TraceHop = z
   .strictObject({
     Node: z.string(),
-    Namespace: z.string().meta({ description: "The name of a container, or of the node itself." }),
+    Namespace: z.string().meta({ description: "Container name, or the node name for the host namespace." }),
     Direction: z.enum(["forward", "return"]),
     Step: z.enum([
       ...[
@@ -79,7 +72,7 @@ export const TraceHop = z
     Text: z.string(),
     Rules: z
       .array(z.string())
-      .meta({ description: "With Verbose, the rules that have matched since the hop before." }),
+      .meta({ description: "With Verbose, the rules matched since the previous hop." }),
   })
   .meta({ id: "TraceHop" });
 export type TraceHop = z.infer<typeof TraceHop>;
@@ -90,12 +83,12 @@ export const Trace = z
     Reachable: z.boolean(),
     Cause: TraceCause.optional().meta({ description: "Absent if the target is reachable." }),
     Verdict: z.string(),
-    Advice: z.string().meta({ description: "What to do. Empty if there is nothing to do." }),
+    Advice: z.string().meta({ description: "Suggested action. Empty if none is needed." }),
     Hops: z.array(TraceHop),
     OtherFindings: z.array(z.string()),
     Evidence: z.unknown().optional().meta({
       description:
-        "With Verbose, what the verdict was made from, for a report of a wrong one. Its form may change.",
+        "With Verbose, the raw data behind the verdict, for use in bug reports. The format may change.",
     }),
   })
   .meta({ id: "Trace" });

@@ -8,7 +8,7 @@ export const VolumeCreate = z
     Labels: StringMap.default({}),
     Options: StringMap.default({}).meta({
       description:
-        "What to mount, as with Docker's driver `local`: type, device and o. Default: a directory.",
+        "Mount options, as in Docker's `local` driver: type, device and o. By default, the volume is a plain directory.",
     }),
   })
   .meta({ id: "VolumeCreate" });
@@ -17,8 +17,8 @@ export type VolumeCreate = z.infer<typeof VolumeCreate>;
 export const Volume = VolumeCreate.extend({
   Driver: z.literal("local"),
   CreatedAt: Time,
-  Mountpoint: z.string().meta({ description: "Where the host has its files." }),
-  UsedBy: z.array(z.string()).meta({ description: "The names of the sandboxes that have it." }),
+  Mountpoint: z.string().meta({ description: "Path to the volume on the host." }),
+  UsedBy: z.array(z.string()).meta({ description: "Names of the containers that use the volume." }),
 }).meta({ id: "Volume" });
 export type Volume = z.infer<typeof Volume>;
 
@@ -34,11 +34,13 @@ export const ClusterVolume = z
     Name: z.string(),
     Labels: StringMap,
     Engine: z.string().meta({ description: "weft, docker or podman. Empty unless the volume is present." }),
-    Status: z
-      .enum(["present", "missing", "unknown"])
-      .meta({ description: "A bound volume is listed even if its node has lost it or does not respond." }),
+    Status: z.enum(["present", "missing", "unknown"]).meta({
+      description: "A bound volume is listed even if it is missing from its node or the node is unreachable.",
+    }),
     UsedBy: z.array(z.string()).meta({ description: "The containers that mount it, running or not." }),
-    BoundTo: z.array(z.string()).meta({ description: "The slots that it keeps on this node, such as db.1." }),
+    BoundTo: z
+      .array(z.string())
+      .meta({ description: "Task slots that the volume pins to this node, such as db.1." }),
   })
   .meta({ id: "ClusterVolume" });
 export type ClusterVolume = z.infer<typeof ClusterVolume>;
@@ -49,7 +51,7 @@ export const VolumeMove = z.strictObject({
   to: z
     .string()
     .optional()
-    .meta({ description: "The hostname of the node whose copy the tasks use from now on." }),
+    .meta({ description: "Hostname of the node with the copy of the volume that tasks should use." }),
 });
 export type VolumeMove = z.infer<typeof VolumeMove>;
 

@@ -19,11 +19,11 @@ export function shortTaskName(name: string): string {
 
 const nodeAdvice: Readonly<Record<NodeState, string>> = {
   ready:
-    "do so on one of these nodes; weft network inspect NETWORK there lists the containers with their addresses",
-  unready: "remove the cause on that node; it then takes tasks again by itself",
-  away: "start weft there before the cluster's restart grace ends, or its tasks move",
+    "fix this on one of the affected nodes. Run weft network inspect NETWORK there to list containers and their addresses",
+  unready: "fix the problem on that node. It will resume accepting tasks automatically",
+  away: "start weft on that node before the restart grace period ends, or its tasks will be rescheduled",
   disconnected:
-    "see whether the node reaches the managers' port, by default 2377/tcp, and run weft doctor there",
+    "check that the node can reach the managers (port 2377/tcp by default), and run weft doctor on it",
   down: "start the node, or remove it with weft node rm",
 };
 
@@ -32,14 +32,14 @@ export function nodeFinding(hostname: string, state: NodeState, reason: string):
   return {
     ...checkOf(state === "ready" ? "cluster-node-warning" : "cluster-node-state", hostname),
     Level: state === "away" ? "warning" : "problem",
-    Found: state === "ready" ? reason : `it is ${state} and gets no tasks: ${reason}`,
+    Found: state === "ready" ? reason : `node is ${state} and not accepting tasks: ${reason}`,
     Advice: nodeAdvice[state],
   };
 }
 
 /** Hint for a server that isn't listening on the target of its published port. */
 export const listenAdvice =
-  "let the server listen on 0.0.0.0 and on that port, or publish the port on which it listens";
+  "configure the server to listen on that port on 0.0.0.0, or publish the port it actually uses";
 
 /** Builds doctor findings for missing tasks, paused updates, broken ports and unspread replicas. */
 export function serviceFindings({
@@ -65,13 +65,13 @@ export function serviceFindings({
   const crowding: Finding = {
     ...checkOf("service", Name),
     Level: "warning",
-    Found: `all replicas run on node ${CrowdedNode}, although other nodes could run some`,
-    Advice: `spread them with weft service update --force ${Name}`,
+    Found: `all replicas are on node ${CrowdedNode} even though other nodes are eligible`,
+    Advice: `rebalance the replicas with weft service update --force ${Name}`,
   };
   return [
     ...problem(
-      UpdateStatus?.State === "paused" ? [`its update is paused: ${UpdateStatus.Message}`] : [],
-      `mend the cause and update it again, or run weft service rollback ${Name}`,
+      UpdateStatus?.State === "paused" ? [`update paused: ${UpdateStatus.Message}`] : [],
+      `fix the problem and retry the update, or run weft service rollback ${Name}`,
     ),
     ...problem(Problems, `see weft service ps ${Name} and weft service logs ${Name}`),
     ...ClosedPorts.slice(0, 1).flatMap(({ Code }) =>
@@ -87,7 +87,7 @@ export function serviceFindings({
 
 const portAdvice: Readonly<Record<PortProblem["Code"], string>> = {
   "port-unavailable": "free the port on that node",
-  "no-matching-address": "give a node such an address, or publish the port at another one",
+  "no-matching-address": "assign a matching address to a node, or publish the port on a different address",
   "no-tcp-listener": listenAdvice,
   "no-udp-listener": listenAdvice,
 };

@@ -50,14 +50,14 @@ export async function encryptBackup(
     const passphrase = await readPassphrase(context, advice, passphraseFile);
     const isTyped = passphraseFile === undefined;
     if (isTyped && passphrase !== (await context.prompt("Confirm passphrase: ", advice)))
-      throw new UsageError("the passphrases do not match: try again");
+      throw new UsageError("passphrases do not match. Try again");
     encrypter.setPassphrase(passphrase);
   }
   try {
     for (const key of recipient) encrypter.addRecipient(key);
   } catch {
     // The value is not quoted, because it may be a private key passed by mistake.
-    throw new UsageError("invalid --recipient: use an age public key (age1…), as printed by age-keygen");
+    throw new UsageError("invalid --recipient: expected an age public key (age1…), as printed by age-keygen");
   }
   return encrypter.encrypt(ReadableStream.from(backup));
 }
@@ -77,7 +77,7 @@ export async function decryptBackup(
     if (identity === undefined && passphraseFile === undefined) return bytes;
     // Ignoring the passphrase would let an attacker substitute a plaintext backup.
     throw new UsageError(
-      `${file} is not a binary age file: if it is a plaintext backup, restore it without a key`,
+      `${file} is not a binary age file. If it is a plaintext backup, restore it without a key`,
     );
   }
   const { Decrypter } = await import("./age.ts");
@@ -85,19 +85,19 @@ export async function decryptBackup(
   if (header === passphraseHeader)
     decrypter.addPassphrase(await readPassphrase(context, "use --passphrase-file", passphraseFile));
   else if (identity === undefined)
-    throw new UsageError(`${file} is encrypted to a public key: pass the private key file with --identity`);
+    throw new UsageError(`${file} is encrypted to a public key. Pass the private key file with --identity`);
   else {
     const lines = read(context, identity).toString().split(/\r?\n/);
     try {
       for (const line of lines) if (line !== "" && !line.startsWith("#")) decrypter.addIdentity(line);
     } catch {
       // The library's error can quote the private key.
-      throw new UsageError(`${identity} is not an age identity file: use the file written by age-keygen`);
+      throw new UsageError(`${identity} is not an age identity file. Use the file created by age-keygen`);
     }
   }
   const plaintext = await decrypter.decrypt(bytes).catch((cause: unknown) => {
     const key = header === passphraseHeader ? "passphrase" : "identity";
-    throw new ExitError(1, `cannot decrypt ${file}: the ${key} is wrong, or the file is damaged`, { cause });
+    throw new ExitError(1, `cannot decrypt ${file}: incorrect ${key} or corrupt file`, { cause });
   });
   return Buffer.from(plaintext.buffer, plaintext.byteOffset, plaintext.length);
 }

@@ -3,7 +3,7 @@ import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
 import type { Listing } from "../text/listing.ts";
 
-export const allNodesOption = ["--all-nodes", "Ask all nodes of the cluster (on a manager)"] as const;
+export const allNodesOption = ["--all-nodes", "Query all cluster nodes (managers only)"] as const;
 
 /** An item in a cluster-wide listing, tagged with its node's hostname. */
 export type OnNode<Item> = Item & { readonly Node: string };
@@ -25,7 +25,7 @@ export function withNodeColumn<Item>({ columns, shown, id }: Listing<Item>): Lis
 /** Returns an error message for each node whose results are incomplete. */
 export function failuresOf(lists: readonly NodeList<unknown>[]): readonly string[] {
   return lists.flatMap(({ Node, Failure }) =>
-    Failure === undefined ? [] : `node ${Node} is missing: ${Failure}`,
+    Failure === undefined ? [] : `failed to query node ${Node}: ${Failure}`,
   );
 }
 

@@ -12,7 +12,7 @@ export function attachCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "Name or ID")
     .option("--no-stdin", "Do not forward standard input")
-    .option("--detach-keys <keys>", "Keys that detach (default: ctrl-p,ctrl-q)")
+    .option("--detach-keys <keys>", "Key sequence for detaching (default: ctrl-p,ctrl-q)")
     .addHelpText("after", details)
     .action(async (name: string, { stdin, detachKeys }: AttachCommandOptions) => {
       await attach(context, name, { input: stdin, detachKeys });
@@ -20,7 +20,7 @@ export function attachCommand(command: Command, context: CliContext): void {
 }
 
 const details = `
-weft forwards signals to the command. If the command has a terminal (run -t), signals and the
-end of the session detach instead.
+Signals are forwarded to the container. If the container has a TTY (run -t), weft detaches
+instead when it receives a signal or the session ends.
 
-The exit status is the command's, or 0 after detaching.`;
+Exits with the container's exit code, or 0 after detaching.`;

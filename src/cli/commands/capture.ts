@@ -7,7 +7,7 @@ import { UsageError } from "../failures.ts";
 import { withContainerOrTask } from "./resolve-task.ts";
 
 const help = `
-The format is pcapng. The capture ends with Ctrl-C, or with the container.
+Captures packets in pcapng format until you press Ctrl-C or the container stops.
 
 Examples:
   weft capture web --port 80 | tcpdump -n -r -
@@ -16,15 +16,17 @@ Examples:
 
 export function captureCommand(command: Command, context: CliContext): void {
   command
-    .argument("<container>", "A container of any engine on this host")
+    .argument("<container>", "Container on this host (any engine)")
     .option("-w, --write <file>", "Write to this file (default: standard output)")
-    .option("--port <port>", "Only packets from and to this port", parsePort)
+    .option("--port <port>", "Only capture packets to or from this port", parsePort)
     .addHelpText("after", help)
     .action(
       async (name: string, { write = "-", port }: { readonly write?: string; readonly port?: number }) => {
         const { terminals, cwd } = context.environment;
         if (write === "-" && terminals().stdout)
-          throw new UsageError("packets are no text: add -w FILE, or | tcpdump -n -r -");
+          throw new UsageError(
+            "cannot write binary capture data to a terminal. Use -w FILE, or pipe to tcpdump -n -r -",
+          );
         await withContainerOrTask(context, name, async (container) => {
           const drops = new DropDetector();
           let file: FileHandle | undefined;
@@ -36,7 +38,7 @@ export function captureCommand(command: Command, context: CliContext): void {
               await (file === undefined ? context.print(chunk) : file.appendFile(chunk));
               if (drops.hasFirstDrop(chunk))
                 await context.printWarnings([
-                  "packets come too fast, so some are missing: choose fewer with --port",
+                  "the capture cannot keep up and is missing packets. Use --port to capture less traffic",
                 ]);
             }
           } finally {
@@ -57,7 +59,7 @@ async function openPrivate(path: string): Promise<FileHandle> {
 
 function parsePort(text: string): number {
   if (/^[1-9]\d*$/.test(text) && Number(text) <= 65_535) return Number(text);
-  throw new InvalidArgumentError("It should be a port from 1 to 65535.");
+  throw new InvalidArgumentError("Must be a port from 1 to 65535.");
 }
 
 /** Detects the first pcapng statistics block, which the daemon emits when the kernel drops packets. */

@@ -42,19 +42,15 @@ export function clusterCommand(command: Command, context: CliContext): void {
   inspectCommand(command.command("inspect"), context);
   updateCommand(command.command("update"), context);
   joinTokenCommand(command.command("join-token"), context);
-  backupCommand(
-    command.command("backup").description("Back up the cluster's records and secrets"),
-    context,
-    () => context.client.backupCluster(),
+  backupCommand(command.command("backup").description("Back up cluster state and secrets"), context, () =>
+    context.client.backupCluster(),
   );
   restoreCommand(command.command("restore"), context);
-  const keys = command
-    .command("keys")
-    .description("Manage the keys by which the nodes encrypt their messages");
+  const keys = command.command("keys").description("Manage encryption keys for node-to-node traffic");
   listKeysCommand(keys.command("ls"), context);
   keys
     .command("rotate")
-    .description("Replace the keys now; weft does it every 12 hours by itself")
+    .description("Rotate the keys now (they rotate automatically every 12 hours)")
     .action(() => context.client.rotateClusterKeys());
   caCommand(command.command("ca"), context);
 }
@@ -64,21 +60,19 @@ function caCommand(command: Command, context: CliContext): void {
     const { WireguardSubnet } = await context.client.cluster();
     await context.client.rotateClusterCa();
     await context.printWarnings([
-      "the replacement goes on in the background: weft doctor on a manager shows it. After a theft, follow the steps in SECURITY.md before you change secrets",
+      "CA rotation continues in the background. Run weft doctor on a manager to check progress. After a compromise, follow the steps in SECURITY.md before changing secrets",
       ...(WireguardSubnet === undefined
         ? []
-        : [
-            "the nodes keep their keys of WireGuard: remove each node whose disk may have been copied, and let it join again",
-          ]),
+        : ["WireGuard keys are not rotated. Remove and rejoin any node whose disk may have been copied"]),
     ]);
   };
   command
     .command("rotate")
-    .description("Replace the authority, the certificates of all nodes, and the join tokens")
+    .description("Rotate the CA, all node certificates and the join tokens")
     .action(rotate);
   command
-    .description("Manage the certificate authority of the cluster")
-    .option("--rotate", "The same as the command rotate")
+    .description("Manage the cluster certificate authority (CA)")
+    .option("--rotate", "Same as the rotate subcommand")
     .action((options: { readonly rotate?: boolean }) =>
       options.rotate === true ? rotate() : command.help(),
     );
@@ -86,44 +80,41 @@ function caCommand(command: Command, context: CliContext): void {
 
 /** Options for `weft cluster init`, keyed by API request field. */
 const initOptions = {
-  AdvertiseAddr: text(
-    "--advertise-addr <address>",
-    "Address or interface at which the other hosts reach this host",
-  ),
+  AdvertiseAddr: text("--advertise-addr <address>", "Address or interface to advertise to other nodes"),
   ListenAddr: text(
     "--listen-addr <ip:port>",
-    "Address for other hosts to connect to (default: any, port 2377)",
+    "Address to listen on for other nodes (default: all addresses, port 2377)",
   ),
   DataPathAddr: text(
     "--data-path-addr <address>",
-    "Address or interface for the packets of overlay networks (default: --advertise-addr)",
+    "Address or interface for overlay network traffic (default: --advertise-addr)",
   ),
   DataPathPort: {
     flags: "--data-path-port <port>",
-    help: "UDP port of VXLAN on all hosts; encrypted networks use the next one (default: 4789)",
+    help: "VXLAN UDP port on all nodes; encrypted networks use this port + 1 (default: 4789)",
     parse: count,
   },
   GossipPort: {
     flags: "--gossip-port <port>",
-    help: "TCP and UDP port by which all hosts talk to each other (default: 7946)",
+    help: "TCP and UDP port for gossip between nodes (default: 7946)",
     parse: count,
   },
-  Wireguard: flag("--wireguard", "Let the hosts talk by WireGuard: encrypted, and also from behind a NAT"),
+  Wireguard: flag("--wireguard", "Connect nodes over WireGuard for encryption and NAT traversal"),
   WireguardPort: {
     flags: "--wireguard-port <port>",
-    help: "UDP port of WireGuard on this host (default: 51820)",
+    help: "WireGuard UDP port on this host (default: 51820)",
     parse: count,
   },
   WireguardSubnet: text(
     "--wireguard-subnet <cidr>",
-    "Subnet of /16 for the hosts inside WireGuard (default: 198.19.0.0/16)",
+    "Subnet (/16) for WireGuard tunnel addresses (default: 198.19.0.0/16)",
   ),
   CertificateExpiry: {
     flags: "--cert-expiry <duration>",
-    help: "Lifetime of the nodes' certificates (default: 2160h)",
+    help: "Validity period of node certificates (default: 2160h)",
     parse: seconds,
   },
-  Availability: choice("--availability <availability>", "Whether this node takes tasks", [
+  Availability: choice("--availability <availability>", "Scheduling availability of this node", [
     "active",
     "pause",
     "drain",
@@ -137,16 +128,14 @@ function initCommand(command: Command, context: CliContext): void {
       const request = { ...givenFields(initOptions, options), ...poolsOf(options) };
       const { NodeId, Warnings = [] } = await context.client.initCluster(request);
       await context.printWarnings(Warnings);
-      await context.print(
-        `This host is now node ${idText(NodeId, false)}, the manager of a new cluster.\n\n`,
-      );
+      await context.print(`Cluster initialized. This node (${idText(NodeId, false)}) is now a manager.\n\n`);
       await printJoinCommand(context, "worker");
     });
 }
 
 /** Options for `weft cluster join`, keyed by API request field. */
 const joinOptions = {
-  Token: text("--token <token>", "Join token; - reads it from standard input, where no other user sees it"),
+  Token: text("--token <token>", "Join token, or - to read it from stdin and hide it from other users"),
   AdvertiseAddr: initOptions.AdvertiseAddr,
   DataPathAddr: initOptions.DataPathAddr,
   WireguardPort: initOptions.WireguardPort,
@@ -154,8 +143,8 @@ const joinOptions = {
 
 function joinCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", joinOptions)
-    .description("Join a cluster, or give a node the new address of its manager")
-    .argument("<manager>", "Address of a manager, with its port if it is not 2377")
+    .description("Join a cluster, or point this node at a new manager address")
+    .argument("<manager>", "Manager address as HOST[:PORT] (default port: 2377)")
     .action(async (manager: string, { Token, ...addresses }: FieldsOf<typeof joinOptions>) => {
       const token = Token === "-" ? await context.readLine() : Token;
       // An older daemon that is still running after an upgrade omits `Warnings`.
@@ -163,7 +152,7 @@ function joinCommand(command: Command, context: CliContext): void {
         `Joining the cluster at ${manager}`,
         () => context.client.joinCluster({ Token: token, Manager: manager, ...addresses }),
       );
-      await context.print(`This host is now node ${idText(NodeId, false)} of the cluster.\n`);
+      await context.print(`This host joined the cluster as node ${idText(NodeId, false)}.\n`);
       await context.printWarnings(Warnings);
       await warnAboutQuorum(context);
     });
@@ -183,7 +172,7 @@ function restoreCommand(command: Command, context: CliContext): void {
   const { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort } = initOptions;
   const options = { AdvertiseAddr, ListenAddr, DataPathAddr, WireguardPort };
   addFieldOptions(addDecryptionOptions(command), context.environment, "Options for a new host:", options)
-    .description("Make this host the only manager of the cluster in a backup")
+    .description("Restore a cluster from a backup, with this host as the only manager")
     .argument("<file>", "File from `weft cluster backup`")
     .action(async (file: string, given: FieldsOf<typeof options> & KeyOptions) => {
       const Backup = (await decryptBackup(context, file, given)).toString("base64");
@@ -191,7 +180,7 @@ function restoreCommand(command: Command, context: CliContext): void {
       const { NodeId, Warnings = [] } = await context.client.restoreCluster({ Backup, ...addresses });
       await context.printWarnings(Warnings);
       await context.print(
-        `This host is now node ${idText(NodeId, false)}, the only manager of the restored cluster.\n`,
+        `Cluster restored. This node (${idText(NodeId, false)}) is now the only manager.\n`,
       );
       await waitForNodes(context);
     });
@@ -216,14 +205,14 @@ function leaveCommand(command: Command, context: CliContext): void {
     .description("Leave the cluster")
     .option(
       "-f, --force",
-      "Leave also if sandboxes use its networks, as its last manager, as a needed relay, or if no manager answers",
+      "Leave even if containers use cluster networks, this is the last manager or a required relay, or no manager is reachable",
     )
     .action(({ force = false }: { readonly force?: boolean }) => context.client.leaveCluster({ force }));
 }
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of the cluster as JSON")
+    .description("Show cluster details as JSON")
     .action(async ({ format }: { readonly format?: string }) => {
       const render = objectRenderer(format, (cluster) => `${JSON.stringify(cluster, null, 4)}\n`);
       await context.print(render(await context.client.cluster()));
@@ -238,16 +227,16 @@ interface UpdateOptions extends PoolOptions {
 
 function updateCommand(command: Command, context: CliContext): void {
   addPoolOptions(command)
-    .description("Change settings of the cluster")
-    .option("--cert-expiry <duration>", "Lifetime of the nodes' certificates, such as 2160h", seconds)
+    .description("Update cluster settings")
+    .option("--cert-expiry <duration>", "Validity period of node certificates, such as 2160h", seconds)
     .option(
       "--heartbeat-timeout <duration>",
-      "Silence after which a dead host's tasks move, at first 8s",
+      "Time without a heartbeat before a failed node's tasks are rescheduled (initially 8s)",
       seconds,
     )
     .option(
       "--restart-grace <duration>",
-      "How long a node keeps its tasks and names without its daemon, at first 5m",
+      "How long a node keeps its tasks and DNS records while its daemon is down (initially 5m)",
       seconds,
     )
     .action(async ({ certExpiry, heartbeatTimeout, restartGrace, ...options }: UpdateOptions) => {
@@ -258,14 +247,14 @@ function updateCommand(command: Command, context: CliContext): void {
         ...(restartGrace !== undefined && { RestartGrace: restartGrace }),
       };
       if (Object.keys(changes).length === 0)
-        throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
+        throw new UsageError(`no changes specified. See \`${commandPath(command)} --help\``);
       await context.client.updateCluster(changes);
     });
 }
 
 function seconds(text: string): number {
   const ms = parseDuration(text);
-  if (ms === undefined) throw new InvalidArgumentError("It should be a duration, such as 30s, 5m or 2160h.");
+  if (ms === undefined) throw new InvalidArgumentError("Must be a duration, such as 30s, 5m or 2160h.");
   return ms / 1000;
 }
 
@@ -278,7 +267,7 @@ interface JoinTokenOptions {
 
 function joinTokenCommand(command: Command, context: CliContext): void {
   command
-    .description("Print the command by which a host joins the cluster")
+    .description("Print the command for joining the cluster")
     .addArgument(new Argument("<role>", "worker or manager").choices(["worker", "manager"]))
     .option("--rotate", "Replace the role's reusable token and revoke its single-use tokens")
     .option("--single-use", "Issue a short-lived token that admits one node")
@@ -312,7 +301,7 @@ const keyListing: Listing<ClusterKeys["Keys"][number] & Omit<ClusterKeys, "Keys"
 
 function listKeysCommand(command: Command, context: CliContext): void {
   addFormatOption(addColumnFilter(command, keyListing))
-    .description("List the keys, without their secrets")
+    .description("List encryption keys (without key material)")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(keyListing, options);
       const { Keys, ...state } = await context.client.clusterKeys();
@@ -330,10 +319,10 @@ interface PoolOptions {
 
 function addPoolOptions(command: Command): Command {
   return command
-    .option("--default-addr-pool <cidr>", "Block for the subnets of new overlay networks", collect)
+    .option("--default-addr-pool <cidr>", "Address pool for new overlay network subnets", collect)
     .option(
       "--default-addr-pool-mask-length <bits>",
-      "Prefix length of the IPv4 subnets in these blocks (default: 24)",
+      "Prefix length of IPv4 subnets allocated from the pools (default: 24)",
       count,
     );
 }
@@ -348,6 +337,6 @@ function poolsOf({ defaultAddrPool = [], defaultAddrPoolMaskLength: length }: Po
     Size: familyOf(parsePrefix(Base)) === 4 ? (length ?? 24) : 64,
   }));
   if (length !== undefined && blocks.every((block) => block.includes(":")))
-    throw new UsageError("--default-addr-pool-mask-length needs an IPv4 --default-addr-pool");
+    throw new UsageError("--default-addr-pool-mask-length requires an IPv4 --default-addr-pool");
   return pools.length === 0 ? {} : { DefaultAddrPools: pools };
 }

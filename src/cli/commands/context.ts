@@ -34,19 +34,18 @@ interface CreateOptions {
 
 function createCommand(command: Command, context: CliContext): void {
   command
-    .description("Give a daemon's address a name")
+    .description("Create a context")
     .argument("<name>", "Name of the new context")
     .option("--host <address>", "ssh://[USER@]HOST[:PORT], or unix://PATH")
-    .option("--description <text>", "Note for the list of contexts")
+    .option("--description <text>", "Description of the context")
     .addHelpText("after", examples)
     .action(async (Name: string, { host, description: Description = "" }: CreateOptions) => {
       const { env, cwd } = context.environment;
       if (!/^[a-z\d][\w.+-]*$/i.test(Name))
         throw new UsageError(
-          `invalid name ${JSON.stringify(Name)}: use letters, digits and _.+-, and begin with a letter or a digit`,
+          `invalid name ${JSON.stringify(Name)}: must start with a letter or digit and contain only letters, digits and _.+-`,
         );
-      if (!host)
-        throw new UsageError("--host is missing: a context needs an address, such as ssh://root@HOST");
+      if (!host) throw new UsageError("--host is required. Specify an address such as ssh://root@HOST");
       const address = parseHost(host);
       const Host = typeof address === "string" ? `unix://${resolve(cwd(), address)}` : host;
       const { Current, Contexts } = readContexts(env);
@@ -60,12 +59,12 @@ function createCommand(command: Command, context: CliContext): void {
 const examples = `
 Examples:
   weft context create prod --host ssh://root@a.example.org && weft context use prod
-  weft context create test --host 'ssh://admin@b.example.org?sudo'      runs weft there by sudo`;
+  weft context create test --host 'ssh://admin@b.example.org?sudo'      # use sudo on the host`;
 
 function useCommand(command: Command, context: CliContext): void {
   command
-    .description("Send later commands to the daemon of a context")
-    .argument("<context>", `Name; ${defaultContext} is this host`)
+    .description("Set the current context")
+    .argument("<context>", `Context name, or "${defaultContext}" for this host`)
     .action(async (name: string) => {
       const { env } = context.environment;
       writeContexts(env, { ...readContexts(env), Current: context.daemon.find(name).Name });
@@ -74,7 +73,9 @@ function useCommand(command: Command, context: CliContext): void {
       // The default context points at WEFT_HOST.
       const selected = variable === "WEFT_CONTEXT" ? env.WEFT_CONTEXT : defaultContext;
       if (variable !== undefined && selected !== name)
-        await context.printWarnings([`the variable ${variable} overrides the context: unset it`]);
+        await context.printWarnings([
+          `${variable} overrides the current context. Unset it to use this context`,
+        ]);
     });
 }
 
@@ -91,7 +92,7 @@ const listing: Listing<NamedContext & { readonly Current: boolean }> = {
 
 function listCommand(command: Command, context: CliContext): void {
   addFormatOption(addColumnFilter(command, listing))
-    .description("List the contexts")
+    .description("List contexts")
     .option("-q, --quiet", "Print only the names")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
@@ -104,7 +105,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print contexts as JSON")
+    .description("Show context details as JSON")
     .argument("[context...]", "Names (default: the current context)")
     .action((names: readonly string[], { format }: { readonly format?: string }) => {
       const { daemon } = context;
@@ -115,17 +116,20 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove contexts; their hosts stay as they are")
+    .description("Remove contexts (does not affect their hosts)")
     .argument("<context...>", "Names")
-    .option("-f, --force", "Also remove the current context")
+    .option("-f, --force", "Remove a context even if it is in use")
     .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
       context.forEach(names, async (name) => {
         const { env } = context.environment;
         const { Current, Contexts } = readContexts(env);
         if (context.daemon.find(name).Name === defaultContext)
-          throw new ExitError(1, `the context ${defaultContext} cannot be removed`);
+          throw new ExitError(1, `the ${defaultContext} context cannot be removed`);
         if ((name === Current || name === context.daemon.contextName) && !force)
-          throw new ExitError(1, `context "${name}" is in use: use another one first, or add --force`);
+          throw new ExitError(
+            1,
+            `context "${name}" is in use. Switch to another context first, or use --force`,
+          );
         writeContexts(env, {
           Current: name === Current ? defaultContext : Current,
           Contexts: Contexts.filter(({ Name }) => Name !== name),

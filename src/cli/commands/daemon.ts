@@ -18,7 +18,7 @@ export function daemonCommand(command: Command, context: CliContext): void {
     .option("--check-config", "Check the configuration file and exit")
     .addHelpText(
       "after",
-      "\nSIGTERM, SIGINT and SIGHUP stop the daemon; a second signal ends it at once. Commands in\nsandboxes continue to run. SIGPWR says that the host shuts down: the daemon\ntells the cluster, ends all commands, and stops.",
+      "\nSIGTERM, SIGINT and SIGHUP stop the daemon and leave containers running. A second signal forces\nan immediate exit. SIGPWR indicates a host shutdown: the daemon notifies the cluster, stops all\ncontainers and exits.",
     )
     .action(async (options: DaemonOptions & { readonly checkConfig?: boolean }) => {
       if (options.checkConfig === true) await checkConfigFile(options, context);
@@ -27,12 +27,12 @@ export function daemonCommand(command: Command, context: CliContext): void {
 }
 
 async function checkConfigFile({ config }: DaemonOptions, { environment }: CliContext): Promise<void> {
-  if (config === undefined) throw new UsageError("--check-config needs --config FILE");
+  if (config === undefined) throw new UsageError("--check-config requires --config FILE");
   const { checkConfig } = await import("../../daemon/index.ts");
   await checkConfig(resolve(environment.cwd(), config));
 }
 
-const stoppingStatus = "Stopping; commands and networks continue";
+const stoppingStatus = "Stopping; containers and networks stay up";
 
 /** Runs the daemon and reports its readiness to the parent process and the service manager. */
 async function runAndReport(options: DaemonOptions, context: CliContext): Promise<void> {
@@ -42,7 +42,7 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
   const manager = await ServiceManager.of(process.env, (message) => void context.printError(message));
   try {
     if (options.netns !== undefined) return await runInNetns(options, context, report, manager);
-    manager.status("Restoring networks and sandboxes");
+    manager.status("Restoring networks and containers");
     const dirs = dirsOf(options, context);
     const { runDaemon } = await import("../../daemon/index.ts");
     await runDaemon({
@@ -50,7 +50,7 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
       config: options.config === undefined ? undefined : resolve(cwd(), options.config),
       onReady: (warnings) => {
         report.send({ pid: process.pid, warnings });
-        manager.ready(`Serving ${socketPath(dirs.run)}`);
+        manager.ready(`Listening on ${socketPath(dirs.run)}`);
       },
       onStopping: () => manager.stopping(stoppingStatus),
     });
@@ -58,7 +58,7 @@ async function runAndReport(options: DaemonOptions, context: CliContext): Promis
     const error = isWeftError(cause, "CONTROLLER_RUNNING")
       ? new ExitError(
           1,
-          `${cause.message}: if it is a daemon, stop it with \`weft down\`; its sandboxes continue`,
+          `${cause.message}. If it is a daemon, stop it with \`weft down\` (containers keep running)`,
           { cause },
         )
       : cause;
@@ -88,10 +88,10 @@ async function runInNetns(
   }
   const result = await readiness;
   if (result !== undefined) report.send(result);
-  if (result !== undefined && "pid" in result) manager.ready(`Process ${result.pid} serves ${netns}`);
+  if (result !== undefined && "pid" in result) manager.ready(`Running as PID ${result.pid} in ${netns}`);
   const status = await exited;
   if (status === 0) return;
   // Don't repeat an error that the child has already printed.
   const hasPrinted = result !== undefined && "error" in result;
-  throw new ExitError(status, hasPrinted ? "" : `the daemon ended with exit status ${status}`);
+  throw new ExitError(status, hasPrinted ? "" : `the daemon exited with code ${status}`);
 }

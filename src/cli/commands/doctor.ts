@@ -30,7 +30,10 @@ interface DoctorOptions {
 export function doctorCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .option(...allNodesOption)
-    .addHelpText("after", "\nThe exit status is 1 if there is a problem. The command works without a daemon.")
+    .addHelpText(
+      "after",
+      "\nExits with code 1 if a problem is found. Works even if the daemon is not running.",
+    )
     .action(async (options: DoctorOptions) => {
       if (options.allNodes)
         await report(context, withNodeColumn(listing), options, () =>

@@ -22,21 +22,21 @@ export function downCommand(command: Command, context: CliContext): void {
   addDirOptions(markLocalOnly(command, context))
     .option("--purge", "Remove all containers, networks, images and other weft data, except named volumes")
     .option("--volumes", "With --purge, also delete named volumes")
-    .option("-f, --force", "Do not ask for confirmation of --purge")
-    .option("--shutdown", "Prepare the host's shutdown: let its tasks move at once, and end all commands")
-    .option("--netns <path>", "Network namespace to purge if no daemon runs")
+    .option("-f, --force", "Do not ask for confirmation with --purge")
+    .option("--shutdown", "Prepare for host shutdown: reschedule tasks immediately and stop all containers")
+    .option("--netns <path>", "Network namespace to purge if the daemon is not running")
     .addHelpText(
       "after",
-      "\nWithout --purge, sandboxes and networks continue to work. `weft up` finds them again.",
+      "\nWithout --purge, containers and networks stay up. Run `weft up` to resume managing them.",
     )
     .action(async (options: DownOptions) => {
       if (options.volumes && !options.purge) throw new UsageError("--volumes requires --purge");
-      requireRoot(context.environment, "weft down needs root to stop the daemon: use sudo");
+      requireRoot(context.environment, "weft down requires root to stop the daemon. Run it with sudo");
       context.daemon.host = socketOf(options, context);
       const daemon = await runningDaemon(context);
       if (options.purge === true) await purge(daemon, options, context);
       else if (daemon !== undefined) await stopDaemon(daemon.pid, options.shutdown ? "SIGPWR" : "SIGTERM");
-      else throw new ExitError(1, `no daemon runs at ${context.socketPath}`);
+      else throw new ExitError(1, `no daemon is running at ${context.socketPath}`);
     });
 }
 
@@ -53,7 +53,7 @@ async function runningDaemon(context: CliContext): Promise<RunningDaemon | undef
     if (lockHolder(join(RootDir, "lock")) !== Pid)
       throw new ExitError(
         1,
-        `the daemon at ${context.socketPath} runs in another container: run weft down there`,
+        `the daemon at ${context.socketPath} is running in another container. Run weft down in that container`,
       );
     return { pid: Pid, dirs: { root: RootDir, run: RunDir } };
   } catch (error) {
@@ -101,7 +101,7 @@ async function purge(
 
 async function confirm(warning: string, context: CliContext): Promise<void> {
   if (!(await context.confirm(warning)))
-    throw new ExitError(1, "nothing was removed; use --force to skip the question");
+    throw new ExitError(1, "nothing was removed. Use --force to skip the confirmation prompt");
 }
 
 /**
@@ -112,7 +112,10 @@ function requireExplicitDirs({ root, run }: DownOptions, { socketPath: socket }:
   const isNamed = root !== undefined && run !== undefined;
   const isDefault = root === undefined && run === undefined && socket === socketPath(defaultDirs.run);
   if (isNamed || isDefault) return;
-  throw new ExitError(1, `no daemon runs at ${socket}: name the directories to purge with --root and --run`);
+  throw new ExitError(
+    1,
+    `no daemon is running at ${socket}. Specify the directories to purge with --root and --run`,
+  );
 }
 
 /** How long the daemon may take to stop. With SIGPWR, it also waits for containers to exit. */
@@ -125,7 +128,7 @@ async function stopDaemon(pid: number, signal: "SIGTERM" | "SIGPWR" = "SIGTERM")
   process.kill(pid, signal);
   for (let waitedMs = 0; isRunning(pid); waitedMs += exitPollMs) {
     if (waitedMs >= timeoutMs)
-      throw new ExitError(1, `the daemon, process ${pid}, still runs ${timeoutMs / 1000} s after ${signal}`);
+      throw new ExitError(1, `the daemon (PID ${pid}) is still running ${timeoutMs / 1000}s after ${signal}`);
     await sleep(exitPollMs);
   }
 }
@@ -148,7 +151,7 @@ export function purgeCommand(command: Command, context: CliContext): void {
     .argument("<run>")
     .option("--volumes")
     .option("--force")
-    .option("--warned", "The user has already seen which containers lose a network")
+    .option("--warned", "Skip the warning about containers losing their networks")
     .action(async (root: string, run: string, options: DownOptions & { readonly warned?: boolean }) => {
       const { purgeHost } = await import("../../daemon/index.ts");
       const dirs = { root, run };
@@ -166,7 +169,6 @@ export function purgeCommand(command: Command, context: CliContext): void {
         await context.print(
           `Kept the named volumes in ${kept}. To delete them, purge again with --volumes.\n`,
         );
-      if (leftovers.size > 0)
-        throw new ExitError(1, "the purge is incomplete: clean up the items above manually");
+      if (leftovers.size > 0) throw new ExitError(1, "purge incomplete. Clean up the items above manually");
     });
 }

@@ -42,7 +42,7 @@ interface DriftOptions {
 export function driftCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
     .option("--repair", "Repair the differences")
-    .addHelpText("after", "\nThe exit status is 1 if there are differences that were not repaired.")
+    .addHelpText("after", "\nExits with code 1 if any drift remains unrepaired.")
     .action((options: DriftOptions) =>
       options.repair === true ? repair(context, options) : show(context, options),
     );
@@ -57,7 +57,7 @@ async function show(context: CliContext, options: DriftOptions): Promise<void> {
 
 async function repair(context: CliContext, { format }: DriftOptions): Promise<void> {
   if (format !== undefined && format !== "json")
-    throw new UsageError(`invalid --format ${JSON.stringify(format)}: with --repair it should be json`);
+    throw new UsageError(`invalid --format ${JSON.stringify(format)}: only json is supported with --repair`);
   const report = await context.client.repair();
   const { Repaired, Unrepaired } = report;
   await context.print(

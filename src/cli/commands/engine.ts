@@ -17,7 +17,7 @@ export function engineCommand(command: Command, context: CliContext): void {
   };
   command
     .command("add")
-    .description("Let the containers of an engine use weft's networks")
+    .description("Make weft networks available to a container engine")
     .addArgument(new Argument("<engine>", "docker or podman").choices(["docker", "podman"]))
     .option(
       "--socket <path>",
@@ -30,11 +30,11 @@ export function engineCommand(command: Command, context: CliContext): void {
   command
     .command("rm")
     .alias("remove")
-    .description("Remove weft's networks from an engine")
+    .description("Remove weft networks from a container engine")
     .argument("<engine>")
     .action(async (name: string) => report(await context.client.removeEngine(name)));
   addFormatOption(addColumnFilter(command.command("ls").alias("list"), listing))
-    .description("List the engines that use weft's networks")
+    .description("List container engines that use weft networks")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
       const engines = await filteredByColumns(listing, await context.client.engines(), options);
@@ -44,13 +44,13 @@ export function engineCommand(command: Command, context: CliContext): void {
 }
 
 const addHelp = `
-All networks of weft then appear in the list of the engine:
+After you add an engine, all weft networks appear in its network list:
 
   weft engine add docker
   weft network create app
   docker run -d --name web --network app nginx
 
-For Podman, weft writes a file with settings, and says which.`;
+For Podman, weft writes a configuration file and prints its path.`;
 
 const listing: Listing<Engine> = {
   columns: [

@@ -14,14 +14,14 @@ interface EventsOptions {
 
 export function eventsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .option("--since <time>", "Start with earlier events: a time such as 10m, or an event's ID")
-    .option("--until <time>", "Stop at this time")
+    .option("--since <time>", "Show events since a time (such as 10m) or an event ID")
+    .option("--until <time>", "Stream events until this time")
     .option(
       "-f, --filter <key=value>",
       "Filter by type, event, network, container, node, service or label",
       collectFilters,
     )
-    .addHelpText("after", `\nA manager prints the events of the whole cluster.${timeFormats}`)
+    .addHelpText("after", `\nOn a manager, shows events for the whole cluster.${timeFormats}`)
     .action(async ({ since, until, filter = {}, format }: EventsOptions) => {
       const render = objectRenderer(format, eventLine, printable);
       for await (const event of context.client.events({ since, until, filters: filter }))
@@ -30,7 +30,7 @@ export function eventsCommand(command: Command, context: CliContext): void {
 }
 
 export const timeFormats = `
-A time is a duration before now (10m, 1h30m), RFC 3339, or seconds since 1970.`;
+Times can be relative (10m, 1h30m), RFC 3339 dates or Unix timestamps.`;
 
 /** Formats an event like `docker events`. Host events have no ID, so their name is shown instead. */
 function eventLine({ Time, Type, Action, Actor: { Id, Name, Attributes } }: Event): string {

@@ -14,7 +14,7 @@ export function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", processOptions)
     .usage("[options] CONTAINER COMMAND [ARG…]")
     .argument("<container>", "Name or ID")
-    .argument("<command...>", "Program and its arguments")
+    .argument("<command...>", "Command and arguments")
     .passThroughOptions()
     .addHelpText("after", examples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
@@ -32,8 +32,8 @@ export function serviceExecCommand(command: Command, context: CliContext): void 
   addFieldOptions(command, context.environment, "Options:", processOptions)
     .description("Run a command in a task on any node")
     .usage("[options] SERVICE|TASK COMMAND [ARG…]")
-    .argument("<service>", "Name of a service, or name or ID of one task")
-    .argument("<command...>", "Program and its arguments")
+    .argument("<service>", "Service name, or task name or ID")
+    .argument("<command...>", "Command and arguments")
     .passThroughOptions()
     .addHelpText("after", serviceExamples)
     .action(async (name: string, args: readonly string[], options: ProcessValues) => {
@@ -82,16 +82,15 @@ export async function execInForeground(
   }
 }
 
-const exitCodeHelp = `The exit status is the program's, or 125 if weft failed, 126 if the program cannot be executed,
-127 if it was not found.`;
+const exitCodeHelp = `Exits with the command's exit code, or 125 if weft fails, 126 if the command cannot be executed,
+or 127 if it is not found.`;
 
 const examples = `
 Examples:
   weft exec web ip address
   weft exec -it -e LANG=C web sh
 
-The program gets the variables, the user and the directory of the sandbox's command, unless
-options say otherwise.
+By default, the command inherits the container's environment, user and working directory.
 
 ${exitCodeHelp}`;
 
@@ -101,8 +100,8 @@ Examples:
   weft service exec shop_db pg_dump shop > shop.sql
   weft service exec web.2 cat /etc/hosts
 
-For a service, weft takes the running task with the lowest slot. If the connection breaks, the
-program gets SIGHUP, and SIGKILL two seconds later.
+For a service, weft uses the running task with the lowest slot number. If the connection is lost,
+the command receives SIGHUP, then SIGKILL two seconds later.
 
 ${exitCodeHelp}`;
 

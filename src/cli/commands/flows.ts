@@ -19,15 +19,15 @@ interface FlowsOptions {
 
 export function flowsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .option("-f, --follow", "Go on with new connections and their bytes")
-    .option("--denied", "Only what policies deny, or would deny if they were not only audited")
-    .option("--network <network>", "Only flows with an end on this network")
-    .option("--from <source>", "Only this client: a container, a service, a node, an address or a subnet")
-    .option("--to <destination>", "Only this server, also a name such as *.example.org")
-    .option("--port <port>", "Only this port or range, such as 5432 or 53/udp")
+    .option("-f, --follow", "Stream new connections and byte counts")
+    .option("--denied", "Only show denied flows, including those that audit-mode policies would deny")
+    .option("--network <network>", "Only show flows to or from this network")
+    .option("--from <source>", "Filter by source: container, service, node, address or subnet")
+    .option("--to <destination>", "Filter by destination; also accepts DNS names such as *.example.org")
+    .option("--port <port>", "Filter by port or port range, such as 5432 or 53/udp")
     .addHelpText(
       "after",
-      "\nIt prints the open connections, and what was denied in the last 10 minutes.\nA manager prints those of the whole cluster.",
+      "\nShows open connections and traffic denied in the last 10 minutes.\nOn a manager, shows flows for the whole cluster.",
     )
     .action(async ({ format, ...query }: FlowsOptions) => {
       const render = objectRenderer(format, flowLine, printable);
@@ -46,10 +46,10 @@ export function flowsCommand(command: Command, context: CliContext): void {
 /** Prints a warning if the report indicates dropped or missing flows. */
 export async function warnIfFlowsMissing(context: CliContext, report: FlowReport): Promise<void> {
   if (report.Type === "missing")
-    await context.printWarnings([`flows of ${report.Node} are missing: ${report.Reason}`]);
+    await context.printWarnings([`flows from ${report.Node} are unavailable: ${report.Reason}`]);
   if (report.Type === "lost")
     await context.printWarnings([
-      `${report.Node} has left out ${report.Count} flows or packets of ${report.Source}, which were over its limit`,
+      `${report.Node} omitted ${report.Count} flows or packets from ${report.Source} (reporting limit exceeded)`,
     ]);
 }
 

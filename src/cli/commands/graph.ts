@@ -11,7 +11,7 @@ interface GraphOptions {
 }
 
 const help = `
-A manager draws the whole cluster.
+On a manager, the graph covers the whole cluster.
 
 Examples:
   weft graph | dot -Tsvg > map.svg
@@ -20,16 +20,14 @@ Examples:
 export function graphCommand(command: Command, context: CliContext): void {
   command
     .addOption(
-      new Option("--format <language>", "Graphviz's language, or Mermaid's")
+      new Option("--format <language>", "Output format: Graphviz or Mermaid")
         .choices(["dot", "mermaid"])
         .default("dot"),
     )
     .addOption(
-      new Option("--by <group>", "What the boxes are grouped by")
-        .choices(["network", "node"])
-        .default("network"),
+      new Option("--by <group>", "Group by network or node").choices(["network", "node"]).default("network"),
     )
-    .option("--for <duration>", "How long to watch the flows first, up to 2m (default: 3s)", parseWatchTime)
+    .option("--for <duration>", "How long to collect flows, up to 2m (default: 3s)", parseWatchTime)
     .addHelpText("after", help)
     .action(async ({ format, by, for: ms = 3000 }: GraphOptions) => {
       await context.client.ping();
@@ -55,7 +53,6 @@ export function graphCommand(command: Command, context: CliContext): void {
 /** Conntrack forgets a closed connection after two minutes, so watching longer would add nothing. */
 function parseWatchTime(text: string): number {
   const ms = parseDuration(text) ?? -1;
-  if (ms < 0 || ms > 120_000)
-    throw new InvalidArgumentError("It should be a duration of up to 2m, such as 10s.");
+  if (ms < 0 || ms > 120_000) throw new InvalidArgumentError("Must be a duration of up to 2m, such as 10s.");
   return ms;
 }

@@ -33,5 +33,5 @@ export function withRootfsHint(
   if (hostExecutable(name, environment) === undefined) return messageOf(problem);
   const options = (command.parent?.args ?? []).slice(1, -args.length).filter((arg) => arg !== "--");
   const line = [...options, "--rootfs", "/", ...args].map(shellQuote);
-  return `${messageOf(problem)}; to run this host's ${name} instead: ${commandPath(command)} ${line.join(" ")}`;
+  return `${messageOf(problem)}. To run the host's ${name} binary instead: ${commandPath(command)} ${line.join(" ")}`;
 }

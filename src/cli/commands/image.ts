@@ -49,14 +49,14 @@ export async function pull(
         `image ${Name}: ${Step}${showsBytes && Bytes > 0 ? `, ${byteSizeText(Bytes)}` : ""}`,
       );
   }
-  throw new WeftError("RESPONSE_LOST", `the daemon has not said how the pull of ${Name} has ended`);
+  throw new WeftError("RESPONSE_LOST", `the daemon did not report the result of pulling ${Name}`);
 }
 
 function pullCommand(command: Command, context: CliContext): void {
   command
-    .description("Fetch an image from its registry, and print its ID")
-    .argument("<image>", "Such as nginx:1.27 or example.org/team/app@sha256:…")
-    .option("-q, --quiet", "Show no progress")
+    .description("Pull an image from a registry and print its ID")
+    .argument("<image>", "Image reference, such as nginx:1.27 or example.org/team/app@sha256:…")
+    .option("-q, --quiet", "Suppress progress output")
     .action(async (name: string, { quiet }: { readonly quiet?: boolean }) =>
       context.print(`${await pull(context, name, { IfMissing: false, quiet })}\n`),
     );
@@ -102,9 +102,9 @@ function rowsOf(image: Image): readonly Row[] {
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "reference, label or dangling")
-    .description("List the images")
-    .argument("[image]", "Only this repository, or this tag of it")
-    .option("--digests", "Show the digests")
+    .description("List images")
+    .argument("[image]", "Filter by REPOSITORY[:TAG]")
+    .option("--digests", "Show digests")
     .action(async (name: string | undefined, options: ListingOptions & { readonly digests?: boolean }) => {
       const shown = options.digests === true ? listing.shown.toSpliced(2, 0, "Digest") : listing.shown;
       const render = listingRenderer({ ...listing, shown }, options);
@@ -118,7 +118,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of images as JSON")
+    .description("Show image details as JSON")
     .argument("<image...>", "Names or IDs")
     .action((names: readonly string[], { format }: { readonly format?: string }) =>
       printObjects(context, names, format, (name) => context.client.image(name)),
@@ -127,7 +127,7 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 function importCommand(command: Command, context: CliContext): void {
   command
-    .description("Make an image of a tar archive with a root directory, and print its ID")
+    .description("Create an image from a root filesystem tarball and print its ID")
     .argument("<file>", "Archive, or - for stdin")
     .argument("<name>", "Name of the new image")
     .action(async (file: string, Name: string) => {
@@ -138,7 +138,7 @@ function importCommand(command: Command, context: CliContext): void {
 
 function loadCommand(command: Command, context: CliContext): void {
   command
-    .description("Read the images in an archive of docker save or podman save")
+    .description("Load images from an archive created by docker save or podman save")
     .option("-i, --input <file>", "Archive (default: stdin)")
     .action(async ({ input = "-" }: { readonly input?: string }) => {
       const images = await withArchive(context, input, (Path) => context.client.loadImages({ Path }));
@@ -163,7 +163,7 @@ async function withArchive<T>(
   const { address } = daemon;
   const path = file === "-" ? undefined : resolve(environment.cwd(), file);
   if (path === undefined && environment.terminals().stdin)
-    throw new UsageError("the archive is missing: name its file, or pipe it to weft");
+    throw new UsageError("no archive specified. Pass a file name or pipe the archive to stdin");
   if (typeof address !== "string") {
     const content = path === undefined ? environment.stdin : streamUserFile(path);
     return use(await daemon.connectionTo(address).upload(content));
@@ -180,7 +180,7 @@ async function withArchive<T>(
 
 function tagCommand(command: Command, context: CliContext): void {
   command
-    .description("Give an image a further name")
+    .description("Add a tag to an image")
     .argument("<image>", "Name or ID")
     .argument("<name>", "New name")
     .action((image: string, name: string) => context.client.tagImage(image, { name }));
@@ -188,9 +188,9 @@ function tagCommand(command: Command, context: CliContext): void {
 
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove names of images, and each image with its last name")
+    .description("Untag images, and remove those with no tags left")
     .argument("<image...>", "Names or IDs")
-    .option("-f, --force", "Remove all names of an ID, and also names that sandboxes use")
+    .option("-f, --force", "Remove even if the image has multiple tags or is used by containers")
     .action((names: readonly string[], { force }: { readonly force?: boolean }) =>
       context.forEach(names, async (name) =>
         printRemoval(context, await context.client.removeImage(name, { force })),
@@ -200,11 +200,11 @@ function removeCommand(command: Command, context: CliContext): void {
 
 function pruneCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove the images that have no tag and no sandbox")
-    .option("-a, --all", "Also remove images with a tag")
+    .description("Remove unused, untagged images")
+    .option("-a, --all", "Remove all unused images, including tagged ones")
     .option("-f, --force", "Do not ask for confirmation")
     .action(async ({ all = false, force = false }: { readonly all?: boolean; readonly force?: boolean }) => {
-      const warning = `This will remove all images without ${all ? "" : "a tag and without "}a sandbox.`;
+      const warning = `This will remove all ${all ? "" : "untagged "}images not used by a container.`;
       if (!force && !(await context.confirm(warning)))
         throw new ExitError(1, "image prune has been cancelled");
       await printRemoval(context, await context.client.pruneImages({ all }));

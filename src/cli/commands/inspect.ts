@@ -26,8 +26,8 @@ interface InspectOptions {
 
 export function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .argument("<name...>", "Names or IDs of sandboxes, networks, images or other objects")
-    .addOption(new Option("--type <type>", "Look only for this kind").choices(Object.keys(finders)))
+    .argument("<name...>", "Names or IDs of containers, networks, images or other objects")
+    .addOption(new Option("--type <type>", "Only inspect objects of this type").choices(Object.keys(finders)))
     .action(async (names: readonly string[], { format, type }: InspectOptions) => {
       const find = type === undefined ? findAny : finders[type];
       await printObjects(context, names, format, (name) => find(context, name));
@@ -50,11 +50,11 @@ async function findAny(context: CliContext, name: string): Promise<unknown> {
     } catch (error) {
       if (!isWeftError(error)) throw error;
       if (error.code === "NOT_IN_CLUSTER")
-        throw new ExitError(1, `no such sandbox, network, image or volume: ${name}`);
+        throw new ExitError(1, `no such container, network, image or volume: ${name}`);
       if (error.code === "NOT_A_MANAGER" || error.code === "NO_QUORUM")
         throw new ExitError(
           1,
-          `no such sandbox, network, image or volume: ${name}; only managers know services, nodes and tasks, and ${error.message}`,
+          `no such container, network, image or volume: ${name}. Looking up services, nodes and tasks requires a manager, but ${error.message}`,
         );
       if (!error.code.endsWith("_NOT_FOUND") && find !== finders.image) throw error; // may be an invalid image name
     }

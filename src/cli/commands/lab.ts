@@ -29,18 +29,18 @@ export function labCommand(command: Command, context: CliContext): void {
     context.daemon.host = localHost; // the lab is always local, regardless of context
   });
   const add = (name: string, description: string) => command.command(name).description(description);
-  upCommand(add("up", "Create a lab whose nodes are a cluster"), context);
-  psCommand(add("ps", "List the nodes"), context);
+  upCommand(add("up", "Create a local lab cluster"), context);
+  psCommand(add("ps", "List lab nodes"), context);
   execCommand(add("exec", "Run a command on a node"), context);
   uiCommand(add("ui", "Show a live map of the lab in the browser"), context);
   add("cut", "Cut the connection between two nodes")
     .argument("<node>")
     .argument("<peer>")
     .action(async (node: string, other: string) => (await openLab(context)).setLoss(node, other, 100));
-  add("loss", "Lose a share of what two nodes send to each other")
+  add("loss", "Simulate packet loss between two nodes")
     .argument("<node>")
     .argument("<peer>")
-    .argument("<percent>", "Such as 10%", parsePercent)
+    .argument("<percent>", "Packet loss rate, such as 10%", parsePercent)
     .action(async (node: string, other: string, percent: number) =>
       (await openLab(context)).setLoss(node, other, percent),
     );
@@ -48,21 +48,22 @@ export function labCommand(command: Command, context: CliContext): void {
     .argument("[node]")
     .argument("[peer]")
     .action(async (...[node, other]: readonly (string | undefined)[]) => {
-      if (node !== undefined && other === undefined) throw new UsageError("name two nodes, or none");
+      if (node !== undefined && other === undefined)
+        throw new UsageError("specify two nodes, or none to restore all connections");
       const lab = await openLab(context);
       if (node === undefined || other === undefined) lab.healAll();
       else lab.heal(node, other);
     });
-  add("kill", "Kill a node's daemon, as a crash would")
+  add("kill", "Kill a node's daemon to simulate a crash")
     .argument("<node>")
     .action(async (node: string) => await (await openLab(context)).kill(node));
   add("start", "Start a node's daemon again")
     .argument("<node>")
     .action(async (node: string) => await (await openLab(context)).start(node));
-  add("reboot", "Restart a node as a power failure would, then start its daemon")
+  add("reboot", "Simulate a power failure on a node, then start its daemon")
     .argument("<node>")
     .action(async (node: string) => await (await openLab(context)).reboot(node));
-  add("down", "Remove the lab with everything in it").action(
+  add("down", "Remove the lab and everything in it").action(
     async () => await (await openLab(context)).remove(),
   );
 }
@@ -70,7 +71,7 @@ export function labCommand(command: Command, context: CliContext): void {
 function parsePercent(text: string): number {
   const [, digits] = /^(\d{1,3})%?$/.exec(text) ?? [];
   const percent = Number(digits ?? 101);
-  if (percent > 100) throw new InvalidArgumentError("It should be 0% to 100%.");
+  if (percent > 100) throw new InvalidArgumentError("Must be between 0% and 100%.");
   return percent;
 }
 
@@ -84,7 +85,7 @@ Examples:
   weft lab ui
   weft lab down
 
-The lab's files are in ${defaultLabDir}. The variable WEFT_LAB names another directory.`;
+Lab files are stored in ${defaultLabDir}. Set WEFT_LAB to use a different directory.`;
 
 function dirOf({ environment }: CliContext): string {
   return resolve(environment.cwd(), environment.env.WEFT_LAB || defaultLabDir);
@@ -98,8 +99,8 @@ async function openLab(context: CliContext): Promise<Lab> {
 function upCommand(command: Command, context: CliContext): void {
   command
     .option("--nodes <count>", "Number of nodes", count, 3)
-    .option("--managers <count>", "Number of managers; several need etcd", count, 1)
-    .option("--no-cluster", "Leave each node alone; `weft cluster init` and `join` connect them")
+    .option("--managers <count>", "Number of managers (more than one requires etcd)", count, 1)
+    .option("--no-cluster", "Create standalone nodes; connect them with `weft cluster init` and `join`")
     .action(
       async ({
         nodes,
@@ -112,9 +113,9 @@ function upCommand(command: Command, context: CliContext): void {
       }) => {
         const { createLab, maxNodes } = await import("../lab/index.ts");
         if (nodes < 1 || nodes > maxNodes)
-          throw new UsageError(`invalid --nodes ${nodes}: it should be 1 to ${maxNodes}`);
+          throw new UsageError(`invalid --nodes ${nodes}: must be between 1 and ${maxNodes}`);
         if (managers < 1 || managers > nodes)
-          throw new UsageError(`invalid --managers ${managers}: it should be 1 to ${nodes}`);
+          throw new UsageError(`invalid --managers ${managers}: must be between 1 and ${nodes}`);
         if (managers > 1 && !cluster)
           throw new UsageError("conflicting options: --managers has no effect with --no-cluster");
         const program = process.argv[1] ?? "";
@@ -164,7 +165,7 @@ function psCommand(command: Command, context: CliContext): void {
 
 function uiCommand(command: Command, context: CliContext): void {
   addUiOptions(command)
-    .argument("[node]", "The node whose daemon is asked", "node1")
+    .argument("[node]", "Node to connect to", "node1")
     .action(async (node: string, options: UiOptions) => {
       const lab = await openLab(context);
       await showUi(context, () => ({ socketPath: lab.socketOf(node) }), options);
@@ -176,11 +177,11 @@ function execCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", options)
     .usage("[options] NODE COMMAND [ARG…]")
     .argument("<node>", "Name of the node")
-    .argument("<command...>", "Program and its arguments")
+    .argument("<command...>", "Command and arguments")
     .passThroughOptions()
     .action(async (node: string, args: readonly string[], options: ProcessValues) => {
       const lab = await openLab(context);
-      requireRoot(context.environment, "weft lab exec needs root to enter the node: use sudo");
+      requireRoot(context.environment, "weft lab exec requires root to enter the node. Run it with sudo");
       const program = await buildExecSpec(context, args, options);
       await execInForeground(context, program, (size) => lab.exec(node, execInit(program.request), size));
     });

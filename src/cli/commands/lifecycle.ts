@@ -25,7 +25,7 @@ export function restartCommand(command: Command, context: CliContext): void {
 function addTimeOption(command: Command, { environment }: CliContext): Command {
   const time = {
     flags: "-t, --time <seconds>",
-    help: "Seconds to wait before SIGKILL (default: the sandbox's --stop-timeout)",
+    help: "Seconds to wait before SIGKILL (default: the container's --stop-timeout)",
     parse: count,
   };
   return addFieldOptions(command, environment, "Options:", { time: [time, renamed("--timeout", time)] });
@@ -39,7 +39,7 @@ export function killCommand(command: Command, context: CliContext): void {
 }
 
 export function rmCommand(command: Command, context: CliContext): void {
-  command.option("-f, --force", "Kill and remove running sandboxes too");
+  command.option("-f, --force", "Kill running containers before removing them");
   command.addOption(new Option("-v, --volumes").hideHelp()); // no-op for Docker compatibility
   changeEach(command, context, (container, { force = false }: { readonly force?: boolean }) =>
     context.client.removeContainer(container, { force }),

@@ -18,43 +18,44 @@ interface LoginOptions {
 
 export function loginCommand(command: Command, context: CliContext): void {
   command
-    .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")
-    .option("-u, --username <name>", "User name")
-    .option("-p, --password <password>", "Password or token; other users can see it in the list of processes")
+    .argument("[registry]", "Registry host and optional port (default: Docker Hub)")
+    .option("-u, --username <name>", "Username")
+    .option("-p, --password <password>", "Password or token (visible to other users in the process list)")
     .option("--password-stdin", "Read the password or token from stdin")
     .action(
       async (server: string | undefined, { username, password, passwordStdin = false }: LoginOptions) => {
         const { stdin, env } = context.environment;
         if (passwordStdin && (username === undefined || password !== undefined))
-          throw new UsageError("--password-stdin needs --username, and cannot be combined with --password");
+          throw new UsageError("--password-stdin requires --username and cannot be combined with --password");
         const advice = "use --username and --password-stdin";
         const Username = username ?? (await context.prompt("Username: ", advice, { isHidden: false }));
         const Password = passwordStdin
           ? (await text(stdin)).replace(/\r?\n$/, "")
           : (password ?? (await context.prompt("Password: ", advice)));
-        if (Username === "" || Password === "")
-          throw new UsageError("a login needs a user name and a password");
+        if (Username === "" || Password === "") throw new UsageError("username and password are required");
         const login = { Registry: registryOf(server ?? hub), Username, Password };
         await context.client.checkAuth(login);
-        await context.print(`Login succeeded. It is in ${saveLogin(login, env)}, not encrypted.\n`);
+        await context.print(
+          `Login succeeded. Credentials are stored unencrypted in ${saveLogin(login, env)}.\n`,
+        );
       },
     );
 }
 
 export function logoutCommand(command: Command, context: CliContext): void {
   command
-    .argument("[registry]", "Host, perhaps with a port (default: Docker Hub)")
+    .argument("[registry]", "Registry host and optional port (default: Docker Hub)")
     .action(async (server: string | undefined) => {
       const { env } = context.environment;
       const registry = registryOf(server ?? hub);
       await context.print(
         removeLogin(registry, env)
-          ? `Removed the login at ${registry}\n`
-          : `weft has no login at ${registry}\n`,
+          ? `Removed credentials for ${registry}\n`
+          : `Not logged in to ${registry}\n`,
       );
       if (findLogin({ registry, repository: "" }, env) !== undefined)
         await context.printWarnings([
-          `weft still uses the login of Docker or Podman: run docker logout or podman logout ${registry}`,
+          `weft will still use your Docker or Podman credentials. To remove them, run docker logout ${registry} or podman logout ${registry}`,
         ]);
     });
 }

@@ -19,10 +19,10 @@ export interface LogsOptions {
 
 export function logsCommand(command: Command, context: CliContext): void {
   command
-    .argument("<container>", "Name or ID; on a manager, also of a task on any node")
-    .option("-f, --follow", "Continue until the command exits");
+    .argument("<container>", "Container name or ID; managers also accept a task on any node")
+    .option("-f, --follow", "Follow log output until the container exits");
   addLogOptions(command)
-    .option("--until <time>", "Print only output before this time")
+    .option("--until <time>", "Show logs before this time")
     .action((name: string, options: LogsOptions) =>
       withContainerOrAnyTask(
         context,
@@ -36,11 +36,11 @@ export function logsCommand(command: Command, context: CliContext): void {
 /** Adds the options that `weft logs` and `weft service logs` share. */
 export function addLogOptions(command: Command): Command {
   return command
-    .option("-n, --tail <lines>", "Number of lines from the end (default: all)", (text) =>
+    .option("-n, --tail <lines>", "Number of most recent lines to show (default: all)", (text) =>
       text === "all" ? text : count(text),
     )
-    .option("-t, --timestamps", "Print the time of each line")
-    .option("--since <time>", "Print only output after this time")
+    .option("-t, --timestamps", "Show timestamps")
+    .option("--since <time>", "Show logs since this time")
     .addHelpText("after", timeFormats);
 }
 
@@ -67,7 +67,7 @@ async function printRemoteLogs(
   const { follow = false, tail = "all", timestamps = false, since, until } = options;
   if (follow && until !== undefined)
     throw new UsageError(
-      `conflicting options: --follow and --until work together only for a sandbox of the daemon's host`,
+      `conflicting options: --follow and --until can only be combined for containers on the daemon's host`,
     );
   const end = until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", until, environment.now());
   const terminals = environment.terminals();

@@ -33,17 +33,17 @@ const networkOptions = {
   Driver: text("-d, --driver <driver>", "Network driver (default: bridge)"),
   Scope: {
     flags: "--scope <scope>",
-    help: "local, or swarm for all nodes of the cluster (default: the driver's)",
+    help: "Network scope: local, or swarm for cluster-wide (default: set by the driver)",
     parse: parseScope,
   },
   EnableIPv4: [
     flag("--ipv4", "Assign IPv4 addresses (default: true)"),
-    hidden(flag("--no-ipv4", "Assign no IPv4 addresses")),
+    hidden(flag("--no-ipv4", "Do not assign IPv4 addresses")),
   ],
   EnableIPv6: flag("--ipv6", "Assign IPv6 addresses"),
-  Internal: flag("--internal", "Allow no traffic to other networks"),
-  Attachable: flag("--attachable", "Allow manual connections if the driver restricts them"),
-  ConfigOnly: flag("--config-only", "Create only a configuration for --config-from"),
+  Internal: flag("--internal", "Block traffic to other networks"),
+  Attachable: flag("--attachable", "Allow attaching containers manually if the driver restricts it"),
+  ConfigOnly: flag("--config-only", "Create a config-only network for use with --config-from"),
   ConfigFrom: text("--config-from <network>", "Copy the configuration of a config-only network"),
   Options: keyValues("-o, --opt <key=value>", "Set a driver option"),
   Labels: keyValues("--label <key=value>", "Add a label"),
@@ -60,11 +60,11 @@ export function networkCreateCommand(command: Command, context: CliContext): voi
     .argument("<name>", "Name of the network")
     .optionsGroup("Addresses:")
     .option("--subnet <cidr>", "Subnet, such as 10.7.0.0/24 or fd07::/64", collect)
-    .option("--ip-range <cidr>", "Part of a subnet from which sandboxes get addresses", collect)
-    .option("--gateway <ip>", "Gateway of a subnet (default: its first address)", collect)
+    .option("--ip-range <cidr>", "Allocate container addresses from this range of the subnet", collect)
+    .option("--gateway <ip>", "Gateway address (default: first address in the subnet)", collect)
     .option("--aux-address <name=ip>", "Reserve an address", collectPairs)
-    .option("--ipam-driver <driver>", "Address management driver")
-    .option("--ipam-opt <key=value>", "Set an option of the address management driver", collectKeyValues)
+    .option("--ipam-driver <driver>", "IP address management (IPAM) driver")
+    .option("--ipam-opt <key=value>", "Set an IPAM driver option", collectKeyValues)
     .addHelpText("after", examples)
     .action(async (name: string, options: CreateOptions) => {
       const config = ipamConfigOf(options);
@@ -84,7 +84,7 @@ export function networkCreateCommand(command: Command, context: CliContext): voi
 
 function parseScope(text: string): NonNullable<NetworkCreateInput["Scope"]> {
   if (text === "local" || text === "swarm" || text === "global") return text;
-  throw new InvalidArgumentError("It should be local or swarm.");
+  throw new InvalidArgumentError("Must be local or swarm.");
 }
 
 const examples = `

@@ -68,11 +68,11 @@ interface InspectOptions {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of networks as JSON")
+    .description("Show network details as JSON")
     .argument("<network...>", "Names or IDs")
     .option(
       "-v, --verbose",
-      "Include the interface, the free addresses, the services, and the endpoints on all nodes",
+      "Include the host interface, free addresses, services and endpoints on all nodes",
     )
     .action(async (names: readonly string[], { format, verbose = false }: InspectOptions) => {
       await printObjects(context, names, format, (name) => context.client.network(name, { verbose }));
@@ -81,7 +81,7 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 function connectCommand(command: Command, context: CliContext): void {
   addFieldOptions(markPlannable(command), context.environment, "Options:", endpointOptions)
-    .description("Connect a sandbox to a network")
+    .description("Connect a container to a network")
     .argument("<network>", "Name or ID")
     .argument("<container>", "Name or ID")
     .action(async (network: string, container: string, fields: FieldsOf<typeof endpointOptions>) => {
@@ -91,10 +91,10 @@ function connectCommand(command: Command, context: CliContext): void {
 
 function disconnectCommand(command: Command, context: CliContext): void {
   markPlannable(command)
-    .description("Disconnect a sandbox from a network")
+    .description("Disconnect a container from a network")
     .argument("<network>", "Name or ID")
     .argument("<container>", "Name or ID")
-    .option("-f, --force", "Do not fail if the sandbox does not exist")
+    .option("-f, --force", "Do not fail if the container does not exist")
     .action(async (network: string, container: string, { force = false }: { readonly force?: boolean }) => {
       await context.client.disconnect(network, { Container: container, Force: force });
     });
@@ -102,7 +102,7 @@ function disconnectCommand(command: Command, context: CliContext): void {
 
 function exposeCommand(command: Command, context: CliContext): void {
   markPlannable(command)
-    .description("Give this host's programs the names and VIPs of networks")
+    .description("Expose a network's DNS names and VIPs to this host")
     .argument("<network...>", "Names or IDs")
     .addHelpText("after", exposeHelp)
     .action(async (names: readonly string[]) => {
@@ -117,15 +117,15 @@ function exposeCommand(command: Command, context: CliContext): void {
 }
 
 const exposeHelp = `
-Containers and services then have the name NAME.NETWORK.weft.internal on this host.
-weft tells systemd-resolved of the domain, or prints the line for dnsmasq.
+Containers and services on an exposed network resolve as NAME.NETWORK.weft.internal on this host.
+weft registers the domain with systemd-resolved, or prints a line to add to your dnsmasq config.
 
 Example:
   weft network expose app && curl http://web.app.weft.internal/`;
 
 function unexposeCommand(command: Command, context: CliContext): void {
   markPlannable(command)
-    .description("Take the names and VIPs of networks from this host's programs")
+    .description("Stop exposing a network's DNS names and VIPs to this host")
     .argument("<network...>", "Names or IDs")
     .action(async (names: readonly string[]) => {
       await context.forEach(names, async (name) => {
@@ -139,7 +139,7 @@ function removeCommand(command: Command, context: CliContext): void {
   markPlannable(command)
     .description("Remove networks")
     .argument("<network...>", "Names or IDs")
-    .option("-f, --force", "Remove an overlay network also if a lost node may use it")
+    .option("-f, --force", "Remove an overlay network even if an unreachable node may be using it")
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
         await context.client.removeNetwork(name, { force });
@@ -162,7 +162,7 @@ function pruneCommand(command: Command, context: CliContext): void {
       const isConfirmed =
         force ||
         context.isPlanning ||
-        (await context.confirm("This will remove all networks without sandboxes."));
+        (await context.confirm("This will remove all networks not used by a container."));
       if (!isConfirmed) throw new ExitError(1, "network prune has been cancelled");
       const { NetworksDeleted: names } = await context.client.pruneNetworks({ filters: filter });
       if (names.length > 0)

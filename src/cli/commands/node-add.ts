@@ -22,25 +22,27 @@ interface NodeAddOptions {
 
 export function nodeAddCommand(command: Command, context: CliContext): void {
   command
-    .description("Install weft on a host by ssh, start it, and let it join the cluster")
-    .argument("<host>", "[USER@]HOST[:PORT]; the user is root, or may use sudo without a password")
+    .description("Install and start weft on a host over SSH, and add it to the cluster")
+    .argument("<host>", "[USER@]HOST[:PORT]; the user must be root or have passwordless sudo")
     .option("--init", "Create a cluster with this host as its first manager")
-    .option("--wireguard", "With --init: connect the cluster's nodes by WireGuard")
-    .option("--wireguard-port <port>", "UDP port of WireGuard on this host (default: 51820)", count)
+    .option("--wireguard", "Connect nodes over WireGuard (requires --init)")
+    .option("--wireguard-port <port>", "WireGuard UDP port on this host (default: 51820)", count)
     .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
-    .option("--advertise-addr <address>", "Address or interface at which the other hosts reach this host")
-    .option("--package <file>", "A .deb or .tar.xz of weft (default: this machine's installed weft)")
-    .option("--reinstall", "Install also over the same or a newer version")
-    .option("--ignore-problems", "Install also if weft doctor finds problems on the host")
+    .option("--advertise-addr <address>", "Address or interface to advertise to other nodes")
+    .option("--package <file>", "Package to install, .deb or .tar.xz (default: the local weft installation)")
+    .option("--reinstall", "Install even if the host has the same or a newer version")
+    .option("--ignore-problems", "Install even if weft doctor finds problems on the host")
     .addHelpText("after", examples)
     .action(async (host: string, options: NodeAddOptions) => {
       const { init, manager, wireguard = false, reinstall = false, ignoreProblems = false } = options;
       if (wireguard && !init)
-        throw new UsageError("--wireguard needs --init: a host that joins does as its cluster does");
+        throw new UsageError(
+          "--wireguard requires --init. Joining nodes inherit this setting from the cluster",
+        );
       const address = parseSshAddress(host.startsWith("ssh://") ? host : `ssh://${host}`);
       if (address.socket !== undefined)
         throw new UsageError(
-          `invalid host ${host}: the installed daemon has the usual socket, so leave the path out`,
+          `invalid host ${host}: the installed daemon uses the default socket. Omit the socket path`,
         );
       const source =
         options.package === undefined

@@ -27,12 +27,12 @@ const listing: Listing<NodePing> = {
 };
 
 const help = `
-The round trip is that of the tunnel, and the MTU that between the hosts. A worker lists only its own probes.
-The exit status is 1 if there is a problem.`;
+Round-trip time is measured through the tunnel, and MTU between the hosts. Workers show only
+their own probes. Exits with code 1 if a problem is found.`;
 
 export function nodePingCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Let all nodes probe each other")
+    .description("Test connectivity between all nodes")
     .addHelpText("after", help)
     .action(async (options: { readonly format?: string }) => {
       const render = listingRenderer(listing, options);

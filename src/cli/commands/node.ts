@@ -74,7 +74,7 @@ const listing: Listing<Node> = {
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label, role, status or availability")
-    .description("List the nodes of the cluster")
+    .description("List nodes in the cluster")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
       const nodes = await context.client.nodes({ filters: options.filter });
@@ -84,7 +84,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function tasksCommand(command: Command, context: CliContext): void {
   addTaskListOptions(command)
-    .description("List the tasks of nodes")
+    .description("List tasks on one or more nodes")
     .argument("[node...]", "Hostnames or IDs (default: this host)")
     .action(async (names: readonly string[], options: ListingOptions) => {
       const render = listingRenderer(taskListing, options);
@@ -95,14 +95,14 @@ function tasksCommand(command: Command, context: CliContext): void {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of nodes as JSON")
-    .argument("<node...>", "Hostnames or IDs; self is this host")
+    .description("Show node details as JSON")
+    .argument("<node...>", 'Hostnames or IDs, or "self" for this node')
     .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
       await printObjects(context, names, format, (name) => context.client.node(name));
     });
 }
 
-const forceHelp = "End a relay also if other nodes may need it";
+const forceHelp = "Stop relaying even if other nodes may depend on this relay";
 
 /** Options for `weft node update`, keyed by API request field. */
 const updateOptions = {
@@ -113,44 +113,41 @@ const updateOptions = {
   },
   Availability: {
     flags: "--availability <availability>",
-    help: "Whether the node takes tasks of services: active, pause (no new ones) or drain (none)",
+    help: "Node availability: active, pause (no new tasks) or drain (no tasks)",
     parse: (text) => {
       if (text === "active" || text === "pause" || text === "drain") return text;
-      throw new InvalidArgumentError("It should be active, pause or drain.");
+      throw new InvalidArgumentError("Must be active, pause or drain.");
     },
   },
   Role: {
     flags: "--role <role>",
-    help: "worker or manager, as by demote and promote",
+    help: "Node role: worker or manager (same as demote or promote)",
     parse: (text) => {
       if (text === "worker" || text === "manager") return text;
-      throw new InvalidArgumentError("It should be worker or manager.");
+      throw new InvalidArgumentError("Must be worker or manager.");
     },
   },
   Relay: [
-    flag(
-      "--relay",
-      "Let a worker pass on WireGuard's packets between other nodes; it can read and forge them",
-    ),
-    flag("--no-relay", "Take that back"),
+    flag("--relay", "Use this worker as a WireGuard relay (it can read and forge relayed traffic)"),
+    flag("--no-relay", "Stop using this worker as a relay"),
   ],
   Force: flag("-f, --force", forceHelp),
   Labels: keyValues("--label-add <key=value>", "Add or change a label"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
   ConfirmedAddress: {
     flags: "--confirm-address <address>",
-    help: "Confirm that the machine at this address is the node, and no thief",
+    help: "Confirm that the host at this address is the real node, not an impostor",
     parse: (text) => text,
   },
 } satisfies OptionsFor<NodeUpdate>;
 
 function updateCommand(command: Command, context: CliContext): void {
   addFieldOptions(command, context.environment, "Options:", updateOptions)
-    .description("Change a node's availability, role, labels and name")
+    .description("Update a node's availability, role, labels or name")
     .argument("<node>", "Hostname or ID")
     .action(async (node: string, changes: FieldsOf<typeof updateOptions>) => {
       if (Object.keys(changes).every((field) => field === "Force"))
-        throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
+        throw new UsageError(`no changes specified. See \`${commandPath(command)} --help\``);
       const stranded =
         changes.Availability === "drain"
           ? await strandedServices(context, node, "the node is active again")
@@ -164,7 +161,7 @@ function updateCommand(command: Command, context: CliContext): void {
 
 function roleCommand(command: Command, context: CliContext, Role: NodeRole): void {
   command
-    .description(`Make nodes ${Role}s`)
+    .description(`${Role === "manager" ? "Promote" : "Demote"} nodes to ${Role}s`)
     .argument("<node...>", "Hostnames or IDs")
     .action(async (names: readonly string[], { force }: { readonly force?: true }) => {
       await context.forEach(names, async (name) => {
@@ -179,7 +176,7 @@ function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove nodes from the cluster")
     .argument("<node...>", "Hostnames or IDs")
-    .option("-f, --force", "Remove also nodes that are not down, and needed relays")
+    .option("-f, --force", "Remove a node even if it is not down or is a required relay")
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
         const stranded = await strandedServices(
@@ -204,6 +201,6 @@ async function strandedServices(
   return (await client.services()).flatMap(({ Spec, BoundNodes: { [Id]: volumes } }) =>
     volumes === undefined
       ? []
-      : `service ${Spec.Name} is stranded: volume ${volumes.join(", ")} is on ${Hostname}, so its tasks there stay down until ${remedy}`,
+      : `service ${Spec.Name} cannot move off ${Hostname} because volume ${volumes.join(", ")} is stored there. The affected tasks will stay down until ${remedy}`,
   );
 }

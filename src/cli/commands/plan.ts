@@ -31,19 +31,19 @@ type Perform = (
 export function planCommand(command: Command, context: CliContext, perform: Perform): void {
   addFormatOption(command)
     .usage("[options] COMMAND [ARG…]")
-    .argument("<command...>", "Command of weft and its arguments")
+    .argument("<command...>", "The weft command to preview, with its arguments")
     .passThroughOptions()
     .addHelpText("after", examples)
     .action(async (args: readonly string[], options: { readonly format?: string }) => {
       const render = listingRenderer(listing, options);
       const steps = await stepsOf(args, context, perform);
       if (steps.length > 0 || options.format !== undefined) await context.print(render(steps, 0));
-      else await context.print("Nothing in the kernel would change.\n");
+      else await context.print("No kernel changes would be made.\n");
     });
 }
 
 const examples = `
-The daemon plans the command's changes and does not make them.
+Shows the changes a command would make, without applying them.
 
 Examples:
   weft plan network create --subnet 10.7.0.0/24 web
@@ -59,7 +59,7 @@ async function stepsOf(
   await perform(args, context.forPlanning(client), (command) => {
     if (!isPlannable(command))
       throw new UsageError(
-        `cannot plan ${commandPath(command)}: only changes of networks and sandboxes can be planned${command.options.some(({ long }) => long === "--dry-run") ? ": use its --dry-run" : ""}`,
+        `cannot plan ${commandPath(command)}: only network and container changes are supported${command.options.some(({ long }) => long === "--dry-run") ? ". Run it with --dry-run instead" : ""}`,
       );
   });
   // Deduplicate steps: each request is planned against the current state, so naming an object twice repeats

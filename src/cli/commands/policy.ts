@@ -24,7 +24,7 @@ import { printObjects } from "./inspect.ts";
 export function policyCommand(command: Command, context: CliContext): void {
   applyCommand(command.command("apply"), context);
   addListingOptions(command.command("ls").alias("list"), "name, network or stack")
-    .description("List the policies")
+    .description("List policies")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(listing, options);
       await context.print(
@@ -32,7 +32,7 @@ export function policyCommand(command: Command, context: CliContext): void {
       );
     });
   addFormatOption(command.command("inspect"))
-    .description("Print details of policies as JSON")
+    .description("Show policy details as JSON")
     .argument("<name...>", "Names")
     .action((names: readonly string[], { format }: { readonly format?: string }) =>
       printObjects(context, names, format, (name) => context.client.policy(name)),
@@ -40,7 +40,7 @@ export function policyCommand(command: Command, context: CliContext): void {
   command
     .command("rm")
     .alias("remove")
-    .description("Remove policies together")
+    .description("Remove one or more policies in a single operation")
     .argument("<name...>", "Names")
     .action(async (Names: string[]) =>
       printReport(
@@ -51,7 +51,7 @@ export function policyCommand(command: Command, context: CliContext): void {
       ),
     );
   addFormatOption(command.command("matrix"), "--format <format>")
-    .description("Print who may reach whom on a network")
+    .description("Show which connections are allowed on a network")
     .argument("<network>", "Name or ID")
     .action(async (network: string, { format }: { readonly format?: string }) => {
       const render = objectRenderer(format, matrixText, printable);
@@ -64,13 +64,13 @@ export function policyCommand(command: Command, context: CliContext): void {
 
 function applyCommand(command: Command, context: CliContext): void {
   command
-    .description("Create or replace the policies of a file")
-    .option("-f, --file <file>", "YAML file with policies, or - for stdin", collect)
-    .option("--dry-run", "Change nothing, and print the open connections that the change would cut")
+    .description("Create or replace policies from a file")
+    .option("-f, --file <file>", "YAML policy file, or - for stdin", collect)
+    .option("--dry-run", "Show which open connections would be dropped, without applying changes")
     .action(
       async ({ file, dryRun = false }: { readonly file?: readonly string[]; readonly dryRun?: boolean }) => {
         if (file === undefined)
-          throw new UsageError("name the file with the policies: weft policy apply -f FILE");
+          throw new UsageError("no policy file specified. Use weft policy apply -f FILE");
         const { environment, client } = context;
         const { readPolicyFiles } = await import("../compose/index.ts"); // lazy, to keep the YAML parser out of CLI startup
         const read = async (name: string) =>
@@ -99,7 +99,9 @@ async function printReport(
   await context.print(Changes.map(({ Name, Action }) => `policy ${Name} ${Action}\n`).join(""));
   await context.printWarnings([
     ...Warnings,
-    ...UnreachableNodes.map(({ Node, Reason }) => `${Node} may still enforce the former policies: ${Reason}`),
+    ...UnreachableNodes.map(
+      ({ Node, Reason }) => `${Node} may still be enforcing the previous policies: ${Reason}`,
+    ),
   ]);
 }
 
@@ -110,12 +112,12 @@ async function printDryRun(
   await context.print(Changes.map(({ Name, Action }) => `policy ${Name} would be ${Action}\n`).join(""));
   await context.print(
     DroppedFlows.length === 0
-      ? "No open connection would be cut.\n"
-      : `\nThese open connections would be cut:\n${flowTable(DroppedFlows)}`,
+      ? "No open connections would be dropped.\n"
+      : `\nThese open connections would be dropped:\n${flowTable(DroppedFlows)}`,
   );
   await context.printWarnings([
     ...Warnings,
-    ...UnreachableNodes.map(({ Node, Reason }) => `the connections of ${Node} are missing: ${Reason}`),
+    ...UnreachableNodes.map(({ Node, Reason }) => `cannot check connections on ${Node}: ${Reason}`),
   ]);
 }
 
@@ -169,13 +171,13 @@ function suggestCommand(command: Command, context: CliContext): void {
   const duration = (text: string) => {
     const ms = parseDuration(text) ?? 0;
     if (ms <= 0 || ms > 7 * 86_400_000)
-      throw new InvalidArgumentError("It should be a duration of up to 168h, such as 10m.");
+      throw new InvalidArgumentError("Must be a duration of up to 168h, such as 10m.");
     return ms;
   };
   command
-    .description("Watch a network's flows, and print the policies that allow just those")
+    .description("Generate policies that allow only the traffic observed on a network")
     .argument("<network>", "Name or ID")
-    .option("--for <duration>", "How long to watch; Ctrl-C ends it sooner (default: 1m)", duration)
+    .option("--for <duration>", "How long to watch; press Ctrl-C to stop early (default: 1m)", duration)
     .action(async (reference: string, { for: ms = 60_000 }: { readonly for?: number }) => {
       const { Name: name, IPAM, NoPolicy } = await context.client.network(reference);
       if (NoPolicy !== undefined)
@@ -189,7 +191,9 @@ function suggestCommand(command: Command, context: CliContext): void {
       await context.print(text);
       await context.printWarnings([
         ...warnings,
-        ...(flows.length === 0 ? ["weft has seen no flow: use the application while this command runs"] : []),
+        ...(flows.length === 0
+          ? ["no traffic observed. Use your application while this command is running"]
+          : []),
       ]);
     });
 }
@@ -209,7 +213,7 @@ async function watchFlows(context: CliContext, network: string, ms: number): Pro
       if (report.Type === "complete" && timer === undefined) {
         timer = setTimeout(stop, ms);
         await context.printError(
-          `watching network ${network} for ${durationText(ms).toLowerCase()}: use the application now`,
+          `watching network ${network} for ${durationText(ms).toLowerCase()}. Use your application now to generate traffic`,
         );
       }
       if (report.Type !== "flow") await warnIfFlowsMissing(context, report);

@@ -20,7 +20,7 @@ interface Forward {
 export function portForwardCommand(command: Command, context: CliContext): void {
   command
     .usage("[ADDRESS:]LOCALPORT:TARGET:PORT…")
-    .argument("<forward...>", "TARGET is a service, a task or a sandbox")
+    .argument("<forward...>", "TARGET is a service, task or container")
     .addHelpText("after", examples)
     .action((args: readonly string[]) => forwardPorts(context, parseForwards(args)));
 }
@@ -30,15 +30,18 @@ Examples:
   weft port-forward 5432:shop_db:5432
   weft port-forward 0:web.2:80 0.0.0.0:9090:metrics:9090
 
-weft listens on 127.0.0.1 and ::1, unless an address is given. The local port 0 picks a free one.
-The target can be on any node, and may listen only on its own loopback. For a service, weft uses
-one task, and another one when that has ended. Only TCP is forwarded. Ctrl-C ends the command.`;
+Listens on 127.0.0.1 and ::1 unless you specify an address. Use local port 0 to pick a free port.
+The target can be on any node and is reachable even if it only listens on loopback. For a service,
+weft picks one task and switches to another if it stops. Only TCP is supported.
+Press Ctrl-C to stop.`;
 
 function parseForwards(args: readonly string[]): readonly Forward[] {
   const forwards = args.map(parseForward);
   for (const forward of forwards)
     if (forwards.some((other) => other !== forward && conflicts(forward, other)))
-      throw new UsageError(`the local port ${forward.localPort} is given twice: each forward needs its own`);
+      throw new UsageError(
+        `local port ${forward.localPort} is specified more than once. Use a different port for each forward`,
+      );
   return forwards;
 }
 
@@ -62,9 +65,8 @@ function parseForward(text: string): Forward {
   const [address, localPort, port] = [ipv6 ?? ipv4, Number(local), Number(remote)];
   const invalid = (advice: string) => new UsageError(`invalid forward ${JSON.stringify(text)}: ${advice}`);
   if (text.endsWith("/udp")) throw invalid("only TCP can be forwarded");
-  if (target === undefined)
-    throw invalid("it should be [ADDRESS:]LOCALPORT:TARGET:PORT, such as 5432:db:5432");
-  if (localPort > 65_535 || port < 1 || port > 65_535) throw invalid("a port should be 1 to 65535");
+  if (target === undefined) throw invalid("expected [ADDRESS:]LOCALPORT:TARGET:PORT, such as 5432:db:5432");
+  if (localPort > 65_535 || port < 1 || port > 65_535) throw invalid("port must be between 1 and 65535");
   if (address !== undefined && address !== "localhost" && isIP(address) === 0)
     throw invalid(`${address} is not an IP address`);
   return { address: address === "localhost" ? undefined : address, localPort, target, port };
@@ -107,7 +109,7 @@ async function forwardConnection(context: CliContext, socket: Socket, target: Fo
     const stream = await target.connect(port);
     splice(socket, stream, () => {
       if (!stream.destroyed) target.recordReset();
-      stream.destroy(new Error("the connection broke"));
+      stream.destroy(new Error("connection lost"));
       resetSocket(socket);
     });
   } catch (error) {

@@ -5,7 +5,7 @@ import { ExitError } from "../failures.ts";
 export function portCommand(command: Command, context: CliContext): void {
   command
     .argument("<container>", "Name or ID")
-    .argument("[port]", "Port of the sandbox, such as 80 or 53/udp (default: all)")
+    .argument("[port]", "Container port, such as 80 or 53/udp (default: all)")
     .action(async (name: string, port: string | undefined) => {
       const { Ports } = await context.client.container(name);
       const wanted = port === undefined || port.includes("/") ? port : `${port}/tcp`;

@@ -48,7 +48,7 @@ const filterKeys = "name, id, label, status, network, exited, publish, expose, b
 type PsOptions = ListingOptions & { readonly all?: boolean; readonly allNodes?: boolean };
 
 export function psCommand(command: Command, context: CliContext): void {
-  command.option("-a, --all", "Include stopped sandboxes").option(...allNodesOption);
+  command.option("-a, --all", "Include stopped containers").option(...allNodesOption);
   addListingOptions(command, filterKeys).action(async (options: PsOptions) => {
     const { all = false } = options;
     if (options.allNodes) {

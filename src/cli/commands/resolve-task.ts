@@ -52,7 +52,7 @@ export async function withContainerOrTask(
     if (task === undefined || second !== undefined) throw error;
     // The user may have expected this to cover all of the service's tasks.
     if (name === task.replace(slotAndId, ""))
-      await context.printWarnings([`${name} is a service: weft uses only its task ${task}`]);
+      await context.printWarnings([`${name} is a service. Using only its local task ${task}`]);
     await use(task);
   }
 }

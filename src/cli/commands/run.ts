@@ -27,8 +27,8 @@ type RunOptions = ContainerValues &
 
 export function runCommand(command: Command, context: CliContext): void {
   command
-    .option("-d, --detach", "Run in the background and print the sandbox ID")
-    .option("--detach-keys <keys>", "Keys that detach (default: ctrl-p,ctrl-q)")
+    .option("-d, --detach", "Run in the background and print the container ID")
+    .option("--detach-keys <keys>", "Key sequence for detaching (default: ctrl-p,ctrl-q)")
     .addHelpText("after", examples);
   defineCreation(command, context, { start: true });
 }
@@ -41,13 +41,13 @@ export function createCommand(command: Command, context: CliContext): void {
 /** Adds the arguments, options and action that `run` and `create` share. */
 function defineCreation(command: Command, context: CliContext, { start }: { readonly start: boolean }): void {
   const { environment } = context;
-  const when = new Option("--pull <when>", "When to pull the image; by default if it is missing");
+  const when = new Option("--pull <when>", "When to pull the image (default: missing)");
   markPlannable(command)
     .usage("[options] IMAGE [COMMAND [ARG…]]")
-    .argument("<command...>", "Image and its command; with --rootfs, only the command")
+    .argument("<command...>", "Image and optional command (omit the image with --rootfs)")
     .passThroughOptions()
     .addOption(when.choices(["missing", "always", "never"]))
-    .option("-q, --quiet", "Show no progress of the pull");
+    .option("-q, --quiet", "Suppress pull progress output");
   addContainerOptions(command, environment);
   addCommandOptions(command, environment);
   addFieldOptions(command, environment, "Health:", healthOptions).action(
@@ -75,7 +75,7 @@ function defineCreation(command: Command, context: CliContext, { start }: { read
         else await runInForeground(context, request, options.detachKeys);
       } catch (error) {
         if (options.Rootfs !== "/" || !isWeftError(error, "COMMAND_NOT_FOUND")) throw error;
-        throw await withPathHint(error, Args[0] ?? "", environment);
+        throw withPathHint(error, Args[0] ?? "", environment);
       }
     },
   );
@@ -85,25 +85,21 @@ const examples = `
 Examples:
   weft run -d --name web --network front -p 8080:80 nginx:1.27
   weft run --rm -it -v data:/data alpine sh
-  weft run --rootfs / -it sh                    a shell on a private copy of this host's files
+  weft run --rootfs / -it sh                    # shell in a private copy of the host filesystem
   weft run --rootfs / --network name=front,alias=api,ip=10.7.0.9 ./server --port 80
 
---network also takes host, none and container:CONTAINER.
+--network also accepts host, none and container:CONTAINER.
 
-The exit status is the command's, or 125 if weft failed, 126 if the command cannot be
-executed, 127 if it was not found.`;
+Exits with the container's exit code, or 125 if weft fails, 126 if the command cannot be
+executed, or 127 if it is not found.`;
 
 /** Adds a hint if the missing executable is on the user's PATH, which containers don't inherit. */
-async function withPathHint(
-  error: WeftError,
-  program: string,
-  environment: CliEnvironment,
-): Promise<WeftError> {
+function withPathHint(error: WeftError, program: string, environment: CliEnvironment): WeftError {
   const path = program.includes("/") ? undefined : hostExecutable(program, environment);
   if (path === undefined) return error;
   // Containers have their own /tmp and /run.
   const hint = /^\/(tmp|run)\//.test(path)
-    ? `the sandbox does not see your ${path}: mount it with -v ${path}:/usr/bin/${program}`
-    : `it is on your PATH, but not on the sandbox's: run ${path}, or add -e PATH`;
-  return new WeftError("COMMAND_NOT_FOUND", `${error.message}: ${hint}`, { cause: error });
+    ? `${path} is not visible inside the container. Mount it with -v ${path}:/usr/bin/${program}`
+    : `The container does not inherit your PATH. Use the full path ${path}, or add -e PATH`;
+  return new WeftError("COMMAND_NOT_FOUND", `${error.message}. ${hint}`, { cause: error });
 }

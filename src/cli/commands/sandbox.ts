@@ -15,10 +15,7 @@ export function sandboxCommand(command: Command, context: CliContext): void {
     command.command("ls").alias("list").description("List bare network namespaces"),
     context,
   );
-  containerInspectCommand(
-    command.command("inspect").description("Print details of sandboxes as JSON"),
-    context,
-  );
+  containerInspectCommand(command.command("inspect").description("Show sandbox details as JSON"), context);
   rmCommand(command.command("rm").alias("remove").description("Remove sandboxes"), context);
 }
 
@@ -26,9 +23,9 @@ type CreateOptions = ContainerValues & { readonly netns?: string; readonly pid?:
 
 function createCommand(command: Command, context: CliContext): void {
   addContainerOptions(markPlannable(command), context.environment)
-    .description("Create a sandbox without a command, or for an existing network namespace")
-    .option("--netns <path>", "Network namespace (default: a new one)")
-    .option("--pid <pid>", "Process whose network namespace to use", count)
+    .description("Create a bare network namespace, or adopt an existing one")
+    .option("--netns <path>", "Path to an existing network namespace (default: create one)")
+    .option("--pid <pid>", "Use the network namespace of this process", count)
     .addHelpText("after", examples)
     .action(async (options: CreateOptions) => {
       const request = { ...containerRequest(options), ...namespaceOf(options, context) };
@@ -47,7 +44,7 @@ function namespaceOf(
 ): Pick<ContainerCreateInput, "Netns"> {
   if (netns !== undefined && pid !== undefined)
     throw new UsageError("conflicting options: cannot specify both --netns and --pid");
-  if (pid === 0) throw new UsageError("invalid --pid 0: it should be the number of a process");
+  if (pid === 0) throw new UsageError("invalid --pid 0: must be a process ID");
   if (pid !== undefined) return { Netns: `/proc/${pid}/ns/net` };
   return netns === undefined ? {} : { Netns: daemonPath(netns, environment) };
 }

@@ -27,7 +27,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
       .command("create")
       .description(`Create a ${kind} from a file`)
       .argument("<name>", "Name")
-      .argument("<file>", "File with the data, or - for stdin")
+      .argument("<file>", "File to read, or - for stdin")
       .option("-l, --label <key=value>", "Add a label", collectKeyValues)
       .action(
         async (
@@ -44,7 +44,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
         },
       );
     addListingOptions(command.command("ls").alias("list"), "id, name or label")
-      .description(`List the ${kind}s`)
+      .description(`List ${kind}s`)
       .action(async (options: ListingOptions) => {
         const render = listingRenderer(listing, options);
         await context.print(
@@ -53,7 +53,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
       });
     addFormatOption(command.command("inspect"))
       .description(
-        `Print details of ${kind}s as JSON, ${kind === "secret" ? "without their data" : "with their data in base64"}`,
+        `Show ${kind} details as JSON, ${kind === "secret" ? "excluding the secret data" : "including the base64-encoded data"}`,
       )
       .argument(`<${kind}...>`, "Names or IDs")
       .action((names: readonly string[], { format }: { readonly format?: string }) =>
@@ -62,7 +62,7 @@ export function secretCommand(kind: "secret" | "config"): (command: Command, con
     command
       .command("rm")
       .alias("remove")
-      .description(`Remove ${kind}s that no service has`)
+      .description(`Remove ${kind}s (must not be in use by a service)`)
       .argument(`<${kind}...>`, "Names or IDs")
       .action((names: readonly string[]) =>
         context.forEach(names, async (name) => {

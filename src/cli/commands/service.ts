@@ -55,19 +55,19 @@ type CreateValues = ServiceValues &
 function createCommand(command: Command, context: CliContext): void {
   const { environment } = context;
   addRegistryOptions(addWaitOptions(command), "service")
-    .description("Create a service: containers that the cluster keeps running")
+    .description("Create a service")
     .usage("[options] --name NAME IMAGE [COMMAND [ARG…]]")
-    .argument("<command...>", "Image and its command; with --rootfs, only the command")
+    .argument("<command...>", "Image and optional command (omit the image with --rootfs)")
     .passThroughOptions()
-    .option("--name <name>", "Name by which containers find the service");
+    .option("--name <name>", "Service name, also used as its DNS name");
   addFieldOptions(command, environment, "Options:", {
-    Mode: choice("--mode <mode>", "Kind of service", ["replicated", "global"]),
+    Mode: choice("--mode <mode>", "Service mode", ["replicated", "global"]),
   });
   addServiceOptions(command, environment)
     .addHelpText("after", examples)
     .action(async (args: readonly string[], given: CreateValues) => {
       const { name: Name, Mode = "replicated" } = given;
-      if (Name === undefined) throw new UsageError("--name is missing: a service needs a name");
+      if (Name === undefined) throw new UsageError("--name is required to create a service");
       if (Mode === "global" && given.Replicas !== undefined)
         throw new UsageError("conflicting options: --replicas has no effect with --mode global");
       const { Image, Args } = imageAndCommand(args, given.Rootfs);
@@ -103,9 +103,9 @@ Examples:
   weft service create --name edge --mode global -p published=80,target=80,mode=host nginx
   weft service create --name files -p 8081:80 --rootfs / busybox httpd -f
 
-A global service has one task on each node. A port with mode=host is open only on nodes with a task.
---hostname, --env and mounts can have {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
-Docker's --limit-memory, --limit-cpu, --limit-pids and --host work too.`;
+Global services run one task per node. mode=host publishes a port only on nodes running a task.
+--hostname, --env and mounts support {{.Service.Name}}, {{.Task.Slot}} and {{.Node.Hostname}}.
+Docker's --limit-memory, --limit-cpu, --limit-pids and --host are also accepted.`;
 
 /** Table layout for service listings. */
 export const serviceListing: Listing<Service> = {
@@ -143,7 +143,7 @@ export const serviceListing: Listing<Service> = {
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or mode")
-    .description("List the services")
+    .description("List services")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(serviceListing, options);
       const services = await context.client.services({ filters: options.filter });
@@ -153,7 +153,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function tasksCommand(command: Command, context: CliContext): void {
   addTaskListOptions(command)
-    .description("List the tasks of services, also the last ones that have ended")
+    .description("List service tasks, including recently stopped ones")
     .argument("<service...>", "Names or IDs")
     .action(async (names: readonly string[], options: ListingOptions) => {
       const render = listingRenderer(taskListing, options);
@@ -168,7 +168,7 @@ function tasksCommand(command: Command, context: CliContext): void {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of services as JSON")
+    .description("Show service details as JSON")
     .argument("<service...>", "Names or IDs")
     .action(async (names: readonly string[], { format }: { readonly format?: string }) => {
       await printObjects(context, names, format, (name) => context.client.service(name));
@@ -177,18 +177,20 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 function scaleCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)
-    .description("Change the number of tasks of services")
-    .argument("<service=count...>", "Such as web=5")
+    .description("Scale one or more services")
+    .argument("<service=count...>", "Service and replica count, such as web=5")
     .action(async (args: readonly string[], options: WaitOptions) => {
       const invalid = args.find((text) => !/^[^=]+=\d+$/.test(text));
       if (invalid !== undefined)
-        throw new UsageError(`invalid ${invalid}: it should be SERVICE=COUNT, with a count of 0 or more`);
+        throw new UsageError(
+          `invalid argument ${invalid}: expected SERVICE=COUNT, with a count of 0 or more`,
+        );
       const changes: PendingChange[] = [];
       await context.forEach(args, async (text) => {
         const [name, number] = splitAtEquals(text);
         const { Spec, Version } = await context.client.service(name);
         if (Spec.Mode === "global")
-          throw new UsageError(`service ${name} has mode global: it has one task on each node`);
+          throw new UsageError(`cannot scale service ${name}: global services run one task per node`);
         const scaled = await context.client.updateService(
           name,
           { ...Spec, Replicas: Number(number) },
@@ -206,11 +208,11 @@ type UpdateValues = ServiceValues & RegistryOptions & WaitOptions & { readonly r
 
 function updateCommand(command: WeftCommand, context: CliContext): void {
   addRegistryOptions(addWaitOptions(command.passThroughAfterName()), "service")
-    .description("Change a service, and then replace its tasks step by step")
+    .description("Apply a rolling update to a service")
     .usage("[options] SERVICE [--] [COMMAND [ARG…]]")
     .argument("<service>", "Name or ID")
-    .argument("[command...]", "New program and its arguments")
-    .option("--rollback", "Undo the last change, as weft service rollback does")
+    .argument("[command...]", "New command and arguments")
+    .option("--rollback", "Roll back the last update (same as weft service rollback)")
     .addHelpText("after", updateHelp);
   addChangeOptions(command, context.environment).action(
     async (name: string, args: readonly string[], given: UpdateValues) => {
@@ -219,7 +221,7 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       if (rollback && hasChanges)
         throw new UsageError("conflicting options: --rollback cannot be combined with other changes");
       if (!rollback && !hasChanges)
-        throw new UsageError(`nothing to change: see \`${commandPath(command)} --help\``);
+        throw new UsageError(`no changes specified. See \`${commandPath(command)} --help\``);
       if (rollback) return rollBack(context, name, given);
       const { Spec, Version } = await context.client.service(name);
       const spec = changedSpec(Spec, args, changes);
@@ -240,7 +242,7 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
       const { Image } = Spec.Container.Command;
       if (Image !== undefined && given.Image === Image && spec.ForceUpdate === Spec.ForceUpdate)
         await context.printWarnings([
-          `service ${name} has the image ${Image} already: if the nodes have a new image with this name, add --force`,
+          `service ${name} already uses image ${Image}. If the nodes have a newer image with this name, use --force to redeploy`,
         ]);
       await context.print(`${name}\n`);
       await waitForServices(context, [{ name, version }], given);
@@ -249,13 +251,13 @@ function updateCommand(command: WeftCommand, context: CliContext): void {
 }
 
 const updateHelp = `
-An option that has a form with -rm adds to what the service has, as --cap-add and --cap-drop do.
-Docker's forms with -add, such as --env-add, mean the same. Other options replace the value.
-A switch is turned off as in --init=false.`;
+Options with an -rm counterpart add to the existing values, as do --cap-add and --cap-drop.
+Docker's -add forms, such as --env-add, are aliases. All other options replace the current value.
+To turn off a boolean option, set it to false, as in --init=false.`;
 
 function rollBackCommand(command: Command, context: CliContext): void {
   addWaitOptions(command)
-    .description("Undo the last change of a service")
+    .description("Roll back a service to its previous configuration")
     .argument("<service>", "Name or ID")
     .action((name: string, options: WaitOptions) => rollBack(context, name, options));
 }
@@ -268,8 +270,8 @@ async function rollBack(context: CliContext, name: string, options: WaitOptions)
 
 function logsCommand(command: Command, context: CliContext): void {
   addTaskLogOptions(command)
-    .description("Print the output of a service's tasks on all nodes")
-    .argument("<service>", "Name or ID of a service, or of one task")
+    .description("Show service logs from all nodes")
+    .argument("<service>", "Name or ID of a service or task")
     .action((name: string, options: TaskLogOptions) => printTaskLogs(context, [name], options));
 }
 

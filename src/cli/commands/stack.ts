@@ -38,12 +38,12 @@ interface DeployOptions extends ProjectOptions, RegistryOptions, WaitOptions {
 
 function deployCommand(command: Command, context: CliContext): void {
   addWaitOptions(addRegistryOptions(addProjectOptions(command), "stack"))
-    .description("Create or update the services of Compose files, with their networks, secrets and configs")
-    .argument("<stack>", "Name, with which the names of the services begin")
-    .option("--prune", "Remove the stack's services and policies that are not in the files")
+    .description("Deploy or update services, networks, secrets and configs from Compose files")
+    .argument("<stack>", "Stack name, used as a prefix for service names")
+    .option("--prune", "Remove services and policies that are no longer in the Compose files")
     .option(
       "--discovery-socket",
-      "Mount weft's read-only socket for Traefik and Prometheus in place of Docker's",
+      "Replace Docker socket mounts with weft's read-only Docker API socket (for Traefik and Prometheus)",
     )
     .action(async (name: string, options: DeployOptions) => {
       const { spec, locations } = await translate(context, name, options);
@@ -83,7 +83,7 @@ function replacingDockerSocket(path: string): (spec: ServiceSpecInput) => Servic
 
 function configCommand(command: Command, context: CliContext): void {
   addProjectOptions(command)
-    .description("Check Compose files, and print them as one file with the values of their variables")
+    .description("Validate Compose files and print the merged, interpolated result")
     .action(async (options: ProjectOptions) =>
       context.print((await translate(context, undefined, options)).text()),
     );
@@ -93,11 +93,11 @@ function addProjectOptions(command: Command): Command {
   return command
     .option(
       "-c, --compose-file <file>",
-      "Compose file, or - for stdin; later ones change earlier ones (default: compose.yaml)",
+      "Compose file, or - for stdin; later files override earlier ones (default: compose.yaml)",
       collect,
     )
-    .option("--env-file <file>", "File with variables (default: .env beside the first Compose file)", collect)
-    .option("--profile <name>", "Include the services of this profile", collect);
+    .option("--env-file <file>", "Environment file (default: .env next to the first Compose file)", collect)
+    .option("--profile <name>", "Enable a Compose profile", collect);
 }
 
 /** Reads Compose files and prints warnings and errors. Throws ExitError(1) if there are errors. */
@@ -124,8 +124,8 @@ const stackListing: Listing<{ readonly Name: string; readonly Services: number }
 
 function listCommand(command: Command, context: CliContext): void {
   addColumnFilter(command, stackListing, "-f, --filter <key=value>")
-    .description("List the stacks")
-    .option("--format <format>", "json, or a template such as '{{.Name}}'")
+    .description("List stacks")
+    .option("--format <format>", "Output format: json, or a template such as '{{.Name}}'")
     .action(async (options: ListingOptions) => {
       const render = listingRenderer(stackListing, options);
       const filters = { label: [stackLabel] };
@@ -146,7 +146,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function servicesCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "id, name, label or mode")
-    .description("List the services of a stack")
+    .description("List the services in a stack")
     .argument("<stack>", "Name")
     .action((name: string, options: ListingOptions) =>
       printStackItems(context, name, serviceListing, options, (filters) =>
@@ -157,7 +157,7 @@ function servicesCommand(command: Command, context: CliContext): void {
 
 function tasksCommand(command: Command, context: CliContext): void {
   addTaskListOptions(command)
-    .description("List the tasks of a stack")
+    .description("List the tasks in a stack")
     .argument("<stack>", "Name")
     .action((name: string, options: ListingOptions) =>
       printStackItems(context, name, taskListing, options, (filters) =>
@@ -168,7 +168,7 @@ function tasksCommand(command: Command, context: CliContext): void {
 
 function logsCommand(command: Command, context: CliContext): void {
   addTaskLogOptions(command)
-    .description("Print the output of a stack's tasks on all nodes")
+    .description("Show stack logs from all nodes")
     .argument("<stack>", "Name")
     .action(async (name: string, options: TaskLogOptions) => {
       const services = (await servicesOf(context, name)).map(({ Spec }) => Spec.Name);
@@ -202,13 +202,13 @@ async function printStackItems<Item>(
 
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove stacks with their services, networks, secrets and configs; volumes stay")
+    .description("Remove stacks and their services, networks, secrets and configs (volumes are kept)")
     .argument("<stack...>", "Names")
     .addOption(new Option("-d, --detach").hideHelp()) // accepts --detach=false for Docker compatibility
     .action((names: readonly string[], { detach }: WaitOptions) => {
       if (detach === true)
         throw new UsageError(
-          "weft stack rm always waits for the tasks, and then removes the networks: leave --detach out",
+          "--detach is not supported: weft stack rm always waits for tasks to stop before removing networks",
         );
       return context.forEach(names, async (name) =>
         printChanges(context, await context.client.removeStack(name)),

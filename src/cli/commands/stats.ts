@@ -59,9 +59,9 @@ interface StatsOptions {
 
 export function statsCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .argument("[container...]", "Names of containers or services (default: all that run)")
+    .argument("[container...]", "Container or service names (default: all running)")
     .option(...allNodesOption)
-    .option("--no-stream", "Print one table, also on a terminal")
+    .option("--no-stream", "Print stats once instead of streaming")
     .action(async (names: readonly string[], options: StatsOptions) => {
       const { client, environment } = context;
       const render = listingRenderer<OnNode<Usage>>(
@@ -76,7 +76,7 @@ export function statsCommand(command: Command, context: CliContext): void {
         if (missing !== undefined)
           throw new ExitError(
             1,
-            `no container or service ${missing} runs${options.allNodes ? "" : " on this host"}`,
+            `no running container or service named ${missing}${options.allNodes ? "" : " on this host"}`,
           );
         await systemClock.sleep(sampleIntervalMs);
         const after = await sample();

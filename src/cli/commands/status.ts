@@ -27,7 +27,7 @@ const maxRows = 12;
 
 export function statusCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .addHelpText("after", "\nOn a manager, it checks all nodes. The exit status is 1 if there is a problem.")
+    .addHelpText("after", "\nOn a manager, checks all nodes. Exits with code 1 if a problem is found.")
     .action(async ({ format }: { readonly format?: string }) => {
       const render = objectRenderer<Status>(format, () => "");
       const status = await readStatus(context);
@@ -122,7 +122,7 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
       ? [
           { text: "" },
           {
-            text: "This is one node's view. On a manager with a quorum, weft status shows the whole cluster.",
+            text: "Showing this node only. To see the whole cluster, run weft status on a manager with quorum.",
           },
         ]
       : []),
@@ -163,5 +163,5 @@ function table(
 }
 
 function overflowLine(count: number, command: string): readonly OutputLine[] {
-  return count > maxRows ? [{ text: `and ${count - maxRows} more: see ${command}` }] : [];
+  return count > maxRows ? [{ text: `and ${count - maxRows} more (see ${command})` }] : [];
 }

@@ -14,10 +14,8 @@ import { addDirOptions, type DirOptions, dirsOf } from "../options/daemon-option
 import { fieldLines } from "../text/printable.ts";
 
 export function storeCommand(command: Command, context: CliContext): void {
-  backupCommand(
-    command.command("backup").description("Back up the store of the running daemon"),
-    context,
-    () => context.client.backup(),
+  backupCommand(command.command("backup").description("Back up the running daemon's store"), context, () =>
+    context.client.backup(),
   );
   restoreCommand(command.command("restore"), context);
   checkCommand(command.command("check"), context);
@@ -30,7 +28,7 @@ export function backupCommand(
   read: () => AsyncIterable<Uint8Array>,
 ): void {
   addEncryptionOptions(command)
-    .argument("<file>", "File to create or replace; - is standard output")
+    .argument("<file>", "Output file (overwritten if it exists), or - for stdout")
     .action(async (file: string, options: KeyOptions) => {
       const chunks = await encryptBackup(context, read(), options);
       if (file === "-") for await (const chunk of chunks) await context.print(chunk);
@@ -58,8 +56,8 @@ async function replaceFile(path: string, chunks: AsyncIterable<Uint8Array>): Pro
 
 function restoreCommand(command: Command, context: CliContext): void {
   addDecryptionOptions(addDirOptions(markLocalOnly(command, context)))
-    .description("Replace the store of a stopped daemon by a backup")
-    .argument("<file>", "File from `weft store backup`")
+    .description("Restore a stopped daemon's store from a backup")
+    .argument("<file>", "File created by `weft store backup`")
     .action(async (file: string, options: DirOptions & KeyOptions) => {
       const { restoreStore } = await import("../../daemon/index.ts");
       await restoreStore(dirsOf(options, context), await decryptBackup(context, file, options));
@@ -68,7 +66,7 @@ function restoreCommand(command: Command, context: CliContext): void {
 
 function checkCommand(command: Command, context: CliContext): void {
   addDirOptions(markLocalOnly(command, context))
-    .description("Check the store for damage")
+    .description("Check the store for corruption")
     .addOption(new Option("-f, --format <format>", "Output format").choices(["json"]))
     .action(async (options: DirOptions & { readonly format?: string }) => {
       const { checkStore } = await import("../../daemon/index.ts");

@@ -10,8 +10,8 @@ export type TaskLogOptions = LogsOptions & { readonly raw?: boolean };
 
 export function addTaskLogOptions(command: Command): Command {
   command
-    .option("-f, --follow", "Continue with new output, also of new tasks")
-    .option("--raw", "Do not begin each line with its task's name");
+    .option("-f, --follow", "Follow log output, including from new tasks")
+    .option("--raw", "Do not prefix lines with the task name");
   return addLogOptions(command);
 }
 

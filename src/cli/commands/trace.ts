@@ -14,9 +14,9 @@ interface TraceOptions {
 }
 
 const help = `
-FROM is a container of any engine, a service, a task or a node. TO is a name or an address, inside or outside.
-Without a port, the probe is a ping. The server sees a real connection, or a datagram.
-The exit status is 0 if TO is reachable.
+FROM is a container (any engine), service, task or node. TO is an internal or external name or address.
+With a port, the probe is a real TCP connection or UDP datagram. Without one, it is a ping.
+Exits with code 0 if TO is reachable.
 
 Examples:
   weft trace web db:5432
@@ -25,11 +25,11 @@ Examples:
 
 export function traceCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .argument("<from>", "Where the probe starts")
+    .argument("<from>", "Source of the probe")
     .argument("<to>", "TO[:PORT][/udp]")
-    .option("--size <bytes>", "Also send a packet of this size, to find an MTU that is too small", parseSize)
-    .option("-6, --ipv6", "Use the name's IPv6 address")
-    .option("-v, --verbose", "List each firewall rule that matches")
+    .option("--size <bytes>", "Also send a packet of this size to detect MTU problems", parseSize)
+    .option("-6, --ipv6", "Resolve the target to an IPv6 address")
+    .option("-v, --verbose", "Show all matching firewall rules")
     .addHelpText("after", help)
     .action(async (From: string, to: string, { size, ipv6, verbose, format }: TraceOptions) => {
       const render = objectRenderer<Trace>(format, () => "");
@@ -50,7 +50,7 @@ export function parseTarget(text: string): Pick<TraceRequest, "To" | "Port" | "P
   const [To, Port] = [bracketed ?? plain, digits === undefined ? undefined : Number(digits)];
   if (To === undefined || Port === 0 || (Port ?? 0) > 65_535)
     throw new UsageError(
-      `invalid target ${text}: it should look like db, db:5432, 10.0.0.5:53/udp or [fd00::5]:80`,
+      `invalid target ${text}: expected a value such as db, db:5432, 10.0.0.5:53/udp or [fd00::5]:80`,
     );
   return {
     To,
@@ -61,7 +61,7 @@ export function parseTarget(text: string): Pick<TraceRequest, "To" | "Port" | "P
 
 function parseSize(text: string): number {
   if (/^\d+$/.test(text) && Number(text) >= 100 && Number(text) <= 65_000) return Number(text);
-  throw new InvalidArgumentError("It should be a number of bytes from 100 to 65000.");
+  throw new InvalidArgumentError("Must be between 100 and 65000 bytes.");
 }
 
 const failureSteps: readonly TraceHop["Step"][] = ["dropped", "lost", "not seen"];
@@ -73,7 +73,7 @@ function traceLines({ Hops, Reachable, Verdict, Advice, OtherFindings }: Trace):
     const text = `${printable(Namespace).padEnd(width)}  ${(isFailure ? Step.toUpperCase() : Step).padEnd(8)}  ${Text}`;
     return [
       ...(Direction === "return" && Hops[at - 1]?.Direction === "forward"
-        ? [{ text: "" }, { text: "The answer:" }]
+        ? [{ text: "" }, { text: "Return path:" }]
         : []),
       ...Rules.map((rule) => ({ text: `${" ".repeat(width + 2)}rule      ${rule}` })),
       { text, level: isFailure ? "problem" : undefined },

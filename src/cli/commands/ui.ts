@@ -13,8 +13,8 @@ export interface UiOptions {
 }
 
 const help = `
-The page shows nodes, networks, services, containers and their flows, and can start traces. It changes nothing.
-A manager shows the whole cluster. Whoever has the address sees the page. Ctrl-C ends the command.`;
+The read-only web UI shows nodes, networks, services, containers and flows, and can run traces.
+On a manager, it shows the whole cluster. Anyone with the URL can view it. Press Ctrl-C to stop.`;
 
 export function uiCommand(command: Command, context: CliContext): void {
   addUiOptions(command).action((options: UiOptions) => showUi(context, () => context.clientOptions, options));
@@ -23,19 +23,19 @@ export function uiCommand(command: Command, context: CliContext): void {
 export function addUiOptions(command: Command): Command {
   return command
     .option("--listen <address>", "PORT, 127.0.0.1:PORT or [::1]:PORT (default: a free port)", parseListen)
-    .option("--no-open", "Only print the address, and open no browser")
+    .option("--no-open", "Print the URL without opening a browser")
     .addHelpText("after", help);
 }
 
 function parseListen(text: string): UiOptions["listen"] {
   const [, address = "localhost", digits] = /^(?:(.+):)?(\d{1,5})$/.exec(text) ?? [];
   const port = Number(digits);
-  if (!(port <= 65_535)) throw new InvalidArgumentError("It should look like 127.0.0.1:8000.");
+  if (!(port <= 65_535)) throw new InvalidArgumentError("Expected an address such as 127.0.0.1:8000.");
   if (address === "localhost") return { host: "127.0.0.1", port };
   if (address === "[::1]") return { host: "::1", port };
   if (isIPv4(address) && address.startsWith("127.")) return { host: address, port };
   throw new InvalidArgumentError(
-    "The page is not encrypted, so it listens only on 127.0.0.1 or [::1]. On another machine, run weft -H ssh://HOST ui.",
+    "The UI is unencrypted, so it can only listen on 127.0.0.1 or [::1]. For remote access, run weft -H ssh://HOST ui.",
   );
 }
 
@@ -78,7 +78,7 @@ function openBrowser(context: CliContext, url: string): void {
   if (opener === undefined && !env.DISPLAY && !env.WAYLAND_DISPLAY) {
     const { port, host } = new URL(url);
     warn(
-      `this session has no display: open the address yourself; from another machine, log in with ssh -L ${port}:${host} first`,
+      `no display available. Open the URL manually. From another machine, first forward the port with ssh -L ${port}:${host}`,
     );
     return;
   }
@@ -86,10 +86,7 @@ function openBrowser(context: CliContext, url: string): void {
   process
     .getBuiltinModule("node:child_process")
     .spawn(program, [...args, url], { env, stdio: "ignore", detached: true }) // the browser must survive Ctrl-C
-    .on("error", () => warn(`${program} does not start: open the address yourself`))
-    .on(
-      "exit",
-      (status) => status && warn(`${program} has ended with status ${status}: open the address yourself`),
-    )
+    .on("error", () => warn(`${program} failed to start. Open the URL manually`))
+    .on("exit", (status) => status && warn(`${program} exited with code ${status}. Open the URL manually`))
     .unref();
 }

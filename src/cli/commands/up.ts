@@ -28,7 +28,7 @@ export function upCommand(command: Command, context: CliContext): void {
       await context.printWarnings(readiness.warnings);
       if (hasSystemdUnit(socketPath(dirs.run)))
         await context.printWarnings([
-          `systemd does not know this daemon, and will not start it after a boot: for that, run \`weft down && ${enableUnitCommand}\``,
+          `this daemon is not managed by systemd and will not start at boot. To use systemd, run \`weft down && ${enableUnitCommand}\``,
         ]);
     });
 }
@@ -43,7 +43,7 @@ Examples:
 async function requireNoDaemon(socket: string): Promise<void> {
   try {
     const { Pid } = await new WeftClient({ socketPath: socket }).info();
-    throw new ExitError(1, `a daemon runs already at ${socket}, as process ${Pid}`);
+    throw new ExitError(1, `a daemon is already running at ${socket} (PID ${Pid})`);
   } catch (error) {
     if (!isWeftError(error, "DAEMON_UNREACHABLE")) throw error;
   }
@@ -61,6 +61,6 @@ async function exitReason(status: number, log: string, dirs: Dirs): Promise<stri
     }
   }
   const lastLine = readFileSync(log, "utf8").trimEnd().split("\n").at(-1) ?? "";
-  const cause = lastLine === "" ? `its log ${log} is empty` : `${lastLine} (in ${log})`;
-  return `the daemon ended with exit status ${status} before it was ready: ${cause}`;
+  const cause = lastLine === "" ? `nothing was logged to ${log}` : `${lastLine} (see ${log})`;
+  return `the daemon exited with code ${status} during startup: ${cause}`;
 }

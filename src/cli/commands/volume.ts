@@ -34,7 +34,7 @@ function createCommand(command: Command, context: CliContext): void {
   command
     .description("Create a volume on this host")
     .argument("<name>", "Name")
-    .option("-o, --opt <key=value>", "What to mount: type, device and o", collectPairs)
+    .option("-o, --opt <key=value>", "Set a mount option: type, device or o", collectPairs)
     .option("--label <key=value>", "Add a label", collectKeyValues)
     .addOption(new Option("-d, --driver <name>").choices(["local"]).hideHelp())
     .addHelpText("after", examples)
@@ -82,7 +82,7 @@ const clusterListing = withNodeColumn<ClusterVolume>({
 
 function listCommand(command: Command, context: CliContext): void {
   addListingOptions(command, "name, label or dangling")
-    .description("List this host's volumes")
+    .description("List volumes on this host")
     .option(...allNodesOption)
     .action(async (options: ListingOptions & { readonly allNodes?: boolean }) => {
       if (options.allNodes === true) {
@@ -100,7 +100,7 @@ function listCommand(command: Command, context: CliContext): void {
 
 function inspectCommand(command: Command, context: CliContext): void {
   addFormatOption(command)
-    .description("Print details of volumes as JSON")
+    .description("Print volume details as JSON")
     .argument("<volume...>", "Names")
     .action((names: readonly string[], { format }: { readonly format?: string }) =>
       printObjects(context, names, format, (name) => context.client.volume(name)),
@@ -109,7 +109,7 @@ function inspectCommand(command: Command, context: CliContext): void {
 
 function removeCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove volumes with their files")
+    .description("Remove volumes and their data")
     .argument("<volume...>", "Names")
     .option("-f, --force", "Do not fail if a volume does not exist")
     .action((names: readonly string[], { force = false }: { readonly force?: boolean }) =>
@@ -124,10 +124,10 @@ function removeCommand(command: Command, context: CliContext): void {
 
 function releaseCommand(command: Command, context: CliContext): void {
   command
-    .description("Let services leave the node that has their volume; no data is moved or deleted")
+    .description("Unbind volumes from their node so tasks can run elsewhere (no data is moved or deleted)")
     .argument("<volume...>", "Names")
     .option("--node <node>", "Node to release, if the volume is bound to several")
-    .option("--to <node>", "Node whose copy the tasks should use, if there is a choice")
+    .option("--to <node>", "Node whose copy of the volume to use, if there are several")
     .action((names: readonly string[], { node, to }: VolumeMove) =>
       context.forEach(names, async (name) => {
         const { Node, Copies, ReleasedCopies } = await context.client.releaseVolume(name, { node, to });
@@ -152,20 +152,17 @@ interface PruneOptions {
 
 function pruneCommand(command: Command, context: CliContext): void {
   command
-    .description("Remove the volumes that no sandbox has, with their files")
-    .option("-a, --all", "Remove named volumes; as with Docker, they stay without this option")
+    .description("Remove unused volumes and their data")
+    .option("-a, --all", "Include named volumes (kept by default, as in Docker)")
     .option("-f, --force", "Do not ask for confirmation")
     .option("--filter <key=value>", "Filter by name or label", collectFilters)
     .action(async ({ all = false, force = false, filter: filters }: PruneOptions) => {
       // Scripts written for Docker expect a plain prune to keep named volumes.
       if (!all)
         return context.printWarnings([
-          "nothing was removed: volumes without a name end with their sandboxes, and --all removes named ones",
+          "nothing to prune: anonymous volumes are removed with their containers. Use --all to remove unused named volumes",
         ]);
-      if (
-        !force &&
-        !(await context.confirm("This will remove all volumes without a sandbox, with their files."))
-      )
+      if (!force && !(await context.confirm("This will remove all unused volumes and their data.")))
         throw new ExitError(1, "volume prune has been cancelled");
       const { VolumesDeleted: names } = await context.client.pruneVolumes({ filters });
       if (names.length > 0)

@@ -14,8 +14,8 @@ export interface WaitOptions {
 
 export function addWaitOptions(command: Command): Command {
   return command
-    .option("-d, --detach", "Do not wait for the tasks")
-    .option("-q, --quiet", "Show no progress while waiting");
+    .option("-d, --detach", "Exit without waiting for tasks to converge")
+    .option("-q, --quiet", "Suppress progress output");
 }
 
 /** A service change to wait for. */
@@ -162,5 +162,5 @@ function rowOf(task: Task): ProgressRow {
 function summaryOf({ Settled, Stable, Spec, Running, Desired, UpdateStatus }: Service): string {
   const state = UpdateStatus?.State;
   const update = state === "updating" || state === "rolling-back" ? `, ${state}` : "";
-  return `service ${Spec.Name}: ${Running} of ${Desired} tasks run${update}${Settled && !Stable ? ", verifying that they stay up" : ""}`;
+  return `service ${Spec.Name}: ${Running} of ${Desired} tasks running${update}${Settled && !Stable ? ", verifying that they stay up" : ""}`;
 }

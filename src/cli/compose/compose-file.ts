@@ -45,7 +45,7 @@ export async function readComposeFiles(
 function stackOf(file: ComposeValue, origin: StackContext): StackSpecInput {
   file.get("version"); // obsolete (compose-spec, 04-version-and-name.md)
   const name = file.get("name");
-  if (name?.text() !== origin.stack) name?.warn(`weft ignores this key: the stack's name is ${origin.stack}`);
+  if (name?.text() !== origin.stack) name?.warn(`key ignored. Using stack name ${origin.stack}`);
   const declarations = declarationsOf(file, origin);
   const Services = (file.get("services")?.entries() ?? []).map(([key, service]) => {
     const spec = serviceOf(key, service, declarations);
@@ -54,7 +54,7 @@ function stackOf(file: ComposeValue, origin: StackContext): StackSpecInput {
     if (issue !== undefined) service.reject(`${issue.path.join(".")}: ${issue.message}`);
     return spec;
   });
-  if (Services.length === 0) file.reject("it has no services");
+  if (Services.length === 0) file.reject("no services defined");
   const keys = (file.get("services")?.entries() ?? []).map(([key]) => key);
   const networkOf = (key: string) => declarations.networks.get(key)?.name ?? key;
   const Policies = (file.get("x-weft-policies")?.items() ?? []).flatMap(
@@ -68,7 +68,7 @@ function stackOf(file: ComposeValue, origin: StackContext): StackSpecInput {
   );
   for (const [key, network] of file.get("networks")?.entries() ?? [])
     if (declarations.networks.get(key)?.request && !used.has(declarations.networks.get(key)?.name ?? ""))
-      network.warn("weft does not create this network: no service uses it");
+      network.warn("network skipped because no service uses it");
   const Networks = [...declarations.networks.values()].flatMap(({ request }) =>
     request && used.has(request.Name) ? request : [],
   );

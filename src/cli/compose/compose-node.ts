@@ -65,7 +65,7 @@ export function parseCompose(
     report({
       ...extra.start,
       level: "error",
-      text: "invalid YAML: a second document begins: put it into another file, and add -c FILE",
+      text: "invalid YAML: multiple documents are not supported. Move this one to its own file and add -c FILE",
     });
   return { form: "nothing", place: { file, line: 1 } };
 }
@@ -93,7 +93,7 @@ export function parseDocuments(
       if (anchored === undefined)
         problems.push({
           ...place,
-          message: `no anchor comes before the alias ${yaml.source}${yaml.source.startsWith(".") ? ": put a name with * into quotes" : ""}`,
+          message: `alias ${yaml.source} refers to an undefined anchor${yaml.source.startsWith(".") ? ". Quote names that start with *" : ""}`,
         });
       values += anchored?.values ?? 0;
       return { ...(anchored?.node ?? { form: "nothing" }), place };
@@ -117,7 +117,7 @@ export function parseDocuments(
       const member = nodeOf(value, locationAt(isNode(key) ? key.range?.[0] : 0));
       if (name !== "<<") members.set(name, member);
       else if (!applyMergeKey(members, member))
-        problems.push({ ...member.place, message: "<< should have keys with values" });
+        problems.push({ ...member.place, message: "the merge key << requires a mapping" });
     }
     return { form: "mapping", members } as const;
   };
@@ -128,7 +128,7 @@ export function parseDocuments(
   );
   const roots = nonEmpty.map(({ contents, range }) => ({ ...nodeOf(contents), start: locationAt(range[0]) }));
   if (values > maxValues)
-    problems.push({ ...locationAt(), message: `its aliases make more than ${maxValues} values` });
+    problems.push({ ...locationAt(), message: `aliases expand to more than ${maxValues} values` });
   for (const { message, ...place } of problems)
     report({ ...place, level: "error", text: `invalid YAML: ${message}` });
   return problems.length === 0 ? roots : [];
@@ -149,7 +149,7 @@ function withVariables(source: string, variables: Variables | undefined) {
   if (variables === undefined) return { form: "text", text: source } as const;
   const remarks: Pick<Diagnostic, "level" | "text">[] = [];
   const onUnset = (name: string) =>
-    remarks.push({ level: "warning", text: `variable ${name} is not set, so it counts as empty` });
+    remarks.push({ level: "warning", text: `variable ${name} is not set. Defaulting to an empty string` });
   try {
     return { form: "text", text: interpolate(source, variables, onUnset), remarks } as const;
   } catch (error) {

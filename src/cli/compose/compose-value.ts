@@ -38,7 +38,7 @@ export class ComposeValue {
 
   /** Reports a missing required key. */
   reportMissing(key: string): void {
-    this.#emit("error", `it lacks the key ${key}`);
+    this.#emit("error", `missing required key ${key}`);
   }
 
   warn(reason: string): void {
@@ -79,7 +79,7 @@ export class ComposeValue {
   parse<T>(read: (text: string) => T): T | undefined {
     const node = this.#node;
     if (node.form === "list" || node.form === "mapping")
-      return this.reject(`it should be a single value, and no ${node.form}`);
+      return this.reject(`must be a single value, not a ${node.form}`);
     const { text, remarks = [] } = node.form === "text" ? node : { text: "" };
     for (const diagnostic of remarks)
       if (diagnostic.level === "warning") this.warn(diagnostic.text);
@@ -120,9 +120,7 @@ export class ComposeValue {
   }
 
   count(): number | undefined {
-    return this.#expect("a whole number, 0 or more", (text) =>
-      /^\d+$/.test(text) ? Number(text) : undefined,
-    );
+    return this.#expect("a non-negative integer", (text) => (/^\d+$/.test(text) ? Number(text) : undefined));
   }
 
   billionths(): number | undefined {
@@ -133,7 +131,7 @@ export class ComposeValue {
 
   /** Parses a file mode. Docker outputs modes in decimal, while users write them in octal. */
   mode(): number | undefined {
-    return this.#expect("a file's mode, such as 0440", (text) => {
+    return this.#expect("a file mode, such as 0440", (text) => {
       const isQuoted = this.#node.form === "text" && this.#node.isQuoted === true;
       // 400, 440, 444 and 500 are treated as octal, because in decimal they would be group-writable.
       const isDecimal = !isQuoted && /^(?!400|440|444|500)[1-9]\d*$/.test(text) && Number(text) <= 0o777;
@@ -152,16 +150,16 @@ export class ComposeValue {
   }
 
   #expect<T>(what: string, read: (text: string) => T | undefined): T | undefined {
-    return this.parse((text) => read(text) ?? this.reject(`${JSON.stringify(text)} should be ${what}`));
+    return this.parse((text) => read(text) ?? this.reject(`${JSON.stringify(text)} must be ${what}`));
   }
 
   #emit(level: Diagnostic["level"], reason: string): void {
-    this.#report({ ...this.place, level, text: `${this.path.join(".") || "the file"}: ${reason}` });
+    this.#report({ ...this.place, level, text: `${this.path.join(".") || "top level"}: ${reason}` });
   }
 
   #mapping(): ReadonlyMap<string, ComposeValue> {
     const node = this.#node;
-    if (node.form === "list" || node.form === "text") this.reject("it should have keys with values");
+    if (node.form === "list" || node.form === "text") this.reject("must be a mapping");
     this.#members ??= new Map(
       Array.from(node.form === "mapping" ? node.members : [], ([name, member]) => [
         name,

@@ -80,7 +80,7 @@ function volumeOf(stack: string, key: string, volume: ComposeValue): DeclaredVol
   const settings = { Options, Labels: { ...volume.get("labels")?.record(), [stackLabel]: stack } };
   const isLocal = isExternal || driver === undefined || ["local", ""].includes(driver.text());
   if (size !== undefined && isLocal)
-    volume.get("driver_opts")?.warn("weft ignores the option size: a volume can use its whole disk");
+    volume.get("driver_opts")?.warn("the size option is ignored. Volumes can use all available disk space");
   return {
     name,
     settings: isExternal ? undefined : settings,
@@ -105,9 +105,9 @@ function secretOf({ stack, variables }: StackContext, key: string, secret: Compo
     return value === undefined ? [] : [() => value.parse(read)];
   });
   if (isExternal) return { name };
-  if (given.length !== 1) secret.reject("it needs exactly one of file, content, environment and external");
+  if (given.length !== 1) secret.reject("must specify exactly one of file, content, environment or external");
   const Data = given[0]?.()?.toString("base64");
-  if (Data === "") secret.reject("its data is empty");
+  if (Data === "") secret.reject("data must not be empty");
   return { name, request: { Name: name, Labels, Data: Data ?? "" } };
 }
 
@@ -121,7 +121,7 @@ function identityOf(stack: string, key: string, value?: ComposeValue) {
 }
 
 function createFirst(option: string): string {
-  return `run weft network create ${option} first, and declare the network as external`;
+  return `Run weft network create ${option} first and declare the network as external`;
 }
 
 function networkOf(stack: string, key: string, network?: ComposeValue): DeclaredNetwork {
@@ -130,7 +130,7 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
   if (isExternal) return { name };
   const isBridge = driver?.text() === "bridge";
   if (!isBridge && (driver?.text() ?? "overlay") !== "overlay")
-    driver?.reject(`a stack creates only overlay networks: ${createFirst("--scope swarm")}`);
+    driver?.reject(`stacks can only create overlay networks. ${createFirst("--scope swarm")}`);
   const given = network?.get("driver_opts");
   // Docker enables encryption regardless of the option's value.
   const Options = /^(yes|on)$/i.test(given?.record().encrypted ?? "")
@@ -138,14 +138,15 @@ function networkOf(stack: string, key: string, network?: ComposeValue): Declared
     : given?.record();
   if (isBridge)
     driver?.warn(
-      `weft makes an overlay network instead${Options ? ", without the driver_opts" : ""}: tasks may be on any node`,
+      `using an overlay network instead${Options ? " and ignoring driver_opts" : ""}, because tasks can run on any node`,
     );
   const attachable = network?.get("attachable");
-  if (attachable?.flag() === false)
-    attachable.warn("weft ignores this key: containers can join every overlay network");
+  if (attachable?.flag() === false) attachable.warn("key ignored. Overlay networks are always attachable");
   const ipam = network?.get("ipam");
   if ((ipam?.get("driver")?.text() ?? "default") !== "default")
-    ipam?.get("driver")?.reject(`a stack cannot wait for a plugin: ${createFirst("--ipam-driver")}`);
+    ipam
+      ?.get("driver")
+      ?.reject(`stacks cannot create networks that use an IPAM plugin. ${createFirst("--ipam-driver")}`);
   const pools = ipam?.get("config")?.items();
   const request = {
     Name: name,

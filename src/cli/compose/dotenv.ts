@@ -26,7 +26,7 @@ export function parseDotenv(
   const parsed: Record<string, string> = {};
   for (let at = 0; at < text.length; at = entry.lastIndex) {
     const syntaxError = () =>
-      new Error(`${file}:${text.slice(0, at).split("\n").length}: the line should be NAME=value`);
+      new Error(`${file}:${text.slice(0, at).split("\n").length}: expected NAME=value`);
     entry.lastIndex = at;
     const groups = entry.exec(text)?.groups;
     if (groups === undefined) throw syntaxError();

@@ -13,7 +13,8 @@ export function variableIn(variables: Variables, name: string): string | undefin
 export function interpolate(text: string, variables: Variables, onUnset: (name: string) => void): string {
   const expand = (expression: string): string => {
     const [, name, colon, operator, word = ""] = /^([a-z_]\w*)(?:(:?)([-+?])(.*))?$/is.exec(expression) ?? [];
-    if (name === undefined) throw new Error(`invalid variable \${${expression}}: write $$ for a dollar sign`);
+    if (name === undefined)
+      throw new Error(`invalid variable \${${expression}}. Use $$ for a literal dollar sign`);
     const value = colon === ":" ? variableIn(variables, name) || undefined : variableIn(variables, name);
     const other = () => interpolate(word, variables, onUnset);
     if (operator === "+") return value === undefined ? "" : other();
@@ -39,5 +40,5 @@ function endOfBraces(text: string, start: number): number {
     if (text[at] === "}" && --depth === 0) return at + 1;
   }
   if (text.includes("}", start)) return text.lastIndexOf("}") + 1; // a default may contain an unmatched `{`
-  throw new Error("a variable has no closing brace: write $$ for a dollar sign");
+  throw new Error("variable is missing a closing brace. Use $$ for a literal dollar sign");
 }

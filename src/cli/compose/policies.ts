@@ -30,7 +30,7 @@ export function readPolicyFiles(
       new ComposeValue(root, report).items(),
     );
     if (values.length === 0 && diagnostics.length === before)
-      report({ file, line: 1, level: "error", text: "the file has no policy" });
+      report({ file, line: 1, level: "error", text: "no policies found in this file" });
     return values.flatMap(
       (value) => policyOf(value, (part, { place }) => locations.set(part, formatLocation(place))) ?? [],
     );
@@ -58,16 +58,14 @@ export function policyOf(
   };
   const data = dataOf(value, []);
   // zod silently drops `__proto__` keys, and dropping a label would make a selector match too much.
-  for (const [path, part] of parts) if (path.endsWith("__proto__")) part.reject("no key may have this name");
+  for (const [path, part] of parts) if (path.endsWith("__proto__")) part.reject("this key name is reserved");
   const result = Policy.safeParse(data, { error: messageFor });
   for (const issue of result.error?.issues ?? []) {
     const path = issue.path.map(String);
     const part = parts.get(path.join("."));
     if (issue.code === "unrecognized_keys")
       for (const key of issue.keys)
-        parts
-          .get([...path, key].join("."))
-          ?.reject("a policy has no such key here: remove it, unless it is misspelt");
+        parts.get([...path, key].join("."))?.reject("unknown policy key. Check the spelling or remove it");
     else if (part !== undefined) part.reject(issue.message);
     else (parts.get(path.slice(0, -1).join(".")) ?? value).reportMissing(path.at(-1) ?? "");
   }
@@ -78,21 +76,21 @@ export function policyOf(
 
 const forms: Readonly<Record<string, string>> = {
   array: "be a list, such as [a, b]",
-  object: "have keys with values",
-  record: "have keys with values",
+  object: "be a mapping",
+  record: "be a mapping",
 };
 
 function messageFor(issue: z.core.$ZodRawIssue): string | undefined {
   if (issue.code !== "invalid_type") return undefined;
-  const wanted = `it should ${forms[issue.expected] ?? "be a single value"}`;
+  const wanted = `must ${forms[issue.expected] ?? "be a single value"}`;
   if (issue.input !== null) return wanted;
   const [key = "", ...below] = issue.path ?? [];
   const empty: Readonly<Record<PropertyKey, string>> = {
-    ingress: "[] for no rule",
-    egress: "[] for no rule",
+    ingress: "[] for no rules",
+    egress: "[] for no rules",
     select: "{} for all containers",
   };
-  return `it is empty: ${wanted}${below.length === 0 && empty[key] ? `; write ${empty[key]}` : ""}`;
+  return `value is empty but ${wanted}${below.length === 0 && empty[key] ? `. Use ${empty[key]}` : ""}`;
 }
 
 /** Rewrites a policy to use stack-prefixed names. Names not declared in the file are left as is. */

@@ -172,7 +172,7 @@ function resolveExtends(
   }
   const base = memberOf(memberOf(parentFile, "services"), parentName);
   if (base === undefined)
-    return fail(`${parentFile.place.file} has no service ${JSON.stringify(parentName)}`);
+    return fail(`service ${JSON.stringify(parentName)} not found in ${parentFile.place.file}`);
   const inherited = resolveExtends(base, parentName, parentFile, parentDir, context, [...visited, identity]);
   return merge(inherited, own, ["services", name]) ?? own;
 }

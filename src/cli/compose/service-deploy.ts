@@ -55,7 +55,7 @@ function restartOf(service: ComposeValue, isJob: boolean): ServiceSpecInput["Res
   const legacy = service.get("restart")?.parse((text) => {
     const [whole, word, attempts] =
       /^(no|false|always|unless-stopped|on-failure|)(?::(\d+))?$/.exec(text) ?? [];
-    if (whole === undefined) throw new Error("it should be no, always, unless-stopped or on-failure[:N]");
+    if (whole === undefined) throw new Error("must be no, always, unless-stopped or on-failure[:N]");
     if (word === "on-failure") return { Condition: word, MaxAttempts: Number(attempts ?? 0) } as const;
     return word === "no" || word === "false" ? ({ Condition: "none" } as const) : undefined;
   });

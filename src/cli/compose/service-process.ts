@@ -18,7 +18,7 @@ export function processOf(service: ComposeValue, origin: StackContext) {
   const privileged = service.get("privileged");
   const Privileged = privileged?.flag();
   if (Privileged)
-    privileged?.warn("this gives the service root access to its nodes, although Swarm ignores the key");
+    privileged?.warn("unlike Swarm, weft honors this key, which gives the service root access to its nodes");
   return {
     Env: environmentOf(service, origin),
     WorkingDir: service.get("working_dir")?.text(),
@@ -43,7 +43,7 @@ function securityOptionOf(option: ComposeValue): readonly string[] {
   const text = option.text().replace(":", "=");
   if (/^(no-new-privileges(=true|=false)?|seccomp=unconfined|apparmor=.+)$/.test(text)) return [text];
   option.warn(
-    `weft ignores ${option.text()}: it supports only no-new-privileges, seccomp=unconfined and apparmor`,
+    `ignoring ${option.text()}. Only no-new-privileges, seccomp=unconfined and apparmor are supported`,
   );
   return [];
 }
@@ -51,7 +51,7 @@ function securityOptionOf(option: ComposeValue): readonly string[] {
 /** Reads `command` or `entrypoint`. A string is split with shell quoting but not run by a shell. */
 export function argsOf(value: ComposeValue | undefined): string[] | undefined {
   if (value?.form !== "text") return value?.texts();
-  return shellSplit(value.text()) ?? value.reject("a quote has no end");
+  return shellSplit(value.text()) ?? value.reject("unterminated quote");
 }
 
 export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Health"] {
@@ -70,7 +70,7 @@ export function healthOf(check: ComposeValue | undefined): ServiceSpecInput["Hea
   if (form === undefined) return times; // use the image's test
   if (form === "CMD") return { Args: args, ...times };
   if (form === "CMD-SHELL") return { Args: ["/bin/sh", "-c", ...args], ...times };
-  return check.reject("its test should be a text, or a list that begins with CMD, CMD-SHELL or NONE");
+  return check.reject("test must be a string or a list starting with CMD, CMD-SHELL or NONE");
 }
 
 /** Sorts the variables so that reordering them in the file doesn't trigger a rolling update. */
@@ -102,18 +102,20 @@ function variablesInFile(
     if (pairs.some(([name]) => /\s/.test(name))) return Object.entries(parseDotenv(text, path, variables));
     const [quoted] = pairs.find(([, value = ""]) => /^(["']).*\1$/.test(value)) ?? [];
     if (quoted !== undefined && !isRaw)
-      item.warn(`the value of ${quoted} keeps its quotes, as with docker stack deploy`);
+      item.warn(`quotes are not stripped from the value of ${quoted} (same as docker stack deploy)`);
     return pairs;
   };
   return (
-    (long === undefined ? item : (long.get("path") ?? long.reject("it needs a path")))?.parse(read) ?? []
+    (long === undefined ? item : (long.get("path") ?? long.reject("path is required")))?.parse(read) ?? []
   );
 }
 
 function ulimitOf([Name, limit]: readonly [string, ComposeValue]) {
   const numberOf = (key: string) => {
     const value =
-      limit.form === "mapping" ? (limit.get(key) ?? limit.reject("it needs soft and hard")) : limit;
+      limit.form === "mapping"
+        ? (limit.get(key) ?? limit.reject("both soft and hard limits are required"))
+        : limit;
     return value?.text() === "-1" ? Number.MAX_SAFE_INTEGER : (value?.count() ?? 0); // unlimited, as in --ulimit
   };
   return { Name, Soft: numberOf("soft"), Hard: numberOf("hard") };

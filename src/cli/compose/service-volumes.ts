@@ -26,14 +26,15 @@ function mountOf(item: ComposeValue, { volumes }: Declarations): MountInput | un
   const mount = item.form === "mapping" ? longForm(item) : item.parse(shortForm);
   if (mount === undefined) return undefined;
   const { Type, Source = "", Target, ReadOnly } = mount;
-  if (!Target.startsWith("/")) return item.reject("its target should be an absolute path");
-  if (Type === "bind" && Source === "") return item.reject("a bind mount needs a source");
+  if (!Target.startsWith("/")) return item.reject("target must be an absolute path");
+  if (Type === "bind" && Source === "") return item.reject("bind mounts require a source");
   if (Type !== "volume") return mount;
-  if (Source === "") return ReadOnly ? item.reject("a volume without a source cannot be read-only") : mount;
+  if (Source === "") return ReadOnly ? item.reject("anonymous volumes cannot be read-only") : mount;
   const declared = volumes.get(Source);
-  if (declared === undefined) return item.reject(`undefined volume ${Source}: add it to the file's volumes`);
+  if (declared === undefined)
+    return item.reject(`undefined volume ${Source}. Add it to the top-level volumes section`);
   declared.unsupportedDriver?.reject(
-    "weft has only the volume driver local: mount the storage on each node, or use driver_opts with type nfs",
+    "only the local volume driver is supported. Mount the storage on each node, or use driver_opts with type nfs",
   );
   return { ...mount, Source: declared.name, Volume: declared.settings };
 }
@@ -65,7 +66,7 @@ function longForm(item: ComposeValue): MountInput {
 function shortForm(text: string): MountInput {
   const [whole, Source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]*))?$/.exec(text) ?? [];
-  if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:OPTIONS]");
+  if (whole === undefined) throw new Error("expected [SOURCE:]TARGET[:OPTIONS]");
   const Type = Source.startsWith("/") ? "bind" : "volume";
   return { Type, Source, Target, ...mountOptionsOf(Type, options) };
 }
@@ -103,6 +104,8 @@ export function secretsOf(
       };
       const Name = declarations[key].get(source)?.name;
       if (Name !== undefined) return { Name, ...file };
-      return item.reject(`undefined ${key.slice(0, -1)} ${source}: add it to the file's ${key}`) ?? [];
+      return (
+        item.reject(`undefined ${key.slice(0, -1)} ${source}. Add it to the top-level ${key} section`) ?? []
+      );
     });
 }

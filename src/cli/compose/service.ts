@@ -16,7 +16,8 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
   const ports = service.get("ports");
   const Ports = ports?.items().flatMap(portsOf);
   const isOnHost = networks.NetworkMode === "host";
-  if (isOnHost) ports?.warn("weft ignores this key: on the host's network, the program's own ports are open");
+  if (isOnHost)
+    ports?.warn("key ignored. With host networking, the container listens directly on host ports");
   return {
     Name: `${declarations.stack}_${key}`,
     ...deploymentOf(service),
@@ -45,9 +46,11 @@ function rootOf(service: ComposeValue) {
   const [image, rootfs] = [service.get("image"), service.get("x-weft-rootfs")];
   if (image !== undefined) rootfs?.reject("a service cannot have both an image and a rootfs");
   else if (rootfs === undefined && service.get("build") !== undefined)
-    service.get("build")?.reject("weft builds no images: build it, and name it with image");
+    service
+      .get("build")
+      ?.reject("building images is not supported. Build the image first and set the image key");
   else if (rootfs === undefined)
-    service.reject("it needs an image, or x-weft-rootfs: / to run a program of the nodes");
+    service.reject("image is required. To run a binary installed on the nodes, set x-weft-rootfs: / instead");
   const Image = image?.parse((name) => parseImageName(name) && name);
   return { Image, Rootfs: rootfs?.text() };
 }
@@ -93,20 +96,21 @@ function networksOf(alias: string, service: ComposeValue, { networks }: Declarat
   for (const link of service.get("links")?.items() ?? []) {
     const [name, other = name] = link.text().split(":");
     if (other !== name)
-      link.warn(`weft ignores the name ${other}: add it to the aliases of service ${name} on a network`);
+      link.warn(`ignoring link alias ${other}. Add it as a network alias of service ${name} instead`);
   }
   if (mode !== undefined) {
     if (/^(service|container):/.test(mode.text()))
       return (
         mode.reject(
-          "tasks cannot share a network namespace, because each may be on another node: use a network",
+          "tasks cannot share a network namespace because they may run on different nodes. Use a network instead",
         ) ?? {}
       );
     given?.reject("a service cannot have both networks and network_mode");
     return { NetworkMode: mode.oneOf(...networkModes) };
   }
   const endpoint = (key: string, place: ComposeValue, aliases: readonly string[] = []) => {
-    if (!networks.has(key)) place.reject(`undefined network ${key}: add it to the file's networks`);
+    if (!networks.has(key))
+      place.reject(`undefined network ${key}. Add it to the top-level networks section`);
     return { Network: networks.get(key)?.name ?? key, Aliases: [...new Set([...names, ...aliases])] };
   };
   const named =
@@ -133,7 +137,7 @@ function portsOf(port: ComposeValue): readonly ServicePort[] {
 
 function longPortOf(port: ComposeValue): readonly ServicePort[] {
   const Published = port.get("published")?.count() ?? 0;
-  const Target = (port.get("target") ?? port.reject("a port needs a target"))?.count();
+  const Target = (port.get("target") ?? port.reject("target port is required"))?.count();
   const Protocol = port.get("protocol")?.oneOf("tcp", "udp", "sctp") ?? "tcp";
   const Mode = port.get("mode")?.oneOf("ingress", "host") ?? "ingress";
   const where = port.get("host_ip")?.parse(hostAddressOf);

@@ -1,7 +1,7 @@
 import type { ComposeValue } from "./compose-value.ts";
 
-const likeDocker = "Docker's stacks ignore it too";
-const onlyWindows = "only Docker on Windows has it";
+const likeDocker = "Docker stacks also ignore it";
+const onlyWindows = "It only applies to Docker on Windows";
 
 /** Keys that are accepted silently because they are informational or match the default behavior. */
 const noOpKeys = ["expose", "ports.name", "ports.app_protocol"];
@@ -9,8 +9,8 @@ const noOpKeys = ["expose", "ports.name", "ports.app_protocol"];
 /** Service keys that are safe to ignore, with the explanation to show in the warning. */
 const ignored = new Map(
   Object.entries({
-    build: "each node needs the finished image",
-    depends_on: "all services start at once",
+    build: "A prebuilt image must be available to every node",
+    depends_on: "All services start in parallel",
     cgroup_parent: likeDocker,
     external_links: likeDocker,
     ipc: likeDocker,
@@ -20,27 +20,28 @@ const ignored = new Map(
     cgroupns_mode: likeDocker,
     credential_spec: onlyWindows,
     isolation: onlyWindows,
-    oom_score_adj: "all tasks have the kernel's default",
-    pull_policy: "each deployment pins the image's digest, and a node pulls what it lacks",
+    oom_score_adj: "Tasks always use the kernel default",
+    pull_policy: "Images are pinned by digest on each deploy and pulled if missing",
     "deploy.resources.reservations.generic_resources":
-      "weft reserves only memory and CPUs: choose nodes by a constraint",
+      "Only memory and CPUs can be reserved. Use a constraint to select nodes",
     "deploy.resources.reservations.devices":
-      "weft reserves only memory and CPUs: use the service's key devices",
-    "deploy.placement.preferences": "weft spreads tasks over all nodes that fit",
-    "deploy.restart_policy.window": "a task that ran for 5 minutes counts as a success",
-    "deploy.update_config.max_failure_ratio": "the first failure leads to the failure_action",
-    "deploy.rollback_config": "a rollback follows update_config",
+      "Only memory and CPUs can be reserved. Use the service-level devices key",
+    "deploy.placement.preferences": "Tasks are spread across all eligible nodes",
+    "deploy.restart_policy.window": "A task is considered successful after running for 5 minutes",
+    "deploy.update_config.max_failure_ratio": "The first failure triggers failure_action",
+    "deploy.rollback_config": "Rollbacks use the update_config settings",
   }),
 );
 
 /** Suggested alternatives for unsupported keys. */
 const hints = new Map(
   Object.entries({
-    include: "give each file to stack deploy with its own -c",
-    runtime: "all tasks have the node's usual runtime",
-    volumes_from: "give both services the same named volume",
-    group_add: "a task has one group: write user: USER:GROUP",
-    template_driver: "weft fills in no templates: let the task's program read its variables and secrets",
+    include: "Pass each file to stack deploy with a separate -c",
+    runtime: "Tasks always use the node's default runtime",
+    volumes_from: "Mount the same named volume in both services",
+    group_add: "Tasks can only have one group. Set it with user: USER:GROUP",
+    template_driver:
+      "Templates are not expanded. Read environment variables and secrets in your application instead",
   }),
 );
 
@@ -56,12 +57,14 @@ export function reportUnsupported(unread: readonly ComposeValue[]): void {
   );
   for (const value of values.filter((one) => !ignored.has(keyOf(one))))
     value.reject(
-      `weft does not support this key: ${hints.get(value.path.at(-1) ?? "") ?? "remove it, unless it is misspelt"}`,
+      `unsupported key. ${hints.get(value.path.at(-1) ?? "") ?? "Check the spelling or remove it"}`,
     );
   for (const [key, reason] of ignored) {
     const [first, ...others] = values.filter((value) => keyOf(value) === key);
     const more =
-      others.length === 0 ? "" : `, also in ${others.length} more service${others.length === 1 ? "" : "s"}`;
-    first?.warn(`weft ignores this key${more}: ${reason}`);
+      others.length === 0
+        ? ""
+        : ` here and in ${others.length} other service${others.length === 1 ? "" : "s"}`;
+    first?.warn(`key ignored${more}. ${reason}`);
   }
 }

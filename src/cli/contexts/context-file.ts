@@ -33,7 +33,7 @@ export function readContexts(variables: Variables): ContextFile {
     // unreadable file, such as one left by `sudo -E`, is an error.
     if (code === "ENOENT" || code === "ENOTDIR" || (code === "EACCES" && !existsSync(file)))
       return { Current: defaultContext, Contexts: [] };
-    const message = `cannot read the contexts in ${file} (${messageOf(cause)}): mend the file, or remove it`;
+    const message = `cannot read contexts from ${file} (${messageOf(cause)}). Fix or remove the file`;
     throw new WeftError("INVALID_CONFIG", message, { cause });
   }
 }
@@ -58,5 +58,5 @@ function validate(content: unknown): ContextFile {
     ["Name", "Host", "Description"].every((key) => typeof Object(one)[key] === "string");
   if (typeof Current === "string" && Array.isArray(Contexts) && Contexts.every(isContext))
     return { Current, Contexts };
-  throw new Error("it has other fields than weft writes");
+  throw new Error("missing or invalid fields");
 }

@@ -11,14 +11,14 @@ export function checkRemotePath(
   dir: string,
 ): { readonly level: "error" | "warning"; readonly text: string } | undefined {
   if (!posix.isAbsolute(path)) {
-    const text = `${path} is on this machine, but the daemon is on another host: name an absolute path of that host, or send the file as a config or in an image`;
+    const text = `cannot use local path ${path} with a remote daemon. Use an absolute path on the remote host, or put the file in a config or image`;
     return { level: "error", text };
   }
   // A path under the working directory probably came from $PWD, but may exist on both machines, so only warn.
   if (dir === "/" || !`${path}/`.startsWith(`${dir}/`)) return undefined;
   return {
     level: "warning",
-    text: `${path} means a path on the daemon's host: weft does not send your files`,
+    text: `${path} refers to a path on the remote host. Local files are not uploaded`,
   };
 }
 

@@ -16,10 +16,12 @@ export function markLocalOnly(command: Command, { daemon }: CliContext): Command
     const sudo = address.usesSudo ? ["sudo"] : [];
     const line = sshLine(address, [...sudo, "weft", ...programOf(action).args]);
     const here =
-      contextName === defaultContext ? "" : `; for this machine, use weft --context ${defaultContext}`;
+      contextName === defaultContext
+        ? ""
+        : `, or use weft --context ${defaultContext} to target this machine`;
     throw new ExitError(
       1,
-      `${commandPath(action)} acts on the machine where it runs, but you have selected ${address.host}: run \`${line}\`${here}`,
+      `${commandPath(action)} only works locally, but the selected host is ${address.host}. Run \`${line}\`${here}`,
     );
   });
 }
@@ -29,7 +31,7 @@ export function requireLinux(command: Command): void {
   if (process.platform !== "linux")
     throw new ExitError(
       1,
-      `${commandPath(command)} needs Linux: on this system, weft only talks to other hosts`,
+      `${commandPath(command)} requires Linux. On this platform, weft can only manage remote hosts`,
     );
 }
 

@@ -15,14 +15,14 @@ export function parseHost(host: string): string | SshAddress {
   if (host.startsWith("ssh://")) return parseSshAddress(host);
   if (!host.includes("/") && !host.endsWith(".sock"))
     throw new UsageError(
-      `invalid --host ${host || '""'}: for another host, write ssh://${host || "USER@HOST"}`,
+      `invalid --host ${host || '""'}. For a remote host, use ssh://${host || "USER@HOST"}`,
     );
   const path = host.replace(/^unix:\/\//, "");
   if (path === "")
-    throw new UsageError(`invalid --host ${host}: it needs the path of a socket, as in ${localHost}`);
+    throw new UsageError(`invalid --host ${host}: expected a socket path, such as ${localHost}`);
   if (!/^\w+:\/\//.test(path)) return path;
   throw new UsageError(
-    `cannot connect to ${host}: weft's daemon has only a Unix socket, such as ${localHost}; for another host, use ssh://USER@HOST`,
+    `cannot connect to ${host}: the daemon only listens on a Unix socket, such as ${localHost}. For a remote host, use ssh://USER@HOST`,
   );
 }
 
@@ -60,7 +60,7 @@ export class SelectedDaemon {
   get defaultContext(): NamedContext {
     const { WEFT_HOST, WEFT_SOCKET } = this.#environment.env; // WEFT_SOCKET is the legacy name
     const Host = this.host || WEFT_HOST || WEFT_SOCKET || localHost;
-    return { Name: defaultContext, Host, Description: "This host, or what WEFT_HOST names" };
+    return { Name: defaultContext, Host, Description: "Local daemon, or WEFT_HOST if set" };
   }
 
   /** Looks up a context by name. Throws UsageError if it doesn't exist. */
@@ -68,7 +68,7 @@ export class SelectedDaemon {
     if (name === defaultContext) return this.defaultContext;
     const found = readContexts(this.#environment.env).Contexts.find(({ Name }) => Name === name);
     if (found !== undefined) return found;
-    throw new UsageError(`context ${JSON.stringify(name)} does not exist: see weft context ls`);
+    throw new UsageError(`context ${JSON.stringify(name)} does not exist. See weft context ls`);
   }
 
   /** A local socket path or an SSH address. Throws UsageError or INVALID_CONFIG. */

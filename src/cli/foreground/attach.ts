@@ -21,12 +21,12 @@ export async function attach(context: CliContext, name: string, options: AttachO
   if (!context.isRemote)
     requireRoot(
       context.environment,
-      "weft attach needs root: to see the output without root, use weft logs -f",
+      "weft attach requires root. To view output without root, use weft logs -f",
     );
   const detachKeys = detachSequence(options.detachKeys);
   const { client } = context;
   const { Id, State } = await client.container(name);
-  if (!State.Running) throw new ExitError(1, `cannot attach to a stopped sandbox: start ${name} first`);
+  if (!State.Running) throw new ExitError(1, `cannot attach to a stopped container. Start ${name} first`);
   const signals = new SignalForwarder();
   try {
     const containerConsole = await client.attachContainer(Id);
@@ -52,7 +52,7 @@ export async function runInForeground(
   if (!context.isRemote)
     requireRoot(
       context.environment,
-      "weft run needs root to connect to the command: use sudo, or add --detach",
+      "weft run requires root to attach to the container. Use sudo or add --detach",
     );
   const input = request.Command?.OpenStdin === true;
   requireTerminal(context.environment, input && request.Command?.Tty === true);

@@ -52,7 +52,7 @@ export async function followProcess(
       await write(stream === "stderr" ? stderr : stdout, text);
     if (isDetached) return;
     const status = await process.exitStatus();
-    if (status === null) throw new ExitError(125, "the command has ended with an unknown exit status");
+    if (status === null) throw new ExitError(125, "the process exited with an unknown exit code");
     if (status !== 0) throw new ExitError(status);
   } catch (error) {
     if (isDetached) return;

@@ -83,8 +83,8 @@ export class ForwardTarget {
         if (!isWeftError(cause, "CONTAINER_NOT_FOUND") || taskError.code === "NOT_IN_CLUSTER") throw cause;
         const message =
           taskError.code === "SERVICE_NOT_FOUND"
-            ? `no such service, task or sandbox: ${this.#name}`
-            : `no such sandbox: ${this.#name}; if it is a service or a task, ${taskError.message}`;
+            ? `no such service, task or container: ${this.#name}`
+            : `no such container: ${this.#name}. Service and task lookup also failed: ${taskError.message}`;
         throw new WeftError("CONTAINER_NOT_FOUND", message, { cause });
       });
     }
@@ -95,7 +95,7 @@ export class ForwardTarget {
     if (/^[0-9a-f]+$/.test(this.#name)) {
       const { Name } = await this.#client.container(this.#name);
       if (Name !== this.#name && this.#name.length < minIdDigits)
-        throw new WeftError("CONTAINER_NOT_FOUND", `no such sandbox: ${this.#name}`);
+        throw new WeftError("CONTAINER_NOT_FOUND", `no such container: ${this.#name}`);
       this.#name = Name;
     }
     return this.#client.containerStream(this.#name);
@@ -104,7 +104,7 @@ export class ForwardTarget {
   async #reopen(): Promise<Channel> {
     const open = this.#kind === "task" ? this.#client.taskStream : this.#client.containerStream;
     const channel = await open(this.#name);
-    if (channel.peer !== this.#peer) await this.#context.print(`Forwarding to ${channel.peer} now\n`);
+    if (channel.peer !== this.#peer) await this.#context.print(`Now forwarding to ${channel.peer}\n`);
     this.#peer = channel.peer;
     return channel;
   }

@@ -74,7 +74,7 @@ export function detachSequence(text = "ctrl-p,ctrl-q"): Uint8Array {
     if (control !== undefined) return control.toUpperCase().charCodeAt(0) & 0x1f;
     if (key.length === 1 && key.charCodeAt(0) < 0x80) return key.charCodeAt(0);
     throw new UsageError(
-      `invalid --detach-keys ${JSON.stringify(text)}: it should be keys such as ctrl-p,ctrl-q or ctrl-a,d`,
+      `invalid --detach-keys ${JSON.stringify(text)}: expected a key sequence such as ctrl-p,ctrl-q or ctrl-a,d`,
     );
   });
   return Uint8Array.from(bytes);

@@ -3,9 +3,9 @@ import { type AddressInfo, isIP, type Server } from "node:net";
 import { ExitError } from "../failures.ts";
 
 const listenFailures: Readonly<Record<string, string>> = {
-  EADDRINUSE: "another program uses it: choose another port, or 0 for any free one",
-  EACCES: "only root may use this port: choose one from 1024 on",
-  EADDRNOTAVAIL: "this machine does not have the address",
+  EADDRINUSE: "address already in use. Choose another port, or 0 for any free port",
+  EACCES: "privileged ports require root. Use port 1024 or higher",
+  EADDRNOTAVAIL: "address is not assigned to this machine",
 };
 
 /** Starts `server` on a local TCP port and returns it. Throws ExitError on failure. */
@@ -14,7 +14,7 @@ export async function listenOn(server: Server, host: string, port: number): Prom
   await once(server.listen({ host, port, ipv6Only: isIP(host) === 6 }), "listening").catch(
     (cause: NodeJS.ErrnoException) => {
       const reason = listenFailures[cause.code ?? ""] ?? cause.message;
-      throw new ExitError(1, `cannot listen on port ${port} of ${host}: ${reason}`, { cause });
+      throw new ExitError(1, `cannot listen on ${host} port ${port}: ${reason}`, { cause });
     },
   );
   return server;

@@ -92,7 +92,7 @@ export class Lab {
   constructor(dir: string) {
     requireRoot();
     if (!existsSync(nodesFileOf(dir)))
-      throw new WeftError("LAB_NOT_FOUND", `there is no lab in ${dir}: create one with \`weft lab up\``);
+      throw new WeftError("LAB_NOT_FOUND", `no lab found in ${dir}. Create one with \`weft lab up\``);
     this.nodes = readNodes(dir);
     this.#dir = realpathSync(dir); // the OCI runtime rejects symlinks
     this.#run = join(this.#dir, "run");
@@ -119,7 +119,7 @@ export class Lab {
     if (process === undefined)
       throw new WeftError(
         "LAB_NOT_FOUND",
-        `${name} was never started: remove the lab with \`weft lab down\``,
+        `${name} was never started. Remove the lab with \`weft lab down\``,
       );
     return this.#launcher.exec(id, process, { cwd: "/", ...init });
   }
@@ -215,7 +215,8 @@ export class Lab {
   }
 
   #pair(a: string, b: string): readonly [string, string] {
-    if (a === b) throw new WeftError("INVALID_OPTION", `${a} has no connection to itself: name two nodes`);
+    if (a === b)
+      throw new WeftError("INVALID_OPTION", `${a} was specified twice. Specify two different nodes`);
     return [this.#node(a).name, this.#node(b).name];
   }
 
@@ -223,7 +224,10 @@ export class Lab {
     const node = this.nodes.find((one) => one.name === name);
     if (node === undefined) {
       const names = this.nodes.map((one) => one.name).join(", ");
-      throw new WeftError("LAB_NOT_FOUND", `the lab has no node ${JSON.stringify(name)}: it has ${names}`);
+      throw new WeftError(
+        "LAB_NOT_FOUND",
+        `lab node ${JSON.stringify(name)} not found. Available nodes: ${names}`,
+      );
     }
     this.#requireRunning();
     return node;
@@ -234,7 +238,7 @@ export class Lab {
     if (pid !== undefined) return pid;
     throw new WeftError(
       "DAEMON_UNREACHABLE",
-      `no daemon runs on ${name}: start it with \`weft lab start ${name}\``,
+      `the daemon is not running on ${name}. Start it with \`weft lab start ${name}\``,
     );
   }
 
@@ -242,7 +246,7 @@ export class Lab {
     if (this.#hasEnded())
       throw new WeftError(
         "LAB_STOPPED",
-        "the machine has restarted, which ended the lab: remove it with `weft lab down`, and create a new one",
+        "the lab stopped when the host rebooted. Remove it with `weft lab down` and create a new one",
       );
   }
 
@@ -266,8 +270,8 @@ function makeDir(dir: string): string {
   } catch (error) {
     if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
     const advice = existsSync(nodesFileOf(dir))
-      ? "there is a lab already: see `weft lab ps`, or remove it with `weft lab down`"
-      : `${dir} exists and is no lab: remove it, or name another directory by WEFT_LAB`;
+      ? "a lab already exists. View it with `weft lab ps`, or remove it with `weft lab down`"
+      : `${dir} exists but is not a lab directory. Remove it, or set WEFT_LAB to another directory`;
     throw new WeftError("LAB_EXISTS", advice);
   }
 }

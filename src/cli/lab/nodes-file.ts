@@ -19,11 +19,11 @@ export function readNodes(dir: string): readonly LabNode[] {
   const file = nodesFileOf(dir);
   try {
     const stored: unknown = JSON.parse(readFileSync(file, "utf8"));
-    if (!Array.isArray(stored)) throw new TypeError("it is no list");
+    if (!Array.isArray(stored)) throw new TypeError("expected a JSON array");
     return stored.map((node: unknown, index) => nodeOf(node, index + 1));
   } catch (cause) {
-    const advice = `restart the machine, which ends the lab, and remove ${dir}`;
-    throw new WeftError("LAB_NOT_FOUND", `cannot read ${file}: ${messageOf(cause)}: ${advice}`, { cause });
+    const advice = `Reboot the host to stop the lab, then remove ${dir}`;
+    throw new WeftError("LAB_NOT_FOUND", `cannot read ${file}: ${messageOf(cause)}. ${advice}`, { cause });
   }
 }
 
@@ -33,10 +33,10 @@ export function readNodes(dir: string): readonly LabNode[] {
  */
 function nodeOf(stored: unknown, number: number): LabNode {
   const { id, process } = fieldsOf(stored);
-  if (typeof id !== "string" || !isId(id)) throw new TypeError(`node ${number} has no valid id`);
+  if (typeof id !== "string" || !isId(id)) throw new TypeError(`node ${number} has an invalid ID`);
   const node = { ...newNode(number), id };
   if (process === undefined) return node;
-  if (!isProcess(process)) throw new TypeError(`node ${number} has no valid process`);
+  if (!isProcess(process)) throw new TypeError(`node ${number} has an invalid process entry`);
   return { ...node, process };
 }
 

@@ -65,7 +65,7 @@ export async function addNode(context: CliContext, address: SshAddress, options:
     // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
     throw new WeftError(
       "IN_CLUSTER",
-      `${address.host} says that it is the worker ${node.Hostname}: if that is true, run weft node promote ${node.Hostname}`,
+      `${address.host} reports that it has already joined as worker ${node.Hostname}. If that is correct, run weft node promote ${node.Hostname}`,
     );
   } finally {
     shell.close();
@@ -81,7 +81,7 @@ async function nodesOfCluster({ client, isRemote }: CliContext): Promise<readonl
       isWeftError(cause, "NOT_IN_CLUSTER") || (!isRemote && isWeftError(cause, "DAEMON_UNREACHABLE"));
     if (!isMissing) throw cause;
     const message =
-      "there is no cluster to join: add --init for its first host, or select a manager with `weft context use`";
+      "no cluster to join. Use --init to create one, or select a manager with `weft context use`";
     throw new WeftError("NOT_IN_CLUSTER", message, { cause });
   }
 }
@@ -96,10 +96,13 @@ function checkMembership(
   if (NodeId === undefined || isOurs) return;
   const what =
     nodes === undefined
-      ? "is a worker of a cluster already"
+      ? "is already a worker in a cluster"
       : "belongs to another cluster, or was removed from this one";
   const line = sshLine(address, ["weft", "cluster", "leave", "--force"]);
-  throw new WeftError("IN_CLUSTER", `${address.host} ${what}: to take it out, run \`${line}\` as root`);
+  throw new WeftError(
+    "IN_CLUSTER",
+    `${address.host} ${what}. To leave that cluster, run \`${line}\` as root`,
+  );
 }
 
 function warnUnusedOptions(
@@ -115,7 +118,9 @@ function warnUnusedOptions(
   return context.printWarnings(
     args.length === 0
       ? []
-      : [`${address.host} is a node already, and keeps its addresses: to change them, run \`${line}\``],
+      : [
+          `${address.host} is already in the cluster, so its addresses were not changed. To change them, run \`${line}\``,
+        ],
   );
 }
 
@@ -149,7 +154,7 @@ async function requireWireguard(manager: WeftClient, address: SshAddress): Promi
   const line = sshLine(address, ["weft", "cluster", "leave", "--force"]);
   throw new WeftError(
     "IN_CLUSTER",
-    `${address.host} has a cluster without WireGuard already, and that cannot change: leave --wireguard out, or end the cluster by \`${line}\``,
+    `cannot enable WireGuard for the existing cluster on ${address.host}. Omit --wireguard, or delete the cluster with \`${line}\``,
   );
 }
 

@@ -50,16 +50,18 @@ const script = `
 export async function inspectHost(shell: Pick<RootShell, "host" | "run">): Promise<InspectedHost> {
   const setupError = (reason: string) => new WeftError("HOST_SETUP", `${shell.host} ${reason}`);
   // Same check as sd_booted(3).
-  if ((await shell.run("look for systemd", "test ! -d /run/systemd/system || echo yes")) !== "yes")
-    throw setupError("does not run Linux with systemd: install weft by hand, and start it with `weft up`");
+  if ((await shell.run("check for systemd", "test ! -d /run/systemd/system || echo yes")) !== "yes")
+    throw setupError("is not running Linux with systemd. Install weft manually and start it with `weft up`");
   const output = await shell.run("inspect the system", script);
   const found = (key: string) => new RegExp(`^${key}=(.*)$`, "m").exec(output)?.[1] ?? "";
   const inInfo = (field: string) => new RegExp(`"${field}":"(\\w+)"`).exec(found("info"))?.[1];
   if (!["", entryPoint].includes(found("program")))
-    throw setupError(`has a weft that no package has installed (${found("program")}): remove it first`);
+    throw setupError(
+      `has a copy of weft that was not installed from a package (${found("program")}). Remove it first`,
+    );
   if (found("info") !== "" && found("unit") !== "active")
     throw setupError(
-      "runs a daemon that systemd has not started: stop it with `weft down`; its containers go on",
+      "is running a weft daemon that is not managed by systemd. Stop it with `weft down` (containers keep running)",
     );
   const hasDeb = !["", "not-installed", "config-files"].includes(found("deb"));
   const isComplete = !hasDeb || found("deb") === "installed";

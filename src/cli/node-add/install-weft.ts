@@ -56,7 +56,7 @@ export async function installWeft(
   const isUpToDate = (offered: string | undefined) =>
     !reinstall && host.version !== undefined && offered !== undefined && !isOlder(host.version, offered);
   const reportSkipped = () =>
-    new Progress(context.environment).show([], `${shell.host}: keeping its weft ${host.version}`);
+    new Progress(context.environment).show([], `${shell.host}: weft ${host.version} is already installed`);
   if (isUpToDate(source === undefined ? weftVersion : source.version)) return reportSkipped();
   requireCompatible(shell.host, host, source);
 
@@ -69,11 +69,11 @@ export async function installWeft(
   if (isUpToDate(staged.version)) await reportSkipped();
   else {
     if (!ignoreProblems) failOnProblems(shell.host, staged.findings, wireguard);
-    const what = `installing weft ${staged.version}${host.version ? ` in place of ${host.version}` : ""}`;
+    const what = `installing weft ${staged.version}${host.version ? ` (replacing ${host.version})` : ""}`;
     const script = source.format === "deb" ? installDeb(archive, staging) : installFiles(staging);
     await step(context, shell, what, () => shell.run("install weft", `${takeInstallLock}\n${script}`));
   }
-  await shell.run("remove the package", `rm -rf ${staging}`);
+  await shell.run("remove temporary files", `rm -rf ${staging}`);
 }
 
 function requireCompatible(
@@ -86,20 +86,24 @@ function requireCompatible(
   const wanted = host.hasApt
     ? `weft_VERSION_${architecture}.deb`
     : `weft-VERSION-linux-${architecture}.tar.xz`;
-  const advice = `add --package ${wanted}`;
+  const advice = `Use --package ${wanted}`;
   if (source === undefined)
-    throw setupError(`this weft is not from a package, so it cannot copy itself to ${name}: ${advice}`);
+    throw setupError(
+      `cannot copy weft to ${name} because the local copy was not installed from a package. ${advice}`,
+    );
   if ((source.architecture ?? architecture) !== architecture)
     throw setupError(
-      `${source.name} is for ${source.architecture}, but ${name} is ${architecture}: ${advice}`,
+      `${source.name} is built for ${source.architecture}, but ${name} is ${architecture}. ${advice}`,
     );
-  if (source.format === "deb" && !host.hasApt) throw setupError(`${name} has no apt: ${advice}`);
+  if (source.format === "deb" && !host.hasApt) throw setupError(`apt is not available on ${name}. ${advice}`);
   if (source.format !== "deb" && host.hasDeb)
-    throw setupError(`${name} has weft's Debian package, which only another one can replace: ${advice}`);
+    throw setupError(
+      `weft on ${name} was installed from a .deb and can only be replaced by another .deb. ${advice}`,
+    );
   const needed = source.bytes + installedBytes;
   if (host.freeBytes < needed)
     throw setupError(
-      `the disk of ${name} is too full: /usr has ${byteSizeText(host.freeBytes)} free, and the installation needs ${byteSizeText(needed)}`,
+      `not enough disk space on ${name}: /usr has ${byteSizeText(host.freeBytes)} free, but ${byteSizeText(needed)} is required`,
     );
 }
 
@@ -133,7 +137,7 @@ async function preflight(
   try {
     return { version, findings: Finding.loose().array().parse(JSON.parse(json)) };
   } catch (cause) {
-    const message = `cannot read the findings of weft doctor on ${shell.host}: if this weft is older than ${version}, upgrade it first`;
+    const message = `cannot parse the weft doctor output from ${shell.host}. If your client is older than ${version}, upgrade it first`;
     throw new WeftError("HOST_SETUP", message, { cause });
   }
 }
@@ -147,7 +151,7 @@ function failOnProblems(name: string, findings: readonly Finding[], wireguard: b
   if (problems.length > 0)
     throw new WeftError(
       "HOST_SETUP",
-      `weft doctor finds problems on ${name}, so weft was not installed: ${problems.join("; ")}; mend that, or add --ignore-problems`,
+      `installation aborted because weft doctor found problems on ${name}: ${problems.join("; ")}. Fix them or use --ignore-problems`,
     );
 }
 
@@ -187,7 +191,7 @@ export async function installDependencies(
     has skopeo || echo skopeo
     has tini-static || echo tini
     ${isManager ? "has etcd || echo etcd-server" : ""}`;
-  const missing = (await shell.run("look for programs", search)).split("\n").filter(Boolean);
+  const missing = (await shell.run("check dependencies", search)).split("\n").filter(Boolean);
   if (missing.length === 0) return;
   // Debian's package starts its own etcd service, which weft doesn't use.
   const script = `${takeInstallLock}

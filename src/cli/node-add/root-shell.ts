@@ -52,7 +52,7 @@ export class RootShell {
 
   /** Creates a root-only directory from a mktemp(1) `pattern`. It is removed when the shell exits. */
   async temporaryDir(pattern: string): Promise<string> {
-    const dir = await this.run("create a folder", `mktemp -d ${pattern}`);
+    const dir = await this.run("create a temporary directory", `mktemp -d ${pattern}`);
     await this.#send(`trap ${shellQuote(`rm -rf ${shellQuote(dir)}`)} EXIT`);
     return dir;
   }
@@ -93,12 +93,12 @@ export class RootShell {
     const end = await this.#ssh.ended;
     if (end.status !== undefined && end.status !== 255) throw this.#failure(what, end.errors);
     const { code, message } = connectionFailure(this.#ssh.address, end);
-    throw new WeftError(code, `${message}: run the command again, and it finishes the work`);
+    throw new WeftError(code, `${message}. Run the command again to resume`);
   }
 
   #failure(what: string, output: string): WeftError {
     const reason = output.includes("No space left on device")
-      ? "its disk is full: free some space, and run the command again"
+      ? "the disk is full. Free up space and try again"
       : lastLines(output, 3);
     return new WeftError("HOST_SETUP", `cannot ${what} on ${this.host}: ${reason}`);
   }

@@ -26,9 +26,9 @@ export function packageFile(path: string): WeftPackage {
   const name = basename(path);
   const format = (["deb", "tar.xz"] as const).find((one) => name.endsWith(`.${one}`));
   if (format === undefined)
-    throw new UsageError(`invalid --package ${name}: it should be a .deb or a .tar.xz of weft`);
+    throw new UsageError(`invalid --package ${name}: expected a weft .deb or .tar.xz package`);
   const stats = statSync(path, { throwIfNoEntry: false });
-  if (!stats?.isFile()) throw new UsageError(`invalid --package ${name}: there is no file ${path}`);
+  if (!stats?.isFile()) throw new UsageError(`invalid --package ${name}: file ${path} not found`);
   const [, version, architecture] =
     /^weft[_-](\d[^_]*?)(?:_|-linux-)([a-z\d]+)\.(?:deb|tar\.xz)$/.exec(name) ?? [];
   return { name, format, version, architecture, bytes: stats.size, read: () => createReadStream(path) };
@@ -56,7 +56,7 @@ export function localPackage(program: string): WeftPackage | undefined {
   const root = `${path.slice(0, -entryPoint.length)}/`;
   const files = installedFiles.map((file) => `./usr/${file}`).filter((file) => existsSync(root + file));
   return {
-    name: "this machine's weft",
+    name: "the local weft installation",
     format: "tar.gz",
     version: weftVersion,
     architecture: hostArchitecture,
@@ -70,7 +70,9 @@ async function* archiveOf(root: string, files: readonly string[]): AsyncGenerato
   try {
     yield* tarArchive(root, files);
   } catch (cause) {
-    throw new WeftError("HOST_SETUP", `cannot pack this machine's weft: ${messageOf(cause)}`, { cause });
+    throw new WeftError("HOST_SETUP", `cannot archive the local weft installation: ${messageOf(cause)}`, {
+      cause,
+    });
   }
 }
 

@@ -33,7 +33,7 @@ type RestartPolicy = NonNullable<ContainerCreateInput["RestartPolicy"]>;
 type LogConfig = NonNullable<ContainerCreateInput["LogConfig"]>;
 
 const generalOptions = {
-  Name: text("--name <name>", "Name of the sandbox (default: a random name)"),
+  Name: text("--name <name>", "Container name (default: randomly generated)"),
   Labels: keyValues("-l, --label <key=value>", "Add a label"),
 };
 
@@ -47,37 +47,41 @@ export const networkOptions = {
   ExposedPorts: list("--expose <port>", "Expose a port for --publish-all"),
   Sysctls: {
     flags: "--sysctl <key=value>",
-    help: "Set a net.* kernel setting in the sandbox",
+    help: "Set a net.* kernel parameter in the container",
     parse: collectPairs,
   },
 };
 
 export const nameOptions = {
-  Hostname: text("-h, --hostname <name>", "Host name (default: the sandbox ID)"),
+  Hostname: text("-h, --hostname <name>", "Hostname (default: the container ID)"),
   Domainname: text("--domainname <name>", "NIS domain name"),
   Dns: list("--dns <ip>", "DNS server (default: the host's DNS servers)"),
   DnsSearch: list("--dns-search <domain>", "DNS search domain"),
   DnsOptions: [
-    list("--dns-option <option>", "Option for resolv.conf"),
-    hidden(list("--dns-opt <option>", "Option for resolv.conf")),
+    list("--dns-option <option>", "Set a resolv.conf option"),
+    hidden(list("--dns-opt <option>", "Set a resolv.conf option")),
   ],
-  ExtraHosts: list("--add-host <name:ip>", "Add a line to /etc/hosts; host-gateway is this host"),
+  ExtraHosts: list("--add-host <name:ip>", "Add an /etc/hosts entry (use host-gateway for the host's IP)"),
 };
 
 export const lifecycleOptions = {
-  AutoRemove: flag("--rm", "Remove the sandbox when its command exits"),
+  AutoRemove: flag("--rm", "Remove the container when it exits"),
   RestartPolicy: {
     flags: "--restart <policy>",
-    help: "no, on-failure[:N], always or unless-stopped (default: no)",
+    help: "Restart policy: no, on-failure[:N], always or unless-stopped (default: no)",
     parse: restartPolicy,
   },
-  StopSignal: text("--stop-signal <signal>", "Signal that stops the command (default: the image's)"),
+  StopSignal: text("--stop-signal <signal>", "Signal to stop the container (default: from the image)"),
   StopTimeout: {
     flags: "--stop-timeout <seconds>",
     help: "Seconds to wait before SIGKILL (default: 10)",
     parse: count,
   },
-  LogConfig: { flags: "--log-opt <key=value>", help: "max-size=10m or max-file=3", parse: logOption },
+  LogConfig: {
+    flags: "--log-opt <key=value>",
+    help: "Log rotation option, such as max-size=10m or max-file=3",
+    parse: logOption,
+  },
 };
 
 const containerOptions = {
@@ -89,11 +93,11 @@ const containerOptions = {
 
 /** Options shared by `weft run` and `weft exec`. */
 export const processOptions = {
-  OpenStdin: flag("-i, --interactive", "Pass standard input to the command"),
-  Tty: flag("-t, --tty", "Give the command a terminal"),
+  OpenStdin: flag("-i, --interactive", "Keep standard input open"),
+  Tty: flag("-t, --tty", "Allocate a pseudo-TTY"),
   Env: {
     flags: "-e, --env <key=value>",
-    help: "Set an environment variable; KEY alone copies it",
+    help: "Set an environment variable (omit the value to inherit it)",
     parse: environmentVariables,
   },
   EnvFile: {
@@ -101,9 +105,9 @@ export const processOptions = {
     help: "Read environment variables from a file",
     parse: environmentFile,
   },
-  WorkingDir: text("-w, --workdir <dir>", "Working directory of the command"),
-  User: text("-u, --user <user>", "User name or ID, and optionally :GROUP"),
-  Privileged: flag("--privileged", "Give the command all privileges"),
+  WorkingDir: text("-w, --workdir <dir>", "Working directory inside the container"),
+  User: text("-u, --user <user>", "Username or UID (format: USER[:GROUP])"),
+  Privileged: flag("--privileged", "Run with full privileges"),
 };
 
 /** Long mount syntax. `weft service update` reuses it as --mount-add. */
@@ -116,7 +120,7 @@ export const mountOption = listOf(
 const entrypointOptions = {
   Entrypoint: {
     flags: "--entrypoint <executable>",
-    help: "Replace the image's entrypoint",
+    help: "Override the image's entrypoint",
     parse: (program: string) => (program === "" ? [] : [program]),
   },
 };
@@ -124,11 +128,11 @@ const entrypointOptions = {
 const fileOptions = {
   Rootfs: {
     flags: "--rootfs <dir>",
-    help: "Use a copy of this directory, such as /, in place of an image",
+    help: "Use a copy of this directory, such as /, instead of an image",
     parse: (path: string, _former: string | undefined, environment: CliEnvironment) =>
       daemonPath(path, environment),
   },
-  ReadonlyRootfs: flag("--read-only", "Make the root directory read-only"),
+  ReadonlyRootfs: flag("--read-only", "Mount the root filesystem read-only"),
   Mounts: [
     listOf("-v, --volume <mount>", "Mount a volume or a host path: SOURCE:TARGET[:ro]", volumeMount),
     mountOption,
@@ -137,14 +141,14 @@ const fileOptions = {
       tmpfsMount(`/dev/shm:size=${byteSize(size)},mode=1777`),
     ),
   ],
-  Devices: listOf("--device <device>", "Allow a device of the host: SOURCE[:TARGET][:rwm]", deviceOf),
+  Devices: listOf("--device <device>", "Add a host device: SOURCE[:TARGET][:rwm]", deviceOf),
 };
 
 const limitOptions = {
   Memory: { flags: "-m, --memory <size>", help: "Memory limit, such as 512m or 2g", parse: byteSize },
   NanoCpus: { flags: "--cpus <number>", help: "Number of CPUs, such as 1.5", parse: nanoCpus },
   PidsLimit: { flags: "--pids-limit <count>", help: "Maximum number of processes", parse: count },
-  Ulimits: listOf("--ulimit <limit>", "Limit of each process, such as nofile=1024:4096", ulimit),
+  Ulimits: listOf("--ulimit <limit>", "Set a ulimit, such as nofile=1024:4096", ulimit),
   CapAdd: list("--cap-add <capability>", "Add a capability, such as NET_ADMIN"),
   CapDrop: list("--cap-drop <capability>", "Drop a capability"),
   SecurityOpt: listOf(
@@ -171,7 +175,7 @@ export type CommandValues = FieldsOf<typeof commandOptions>;
 /** Adds the naming, network and DNS options shared by containers and bare sandboxes. */
 export function addContainerOptions(command: Command, environment: CliEnvironment): Command {
   // -h is taken by --hostname.
-  command.helpOption("--help", "Print the help");
+  command.helpOption("--help", "Show help");
   addFieldOptions(command, environment, "Options:", generalOptions);
   addFieldOptions(command, environment, "Networking:", networkOptions);
   addFieldOptions(command, environment, "First network:", firstNetworkOptions);
@@ -250,16 +254,16 @@ function readText(option: string, path: string, { cwd }: CliEnvironment): string
 function nanoCpus(value: string): number {
   const cpus = Number(value);
   if (/^\d*\.?\d+$/.test(value) && cpus > 0) return Math.round(cpus * 1e9);
-  throw new InvalidArgumentError("It should be a number above 0, such as 1.5.");
+  throw new InvalidArgumentError("Must be a positive number, such as 1.5.");
 }
 
 /** Parses `NAME=SOFT[:HARD]`. */
 function ulimit(value: string): Ulimit {
   const [, Name, soft, hard = soft] = /^([a-z]+)=(-1|\d+)(?::(-1|\d+))?$/.exec(value) ?? [];
   if (Name === undefined || soft === undefined || hard === undefined)
-    throw new InvalidArgumentError("It should be NAME=SOFT[:HARD], such as nofile=1024:4096.");
+    throw new InvalidArgumentError("Expected NAME=SOFT[:HARD], such as nofile=1024:4096.");
   const [Soft, Hard] = [limitOf(soft), limitOf(hard)];
-  if (Soft > Hard) throw new InvalidArgumentError("The soft limit should not be above the hard limit.");
+  if (Soft > Hard) throw new InvalidArgumentError("The soft limit must not exceed the hard limit.");
   return { Name, Soft, Hard };
 }
 
@@ -271,7 +275,7 @@ function limitOf(value: string): number {
 function restartPolicy(value: string): RestartPolicy {
   const [, name, times] = /^(no|always|unless-stopped|on-failure)(?::(\d+))?$/.exec(value) ?? [];
   if (name === undefined || (times !== undefined && name !== "on-failure"))
-    throw new InvalidArgumentError("It should be no, on-failure[:N], always or unless-stopped.");
+    throw new InvalidArgumentError("Must be no, on-failure[:N], always or unless-stopped.");
   // Safe cast: the regex only matches valid policy names.
   return { Name: name as RestartPolicy["Name"], MaximumRetryCount: times === undefined ? 0 : count(times) };
 }
@@ -280,5 +284,5 @@ function logOption(value: string, previous: LogConfig = {}): LogConfig {
   const [key, size = ""] = splitAtEquals(value);
   if (key === "max-size") return { ...previous, MaxSize: byteSize(size) };
   if (key === "max-file") return { ...previous, MaxFile: count(size) };
-  throw new InvalidArgumentError("It should be max-size=SIZE or max-file=COUNT.");
+  throw new InvalidArgumentError("Expected max-size=SIZE or max-file=COUNT.");
 }

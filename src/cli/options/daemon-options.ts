@@ -40,7 +40,7 @@ export interface DaemonOptions extends DirOptions {
 export function addDaemonOptions(command: Command): Command {
   return addDirOptions(command)
     .option("--netns <path>", "Network namespace to manage (default: the current one)")
-    .option("--config <file>", "Configuration file in JSON");
+    .option("--config <file>", "JSON configuration file");
 }
 
 /** Returns the arguments and network namespace for spawning `weft daemon`. */

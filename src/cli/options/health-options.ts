@@ -6,21 +6,25 @@ export const healthOptions = {
   HealthArgs: [
     {
       flags: "--health-cmd <command>",
-      help: "Check for the container's own shell",
+      help: "Shell command to run in the container to check health",
       parse: (line: string) => (line === "" ? [] : ["/bin/sh", "-c", line]),
     },
-    { flags: "--no-healthcheck", help: "Use no check, not even the image's", parse: (): string[] => [] },
+    {
+      flags: "--no-healthcheck",
+      help: "Disable health checks, including the image's",
+      parse: (): string[] => [],
+    },
   ],
-  HealthInterval: time("--health-interval <duration>", "Time between two checks (default: 30s)"),
-  HealthTimeout: time("--health-timeout <duration>", "Longest time of a check (default: 30s)"),
+  HealthInterval: time("--health-interval <duration>", "Time between health checks (default: 30s)"),
+  HealthTimeout: time("--health-timeout <duration>", "Timeout for each health check (default: 30s)"),
   HealthRetries: {
     flags: "--health-retries <count>",
-    help: "Failures in a row that count as unhealthy (default: 3)",
+    help: "Consecutive failures before reporting unhealthy (default: 3)",
     parse: count,
   },
   HealthStartPeriod: time(
     "--health-start-period <duration>",
-    "Extra time for the first success (default: 0s)",
+    "Startup grace period before failures count (default: 0s)",
   ),
   HealthStartInterval: time(
     "--health-start-interval <time>",

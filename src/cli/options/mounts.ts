@@ -17,9 +17,9 @@ export function volumeMount(text: string, environment: CliEnvironment): MountInp
   const [whole, source = "", Target = "", options = ""] =
     /^(?:([^:]+):)?([^:]+)(?::([^:]+))?$/.exec(text) ?? [];
   try {
-    if (whole === undefined) throw new Error("it should be [SOURCE:]TARGET[:ro]");
+    if (whole === undefined) throw new Error("expected [SOURCE:]TARGET[:ro]");
     if (/^[^./].*\//.test(source))
-      throw new Error(`a volume's name has no slash; for a path, write ./${source}`);
+      throw new Error(`volume names cannot contain slashes. For a host path, use ./${source}`);
     if (!/^[./]/.test(source))
       return { Type: "volume", Source: source, Target, ...mountOptionsOf("volume", options) };
     return {
@@ -52,7 +52,7 @@ export function mountOptionsOf(
   const unknown = Options.find((option) => !shortOptions[type].includes(option));
   if (unknown !== undefined)
     throw new Error(
-      `unknown option ${JSON.stringify(unknown)}; use ro, rw, ${shortOptions[type].join(", ")}`,
+      `unknown option ${JSON.stringify(unknown)}. Valid options are ro, rw, ${shortOptions[type].join(", ")}`,
     );
   return { ReadOnly: values.includes("ro"), ...(Options.length > 0 && { Options }) };
 }
@@ -69,7 +69,7 @@ export function deviceOf(text: string): NonNullable<CommandFields["Devices"]>[nu
     /^(\/[^:]*)(?::(\/[^:]*))?(?::([rwm]{1,3}))?$/.exec(text) ?? [];
   if (Source !== undefined) return { Source, Target: Target ?? Source, Permissions };
   throw new UsageError(
-    `invalid device ${JSON.stringify(text)}: it should be like /dev/net/tun or /dev/sdb:/dev/disk:r`,
+    `invalid device ${JSON.stringify(text)}: expected a value such as /dev/net/tun or /dev/sdb:/dev/disk:r`,
   );
 }
 
@@ -100,11 +100,11 @@ export function longMount(text: string, environment: CliEnvironment): MountInput
   const values = new Map(fields);
   const type = values.get("type") ?? "volume";
   const keys = mountKeys.get(type);
-  if (keys === undefined) throw invalid(`unknown type ${JSON.stringify(type)}; use bind, volume or tmpfs`);
+  if (keys === undefined) throw invalid(`unknown type ${JSON.stringify(type)}. Use bind, volume or tmpfs`);
   const unknown = [...values.keys()].find((key) => !["type", "target", ...keys].includes(key));
-  if (unknown !== undefined) throw invalid(`a ${type} mount has no key ${JSON.stringify(unknown)}`);
+  if (unknown !== undefined) throw invalid(`unknown key ${JSON.stringify(unknown)} for a ${type} mount`);
   const Target = values.get("target");
-  if (Target === undefined) throw invalid("the target is missing");
+  if (Target === undefined) throw invalid("target is required");
   if (type === "tmpfs") {
     const options = [...values].filter(([key]) => key.startsWith("tmpfs-"));
     return {
@@ -117,7 +117,7 @@ export function longMount(text: string, environment: CliEnvironment): MountInput
   const [source, propagation] = [values.get("source"), values.get("bind-propagation")];
   const common = { Target, ReadOnly: isOn("readonly") };
   if (type === "bind") {
-    if (source === undefined) throw invalid("the source is missing");
+    if (source === undefined) throw invalid("source is required");
     return {
       Type: "bind",
       Source: daemonPath(source, environment),
@@ -125,9 +125,10 @@ export function longMount(text: string, environment: CliEnvironment): MountInput
       ...(propagation && { Options: [propagation] }),
     };
   }
-  if (source?.includes("/")) throw invalid("a volume's name has no slash; for a path, add type=bind");
+  if (source?.includes("/"))
+    throw invalid("volume names cannot contain slashes. For a host path, add type=bind");
   if ((values.get("volume-driver") ?? "local") !== "local")
-    throw invalid("weft has only the volume driver local");
+    throw invalid("only the local volume driver is supported");
   const pairsOf = (wanted: string) =>
     Object.fromEntries(
       fields

@@ -21,12 +21,12 @@ export const endpointOptions = {
   IPv4Address: text("--ip <ip>", "IPv4 address"),
   IPv6Address: text("--ip6 <ip>", "IPv6 address"),
   MacAddress: text("--mac-address <mac>", "MAC address"),
-  Aliases: list("--alias <name>", "Add a name for the sandbox on this network"),
+  Aliases: list("--alias <name>", "Add a network-scoped alias for the container"),
   LinkLocalIPs: list("--link-local-ip <ip>", "Add a link-local address"),
-  Links: list("--link <name:alias>", "Add a private name for another sandbox"),
+  Links: list("--link <name:alias>", "Add a private alias for another container"),
   GwPriority: {
     flags: "--gw-priority <number>",
-    help: "Priority as default gateway; the highest wins",
+    help: "Default gateway priority (highest wins)",
     parse: integer,
   },
   DriverOpts: keyValues("-o, --driver-opt <key=value>", "Set a driver option"),
@@ -59,7 +59,7 @@ export function parseNetwork(value: string, environment: CliEnvironment): Endpoi
   for (const part of csvFields(value)) {
     const [name, partValue] = splitAtEquals(part);
     if (partValue === undefined)
-      throw new UsageError(`invalid --network field ${JSON.stringify(part)}: it should be KEY=VALUE`);
+      throw new UsageError(`invalid --network field ${JSON.stringify(part)}: expected KEY=VALUE`);
     const key = name.trim().toLowerCase(); // accepts `name=web, IP=10.7.0.9`
     const known = endpointFields.find((one) => one.key === key);
     if (key === "name") Network = partValue;
@@ -67,7 +67,7 @@ export function parseNetwork(value: string, environment: CliEnvironment): Endpoi
       endpoint[known.field] = known.option.parse?.(partValue, endpoint[known.field], environment);
     else {
       const keys = ["name", ...endpointFields.map((one) => one.key)].join(", ");
-      throw new UsageError(`invalid --network key ${JSON.stringify(key)}: the keys are ${keys}`);
+      throw new UsageError(`invalid --network key ${JSON.stringify(key)}. Valid keys are ${keys}`);
     }
   }
   // Each value was already parsed by its field's option parser.
@@ -80,7 +80,7 @@ export function networkFields(
   first: FieldsOf<typeof firstNetworkOptions>,
 ): Pick<ContainerCreateInput, "NetworkMode" | "Networks"> {
   const names = networks.map(({ Network }) => Network);
-  if (names.includes("")) throw new UsageError("invalid --network: the name of the network is missing");
+  if (names.includes("")) throw new UsageError("invalid --network: network name is required");
   const duplicate = names.find((name, at) => names.indexOf(name) !== at);
   if (duplicate !== undefined)
     throw new UsageError(`network ${JSON.stringify(duplicate)} is specified multiple times`);

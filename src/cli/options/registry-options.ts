@@ -13,11 +13,11 @@ export interface RegistryOptions {
 
 /** Adds the registry options. As in Docker, services and stacks use different resolve-image flags. */
 export function addRegistryOptions(command: Command, form: "service" | "stack"): Command {
-  command.option("--with-registry-auth", "Give the nodes your login at the image's registry");
+  command.option("--with-registry-auth", "Send your registry credentials to the nodes");
   if (form === "service") return command.option("--no-resolve-image", "Do not pin the image to its digest");
   const resolve = new Option(
     "--resolve-image <when>",
-    "When to pin images to their digests; by default always",
+    "When to pin images to their digests (default: always)",
   );
   return command.addOption(resolve.choices(["always", "changed", "never"]));
 }
@@ -34,7 +34,7 @@ export async function registryAccess(
   const AuthConfigs = [...new Map(found.map((login) => [login.Registry, login])).values()];
   if (withRegistryAuth && AuthConfigs.length === 0 && registries.length > 0)
     await context.printWarnings([
-      `you have no login at ${registries.join(" or ")} for --with-registry-auth, or only in a credential helper: run weft login`,
+      `--with-registry-auth found no credentials for ${registries.join(" or ")} (credential helpers are not supported). Run weft login`,
     ]);
   const Resolve = typeof resolveImage === "string" ? resolveImage : resolveImage ? "always" : "never";
   return { AuthConfigs, WithRegistryAuth: withRegistryAuth, Resolve };

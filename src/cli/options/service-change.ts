@@ -123,7 +123,7 @@ function matchingPorts(text: string, ports: readonly ServicePort[]): readonly Se
     const choices = found
       .map((port) => `${selectorPrefix(port.HostAddress)}${port.Published}:${port.Target}/${Protocol}`)
       .join(" or ");
-    throw new UsageError(`--publish-rm ${text} is ambiguous: write ${choices}`);
+    throw new UsageError(`--publish-rm ${text} is ambiguous. Specify ${choices}`);
   });
 }
 
@@ -147,9 +147,11 @@ function changedContainer(previous: BaseSpec, given: ServiceValues) {
 
 function changedCommand({ Container }: BaseSpec, args: readonly string[], given: ServiceValues) {
   if (args.length > 0 && given.Args !== undefined)
-    throw new UsageError("conflicting options: give the new command by --args or after the service's name");
+    throw new UsageError(
+      "conflicting options: specify the command with --args or after the service name, not both",
+    );
   if (given.Image !== undefined && given.Rootfs !== undefined)
-    throw new UsageError("conflicting options: a service has either --image or --rootfs");
+    throw new UsageError("conflicting options: --image cannot be combined with --rootfs");
   const previous = Container?.Command;
   const { EnvFile = [], Env = [], CapAdd = [], CapDrop = [], ...fields } = givenFields(commandOptions, given);
   const named = [...CapAdd, ...CapDrop].map(capabilityKey);

@@ -38,49 +38,49 @@ import { shellSplit } from "./shell-words.ts";
 export const serviceOptions = {
   Replicas: { flags: "--replicas <count>", help: "Number of tasks (default: 1)", parse: count },
   Labels: keyValues("-l, --label <key=value>", "Add a label"),
-  Constraints: list("--constraint <condition>", "Use only some nodes, such as node.labels.zone==a"),
+  Constraints: list("--constraint <condition>", "Placement constraint, such as node.labels.zone==a"),
   MaxReplicasPerNode: {
     flags: "--replicas-max-per-node <count>",
-    help: "Most tasks on one node (default: no limit)",
+    help: "Maximum number of tasks per node (default: no limit)",
     parse: count,
   },
   Secrets: listOf(
     "--secret <secret>",
-    "Give the tasks a secret: NAME, or source=…,target=…,uid=…,gid=…,mode=…",
+    "Mount a secret: NAME or source=…,target=…,uid=…,gid=…,mode=…",
     secretReference,
   ),
-  Configs: listOf("--config <config>", "Give the tasks a config, in the same forms", secretReference),
+  Configs: listOf("--config <config>", "Mount a config (same syntax as --secret)", secretReference),
   Ports: {
     flags: "-p, --publish <port>",
     help: "Publish a port on every node: [[IP:]PUBLISHED:]TARGET[/udp]",
     parse: (value: string, previous: ServicePort[] = []) => [...previous, ...publishedPorts(value)],
   },
-  EndpointMode: choice("--endpoint-mode <mode>", "What the name leads to", ["vip", "dnsrr"]),
+  EndpointMode: choice("--endpoint-mode <mode>", "Endpoint mode", ["vip", "dnsrr"]),
   FixedVIPs: {
     flags: "--vip <ip>",
-    help: "Choose a virtual IP in one of the networks ('' for none)",
+    help: "Static virtual IP on one of the service's networks ('' to clear)",
     parse: (value: string, previous: string[] = []) => (value === "" ? [] : [...previous, value]),
   },
-  Failover: choice("--failover <mode>", "Replace the tasks of an unreachable host", ["auto", "manual"]),
-  Balance: choice("--balance <method>", "How to choose a task", ["round-robin", "client"]),
+  Failover: choice("--failover <mode>", "Failover mode for tasks on unreachable nodes", ["auto", "manual"]),
+  Balance: choice("--balance <method>", "Load balancing method", ["round-robin", "client"]),
 } satisfies Partial<OptionsFor<ServiceSpecInput>>;
 
 /** Options that set the `Reservations` field. */
 const reservationOptions = {
   ReservedMemory: {
     flags: "--reserve-memory <size>",
-    help: "Memory that a node has to have left for a task",
+    help: "Memory to reserve per task",
     parse: byteSize,
   },
   ReservedCpus: {
     flags: "--reserve-cpu <number>",
-    help: "CPUs that a node has to have left for a task",
+    help: "CPUs to reserve per task",
     parse: cpusOrNone,
   },
 };
 
 const taskLabelOptions = {
-  TaskLabels: keyValues("--container-label <key=value>", "Add a label to each task"),
+  TaskLabels: keyValues("--container-label <key=value>", "Add a container label"),
 };
 
 const { StopSignal, LogConfig } = lifecycleOptions;
@@ -93,7 +93,7 @@ export const containerOptions = {
   StopSignal,
   StopTimeout: {
     flags: "--stop-grace-period <duration>",
-    help: "Time until SIGKILL (default: 10s)",
+    help: "Time to wait before SIGKILL (default: 10s)",
     parse: (value: string) => Math.ceil(seconds(value)),
   },
   LogConfig,
@@ -104,7 +104,7 @@ const { Memory, NanoCpus, PidsLimit } = commandOptions;
 const taskCommandOptions = {
   ...commandOptions,
   // As in Docker, a service's entrypoint is split into arguments, while `weft run` takes a single executable.
-  Entrypoint: { flags: "--entrypoint <args>", help: "Replace the image's entrypoint", parse: commandArgs },
+  Entrypoint: { flags: "--entrypoint <args>", help: "Override the image's entrypoint", parse: commandArgs },
   Memory: [Memory, renamed("--limit-memory", Memory)],
   NanoCpus: [NanoCpus, renamed("--limit-cpu", { ...NanoCpus, parse: cpusOrNone })],
   PidsLimit: [PidsLimit, renamed("--limit-pids", PidsLimit)],
@@ -114,22 +114,26 @@ const taskCommandOptions = {
 const removalOptions = {
   RemovedEnv: list("--env-rm <key>", "Remove an environment variable"),
   RemovedLabels: list("--label-rm <key>", "Remove a label"),
-  RemovedTaskLabels: list("--container-label-rm <key>", "Remove a label of the tasks"),
+  RemovedTaskLabels: list("--container-label-rm <key>", "Remove a container label"),
   RemovedConstraints: list("--constraint-rm <condition>", "Remove a constraint"),
-  RemovedPorts: listOf("--publish-rm <port>", "Remove a port, by one of its numbers or by both", (value) => {
-    publishedPorts(value); // validate now, so that the error mentions the option
-    return value;
-  }),
+  RemovedPorts: listOf(
+    "--publish-rm <port>",
+    "Remove a port by its published port, target port, or both",
+    (value) => {
+      publishedPorts(value); // validate now, so that the error mentions the option
+      return value;
+    },
+  ),
   RemovedNetworks: list("--network-rm <network>", "Remove a network"),
   RemovedMounts: list("--mount-rm <target>", "Remove a mount"),
   RemovedSecrets: list("--secret-rm <secret>", "Remove a secret"),
   RemovedConfigs: list("--config-rm <config>", "Remove a config"),
   RemovedDns: list("--dns-rm <ip>", "Remove a DNS server"),
   RemovedDnsSearch: list("--dns-search-rm <domain>", "Remove a DNS search domain"),
-  RemovedDnsOptions: list("--dns-option-rm <option>", "Remove an option of resolv.conf"),
-  RemovedHosts: list("--host-rm <name>", "Remove lines of /etc/hosts: NAME[:IP]"),
-  RemovedSysctls: list("--sysctl-rm <key>", "Remove a kernel setting"),
-  RemovedUlimits: list("--ulimit-rm <name>", "Remove a limit of each process"),
+  RemovedDnsOptions: list("--dns-option-rm <option>", "Remove a resolv.conf option"),
+  RemovedHosts: list("--host-rm <name>", "Remove /etc/hosts entries: NAME[:IP]"),
+  RemovedSysctls: list("--sysctl-rm <key>", "Remove a sysctl"),
+  RemovedUlimits: list("--ulimit-rm <name>", "Remove a ulimit"),
 };
 
 /** Docker-compatible `--*-add` aliases for `weft service update`. */
@@ -145,7 +149,7 @@ const additionOptions = {
   Configs: renamed("--config-add", serviceOptions.Configs),
   Dns: renamed("--dns-add", nameOptions.Dns),
   DnsSearch: renamed("--dns-search-add", nameOptions.DnsSearch),
-  DnsOptions: hidden(list("--dns-option-add <option>", "Option for resolv.conf")),
+  DnsOptions: hidden(list("--dns-option-add <option>", "Set a resolv.conf option")),
   ExtraHosts: renamed("--host-add", nameOptions.ExtraHosts),
   Sysctls: renamed("--sysctl-add", containerOptions.Sysctls),
   Ulimits: renamed("--ulimit-add", commandOptions.Ulimits),
@@ -153,31 +157,35 @@ const additionOptions = {
 
 /** Negated boolean flags for updates. `--init=false` is rewritten to `--no-init`. */
 const negatedOptions = {
-  Init: hidden(flag("--no-init", "Run no init process")),
-  Tty: hidden(flag("--no-tty", "Give the command no terminal")),
-  OpenStdin: hidden(flag("--no-interactive", "Give the command no standard input")),
-  ReadonlyRootfs: hidden(flag("--no-read-only", "Make the root directory writable")),
-  Privileged: hidden(flag("--no-privileged", "Give the command the usual privileges")),
+  Init: hidden(flag("--no-init", "Do not run an init process")),
+  Tty: hidden(flag("--no-tty", "Do not allocate a pseudo-TTY")),
+  OpenStdin: hidden(flag("--no-interactive", "Do not keep standard input open")),
+  ReadonlyRootfs: hidden(flag("--no-read-only", "Make the root filesystem writable")),
+  Privileged: hidden(flag("--no-privileged", "Disable privileged mode")),
 };
 
 /** Other options specific to `weft service update`. */
 const changeOptions = {
   Image: text("--image <image>", "New image"),
-  Args: { flags: "--args <args>", help: "New command, with the quotes of a shell", parse: commandArgs },
+  Args: {
+    flags: "--args <args>",
+    help: "New command and arguments (supports shell quoting)",
+    parse: commandArgs,
+  },
   Force: flag("--force", "Replace the tasks, even if nothing has changed"),
 };
 
 /** Options that set the `Restart` field. Keys are prefixed because `Update` also has a `Delay`. */
 export const restartOptions = {
-  RestartCondition: choice("--restart-condition <condition>", "When to replace an ended task", [
+  RestartCondition: choice("--restart-condition <condition>", "When to restart a task that exits", [
     "any",
     "on-failure",
     "none",
   ]),
-  RestartDelay: time("--restart-delay <duration>", "First pause before a replacement (default: 5s)"),
+  RestartDelay: time("--restart-delay <duration>", "Initial delay between restart attempts (default: 5s)"),
   RestartMaxAttempts: {
     flags: "--restart-max-attempts <count>",
-    help: "Give up after so many failures in a row (default: never)",
+    help: "Consecutive failures before giving up (default: no limit)",
     parse: count,
   },
 };
@@ -186,22 +194,19 @@ export const restartOptions = {
 export const updateOptions = {
   UpdateParallelism: {
     flags: "--update-parallelism <count>",
-    help: "Tasks to replace at a time; 0 means all (default: 1)",
+    help: "Number of tasks to update at a time, or 0 for all (default: 1)",
     parse: count,
   },
-  UpdateDelay: time("--update-delay <duration>", "Pause between two steps (default: 0s)"),
-  UpdateOrder: choice("--update-order <order>", "What to do first with each task", [
-    "stop-first",
-    "start-first",
-  ]),
-  UpdateFailureAction: choice("--update-failure-action <action>", "What to do when a new task fails", [
+  UpdateDelay: time("--update-delay <duration>", "Delay between update batches (default: 0s)"),
+  UpdateOrder: choice("--update-order <order>", "Update order", ["stop-first", "start-first"]),
+  UpdateFailureAction: choice("--update-failure-action <action>", "Action on update failure", [
     "pause",
     "continue",
     "rollback",
   ]),
   UpdateMonitor: time(
     "--update-monitor <duration>",
-    "How long a new task has to run to be good (default: 5s)",
+    "Time to monitor each updated task for failure (default: 5s)",
   ),
 };
 
@@ -219,7 +224,7 @@ export type ServiceValues = FieldsOf<typeof serviceOptions> &
 
 /** Adds the options shared by `weft service create` and `weft service update`. */
 export function addServiceOptions(command: Command, environment: CliEnvironment): Command {
-  command.helpOption("--help", "Print the help"); // -h is --hostname
+  command.helpOption("--help", "Show help"); // -h is --hostname
   addFieldOptions(command, environment, "Options:", { ...serviceOptions, ...reservationOptions });
   addFieldOptions(command, environment, "Tasks:", { ...containerOptions, ...taskLabelOptions });
   addFieldOptions(command, environment, "Process:", taskCommandOptions);
@@ -254,7 +259,7 @@ function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]
   } = Object.fromEntries(csvFields(value).map(splitAtEquals));
   if (source === undefined || Object.keys(unknown).length > 0 || !/^0?[0-7]{1,3}$/.test(mode ?? "0"))
     throw new InvalidArgumentError(
-      "It should be NAME, or like source=NAME,target=FILE,uid=33,gid=33,mode=0400.",
+      "Expected NAME or a value such as source=NAME,target=FILE,uid=33,gid=33,mode=0400.",
     );
   return {
     Name: source,
@@ -267,7 +272,7 @@ function secretReference(value: string): NonNullable<ServiceSpecInput["Secrets"]
 
 function commandArgs(value: string): string[] {
   const parts = shellSplit(value);
-  if (parts === undefined) throw new InvalidArgumentError("A quote has no end.");
+  if (parts === undefined) throw new InvalidArgumentError("Unterminated quote.");
   return parts;
 }
 
@@ -284,13 +289,13 @@ export function choice<const Choice extends string>(
     parse: (value) => {
       const match = options.find((one) => one === value);
       if (match !== undefined) return match;
-      throw new InvalidArgumentError(`It should be ${listed}.`);
+      throw new InvalidArgumentError(`Must be ${listed}.`);
     },
   };
 }
 
 const portForm =
-  "It should be [[IP:]PUBLISHED:]TARGET[/tcp|udp|sctp], or published=PORT,target=PORT,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=IP. IP can also be a subnet or an interface.";
+  "Expected [[IP:]PUBLISHED:]TARGET[/tcp|udp|sctp] or published=PORT,target=PORT,protocol=tcp|udp|sctp,mode=ingress|host,host-ip=IP. IP can also be a subnet or an interface.";
 
 const shortPort =
   /^(?:(?:(?<address>[^=,]*):)?(?<published>[\d-]*):)?(?<target>[\d-]+)(?:\/(?<protocol>\w+))?$/;
@@ -300,7 +305,7 @@ export function hostAddressOf(text: string): Pick<ServicePort, "HostAddress"> {
   try {
     return text === "" ? {} : compact({ HostAddress: parseSelector(text.replace(/^\[(.*)\]$/, "$1")) });
   } catch (error) {
-    throw new InvalidArgumentError(`It has an ${messageOf(error)}.`);
+    throw new InvalidArgumentError(`${messageOf(error).replace(/^./, (first) => first.toUpperCase())}.`);
   }
 }
 
@@ -328,7 +333,7 @@ export function publishedPorts(value: string): ServicePort[] {
   const numbers =
     published === "0" || (short && published === "") ? targets.map(() => 0) : portRange(published);
   if (numbers.length !== targets.length)
-    throw new InvalidArgumentError("Both ranges should have the same length.");
+    throw new InvalidArgumentError("The published and target port ranges must be the same size.");
   const where = hostAddressOf(hostIp);
   return targets.map((Target, at) => ({
     ...where,
@@ -343,6 +348,6 @@ function portRange(value: string): readonly number[] {
   const [, from, to = from] = /^(\d+)(?:-(\d+))?$/.exec(value) ?? [];
   const [first, last] = [Number(from), Number(to)];
   if (!(first >= 1 && first <= last && last <= 65_535))
-    throw new InvalidArgumentError("A port should be a number from 1 to 65535.");
+    throw new InvalidArgumentError("Ports must be between 1 and 65535.");
   return Array.from({ length: last - first + 1 }, (_, i) => first + i);
 }

@@ -24,10 +24,10 @@ export function parseSshAddress(text: string): SshAddress {
   const host = name ?? ipv6;
   const number = port === undefined ? undefined : Number(port);
   if (/^ssh:\/\/[^@/]*:[^@/]*@/.test(text))
-    throw new UsageError("an ssh address cannot have a password: leave it out, and ssh asks for it");
+    throw new UsageError("SSH addresses cannot include a password. Omit it and ssh will prompt you");
   if (host === undefined || number === 0 || (number ?? 0) > 65_535)
     throw new UsageError(
-      `invalid address ${JSON.stringify(text)}: it should be ssh://[USER@]HOST[:PORT], with an IPv6 address in brackets`,
+      `invalid address ${JSON.stringify(text)}: expected ssh://[USER@]HOST[:PORT] (enclose IPv6 addresses in brackets)`,
     );
   return {
     host,

@@ -60,7 +60,7 @@ export class SshConnection {
         },
       );
       if (typeof path === "string") return path;
-      const reason = errno === "ENOSPC" ? "its disk is full" : errno;
+      const reason = errno === "ENOSPC" ? "the disk is full" : errno;
       throw new WeftError(
         "SSH_FAILED",
         `cannot copy the file to /tmp on ${this.#ssh.address.host}: ${reason}`,
@@ -102,7 +102,7 @@ export class SshConnection {
     });
     void ssh.ended.then((end) => {
       const { code, message } = connectionFailure(ssh.address, end);
-      this.#failure ??= new WeftError(code, `${message}: a request may have been carried out or not`);
+      this.#failure ??= new WeftError(code, `${message}. The request may or may not have completed`);
       session.destroy(this.#failure);
     });
     return session;
@@ -110,7 +110,7 @@ export class SshConnection {
 
   #protocolError(cause: unknown): WeftError {
     if (isWeftError(cause)) return cause;
-    const message = `cannot read what ${this.#ssh.address.host} sends (${messageOf(cause)}): a program of its shell profile may print into the ssh connection`;
+    const message = `invalid data received from ${this.#ssh.address.host} (${messageOf(cause)}). The remote shell profile may be writing output to the SSH session`;
     return new WeftError("SSH_FAILED", message, { cause });
   }
 }
@@ -120,12 +120,12 @@ function daemonFailure(address: SshAddress, errno: string, advice: string): Weft
   if (errno === "EACCES" || errno === "EPERM")
     return new WeftError(
       "DAEMON_FORBIDDEN",
-      `${destinationOf(address)} may not use the socket of its daemon: log in as root, join the group that owns the socket, or use the address '${sshAddressText({ ...address, usesSudo: true })}'`,
+      `${destinationOf(address)} does not have permission to access the daemon socket. Log in as root, join the group that owns the socket, or connect to '${sshAddressText({ ...address, usesSudo: true })}'`,
     );
   return new WeftError(
     "DAEMON_UNREACHABLE",
     errno === "EAGAIN"
-      ? `${daemon} accepts no more connections: try again later`
-      : `cannot reach ${daemon}: is it running? On that host, ${advice}`,
+      ? `${daemon} has too many connections. Try again later`
+      : `cannot reach ${daemon}. Is it running? On that host, ${advice}`,
   );
 }

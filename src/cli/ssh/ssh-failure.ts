@@ -33,26 +33,26 @@ export function connectionFailure(address: SshAddress, { errors }: SshExit): Wef
   const reason = lastLines(errors);
   return new WeftError(
     "SSH_FAILED",
-    `the ssh connection to ${destinationOf(address)} broke${reason && ` (${reason})`}`,
+    `lost the SSH connection to ${destinationOf(address)}${reason && ` (${reason})`}`,
   );
 }
 
 function sshProblem(address: SshAddress, { status, errors }: SshExit): string | undefined {
   const { host } = address;
   if (errors.startsWith("spawn ssh ENOENT"))
-    return `weft needs the program ssh to reach ${host}: install OpenSSH's client`;
-  if (status === undefined) return `the login at ${host} has been cancelled`;
+    return `cannot connect to ${host}: ssh not found. Install the OpenSSH client`;
+  if (status === undefined) return `SSH login to ${host} was canceled`;
   if (status !== 255) return undefined;
   if (errors.includes("HOST IDENTIFICATION HAS CHANGED")) {
     const [, location = "your known_hosts"] = /^Offending .* in (\S+)/m.exec(errors) ?? [];
     const [, name = host] = /^Host key for (\S+) has changed/m.exec(errors) ?? [];
-    return `the host key of ${host} differs from the one in ${location}, so another machine may pose as it: if the host was installed anew, remove the old key with \`ssh-keygen -R ${shellQuote(name)}\``;
+    return `the host key for ${host} does not match the one in ${location}. Another machine may be impersonating it. If the host was reinstalled, remove the old key with \`ssh-keygen -R ${shellQuote(name)}\``;
   }
   if (errors.includes("Host key verification failed"))
-    return `ssh does not know the host key of ${host}: run \`${sshLine(address)}\` in a terminal, and compare the fingerprint`;
+    return `unknown SSH host key for ${host}. Run \`${sshLine(address)}\` in a terminal and verify the fingerprint`;
   if (/Permission denied \(|Too many authentication failures/.test(errors))
-    return `${host} refuses the login (${lastLines(errors)}): check the user and your key with \`${sshLine(address)}\``;
-  return `cannot reach ${host} by ssh: ${lastLines(errors).replace(/^ssh: /, "") || "the connection was closed"}`;
+    return `SSH authentication to ${host} failed (${lastLines(errors)}). Check your username and key with \`${sshLine(address)}\``;
+  return `cannot reach ${host} over SSH: ${lastLines(errors).replace(/^ssh: /, "") || "the connection was closed"}`;
 }
 
 function remoteProblem(address: SshAddress, { status, errors }: SshExit, output: string): string {
@@ -60,10 +60,10 @@ function remoteProblem(address: SshAddress, { status, errors }: SshExit, output:
   const plain = sshAddressText({ ...address, socket: undefined, usesSudo: false }).slice("ssh://".length);
   const reason = lastLines(errors) || lastLines(output);
   if (/\bweft\b.*not found|not found: weft|Unknown command.* weft/i.test(errors))
-    return `${host} has no weft: install it with \`weft node add ${plain}\``;
+    return `weft is not installed on ${host}. Install it with \`weft node add ${plain}\``;
   if (errors.includes("unknown command '__connect'"))
-    return `the weft on ${host} is too old for ssh: upgrade it with \`weft node add --reinstall ${plain}\``;
+    return `weft on ${host} is too old to support SSH connections. Upgrade it with \`weft node add --reinstall ${plain}\``;
   if (/\bsudo\b/.test(reason))
-    return `${destinationOf(address)} is not root, and cannot use sudo without a password (${reason}): log in as root, or allow that in sudoers`;
-  return `${host} did not run weft's command: its login ended with status ${status}${reason && `, and said: ${reason}`}`;
+    return `${destinationOf(address)} is not root and cannot use sudo without a password (${reason}). Log in as root, or enable passwordless sudo in sudoers`;
+  return `cannot run commands on ${host}: the SSH session exited with code ${status}${reason && ` (${reason})`}`;
 }

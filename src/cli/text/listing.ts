@@ -44,9 +44,9 @@ export interface ListingOptions {
 export function addListingOptions(command: Command, filters: string): Command {
   return command
     .option("-f, --filter <key=value>", `Filter by ${filters}`, collectFilters)
-    .option("--format <format>", "json, or a template such as 'table {{.A}}\\t{{.B}}'")
+    .option("--format <format>", "Output format: json, or a template such as 'table {{.A}}\\t{{.B}}'")
     .option("-q, --quiet", "Print only IDs")
-    .option("--no-trunc", "Do not shorten values");
+    .option("--no-trunc", "Do not truncate output");
 }
 
 /** Returns the user's filters with additional values for `key`. */

@@ -28,7 +28,9 @@ export function suggestPolicies(
   const warnings = new Set<string>();
   for (const { From, To, Protocol, Port, Verdict } of flows) {
     if (Verdict === "denied") {
-      warnings.add("the policies do not allow what is denied now: weft flows --denied lists it");
+      warnings.add(
+        "the suggested policies exclude traffic that is currently denied. See weft flows --denied",
+      );
       continue;
     }
     for (const [direction, local, other] of [
@@ -39,7 +41,7 @@ export function suggestPolicies(
       if (peers.length === 0) continue;
       if (Port === undefined) {
         warnings.add(
-          `the policies do not allow ${Protocol} from ${nameOf(From)} to ${nameOf(To)}: only a rule without ports would`,
+          `the suggested policies exclude ${Protocol} from ${nameOf(From)} to ${nameOf(To)}. To allow it, add a rule without ports`,
         );
         continue;
       }
@@ -67,7 +69,7 @@ export function suggestPolicies(
   while (workloads.has(denyAllName)) denyAllName += "-all";
   const documents = [
     [
-      "# Each container of the network is closed, as far as no other policy opens it.",
+      "# Default deny: blocks all container traffic on this network unless another policy allows it.",
       ...head(denyAllName, {}),
       "ingress: []",
       "egress: []",

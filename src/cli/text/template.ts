@@ -9,7 +9,7 @@ export type TemplatePart =
 
 /** Adds `--format`. Override `flags` if the command uses -f for something else. */
 export function addFormatOption(command: Command, flags = "-f, --format <format>"): Command {
-  return command.option(flags, "json, or a template such as '{{.Field}}'");
+  return command.option(flags, "Output format: json, or a template such as '{{.Field}}'");
 }
 
 /**
@@ -50,7 +50,7 @@ function fieldPart(braces: string): TemplatePart {
   const [, json, path] = /^(json\s+)?(\.(?:[\w-]+(?:\.[\w-]+)*)?)$/.exec(braces.slice(2, -2).trim()) ?? [];
   if (path === undefined) {
     throw new UsageError(
-      `--format: invalid field ${braces}: it should be {{.Field}}, {{.Field.Field}}, {{json .Field}} or {{json .}}`,
+      `--format: invalid field ${braces}. Expected {{.Field}}, {{.Field.Field}}, {{json .Field}} or {{json .}}`,
     );
   }
   return { kind: "field", path: path.split(".").filter((name) => name !== ""), json: json !== undefined };
@@ -91,6 +91,6 @@ function valueAt(object: unknown, path: readonly string[]): unknown {
 
 /** Builds the error for an unknown template field, listing the `known` fields. */
 export function unknownField(path: readonly string[], known: readonly string[]): UsageError {
-  const fields = known.length === 0 ? "it has no fields" : `the fields are ${known.join(", ")}`;
-  return new UsageError(`--format: no field .${path.join(".")}: ${fields}`);
+  const fields = known.length === 0 ? "no fields available" : `available fields: ${known.join(", ")}`;
+  return new UsageError(`--format: unknown field .${path.join(".")} (${fields})`);
 }

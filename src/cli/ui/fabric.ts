@@ -34,7 +34,7 @@ export function itemId(kind: Item["kind"], name: string, node?: string): string 
 }
 
 /** ID of the item that represents all external clients. The space prevents hostname collisions. */
-export const outsideClients = itemId("external", "outside clients");
+export const outsideClients = itemId("external", "external clients");
 
 /** Aggregated flows from one item to a single port on another. */
 export interface Traffic {

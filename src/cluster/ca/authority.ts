@@ -111,13 +111,13 @@ export class Authority {
       if (votersAmong([nodeOf(transaction, id)]).length > 0 && key !== undefined)
         throw new WeftError(
           "CERTIFICATE_REJECTED",
-          "a manager signs its own certificate: it has to reach a majority of the managers first",
+          "managers must renew their own certificates. Reconnect this node to a majority of the managers first",
         );
       // Don't record the old CA: another manager may have just served the same request with the new one.
       if (certified.issuer !== keyFingerprint(clusterIn(transaction).cas.keys[0].certificate))
         throw new WeftError(
           "KEY_ROTATION_IN_PROGRESS",
-          "the CA has just been replaced: the node has to ask again",
+          "the CA was rotated during certificate renewal. The node must retry",
         );
       recordKey(transaction, id, certified, key);
     });
@@ -164,7 +164,10 @@ export class Authority {
   async certifyEtcd(id: Id, signingRequest: string): Promise<RenewResponse> {
     const { role, hostname, address } = await this.#store.transact((transaction) => nodeOf(transaction, id));
     if (role !== "manager")
-      throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
+      throw new WeftError(
+        "NOT_A_MANAGER",
+        `this operation requires a manager, but node ${hostname} is a worker`,
+      );
     return {
       Certificate: await signRequest(
         this.#cluster.cas.keys[0],

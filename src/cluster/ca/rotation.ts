@@ -79,7 +79,7 @@ export class Rotation {
     if (isManual && !settled)
       throw new WeftError(
         "KEY_ROTATION_IN_PROGRESS",
-        "the keys are being replaced now: see weft cluster keys ls",
+        "key rotation is already in progress. See weft cluster keys ls",
       );
     const { areKeysKnown, replacesKnownKeys } = clusterIn(this.#store);
     const timeout = areKeysKnown || replacesKnownKeys ? urgentKeyTimeout : keyTimeout;
@@ -153,7 +153,7 @@ export class Rotation {
         .join(", ");
       throw new WeftError(
         "KEY_ROTATION_IN_PROGRESS",
-        `the CA is being replaced already, and waits for ${names || "its next step"}: see weft doctor`,
+        `CA rotation is already in progress and is waiting for ${names || "its next step"}. Run weft doctor for details`,
       );
     }
     if (settled ? !isManual : this.awaitedNodes()?.length) return;

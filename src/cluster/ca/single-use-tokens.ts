@@ -31,7 +31,7 @@ export function findToken(reader: StoreReader, token: string, now: number) {
   }
   throw new WeftError(
     "JOIN_TOKEN_REJECTED",
-    "the join token has already been used, has expired or was revoked: get a new one from a manager with `weft cluster join-token --single-use ROLE`",
+    "the join token has already been used, has expired or was revoked. Run `weft cluster join-token --single-use ROLE` on a manager to get a new one",
   );
 }
 

@@ -163,21 +163,21 @@ const sequenceTag = 0x30;
  */
 function derOf(request: string): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(Buffer.from(csrPattern.exec(request)?.[1] ?? "", "base64"));
-  if (bytes[0] !== sequenceTag) throw new Error("no request in DER between the two lines of PEM");
+  if (bytes[0] !== sequenceTag) throw new Error("the PEM block does not contain a DER-encoded request");
   return bytes;
 }
 
 async function verifiedKey(request: string) {
   const { Pkcs10CertificateRequest } = await loadX509();
   const invalid = (reason: string, cause?: unknown) =>
-    new WeftError("INVALID_REQUEST", `the signing request ${reason}`, { cause });
+    new WeftError("INVALID_REQUEST", `the certificate signing request ${reason}`, { cause });
   try {
     const parsed = new Pkcs10CertificateRequest(derOf(request));
     if (!keyOfP256.test(Buffer.from(parsed.publicKey.rawData).toString("hex")))
-      throw invalid("has no ECDSA key of the curve P-256");
-    if (!(await parsed.verify())) throw invalid("is not signed with the key that it contains");
+      throw invalid("must use an ECDSA P-256 key");
+    if (!(await parsed.verify())) throw invalid("has a signature that does not match its public key");
     return parsed.publicKey;
   } catch (error) {
-    throw isWeftError(error) ? error : invalid("is not a PKCS #10 text in PEM", error);
+    throw isWeftError(error) ? error : invalid("is not valid PEM-encoded PKCS #10", error);
   }
 }

@@ -31,11 +31,11 @@ export function createSingleUseToken(reusable: string, random: Random): string {
 export function parseJoinToken(text: string): JoinToken {
   const [, version, rest = ""] = /^WEFT-(\d+)-(.*)$/s.exec(text) ?? [];
   if (version === undefined)
-    throw new WeftError("INVALID_JOIN_TOKEN", "invalid join token: it has to begin with WEFT-1-");
+    throw new WeftError("INVALID_JOIN_TOKEN", "invalid join token: must start with WEFT-1-");
   if (version !== "1")
     throw new WeftError(
       "INVALID_JOIN_TOKEN",
-      `the join token has version ${version}: update weft on this node`,
+      `unsupported join token version ${version}. Upgrade weft on this node`,
     );
   const [, caDigest, port, secret, once, wg] =
     /^([0-9a-z]{50})-([0-9]{5})-([0-9a-z]{25})(-once)?(-wg)?$/.exec(rest) ?? [];
@@ -43,7 +43,7 @@ export function parseJoinToken(text: string): JoinToken {
   if (caDigest === undefined || secret === undefined)
     throw new WeftError(
       "INVALID_JOIN_TOKEN",
-      `invalid join token: it has ${text.length} characters instead of ${length}, or one is wrong: copy it again`,
+      `invalid join token: wrong length or invalid character (got ${text.length} characters, expected ${length}). Copy the token again`,
     );
   return { caDigest, dataPort: Number(port), usesWireguard: Boolean(wg), isSingleUse: Boolean(once), secret };
 }
@@ -60,7 +60,7 @@ export function roleOfToken(token: string, tokens: Readonly<Record<Role, string>
   }
   throw new WeftError(
     "JOIN_TOKEN_REJECTED",
-    "the cluster does not have this join token: it may have been replaced: ask a manager for the current one",
+    "join token not recognized. It may have been rotated. Get the current token from a manager",
   );
 }
 

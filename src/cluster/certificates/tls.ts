@@ -68,7 +68,7 @@ export function clientTls(
       if (role === "manager" && !isRemoved(id)) return undefined;
       return new WeftError(
         "NOT_A_MANAGER",
-        `node ${shortId(id)} is a worker, and only a manager may do this`,
+        `this operation requires a manager, but node ${shortId(id)} is a worker`,
       );
     },
   };
@@ -97,9 +97,11 @@ export function peerOf(socket: TLSSocket, ca: string, clock: Clock = systemClock
   const found = known?.ca === ca ? known : verify(socket, ca);
   verified.set(socket, found);
   if (clock.now() > found.end)
-    throw certificateError("the node's certificate has expired: join the cluster again");
+    throw certificateError("the node's certificate has expired. Rejoin the cluster");
   if (clock.now() < found.start)
-    throw certificateError("the node's certificate is not valid yet: set the clocks of both machines");
+    throw certificateError(
+      "the node's certificate is not valid yet. Synchronize the clocks on both machines",
+    );
   return found.peer;
 }
 
@@ -109,7 +111,9 @@ function verify(socket: TLSSocket, ca: string) {
   if (lastCas.text !== ca)
     lastCas = { text: ca, keys: ca.split(/(?=-----BEGIN)/).map((one) => new X509Certificate(one).publicKey) };
   if (!lastCas.keys.some((key) => sent.verify(key)))
-    throw certificateError("the node's certificate is not of this cluster, or its CA was replaced");
+    throw certificateError(
+      "the node's certificate was issued by a different cluster, or the CA has been rotated",
+    );
   // Verify the signature before reading any field: Node crashes on some malformed fields.
   const peer = { id: identityIn(sent.toLegacyObject()).id, key: keyFingerprint(sent) };
   return { ca, peer, start: Date.parse(sent.validFrom), end: Date.parse(sent.validTo) };
@@ -119,7 +123,7 @@ function verify(socket: TLSSocket, ca: string) {
 function notANode(): WeftError {
   return new WeftError(
     "CERTIFICATE_REJECTED",
-    "only nodes of the cluster may do this: join the cluster first",
+    "this operation is restricted to cluster nodes. Join the cluster first",
   );
 }
 
@@ -147,14 +151,14 @@ export async function fetchCa(
     if (ca !== undefined && digestOf(ca) === caDigest) return ca;
   } catch (error) {
     const cause = signal.aborted ? signal.reason : error;
-    const message = `no manager answers at ${host}, port ${port}: ${messageOf(cause)}: check the address, and whether a firewall drops ${port}/tcp`;
+    const message = `cannot reach a manager at ${host} port ${port} (${messageOf(cause)}). Check the address and make sure no firewall blocks ${port}/tcp`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
   } finally {
     socket.destroy();
   }
   throw new WeftError(
     "CERTIFICATE_REJECTED",
-    `the machine at ${host}, port ${port}, is no manager of the join token's cluster: check the address and the token`,
+    `the server at ${host} port ${port} is not a manager of the cluster that issued this join token. Check the address and token`,
   );
 }
 

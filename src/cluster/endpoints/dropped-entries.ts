@@ -39,9 +39,9 @@ export class DroppedEntries {
     this.count++;
     // Group unknown authors, since a malicious node can invent any number of names.
     const known = this.#records.node(node);
-    const author = known === undefined ? "no node of the cluster" : `${known.hostname} (${shortId(node)})`;
+    const author = known === undefined ? "unknown node" : `${known.hostname} (${shortId(node)})`;
     if (this.#logged.has(`${author} ${why}`)) return;
     this.#logged.add(`${author} ${why}`);
-    this.#log.warn({ author }, `an entry of gossip about an endpoint does not count: ${why}`);
+    this.#log.warn({ author }, `ignoring endpoint gossip entry: ${why}`);
   }
 }

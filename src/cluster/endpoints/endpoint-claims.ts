@@ -46,8 +46,8 @@ export function validEndpoints(
 }
 
 function overLimit(endpoints: number, names: number): string | undefined {
-  if (endpoints > maxEndpoints) return `its node has more than ${maxEndpoints} endpoints`;
-  return names > maxNames ? `its node has more than ${maxNames} names` : undefined;
+  if (endpoints > maxEndpoints) return `node has more than ${maxEndpoints} endpoints`;
+  return names > maxNames ? `node has more than ${maxNames} DNS names` : undefined;
 }
 
 function checkClaim(
@@ -55,22 +55,22 @@ function checkClaim(
   { node, network, holderOf }: Claimant,
 ): string | undefined {
   const isForeign = (address: IpAddress) => (holderOf(address) ?? node.id) !== node.id;
-  if (vtep !== node.vtep) return "its tunnel address is not that of its node";
-  if (network.driver === "overlay" && macAddress === undefined) return "it has no MAC address";
+  if (vtep !== node.vtep) return "tunnel address does not match the node's";
+  if (network.driver === "overlay" && macAddress === undefined) return "missing MAC address";
   if (entry !== undefined) {
     const isBare = addresses.length + names.length === 0 && (macAddress ?? backend ?? labels) === undefined;
-    return isBare ? undefined : "it is both an endpoint and an entry of a driver's table";
+    return isBare ? undefined : "cannot be both an endpoint and a driver table entry";
   }
   if (addresses.length === 0 || new Set(addresses.map(isIpv4)).size < addresses.length)
-    return "it has no address, or two of one family";
+    return "no address, or multiple addresses in the same family";
   if (!addresses.every((address) => network.subnets.some(({ subnet }) => contains(subnet, address))))
-    return "its address is outside the network";
-  if (addresses.some(isForeign)) return "the managers have given its address to another";
+    return "address is outside the network's subnets";
+  if (addresses.some(isForeign)) return "address is allocated to another owner";
   if (macAddress === undefined) return undefined;
   // MACs are derived from a node number or an IPv4 address; see nodeMac() and macFromIpv4().
   const isBridge = isNodeMac(macAddress);
   const origin = ipv4FromMac(macAddress);
   if ((isBridge && macAddress !== nodeMac(node.number)) || (origin !== undefined && isForeign(origin)))
-    return "another node has its MAC address";
+    return "MAC address belongs to another node";
   return undefined;
 }

@@ -79,16 +79,16 @@ export function writeEntry(
 
 /** Parses an entry, or returns why it is invalid. The reason is safe to log: it quotes no input. */
 export function readEntry(network: Id, node: Id, key: string, value: string): RemoteRecord | string {
-  if (!isId(key)) return "its key is no id";
-  if (Buffer.byteLength(value) > maxEntryBytes) return `it has more than ${maxEntryBytes} bytes`;
+  if (!isId(key)) return "key is not a valid ID";
+  if (Buffer.byteLength(value) > maxEntryBytes) return `entry exceeds ${maxEntryBytes} bytes`;
   try {
     const { data, error } = Entry.safeParse(parseUntrustedJson(value));
     if (data !== undefined) return { ...data, id: key, network, node };
     const [field] = error.issues[0]?.path ?? [];
-    return field === undefined ? "it is no object" : `its field ${String(field)} is invalid or too long`;
+    return field === undefined ? "entry is not an object" : `field ${String(field)} is invalid or too long`;
   } catch (error) {
     // The schema can also throw, for example when it compares an object's `length`.
-    return error instanceof SyntaxError ? "it is no JSON" : "a field has the wrong type";
+    return error instanceof SyntaxError ? "entry is not valid JSON" : "a field has the wrong type";
   }
 }
 
@@ -105,7 +105,7 @@ export function checkAnnouncement(announcement: Announcement): void {
     throw new WeftError(
       "INVALID_OPTION",
       announcement.entry === undefined
-        ? `the other nodes cannot be told of this endpoint, because ${read}: use fewer or shorter aliases`
-        : "an entry of the driver's table is too long: its table and key can have 255 characters, and its value 2048",
+        ? `cannot publish this endpoint to other nodes: ${read}. Use fewer or shorter aliases`
+        : "driver table entry is too long: the table name and key are limited to 255 characters, and the value to 2048",
     );
 }

@@ -96,10 +96,10 @@ export class EndpointGossip {
         ...gossipQuotas(environment.timers, init.nodeAt),
         refuseAlive: (member) => {
           // Any node can invent members. A genuine new node is contacted once its record arrives.
-          if (!init.isNode(member.name)) return "no record has this node";
+          if (!init.isNode(member.name)) return "unknown node";
           // Otherwise a worker could point this node at any server, for example to use up its connection
           // limit on a manager.
-          return member.port === this.#membership.socketAddress.port ? undefined : "it has another port";
+          return member.port === this.#membership.socketAddress.port ? undefined : "gossip port mismatch";
         },
       },
     });

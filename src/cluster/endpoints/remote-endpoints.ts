@@ -79,7 +79,7 @@ export class RemoteEndpoints {
   constructor(init: RemoteEndpointsInit) {
     this.#init = init;
     this.#hosts = new SilentHosts(init);
-    this.#job = init.jobs.add("news of other nodes");
+    this.#job = init.jobs.add("remote endpoint updates");
   }
 
   /** Queues a gossip change for batched processing; see EndpointGossipInit.onChange. */

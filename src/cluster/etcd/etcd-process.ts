@@ -112,7 +112,7 @@ export class EtcdProcess {
         this.#lastMessage = messageOf(error);
       }
       ended.abort();
-      throw new WeftError("STORE", `etcd has ended: ${this.#lastMessage}`);
+      throw new WeftError("STORE", `etcd exited: ${this.#lastMessage}`);
     });
   }
 
@@ -141,14 +141,14 @@ export class EtcdProcess {
 /** Explains Raft's error for a member that lost acknowledged entries and needs a full resync. */
 export function explainEtcdError(message: string): string {
   if (!/tocommit\(\d+\) is out of range/.test(message)) return message;
-  return "its data is older than the others know it, as after a snapshot: on another manager, run weft node demote for this node, and then weft node promote";
+  return "this member has lost Raft log entries, possibly after a snapshot restore. On another manager, run weft node demote and then weft node promote for this node";
 }
 
 /** Builds the error for a host that can't be in a multi-manager setup because etcd is missing. */
 export function etcdMissing(host: string): WeftError {
   return new WeftError(
     "FEATURE_MISSING",
-    `several managers need etcd, and ${host} has no etcd or an older weft: install it there, on Debian by \`apt-get install etcd-server\``,
+    `multiple managers require etcd, but ${host} is missing etcd or runs an older weft version. Install etcd (on Debian, \`apt-get install etcd-server\`) or upgrade weft`,
   );
 }
 

@@ -12,6 +12,7 @@ const limitMs = 400;
 export function timeLimit(timers: Pick<Timers, "monotonic">): () => void {
   const end = timers.monotonic() + limitMs;
   return () => {
-    if (timers.monotonic() > end) throw new MalformedMessage(`a message that takes more than ${limitMs} ms`);
+    if (timers.monotonic() > end)
+      throw new MalformedMessage(`message took more than ${limitMs} ms to process`);
   };
 }

@@ -81,7 +81,7 @@ export class AddressController {
     if (duplicates.length > 0)
       throw new WeftError(
         "ADDRESS_IN_USE",
-        `${duplicates.join("; ")}: remove one of the two, or disconnect it and connect it again`,
+        `${duplicates.join("; ")}. Remove one of the two, or disconnect and reconnect it`,
       );
   }
 
@@ -95,7 +95,7 @@ export class AddressController {
       for (const address of await ipam.claim(pool)) {
         const other = this.#describe(holderOf(address));
         duplicates.push(
-          `address ${address} of network ${name} is in use on node ${records.own?.hostname} and ${other}`,
+          `address ${address} in network ${name} is in use both on node ${records.own?.hostname} and ${other}`,
         );
       }
     }

@@ -126,7 +126,7 @@ async function askPlugin(
     if (!isWeftError(cause, "INVALID_DRIVER_RESPONSE") || shortage.chosen.length > 0) throw cause;
     return new WeftError(
       error.code,
-      `plugin ${ipam.driver} gives no further address of ${shortage.subnet}: ${cause.message}`,
+      `plugin ${ipam.driver} cannot allocate more addresses in ${shortage.subnet}: ${cause.message}`,
       { cause },
     );
   }
@@ -188,8 +188,8 @@ function withHolders(reader: StoreReader, { id }: ClusterNetwork, cause: WeftErr
     .filter((node) => counts.has(node.id) && statusOf(reader, node.id).state !== "ready")
     .map(
       ({ hostname }) =>
-        `; node ${hostname} is not ready and keeps its spare addresses: start it, or remove it`,
+        `. Node ${hostname} is not ready and cannot release its unused addresses. Start or remove it`,
     );
-  const holders = `node ${largest?.hostname} has the most, ${count}${notReady.join("")}`;
-  return new WeftError(cause.code, `${cause.message}: ${holders}`, { cause });
+  const holders = `Node ${largest?.hostname} holds the most addresses (${count})${notReady.join("")}`;
+  return new WeftError(cause.code, `${cause.message}. ${holders}`, { cause });
 }

@@ -97,7 +97,7 @@ export class NodeIpam implements IpamDriver {
   async requestPool(): Promise<never> {
     throw new WeftError(
       "INVALID_OPTION",
-      `only networks of the whole cluster can have the IPAM driver ${clusterIpam}: omit it`,
+      `IPAM driver ${clusterIpam} only supports cluster-wide networks. Omit the IPAM driver`,
     );
   }
 
@@ -272,5 +272,8 @@ function withLength(pool: PoolId, address: IpAddress): InterfaceAddress {
 }
 
 function noAddress(pool: PoolId): WeftError {
-  return new WeftError("NO_AVAILABLE_ADDRESSES", `subnet ${parsePoolId(pool).subnet} has no free address`);
+  return new WeftError(
+    "NO_AVAILABLE_ADDRESSES",
+    `no available addresses in subnet ${parsePoolId(pool).subnet}`,
+  );
 }

@@ -85,10 +85,10 @@ function exhausted(nodes: readonly NodeRecord[], pools: readonly AddressPool[], 
   const why =
     largest === undefined
       ? ""
-      : `, also because node ${largest.node.hostname} is connected to ${largest.prefix}`;
+      : ` (they overlap ${largest.prefix}, which is in use on node ${largest.node.hostname})`;
   return new WeftError(
     "POOLS_EXHAUSTED",
-    `the cluster's address pools have no free subnet${why}: choose a subnet, or give the cluster other pools`,
+    `no free subnets in the cluster's address pools${why}. Specify a subnet or configure different pools`,
     { cause },
   );
 }

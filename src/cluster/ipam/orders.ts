@@ -71,7 +71,7 @@ export async function orderAddresses(
 function timedOut(plugin: string | undefined, ms: number): PluginFailure {
   return {
     code: "PLUGIN_UNREACHABLE",
-    message: `there was no answer from plugin ${plugin} within ${ms / 1000} s: see weft doctor there`,
+    message: `plugin ${plugin} did not respond within ${ms / 1000}s. Run weft doctor on that node`,
   };
 }
 
@@ -80,5 +80,5 @@ function errorOf(reader: StoreReader, { code, message }: PluginFailure): WeftErr
   if (code !== "PLUGIN_UNREACHABLE" && code !== "DRIVER_NOT_FOUND") return new WeftError(code, message);
   const leader = leaderOf(reader);
   const hostname = leader && nodeTable.get(reader, leader)?.hostname;
-  return new WeftError(code, `on the leading manager${hostname ? ` ${hostname}` : ""}: ${message}`);
+  return new WeftError(code, `on the leader${hostname ? ` ${hostname}` : ""}: ${message}`);
 }

@@ -167,7 +167,7 @@ export function assertSubnetsFree(
     if (other !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
-        `subnet ${subnet}${ipam ? ` of plugin ${ipam.driver}` : ""} overlaps network ${other.name}: choose another one with --subnet`,
+        `subnet ${subnet}${ipam ? ` from plugin ${ipam.driver}` : ""} overlaps network ${other.name}. Choose a different one with --subnet`,
       );
     if (driver === "overlay") checkNodeOverlap({ family, subnet }, nodeTable.list(reader));
   }
@@ -203,7 +203,10 @@ function chooseVni(
   checkOverlayMtu({ options: complete, ipv6 }, node);
   const vni = vniOf(complete);
   if (taken.has(vni))
-    throw new WeftError("INVALID_OPTION", `network ${taken.get(vni)} has VNI ${vni}: choose another one`);
+    throw new WeftError(
+      "INVALID_OPTION",
+      `VNI ${vni} is already in use by network ${taken.get(vni)}. Choose a different VNI`,
+    );
   return vni;
 }
 
@@ -258,7 +261,7 @@ function assertNoGateway({ gateway }: PoolConfig): void {
   if (gateway !== undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
-      `an overlay network has no gateway ${gateway} for all hosts: each host gets an address of its own, which is the gateway of its containers: leave the gateway out`,
+      `cannot set gateway ${gateway} on an overlay network, because each host gets its own gateway address. Omit the gateway`,
     );
 }
 
@@ -275,7 +278,7 @@ function checkNodeOverlap(
     if (own !== undefined)
       throw new WeftError(
         "POOL_OVERLAP",
-        `subnet ${subnet} overlaps ${own}, which node ${hostname} is connected to: choose another subnet`,
+        `subnet ${subnet} overlaps host subnet ${own} on node ${hostname}. Choose a different subnet`,
       );
   }
 }
@@ -298,6 +301,6 @@ function assertNotRetired(configs: readonly PoolConfig[], retired: readonly Clus
   if (previous !== undefined)
     throw new WeftError(
       "POOL_OVERLAP",
-      `a lost node may still use the subnet of the removed network ${previous.name}: choose another subnet, start that node, or remove it with weft node rm`,
+      `an unreachable node may still be using the subnet of removed network ${previous.name}. Choose a different subnet, start that node, or remove it with weft node rm`,
     );
 }

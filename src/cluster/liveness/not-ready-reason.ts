@@ -25,10 +25,10 @@ export function notReadyReasonOf(condition: NodeCondition): string {
 function reasonOf({ freeBytes, saveFailure, infoFailure, streamFailure, ...times }: NodeCondition): string {
   // Only check the local save error: a manager with a full disk returns the same code.
   if (freeBytes < minFreeBytes || isWeftError(saveFailure, "DISK_FULL"))
-    return "its disk is full: make room there";
-  if (saveFailure !== undefined) return `it cannot write its records: ${messageOf(saveFailure)}`;
+    return "disk is full. Free up space on the node";
+  if (saveFailure !== undefined) return `cannot save cluster state: ${messageOf(saveFailure)}`;
   if (isWeftError(infoFailure, "INVALID_REQUEST"))
-    return `the managers have a wrong record of it: ${infoFailure.message}`;
+    return `node info on the managers is out of date: ${infoFailure.message}`;
   if (times.streamDownMs <= times.heartbeatTimeout) return "";
-  return `it does not get the managers' records: ${messageOf(streamFailure ?? "they do not arrive")}`;
+  return `cannot sync cluster state from the managers: ${messageOf(streamFailure ?? "no updates received")}`;
 }

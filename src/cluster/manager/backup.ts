@@ -52,7 +52,7 @@ export async function createBackup(
     if (left.plain >= 0 && left.packed >= 0) return packed;
     throw new WeftError(
       "INVALID_REQUEST",
-      "the cluster's records are too large for a backup: remove the large secrets and configs that you do not need",
+      "the cluster state is too large to back up. Remove large secrets and configs that you no longer need",
     );
   };
   const lines = [line({ format: Header.shape.format.value, entries: entries.length })];
@@ -82,14 +82,14 @@ export async function readBackup(file: Uint8Array, tables: readonly AnyTable[]):
       await writeBatched(store, chunk);
       missing -= chunk.length;
     }
-    if (missing !== 0) throw new Error("it is cut short");
+    if (missing !== 0) throw new Error("the backup is truncated");
     if (![clusterTable, fabricTable].every((table) => table.has(store, settingsKey)))
-      throw new Error("it has no cluster");
+      throw new Error("the backup contains no cluster settings");
     return store;
   } catch (cause) {
     throw new WeftError(
       "INVALID_REQUEST",
-      "the file is damaged, or is not from weft cluster backup: use another backup",
+      "the file is corrupt or was not created by weft cluster backup. Use another backup",
       { cause },
     );
   }

@@ -16,7 +16,7 @@ export function listenForNodes(server: Server, host: IpAddress, port: number, ti
     server.listen({ fd: listeningSocket(host, port, timeoutMs) });
   } catch (error) {
     if (!isKernelError(error, "EADDRINUSE")) throw error;
-    const message = `another program uses port ${port} at ${host}: end it, or choose another port for the manager`;
+    const message = `port ${port} on ${host} is in use by another process. Stop it, or choose a different manager port`;
     throw new WeftError("PORT_IN_USE", message, { cause: error });
   }
 }

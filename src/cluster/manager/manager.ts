@@ -300,6 +300,6 @@ function checkSettings({ pools, certificateExpiry }: Omit<ClusterSettings, keyof
   if (!(certificateExpiry >= hour && certificateExpiry <= caLifetime))
     throw new WeftError(
       "INVALID_REQUEST",
-      `invalid certificate expiry of ${certificateExpiry / hour} hours: it should be from 1 to ${caLifetime / hour}`,
+      `invalid certificate expiry of ${certificateExpiry / hour} hours: must be between 1 and ${caLifetime / hour} hours`,
     );
 }

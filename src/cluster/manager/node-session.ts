@@ -115,7 +115,7 @@ export class NodeSession {
       const { work, broadcasts } = this.#deps.quotas;
       // Each join and later leave creates work on every node, and a new node gets fresh quotas.
       if (work.reserve(this.#joiner, tokens, 0) === undefined || !broadcasts.take(this.#joiner))
-        throw new WeftError("QUOTA_EXCEEDED", "this machine tries to join too often: it has to wait");
+        throw new WeftError("QUOTA_EXCEEDED", "too many join attempts from this host. Try again later");
       this.#token = token;
     });
   }
@@ -134,7 +134,7 @@ export class NodeSession {
         tokens + bodyBytes / bytesPerToken,
         waitForTokensMs,
       );
-      if (waitMs === undefined) throw rateLimited(peer.id, "asks");
+      if (waitMs === undefined) throw rateLimited(peer.id, "sends requests");
       if (waitMs > 0) await clock.sleep(waitMs);
       await this.#identify(anyKey);
     });
@@ -162,7 +162,10 @@ export class NodeSession {
       if (nodeOf(manager.store, this.#node).role !== "manager") await manager.catchUp(); // it may have just been promoted
       const { role, hostname } = nodeOf(manager.store, this.#node);
       if (role !== "manager")
-        throw new WeftError("NOT_A_MANAGER", `node ${hostname} is a worker, and only a manager may do this`);
+        throw new WeftError(
+          "NOT_A_MANAGER",
+          `this operation requires a manager, but node ${hostname} is a worker`,
+        );
     });
   }
 
@@ -224,13 +227,13 @@ export class NodeSession {
 
   async shutdownNotice(shutdownNotice: ShutdownNotice): Promise<void> {
     const bytes = JSON.stringify(shutdownNotice.Endpoints).length;
-    this.#limitBroadcasts("says goodbye", 1 + Math.floor(bytes / bytesPerBroadcast));
+    this.#limitBroadcasts("sends shutdown notices", 1 + Math.floor(bytes / bytesPerBroadcast));
     this.manager.liveness.markSeen(this.#node);
     await this.#serialize(() => this.manager.shutdownNotice(this.#node, shutdownNotice));
   }
 
   async update(info: NodeInfo): Promise<void> {
-    this.#limitBroadcasts("changes its addresses or its MTU");
+    this.#limitBroadcasts("changes its addresses or MTU");
     await this.#serialize(() => {
       const { id, key } = this.#peer;
       return this.manager.updateNodeInfo(id, info, this.#connection.source, key);
@@ -262,7 +265,7 @@ export class NodeSession {
     const holder = this.#holder(peer);
     const charge = (tokens: number) => {
       if (quotas.work.reserve(holder, tokens, waitForTokensMs) === undefined)
-        throw rateLimited(peer.id, "asks");
+        throw rateLimited(peer.id, "sends requests");
     };
     charge(request.Kept.length / addressesPerToken);
     const response = await manager.assignAddresses(peer.id, network, request, {
@@ -326,7 +329,7 @@ export class NodeSession {
 
   /** Revalidates the certificate, since the request body may have taken a long time to arrive. */
   get #peer(): TlsPeer {
-    if (this.#admitted === undefined) throw new WeftError("INTERNAL", "nobody has checked who asks");
+    if (this.#admitted === undefined) throw new WeftError("INTERNAL", "request has not been authenticated");
     const rejection = this.#authError(this.#admitted.anyKey);
     if (rejection !== undefined) throw rejection;
     return this.#connection.peer(this.manager.authority.ca);
@@ -413,5 +416,8 @@ export class NodeSession {
 }
 
 function rateLimited(node: Id, what: string): WeftError {
-  return new WeftError("QUOTA_EXCEEDED", `node ${shortId(node)} ${what} too often: it has to wait`);
+  return new WeftError(
+    "QUOTA_EXCEEDED",
+    `node ${shortId(node)} is rate limited because it ${what} too often`,
+  );
 }

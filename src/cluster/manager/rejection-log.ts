@@ -31,7 +31,7 @@ export class RejectionLog {
     const key = `${address} ${error.code}`;
     const now = this.#clock.monotonic();
     if (this.#known.has(key) || now < this.#nextLine) return;
-    this.#log.warn({ address, code: error.code }, `a machine was refused: ${error.message}`);
+    this.#log.warn({ address, code: error.code }, `rejected request: ${error.message}`);
     this.#nextLine = now + intervalMs;
     if (this.#known.size >= maxKnown) this.#known.clear();
     this.#known.add(key);

@@ -27,6 +27,6 @@ export function tablesWith(
     ({ keyPrefix }, at) => tables.findIndex((other) => other.keyPrefix === keyPrefix) !== at,
   );
   if (duplicate !== undefined)
-    throw new WeftError("INTERNAL", `two tables have the folder ${duplicate.keyPrefix}`);
+    throw new WeftError("INTERNAL", `duplicate table prefix ${duplicate.keyPrefix}`);
   return tables;
 }

@@ -55,7 +55,7 @@ export function recordInstance(
 ): void {
   const known = instanceTable.get(transaction, node);
   if (instance.id === known?.replaced && !stillRuns)
-    throw new WeftError("DAEMON_REPLACED", "a newer daemon speaks for this node");
+    throw new WeftError("DAEMON_REPLACED", "another daemon has since registered as this node");
   const history =
     instance.id === known?.id
       ? known
@@ -83,6 +83,6 @@ export function rejectClone(reader: StoreReader, peer: TlsPeer, { id, source }: 
 export function clonedError(hostname: string, address: string): WeftError {
   return new WeftError(
     "NODE_CLONED",
-    `this host is a copy of node ${hostname}, which runs at ${address}: to make it a new node, run weft cluster leave --force here, and join again`,
+    `this host is a clone of node ${hostname}, which is running at ${address}. To add it as a new node, run weft cluster leave --force on this host and rejoin`,
   );
 }

@@ -140,7 +140,7 @@ export function confirmAddress(transaction: Transaction, node: Id, address: stri
   if (keys.at(-1)?.source !== address)
     throw new WeftError(
       "INVALID_REQUEST",
-      `the node's latest certificate did not go to ${address}: see weft node ls`,
+      `the node's latest certificate was not issued to ${address}. See weft node ls`,
     );
   nodeKeysTable.put(
     transaction,
@@ -231,7 +231,7 @@ export function recordKey(transaction: Transaction, node: Id, next: CertifiedKey
   if (proved !== undefined && (kept.length > maxKeys || sourcesOf(kept).length > maxHomes))
     throw new WeftError(
       "QUOTA_EXCEEDED",
-      `a node can have ${maxKeys} valid certificates from ${maxHomes} addresses, and this one has them: remove the node, and let it join again`,
+      `this node has reached the limit of ${maxKeys} valid certificates or ${maxHomes} source addresses. Remove the node and rejoin`,
     );
   nodeKeysTable.put(transaction, node, kept.slice(-maxKeys));
 }
@@ -245,13 +245,13 @@ function stillValid(keys: readonly CertifiedKey[], now: number): readonly Certif
 function replaced(): WeftError {
   return new WeftError(
     "CERTIFICATE_REPLACED",
-    "another machine has renewed this node's certificate, so it has a copy of the node's key: run weft node rm --force on a manager, and join again",
+    "this node's certificate was renewed by another machine with a copy of its key. Run weft node rm --force on a manager, then rejoin",
   );
 }
 
 function contested(): WeftError {
   return new WeftError(
     "CERTIFICATE_REPLACED",
-    "two machines have keys of this node, and the managers cannot tell which one is a thief: run weft node rm --force on a manager, and join again",
+    "two machines hold keys for this node, and the managers cannot determine which is legitimate. Run weft node rm --force on a manager, then rejoin",
   );
 }

@@ -64,13 +64,13 @@ export function addNode(
   if (others.filter((other) => homesOf(transaction, other.id).includes(source)).length >= maxNodesPerAddress)
     throw new WeftError(
       "CLUSTER_FULL",
-      `${maxNodesPerAddress} nodes have joined from ${source}, which is the limit: remove those that are gone by weft node rm`,
+      `reached the limit of ${maxNodesPerAddress} nodes joined from ${source}. Remove stale nodes with weft node rm`,
     );
   const numbers = new Set(others.map((node) => node.number));
   let number = 1;
   while (numbers.has(number)) number++;
   if (number > maxNodes)
-    throw new WeftError("CLUSTER_FULL", `the cluster has ${maxNodes} nodes, which is the limit`);
+    throw new WeftError("CLUSTER_FULL", `the cluster has reached the limit of ${maxNodes} nodes`);
   const isFirstManager = others.length === 0 && role === "manager";
   const node: NodeRecord = {
     id,
@@ -122,7 +122,7 @@ function assertUnused(
     const holder = others.find((other) => [other.address, other.vtep].includes(address) && !isGone(other));
     if (holder !== undefined)
       throw invalidNodeInfo(
-        `node ${holder.hostname} has its address ${address}: choose another address, or remove that node`,
+        `address ${address} is already in use by node ${holder.hostname}. Choose a different address, or remove that node`,
       );
   }
 }
@@ -164,10 +164,7 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
   };
   const weight = weightOf(changed);
   if (!Number.isInteger(weight) || weight < 1 || weight > 100)
-    throw new WeftError(
-      "INVALID_REQUEST",
-      "invalid label weft.weight: it should be a whole number from 1 to 100",
-    );
+    throw new WeftError("INVALID_REQUEST", "invalid label weft.weight: must be an integer between 1 and 100");
   if (mayRelay(changed) && !mayRelay(node)) checkRelayLimit(transaction);
   if (!mayRelay(changed) && !change.force) checkRelayRemoval(transaction, node);
   nodeTable.put(transaction, id, withRelayBlock(changed, nodeTable.list(transaction)));
@@ -176,11 +173,10 @@ export function updateNode(transaction: Transaction, id: Id, change: NodeChange)
 function withRelayFlag(node: NodeRecord, isRelay: boolean | undefined): NodeRecord {
   if (isRelay === undefined) return node;
   const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
-  if (node.wireguard === undefined)
-    throw invalid("only a cluster that was created with --wireguard has relays");
+  if (node.wireguard === undefined) throw invalid("relays require a cluster created with --wireguard");
   if (!isRelay && node.role === "manager")
     throw invalid(
-      `node ${node.hostname} is a manager, and so a relay: run weft node demote ${node.hostname} first`,
+      `node ${node.hostname} is a manager, and managers are always relays. Run weft node demote ${node.hostname} first`,
     );
   const { isRelay: _, ...unmarked } = node;
   return isRelay ? { ...node, isRelay } : unmarked;
@@ -193,7 +189,7 @@ function withRole(transaction: Transaction, node: NodeRecord, role = node.role):
     if (others.length === 0)
       throw new WeftError(
         "NODE_IN_USE",
-        `node ${node.hostname} is the last manager: promote another node first`,
+        `node ${node.hostname} is the last manager. Promote another node first`,
       );
     removedManagerTable.put(transaction, node.id, true);
   } else {
@@ -208,7 +204,7 @@ function checkRelayLimit(reader: StoreReader): void {
   if (nodeTable.list(reader).filter(mayRelay).length < relayBlocks.length) return;
   throw new WeftError(
     "INVALID_REQUEST",
-    `the cluster has ${relayBlocks.length} relays with its managers, which is the limit: run weft node update --no-relay for one of them`,
+    `the cluster has reached the limit of ${relayBlocks.length} relays, including managers. Disable one with weft node update --no-relay`,
   );
 }
 
@@ -218,11 +214,11 @@ function checkRelayRemoval(reader: StoreReader, node: NodeRecord): void {
   if (reason === undefined) return;
   const advice =
     node.role === "manager"
-      ? `keep it as a relay by weft node update --relay ${node.hostname} first`
-      : "first mark a node with a public address by weft node update --relay NODE, and start or remove the silent nodes";
+      ? `Run weft node update --relay ${node.hostname} first to keep it as a relay`
+      : "First run weft node update --relay NODE for a node with a public address, and start or remove any unreachable nodes";
   throw new WeftError(
     "NODE_IN_USE",
-    `${reason}: ${advice}; --force is for a lost or stolen node, and can cut nodes off and end the quorum`,
+    `${reason}. ${advice}. Use --force only for a lost or stolen node, as it can isolate nodes and break quorum`,
   );
 }
 
@@ -244,7 +240,7 @@ export function removeNode(
   )
     throw new WeftError(
       "NODE_IN_USE",
-      `node ${hostname} is a manager: run weft node demote ${hostname} first`,
+      `node ${hostname} is a manager. Run weft node demote ${hostname} first`,
     );
   if (!force) checkRelayRemoval(transaction, node); // even if down: its kernel may still relay
   for (const table of tables) if (table.deleteWithNode) table.deleteAll(transaction, id);
@@ -263,7 +259,7 @@ export function nodeOf(reader: StoreReader, id: Id): NodeRecord {
   if (node === undefined)
     throw new WeftError(
       "NODE_REMOVED",
-      `node ${shortId(id)} was removed from the cluster: run weft cluster leave --force there`,
+      `node ${shortId(id)} was removed from the cluster. Run weft cluster leave --force on that node`,
     );
   return node;
 }
@@ -275,6 +271,6 @@ function validateHostname(name: string): string {
   if (name !== "" && Buffer.byteLength(name) <= maxHostname && !unprintable.test(name)) return name;
   throw new WeftError(
     "INVALID_REQUEST",
-    `invalid host name ${JSON.stringify(name)}: it should be 1 to ${maxHostname} bytes of printable characters`,
+    `invalid hostname ${JSON.stringify(name)}: must be 1 to ${maxHostname} bytes long and contain only printable characters`,
   );
 }

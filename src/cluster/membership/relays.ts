@@ -51,11 +51,11 @@ export function whyRelayIsNeeded(relay: NodeRecord, topology: Topology): string 
     (other) => mayRelay(other) && topology.isAlive(other.id) && reachOf(other, topology) >= reach,
   );
   if (successors.length === 0)
-    return `all other relays are silent or behind NATs, so some nodes may reach only ${relay.hostname}`;
+    return `all other relays are unreachable or behind NAT, so some nodes may depend on ${relay.hostname}`;
   if (successors.some(({ role }) => role === "manager")) return undefined; // offline nodes can resync from it
   const silent = others.find(({ id }) => !topology.isAlive(id));
   return (
-    silent && `node ${silent.hostname} does not answer, and may know no other relay than ${relay.hostname}`
+    silent && `node ${silent.hostname} is unreachable, and ${relay.hostname} may be its only known relay`
   );
 }
 

@@ -86,9 +86,9 @@ function inUse(reader: StoreReader, id: Id, users: readonly NodeRecord[]): WeftE
   const unready = users.find((node) => statusOf(reader, node.id).state === "unready");
   const message =
     ready.length > 0
-      ? `has active endpoints on ${names(ready)}: remove or disconnect its containers first`
+      ? `has active endpoints on ${names(ready)}. Remove or disconnect its containers first`
       : unready !== undefined
         ? `may be in use on ${unready.hostname}, which is not ready: ${statusOf(reader, unready.id).reason}`
-        : `may be in use on ${names(users)}, which no manager hears: wait for the node, or if it is lost, run weft network rm --force ${name}`;
+        : `may be in use on ${names(users)} (unreachable). Wait for the node to reconnect, or run weft network rm --force ${name} if it is permanently lost`;
   return new WeftError("NETWORK_HAS_ENDPOINTS", `network ${name} ${message}`);
 }

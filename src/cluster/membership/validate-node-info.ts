@@ -49,7 +49,7 @@ export function validateNodeInfo(
 ): NodeAddresses & Pick<NodeRecord, "version" | "subnets" | "used" | "mtu" | "hasEtcd" | "machine"> {
   const { Version, Subnets, Used, Mtu, HasEtcd, Machine } = info;
   const { fabric, others } = context;
-  if (unprintable.test(Version)) throw invalidNodeInfo("its version has unprintable characters");
+  if (unprintable.test(Version)) throw invalidNodeInfo("its version string contains unprintable characters");
   if (fabric?.wireguardSubnet !== undefined) checkPortConflicts(info.Wireguard?.Port, fabric);
   return {
     version: Version,
@@ -66,7 +66,7 @@ export function validateNodeInfo(
 
 /** Returns the error for node info that is incompatible with the cluster. */
 export function invalidNodeInfo(why: string): WeftError {
-  return new WeftError("INVALID_REQUEST", `this node cannot be in the cluster: ${why}`);
+  return new WeftError("INVALID_REQUEST", `the cluster cannot accept this node: ${why}`);
 }
 
 /** Whether the address can be used to reach another host. */
@@ -81,7 +81,7 @@ export function parseWireguardSubnet(text: string): Prefix {
     return subnet;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid --wireguard-subnet ${text}: it should be an IPv4 subnet of /16 that no host uses, such as 10.250.0.0/16`,
+    `invalid --wireguard-subnet ${text}: must be an IPv4 /16 subnet that no host uses, such as 10.250.0.0/16`,
   );
 }
 
@@ -93,18 +93,16 @@ function checkPortConflicts(
   const clusterPorts = [gossipPort, ...Object.values(tunnelPorts(dataPort))];
   if (clusterPorts.includes(probePort))
     throw invalidNodeInfo(
-      `the probes of WireGuard need the UDP port ${probePort}: choose another --gossip-port or --data-path-port`,
+      `UDP port ${probePort} is reserved for WireGuard probes. Choose another --gossip-port or --data-path-port`,
     );
   if ([probePort, ...clusterPorts].some((port) => port === wireguardPort))
-    throw invalidNodeInfo(
-      `weft needs the UDP port ${wireguardPort} for itself: choose another --wireguard-port`,
-    );
+    throw invalidNodeInfo(`UDP port ${wireguardPort} is reserved by weft. Choose another --wireguard-port`);
 }
 
 function routable(text: string): IpAddress {
   const address = parseAddress(text);
   if (isRoutable(address)) return address;
-  throw invalidNodeInfo(`other nodes cannot reach its address ${address}: choose another one`);
+  throw invalidNodeInfo(`address ${address} is not reachable from other nodes. Choose another address`);
 }
 
 function plainAddresses({ Address, DataAddress }: NodeInfo, [other]: readonly NodeRecord[]): NodeAddresses {
@@ -114,7 +112,7 @@ function plainAddresses({ Address, DataAddress }: NodeInfo, [other]: readonly No
   for (const kind of ["address", "vtep"] as const)
     if (other !== undefined && familyOf(addresses[kind]) !== familyOf(other[kind]))
       throw invalidNodeInfo(
-        `its address ${addresses[kind]} should be an IPv${familyOf(other[kind])} address, as those of the other nodes are`,
+        `address ${addresses[kind]} must be IPv${familyOf(other[kind])} to match the other nodes`,
       );
   return addresses;
 }
@@ -125,19 +123,17 @@ function wireguardAddresses(
   { node, others }: NodeInfoContext,
 ): NodeAddresses {
   if (Wireguard === undefined)
-    throw invalidNodeInfo(
-      "the cluster uses WireGuard, and its join tokens end with -wg: copy the whole token",
-    );
+    throw invalidNodeInfo("join tokens for WireGuard clusters must end in -wg. Copy the entire token");
   if (node.number > maxWireguardNodes)
     throw new WeftError(
       "CLUSTER_FULL",
-      `the cluster has ${maxWireguardNodes} nodes, which is the limit with WireGuard`,
+      `the cluster has reached the limit of ${maxWireguardNodes} nodes for WireGuard clusters`,
     );
   const { Key: key, Port: port, Addresses } = Wireguard;
   // WireGuard identifies peers by key, so claiming another node's key would disconnect that node.
   if (key !== (node.wireguard?.key ?? key) || others.some(({ wireguard }) => wireguard?.key === key))
     throw invalidNodeInfo(
-      "its key of WireGuard is not its own: run weft cluster leave --force, and join again",
+      "its WireGuard key has changed or belongs to another node. Run weft cluster leave --force and rejoin",
     );
   // Overlap only matters on join: once its WireGuard link exists, the node reports this subnet too.
   const parts = (Used?.routed ?? []).map(parsePrefix).filter((one) => lengthOf(one) >= lengthOf(subnet)); // a VPN may claim far more than it uses
@@ -145,12 +141,12 @@ function wireguardAddresses(
   const overlap = node.wireguard === undefined && used.find((one) => overlaps(one, subnet));
   if (overlap)
     throw invalidNodeInfo(
-      `its subnet ${overlap} overlaps ${subnet}, which the cluster uses for WireGuard: create the cluster with another --wireguard-subnet`,
+      `host subnet ${overlap} overlaps the cluster's WireGuard subnet ${subnet}. Create the cluster with a different --wireguard-subnet`,
     );
   const [address, addresses] = [routable(Address), Addresses.map(routable)];
   const inner = [address, ...addresses].find((one) => contains(subnet, one));
   if (inner !== undefined)
-    throw invalidNodeInfo(`its address ${inner} is inside WireGuard: choose one outside`);
+    throw invalidNodeInfo(`address ${inner} is in the WireGuard subnet. Choose an address outside it`);
   const own = tunnelAddress(subnet, nodeBlock, node.number);
   return { address: own, vtep: own, wireguard: { key, port, address, addresses } };
 }

@@ -24,7 +24,7 @@ export async function announcePort(deps: QuorumDeps, info: NodeInfo): Promise<vo
     await session.managers.call(managerRoutes.update, { ...info, Mtu: own.mtu ?? info.Mtu });
   } catch (error) {
     if (!isManagerUnavailable(error)) throw error;
-    if (isRelaying) throw relayInUse(`the managers cannot tell them now: ${messageOf(error)}`);
+    if (isRelaying) throw relayInUse(`the managers are unavailable: ${messageOf(error)}`);
   }
   await clock.sleep(propagationMs);
 }
@@ -36,12 +36,12 @@ function checkOfflineNodes({ session, records }: QuorumDeps): void {
   const silent = nodes.find(({ id }) => !isAlive(id));
   if (own?.role !== "worker" || silent === undefined) return;
   if (whyRelayIsNeeded(own, { nodes, isAlive, seenAt: (id) => records.get(seenTable, id) }) !== undefined)
-    throw relayInUse(`${silent.hostname} does not answer: start or remove that node first`);
+    throw relayInUse(`${silent.hostname} is unreachable. Start or remove that node first`);
 }
 
 function relayInUse(why: string): WeftError {
   return new WeftError(
     "NODE_IN_USE",
-    `this node is a relay, so all nodes have to hear of its new port, but ${why}`,
+    `this node is a relay and must announce its new port to all nodes, but ${why}`,
   );
 }

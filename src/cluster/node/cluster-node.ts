@@ -104,7 +104,7 @@ export class ClusterNode {
       ask: (network, request) => this.managers.call(managerRoutes.assignAddresses, request, network),
       subscribe: (network) => this.managers.call(managerRoutes.subscribe, undefined, network),
       untilUsable: () => this.#session?.addresses.untilCompared(),
-      onIpamError: (error) => log.warn({ err: error }, "cannot get spare addresses"),
+      onIpamError: (error) => log.warn({ err: error }, "failed to preallocate addresses"),
       gossip: () => this.#session?.gossip,
       controller: () => this.#controller,
       etcdPeers: () => this.#session?.role.etcdPeers(),
@@ -136,7 +136,7 @@ export class ClusterNode {
     if (this.member === undefined) {
       // An interrupted restore may have left behind records that contain secrets.
       this.#erased = this.#init.jobs
-        .add("records of no cluster")
+        .add("stale cluster state cleanup")
         .attempt(() => eraseLocalStores(this.#init.store));
       return;
     }
@@ -184,7 +184,7 @@ export class ClusterNode {
       if (voters - silent.length >= needed)
         throw new WeftError(
           "CLUSTER_IN_USE",
-          "the cluster's managers have a quorum, and a restore would split the cluster: stop or demote the other managers first",
+          "the managers still have quorum, so restoring would split the cluster. Stop or demote the other managers first",
         );
     }
     const { member, entries, copies } = await prepareRestore(this.#init, backup, this.#records, addresses);
@@ -216,7 +216,7 @@ export class ClusterNode {
     if (token === undefined)
       throw new WeftError(
         "INVALID_JOIN_TOKEN",
-        "--token is missing: on a manager, `weft cluster join-token worker` prints it",
+        "--token is required. Run `weft cluster join-token worker` on a manager to get one",
       );
     const wireguard = prepareHost(this.#init.facts, this.#init.random, token, options);
     const info = await collectNodeInfo(this.#host, { advertise, dataPath, manager, wireguard });

@@ -108,14 +108,18 @@ function checkRestore(backup: Manager, records: NodeRecords, addresses: HostAddr
   const invalid = (why: string) => new WeftError("INVALID_REQUEST", why);
   if (!nodeTable.has(backup.store, joined.node))
     throw invalid(
-      "this host is a node, but not a node in the backup: use a newer backup, or run weft cluster leave --force first",
+      "this node is not in the backup. Use a newer backup, or run weft cluster leave --force first",
     );
   if (records.isRemoved(joined.node))
-    throw invalid("this host was demoted, so no node would trust it as a manager: restore on another node");
+    throw invalid(
+      "this host was demoted, so other nodes would not trust it as a manager. Restore on a different node",
+    );
   if (fabric !== undefined && !backup.authority.ca.includes(fabric.cas.keys[0]))
-    throw invalid("the backup is older than the cluster's CA, so no node would trust it: use a newer backup");
+    throw invalid(
+      "the backup predates the cluster's current CA, so nodes would not trust it. Use a newer backup",
+    );
   if (Object.values(addresses).some((one) => one !== undefined))
-    throw invalid("this host keeps its addresses in the cluster: leave the options out");
+    throw invalid("cannot change an existing node's addresses during a restore. Omit the address options");
 }
 
 /** Returns the default listen address: the wildcard for the family of `local`. */

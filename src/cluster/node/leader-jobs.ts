@@ -35,7 +35,7 @@ export function runLeaderJobs(manager: Manager, deps: LeaderDeps, jobs: Jobs): v
   // A feature's unreadable record must not block daemon startup or the other jobs.
   for (const feature of manager.features)
     void jobs
-      .add("the leader's jobs")
+      .add("leader jobs")
       .retry({ delayMs: 1000 }, () => run(manager, feature.leaderJobs?.(manager, jobs.signal) ?? [], jobs));
   const plugins = pluginJob({ manager, drivers: deps.controller.drivers, log: deps.log }, jobs);
   run(manager, [...builtinJobs(manager, deps), plugins, ...endpointJobs(manager, deps.wireguard)], jobs);
@@ -73,11 +73,11 @@ function builtinJobs(manager: Manager, { records, etcd, isAlive }: LeaderDeps): 
       await manager.store.transact((transaction) => leaderTable.put(transaction, settingsKey, { node }));
   };
   return [
-    { name: "record of the leader", delayMs: keysIntervalMs, run: announce },
+    { name: "leader record", delayMs: keysIntervalMs, run: announce },
     { name: "keys", delayMs: keysIntervalMs, run: advanceKeys },
     { name: "CA", delayMs: keysIntervalMs, run: () => manager.rotation.advanceCa() },
     { name: "tokens", delayMs: 60_000, run: () => removeExpiredTokens(manager.store, manager.clock.now()) },
     // etcd rejects membership changes for a few seconds after each one. Retry fast: a user is waiting.
-    { name: "members of etcd", delayMs: membersIntervalMs, maxDelayMs: 1000, run: syncMembers },
+    { name: "etcd membership", delayMs: membersIntervalMs, maxDelayMs: 1000, run: syncMembers },
   ];
 }

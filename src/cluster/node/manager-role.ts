@@ -184,7 +184,7 @@ export class ManagerRole {
       await etcd.erase();
       throw error;
     }
-    log.info({}, "the cluster's records are in etcd now");
+    log.info({}, "migrated cluster state to etcd");
   }
 
   /** Erases the manager state and points this host, now a worker, at another manager. */

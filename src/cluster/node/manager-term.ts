@@ -115,7 +115,7 @@ export class ManagerTerm {
         return await EtcdStore.open({ client: etcd.client, clock, random, jobs: this.#jobs });
       } catch (cause) {
         if (clock.monotonic() > deadline)
-          throw new WeftError("STORE", `etcd does not start, or finds no quorum: ${etcd.lastMessage}`, {
+          throw new WeftError("STORE", `etcd failed to start or reach quorum: ${etcd.lastMessage}`, {
             cause,
           });
       }
@@ -134,9 +134,9 @@ export class ManagerTerm {
   async #joinElection(): Promise<void> {
     const { etcd, clock, localStores, wake } = this.#init;
     const jobs = this.#jobs;
-    void jobs.add("records from before etcd").retry({ delayMs: 1000 }, () => deleteBatched(localStores.used));
+    void jobs.add("pre-etcd state cleanup").retry({ delayMs: 1000 }, () => deleteBatched(localStores.used));
     if (this.#open === undefined)
-      await jobs.add("records in etcd").retry({ delayMs: etcdPollMs, maxDelayMs: etcdPollMs }, async () => {
+      await jobs.add("etcd store").retry({ delayMs: etcdPollMs, maxDelayMs: etcdPollMs }, async () => {
         this.#use(await this.#openEtcd());
         wake();
       });
@@ -151,7 +151,7 @@ export class ManagerTerm {
     this.#watchNodes(manager);
     // An unreadable record must not block startup, since restoring a backup needs a running daemon.
     for (const feature of features)
-      void this.#jobs.add("the manager's records").retry({ delayMs: 1000 }, () => {
+      void this.#jobs.add("manager state watch").retry({ delayMs: 1000 }, () => {
         const stop = feature.watchRecords?.(manager);
         if (stop !== undefined) this.#abort.signal.addEventListener("abort", stop);
       });
@@ -185,7 +185,7 @@ export class ManagerTerm {
           probes,
         });
       });
-    void this.#jobs.add("heartbeats at other managers").repeat({ delayMs: managerPollMs }, () => {
+    void this.#jobs.add("heartbeat sync between managers").repeat({ delayMs: managerPollMs }, () => {
       const requestedAt = clock.monotonic();
       for (const { id } of records.nodes.filter(({ id, role }) => role === "manager" && id !== self))
         managers

@@ -84,9 +84,8 @@ export class NodeInfoController {
       return this.#cached.facts;
     } catch (cause) {
       if (!isWeftError(cause, "INVALID_OPTION")) throw cause;
-      const advice =
-        "to give this node another address, run weft cluster join --advertise-addr ADDRESS MANAGER";
-      throw new WeftError("INVALID_OPTION", `${cause.message}; ${advice}`, { cause });
+      const advice = "To change this node's address, run weft cluster join --advertise-addr ADDRESS MANAGER";
+      throw new WeftError("INVALID_OPTION", `${cause.message}. ${advice}`, { cause });
     }
   }
 }

@@ -155,10 +155,10 @@ async function chooseAddress(
   const choices = all.some(isIpv4) ? all.filter(isIpv4) : all;
   const [only] = choices;
   if (only !== undefined && choices.length === 1) return only;
-  const found = choices.length === 0 ? "no address" : `several addresses (${choices.join(", ")})`;
+  const found = choices.length === 0 ? "no address" : `multiple addresses (${choices.join(", ")})`;
   throw new WeftError(
     "INVALID_OPTION",
-    `this host has ${found}: choose the one that the other hosts reach with --advertise-addr`,
+    `this host has ${found}. Use --advertise-addr to specify one that other hosts can reach`,
   );
 }
 
@@ -178,7 +178,7 @@ function resolveAddress(facts: HostFacts, wanted: string): IpAddress {
   if (address !== undefined) return address;
   throw new WeftError(
     "INVALID_OPTION",
-    `this host has no address or interface ${wanted}: it has ${externalAddresses(facts).join(", ")}`,
+    `address or interface ${wanted} not found on this host (available: ${externalAddresses(facts).join(", ")})`,
   );
 }
 

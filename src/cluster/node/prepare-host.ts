@@ -30,18 +30,20 @@ export function prepareHost(
   checkTunnelPorts(facts, dataPort);
   if (!usesWireguard) {
     if (wireguardPort === undefined) return undefined;
-    throw invalid("--wireguard-port is only for a cluster that is created with --wireguard: leave it out");
+    throw invalid("--wireguard-port requires a cluster created with --wireguard");
   }
   const port = wireguardPort ?? defaultWireguardPort;
   if (dataPath !== undefined)
-    throw invalid("WireGuard carries all packets between the nodes: leave --data-path-addr out");
+    throw invalid("--data-path-addr cannot be used with WireGuard, which carries all traffic between nodes");
   if (listen !== undefined && !["0.0.0.0", "::"].includes(listen.host))
-    throw invalid(`a manager has to listen inside WireGuard too: use --listen-addr 0.0.0.0:${listen.port}`);
+    throw invalid(
+      `a manager must also listen on the WireGuard interface. Use --listen-addr 0.0.0.0:${listen.port}`,
+    );
   const missing = facts.missingFeature("WireGuard");
   if (missing !== undefined)
     throw new WeftError(
       "FEATURE_MISSING",
-      `the new node's kernel has no WireGuard, which a cluster with --wireguard needs: load the module ${missing.module}, or use Linux 5.6 or later with it`,
+      `the cluster uses --wireguard, but the new node's kernel does not support it. Load the ${missing.module} module, or use Linux 5.6 or later with WireGuard enabled`,
     );
   checkWireguardPort(facts, port, "choose another one with --wireguard-port");
   checkWireguardPort(facts, probePort, "use a cluster without --wireguard");

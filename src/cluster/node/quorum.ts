@@ -73,10 +73,10 @@ export async function changeRole(
   const inUse = (why: string) =>
     new WeftError("NODE_IN_USE", `node ${node.hostname} cannot become a ${role}: ${why}`);
   if (role === "manager" && !(await waitForHeartbeat(deps, manager, id)))
-    throw inUse("it does not answer: start weft there");
+    throw inUse("it is unreachable. Start weft on that node");
   // etcd only accepts a new member while all existing members are healthy.
   if (silent.length > 0 && (role === "manager" || others.length - silent.length < majorityOf(others.length)))
-    throw inUse(`manager ${silent.join(" and ")} does not answer: start or demote that manager first`);
+    throw inUse(`cannot reach manager ${silent.join(" and ")}. Start or demote that manager first`);
   const timeoutMs = await roleTimeoutWith(manager.store);
   await manager.updateNode(id, { role, force });
   try {
@@ -122,7 +122,7 @@ export async function waitForRole(
   const reasons = failing.map(({ error }) => `: ${messageOf(error)}`).join("");
   throw new WeftError(
     "NO_QUORUM",
-    `the node has not become a ${role} within ${Math.round(timeoutMs / 1000)} s${reasons}: see whether all managers answer, and reach each other at the TCP ports ${port} and ${port + 1}`,
+    `the node did not become a ${role} within ${Math.round(timeoutMs / 1000)}s${reasons}. Check that all managers are up and can reach each other on TCP ports ${port} and ${port + 1}`,
   );
 }
 
@@ -131,11 +131,11 @@ export function noManagerError({ own, nodes }: NodeRecords, etcdLogTail: string)
   if (own?.role === "manager")
     return new WeftError(
       "NO_QUORUM",
-      `this manager has reached no majority of the managers since its start: weft doctor says what to do (etcd: ${etcdLogTail})`,
+      `this manager has not had quorum since it started (etcd: ${etcdLogTail}). Run weft doctor for recovery steps`,
     );
   const managers = nodes
     .filter(({ role }) => role === "manager")
     .map(({ hostname, address }) => `${hostname} (${address})`);
   const which = managers.length === 0 ? "" : `: ${managers.join(" or ")}`;
-  return new WeftError("NOT_A_MANAGER", `this node is a worker: run this command on a manager${which}`);
+  return new WeftError("NOT_A_MANAGER", `this node is a worker. Run this command on a manager${which}`);
 }

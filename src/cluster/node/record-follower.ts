@@ -69,7 +69,7 @@ export class RecordFollower {
 
   /** Starts the record stream and MTU jobs. */
   run(): void {
-    void this.#init.jobs.add("MTU of the networks").repeat({ delayMs: mtuCheckMs }, () => this.#applyMtu());
+    void this.#init.jobs.add("network MTU").repeat({ delayMs: mtuCheckMs }, () => this.#applyMtu());
     void this.job.repeat({ delayMs: reconnectMs }, () => this.#followStream());
   }
 

@@ -47,7 +47,7 @@ export async function rejoin(
   if (wireguard === undefined ? wireguardPort !== undefined : dataPath !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
-      `this cluster uses ${wireguard ? "WireGuard: leave --data-path-addr" : "no WireGuard: leave --wireguard-port"} out`,
+      `this cluster ${wireguard ? "uses WireGuard. Omit --data-path-addr" : "does not use WireGuard. Omit --wireguard-port"}`,
     );
   const moved = wireguard && wireguardPort !== undefined ? { ...wireguard, port: wireguardPort } : undefined;
   const hasNewPort = moved !== undefined && moved.port !== wireguard?.port;
@@ -87,10 +87,10 @@ function nothingToJoin(reachesManagers: boolean): WeftError {
   if (reachesManagers)
     return new WeftError(
       "IN_CLUSTER",
-      "this node reaches its managers already, and needs no other address: there is nothing to do",
+      "nothing to do: this node is already connected to its managers and does not need a new address",
     );
   return new WeftError(
     "NO_QUORUM",
-    "this manager reaches too few managers, and only a quorum can take new addresses: if most managers have moved, run weft cluster restore on one; on the others, run weft cluster leave --force, and join with a token",
+    "cannot update manager addresses without quorum. If most managers have changed address, run weft cluster restore on one of them. On the others, run weft cluster leave --force and rejoin with a token",
   );
 }

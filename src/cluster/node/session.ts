@@ -146,17 +146,17 @@ export class Session {
     this.role.start();
     void this.#notifyPlugins(); // after a reboot, containers start before the first update ends
     repeat("host", resyncIntervalMs, () => this.update());
-    repeat("choice of a manager", managerCheckMs, () => managers.check());
+    repeat("manager selection", managerCheckMs, () => managers.check());
     repeat(
       "other managers",
       resyncIntervalMs,
       () => this.#init.records.joined.management && managers.followRestore(),
     );
-    repeat("old questions", resyncIntervalMs, () => {
+    repeat("stale RPC cleanup", resyncIntervalMs, () => {
       const { manager, leadership } = this.role;
       return manager && leadership !== "no quorum" && forgetQuestions(manager, this.#init.records);
     });
-    repeat("silent hosts", probeIntervalMs, () => this.remotes.probe());
+    repeat("unreachable host probes", probeIntervalMs, () => this.remotes.probe());
     this.#wireguard.run();
     this.follower.run();
     this.addresses.run();
@@ -234,7 +234,7 @@ export class Session {
       Key: one.id,
       Value: writeEntry(one, author),
     }));
-    const warning = "no manager knows that this daemon ends in order: its tasks may move to other nodes";
+    const warning = "failed to notify a manager of graceful shutdown. This node's tasks may be rescheduled";
     try {
       if (await this.#heartbeats.shutdownNotice(reason, entries)) await this.role.handOver(reason);
       else log.warn({}, warning);
@@ -324,12 +324,12 @@ export class Session {
 function updateJobs(jobs: Jobs) {
   return {
     records: jobs.add("records"),
-    role: jobs.add("manager's server"),
+    role: jobs.add("manager server"),
     certificate: jobs.add("certificate"),
     gossip: jobs.add("gossip"),
-    facts: jobs.add("facts about this node"),
-    remotes: jobs.add("endpoints of other nodes"),
-    paths: jobs.add("paths to the other nodes"),
+    facts: jobs.add("node info"),
+    remotes: jobs.add("remote endpoints"),
+    paths: jobs.add("paths to other nodes"),
     plugins: jobs.add("plugins"),
   };
 }

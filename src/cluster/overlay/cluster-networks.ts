@@ -66,7 +66,7 @@ export class ClusterNetworks {
     const [problem, missing] = [session.networks.failureOf(id), session.networks.setupErrorOf(id)];
     if (problem === undefined) return { id, warning: mtuProblemIn(manager.store, request) };
     if (missing !== undefined)
-      return { id, warning: `network ${name} is not on this node: ${missing.message}` };
+      return { id, warning: `network ${name} is not available on this node: ${missing.message}` };
     await manager.removeNetwork(id);
     await records.applyNetwork(id, undefined);
     throw problem;
@@ -122,7 +122,7 @@ export class ClusterNetworks {
     if (!node.records.isSubscribed(network) && !node.isFollowing)
       throw new WeftError(
         "MANAGER_UNREACHABLE",
-        "only a manager can tell this node who is on the network, and none answers: ask on a node with a container there",
+        "cannot list the network's endpoints because no manager is reachable. Try from a node that has a container on the network",
       );
     return all
       .filter(({ names }) => names.length > 0)

@@ -16,7 +16,7 @@ export async function completeRequest(
   if (driver.capabilities.forwards || !driver.capabilities.needsAddresses)
     throw new WeftError(
       "NETWORK_SCOPE",
-      `a ${driver.name} network stays on its host: for the whole cluster, use the driver overlay, macvlan or ipvlan`,
+      `${driver.name} networks are local to one host. Use the overlay, macvlan or ipvlan driver for a cluster-wide network`,
     );
   const request = withConfig(controller, given);
   if (driver.underlay !== undefined && request.ipam === undefined) requireSubnets(request);
@@ -39,7 +39,7 @@ function withConfig(controller: Controller, request: ClusterNetworkRequest): Clu
   if (config?.configOnly === false)
     throw new WeftError(
       "NETWORK_CONFIG",
-      `network ${config.name} is no configuration network: name one that was created with --config-only`,
+      `network ${config.name} is not a configuration network. Specify one created with --config-only`,
     );
   if (config === undefined || request.subnets.length > 0 || request.ipam !== undefined) return request;
   const { ipamDriver: driver, ipamOptions: options, subnets = [], ipv6 } = config;
@@ -58,6 +58,6 @@ function requireSubnets({ driver, ipv6, subnets }: ClusterNetworkRequest): void 
   if (unspecified !== undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
-      `a ${driver} network of the whole cluster needs the IPv${unspecified.family} subnet of the physical network: name it with --subnet, and the containers' part with --ip-range`,
+      `a cluster-wide ${driver} network requires the physical network's IPv${unspecified.family} subnet. Specify it with --subnet, and the range for containers with --ip-range`,
     );
 }

@@ -11,18 +11,18 @@ export function assertCanLeave(
   records: NodeRecords,
 ): void {
   const inUse = (reason: string) =>
-    new WeftError("CLUSTER_IN_USE", `cannot leave the cluster: ${reason}: use --force to leave it anyway`);
+    new WeftError("CLUSTER_IN_USE", `cannot leave the cluster: ${reason}. Use --force to leave anyway`);
   const used = clusterNetworksOf(controller)
     .filter(({ joined }) => joined)
     .map(({ name }) => name);
-  if (used.length > 0) throw inUse(`sandboxes on this host use its networks: ${used.join(", ")}`);
+  if (used.length > 0) throw inUse(`containers on this host are using cluster networks (${used.join(", ")})`);
   if (!isLastManager) return;
   const held = pluginNetworks(records);
   const advice =
     held.length === 0
       ? ""
-      : `; remove the networks ${held.join(", ")} first, or their plugins keep what they have given`;
-  throw inUse(`this is its last manager, and the cluster ends with it${advice}`);
+      : `. Remove networks ${held.join(", ")} first, or their plugin allocations will leak`;
+  throw inUse(`this is the last manager, so leaving would destroy the cluster${advice}`);
 }
 
 /** Notifies plugins in the background that the other hosts are gone. Logs leaked allocations. */
@@ -34,11 +34,11 @@ export function notifyPlugins(
 ): void {
   const networks = pluginNetworks(records);
   if (isLastManager && networks.length > 0)
-    log.warn({ networks }, "the cluster has ended, and plugins keep what they have given to its networks");
+    log.warn({ networks }, "cluster destroyed without releasing its networks' plugin allocations");
   controller?.drivers
     .discover(records.hosts.filter(({ isSelf }) => isSelf))
     .catch((error: unknown) =>
-      log.warn({ err: error }, "a plugin has not heard that this host has left its cluster"),
+      log.warn({ err: error }, "failed to notify a plugin that this host left the cluster"),
     );
 }
 

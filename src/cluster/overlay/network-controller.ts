@@ -36,7 +36,7 @@ export class NetworkController {
   constructor(init: NetworkControllerInit) {
     this.#init = init;
     this.#recallJob = init.jobs.add("spare addresses");
-    this.#mtuJob = init.jobs.add("packet sizes");
+    this.#mtuJob = init.jobs.add("MTU update");
     // Keep spare addresses across restarts. A node that still needs some will trigger a new recall.
     for (const { id, recalls } of init.records.networks) this.#recalls.set(id, recalls);
   }
@@ -122,7 +122,7 @@ export class NetworkController {
     if (network.joined)
       throw new WeftError(
         "NETWORK_HAS_ENDPOINTS",
-        `the cluster no longer has network ${network.name}, as after a restore: remove or disconnect its containers on this host`,
+        `network ${network.name} no longer exists in the cluster, possibly because of a restore. Remove or disconnect its containers on this host`,
       );
     await network.delete();
   }
@@ -156,8 +156,8 @@ export class NetworkController {
 function asSetupError({ configFrom }: ClusterNetwork, cause: unknown): WeftError | undefined {
   if (isWeftError(cause, "DRIVER_NOT_FOUND") || isWeftError(cause, "PARENT_MISSING")) return cause;
   if (!isWeftError(cause, "NETWORK_NOT_FOUND")) return undefined;
-  const advice = `create it on this node, such as by weft network create --config-only -o parent=eth0 ${configFrom}`;
-  return new WeftError(cause.code, `${cause.message}: ${advice}`, { cause });
+  const advice = `Create it on this node, for example with weft network create --config-only -o parent=eth0 ${configFrom}`;
+  return new WeftError(cause.code, `${cause.message}. ${advice}`, { cause });
 }
 
 function networkOptions(network: ClusterNetwork) {
@@ -191,6 +191,6 @@ export function overlayMtuWarnings({ own, nodes, networks }: NodeRecords): strin
     .filter(({ driver }) => driver === "overlay")
     .flatMap((overlay) => {
       const problem = mtuProblem(networkOptions(overlay), underlay);
-      return problem === undefined ? [] : `network ${overlay.name} may lose large packets: ${problem}`;
+      return problem === undefined ? [] : `network ${overlay.name} may drop large packets: ${problem}`;
     });
 }

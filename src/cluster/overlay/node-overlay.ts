@@ -202,7 +202,7 @@ export class NodeOverlay implements OverlayFacts {
     if (network === undefined || cause === undefined) return undefined;
     return new WeftError(
       "NETWORK_NOT_FOUND",
-      `network ${network.name} is not on this node: ${messageOf(cause)}`,
+      `network ${network.name} is not available on this node: ${messageOf(cause)}`,
       { cause },
     );
   }
@@ -268,7 +268,7 @@ export class NodeOverlay implements OverlayFacts {
     if (!this.#init.records.networks.some(({ id }) => id === network))
       throw new WeftError(
         "NETWORK_NOT_FOUND",
-        "the network was removed from the cluster, and takes no new containers: disconnect its last containers on this node",
+        "cannot connect to a network that was removed from the cluster. Disconnect its remaining containers on this node",
       );
   }
 

@@ -24,8 +24,8 @@ export class TunnelController {
 
   constructor(init: TunnelControllerInit) {
     this.#init = init;
-    this.#guardJob = init.jobs.add("guard of the tunnels");
-    this.#portsJob = init.jobs.add("ports of the tunnels");
+    this.#guardJob = init.jobs.add("tunnel guard");
+    this.#portsJob = init.jobs.add("tunnel ports");
   }
 
   /** Whether the tunnel ports are bound. */

@@ -102,7 +102,7 @@ export class DriverSync {
     if (!result.success)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `driver ${this.#name} answered to allocateNetwork with options that are no texts, or too long`,
+        `invalid allocateNetwork response from driver ${this.#name}: options are too long or are not strings`,
       );
     const options = { ...network.options, ...result.data };
     await store.transact((transaction) => {

@@ -147,7 +147,7 @@ export class IpamSync {
       .list(store, `${network}/`)
       .find(({ answer }) => answer?.pool === subnet)?.answer;
     if (pool === undefined || wanted === undefined)
-      throw new WeftError("INVALID_POOL", `plugin ${this.#name} has given no pool ${subnet}`);
+      throw new WeftError("INVALID_POOL", `plugin ${this.#name} has not allocated pool ${subnet}`);
     const known = addressLeaseTable.list(store, `${network}/`);
     for (const address of chosen)
       if (!known.some(({ answer }) => answer === address))
@@ -161,7 +161,7 @@ export class IpamSync {
         if (!contains(wanted.range, address) || !isAssignable(wanted, address))
           throw new WeftError(
             "INVALID_DRIVER_RESPONSE",
-            `plugin ${this.#name} gave ${address}, which is no address for containers in ${wanted.range}`,
+            `plugin ${this.#name} returned ${address}, which is not an assignable address in ${wanted.range}`,
           );
         given++;
       }
@@ -171,7 +171,7 @@ export class IpamSync {
     if (given === 0 && count > 0)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `plugin ${this.#name} gives only addresses that are in use`,
+        `plugin ${this.#name} only returned addresses that are already in use`,
       );
     // Keep the leases: a transaction that needs many addresses uses none until it has them all.
     if (count > 0) this.#unneeded.resetIdle(network);

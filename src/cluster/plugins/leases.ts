@@ -99,7 +99,7 @@ export class Leases {
       send: () => Promise<unknown>,
     ) => {
       const [network, request] = key.split("/");
-      const warning = `a plugin's answer was lost: if it ignores the option ${requestOption}, it may keep a pool or an address`;
+      const warning = `plugin response was lost. A pool or address may have leaked if the plugin ignores the ${requestOption} option`;
       if (await this.#retries.attempt(key, () => send().catch(ignoreRejection)))
         this.#log.warn({ plugin: this.#plugin.name, network, request }, warning);
       else await this.#manager.store.transact((transaction) => table.delete(transaction, key));
@@ -194,7 +194,7 @@ export class Leases {
     if (!isKnown) return answer;
     throw new WeftError(
       "POOL_OVERLAP",
-      `plugin ${record.plugin} has given pool ${answer.pool} to another network already: choose another one with --subnet`,
+      `plugin ${record.plugin} already allocated pool ${answer.pool} to another network. Choose a different one with --subnet`,
     );
   }
 
@@ -254,5 +254,5 @@ function gatewayOf({ data }: PoolLease): IpAddress | undefined {
 /** Two leaders can briefly overlap. The other may have resent the request and released the lease. */
 function assertPending(record: PoolRecord | AddressRecord | undefined): void {
   if (record === undefined || record.answer !== undefined)
-    throw new WeftError("NOT_A_MANAGER", "another manager has become the leader meanwhile: try again");
+    throw new WeftError("NOT_A_MANAGER", "the leader changed during the request. Try again");
 }

@@ -47,7 +47,7 @@ export function pluginJob(deps: PluginDeps, jobs: Jobs): LeaderJob {
     return pruneFailed();
   };
   return {
-    name: "orders for plugins",
+    name: "plugin requests",
     delayMs: failureTtlMs,
     watches: [draftTable, orderTable, networkTable, retiredTable],
     run,

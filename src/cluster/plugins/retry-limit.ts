@@ -25,7 +25,7 @@ export class RetryLimit {
     if (isExhausted)
       this.#log.warn(
         { plugin: this.#plugin, network, request },
-        `a plugin has failed ${maxFailures} times at one call, and may keep what it has given`,
+        `giving up on a plugin call after ${maxFailures} failures. Its allocations may have leaked`,
       );
     else await call();
     this.#failures.delete(key);

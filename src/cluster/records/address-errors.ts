@@ -30,7 +30,7 @@ export function subnetWith({ name, subnets }: ClusterNetwork, address: IpAddress
   const all = subnets.map(({ subnet }) => subnet).join(" or ");
   throw new WeftError(
     "ADDRESS_OUT_OF_RANGE",
-    `address ${address} is outside network ${name}: choose one of ${all}`,
+    `address ${address} is outside network ${name}. Choose an address in ${all}`,
   );
 }
 
@@ -39,7 +39,7 @@ export function assertAssignable({ name }: ClusterNetwork, subnet: ClusterSubnet
   if (!isAssignable(subnet, address))
     throw new WeftError(
       "ADDRESS_OUT_OF_RANGE",
-      `address ${address} is not an address for containers of network ${name}`,
+      `address ${address} cannot be assigned to containers on network ${name}`,
     );
 }
 
@@ -56,7 +56,7 @@ export function inUse(
 ): WeftError {
   const node = nodeTable.get(reader, holder);
   const place = node === undefined ? `by ${describeOwner(holder, nameOf)}` : `on node ${node.hostname}`;
-  return new WeftError("ADDRESS_IN_USE", `address ${address} is in use ${place}: choose another address`, {
+  return new WeftError("ADDRESS_IN_USE", `address ${address} is in use ${place}. Choose another address`, {
     details: { network: id },
   });
 }
@@ -71,11 +71,11 @@ export function fixedForOther(
   if (owner !== id)
     return new WeftError(
       "ADDRESS_IN_USE",
-      `address ${address} is fixed for ${describeOwner(owner, nameOf)}: choose another address`,
+      `address ${address} is reserved for ${describeOwner(owner, nameOf)}. Choose another address`,
     );
   return new WeftError(
     "ADDRESS_IN_USE",
-    `address ${address} was fixed for a container that still has it: use it when that container has ended`,
+    `static address ${address} is still in use by a container. Try again after that container exits`,
     { details: { network: id } },
   );
 }
@@ -88,7 +88,7 @@ function describeOwner(holder: Id, nameOf: NameOf | undefined): string {
 export function overQuota({ name }: ClusterNetwork, subnet: Prefix, count: number): WeftError {
   return new WeftError(
     "QUOTA_EXCEEDED",
-    `this node has ${count} addresses of subnet ${subnet} in network ${name}, and the others are kept for the other nodes: use another node, or a network with a larger subnet`,
+    `this node has reached its quota of ${count} addresses in subnet ${subnet} of network ${name}. Use another node or a network with a larger subnet`,
   );
 }
 
@@ -102,8 +102,8 @@ export function shortageError(
 ): WeftError {
   const message =
     shortage.chosen.length > 0
-      ? `plugin ${ipam?.driver} has not given address ${shortage.chosen.join(", ")} of network ${name}`
-      : `subnet ${shortage.subnet} of network ${name} has no free address`;
+      ? `plugin ${ipam?.driver} did not allocate address ${shortage.chosen.join(", ")} on network ${name}`
+      : `subnet ${shortage.subnet} of network ${name} has no free addresses`;
   return new WeftError("NO_AVAILABLE_ADDRESSES", message, {
     details: { network: id, ...(ipam && shortage) },
   });

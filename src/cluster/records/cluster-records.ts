@@ -76,7 +76,7 @@ export function fabricIn(reader: StoreReader): FabricRecord {
 }
 
 function noCluster(): never {
-  throw new WeftError("INTERNAL", "the manager's store has no cluster");
+  throw new WeftError("INTERNAL", "cluster record not found in the manager's store");
 }
 
 const keyBytes = 32;

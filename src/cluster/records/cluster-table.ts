@@ -59,7 +59,7 @@ export class ClusterTable<R, Index extends string = never> extends Table<R, Inde
     if (this.audience === "one node" && !key.includes("/"))
       throw new WeftError(
         "INTERNAL",
-        `invalid key ${this.keyPrefix}${key}: it should begin with a node's id and a slash`,
+        `invalid key ${this.keyPrefix}${key}: must start with a node ID and a slash`,
       );
     super.put(transaction, key, record);
   }

@@ -21,6 +21,6 @@ export function findNode<Node extends Pick<NodeRecord, "id" | "hostname">>(
   const choices = found.map(({ id, hostname }) => `${shortId(id)} (${hostname})`).join(", ");
   throw new WeftError(
     "AMBIGUOUS_ID",
-    `${found.length} nodes are called ${reference}: use the node's id: ${choices}`,
+    `${found.length} nodes match ${reference}. Specify one by ID: ${choices}`,
   );
 }

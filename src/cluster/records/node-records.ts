@@ -63,7 +63,7 @@ export class NodeRecords {
     if (store.get("member") !== undefined)
       throw new WeftError(
         "STORE",
-        "this host's records of its cluster are from an earlier build of weft: start that build, run weft cluster leave --force, and upgrade again",
+        "this host's cluster state was written by an older build of weft. Start that build, run weft cluster leave --force, then upgrade again",
       );
     this.#store = store;
     this.#tables = tables.filter((table) => table.audience !== "managers" && table !== assignedTable);
@@ -296,7 +296,7 @@ function checked<T>(read: () => T): T {
     const what = (isWeftError(cause) && cause.details.problem) || messageOf(cause);
     throw new WeftError(
       "INVALID_RESPONSE",
-      `this node ${what}: see whether the manager has the same version of weft`,
+      `this node ${what}. Check that the manager runs the same weft version`,
       { cause },
     );
   }
@@ -306,14 +306,11 @@ function checked<T>(read: () => T): T {
 export function notInCluster(): WeftError {
   return new WeftError(
     "NOT_IN_CLUSTER",
-    "this host is in no cluster: run weft cluster init or weft cluster join first",
+    "this host is not part of a cluster. Run weft cluster init or weft cluster join first",
   );
 }
 
 /** The error for a node that tries to create or join a second cluster. */
 export function inCluster(): WeftError {
-  return new WeftError(
-    "IN_CLUSTER",
-    "this host is already a node of a cluster: run weft cluster leave first",
-  );
+  return new WeftError("IN_CLUSTER", "this host is already part of a cluster. Run weft cluster leave first");
 }

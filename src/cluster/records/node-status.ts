@@ -20,16 +20,19 @@ export type NodeStatus = z.infer<typeof NodeStatus>;
 const statuses: Readonly<Record<NodeStatusCode, readonly [state: NodeState, reason: string]>> = {
   ready: ["ready", ""],
   unready: ["unready", ""],
-  shutdown: ["down", "its host has shut down"],
-  "daemon-stopped": ["away", "its daemon was stopped, and its containers go on"],
-  "awaiting-reconnect": ["disconnected", "it has not yet reached the manager that has restored the cluster"],
-  "manager-isolated": ["disconnected", "the manager hears no node, and may be cut off itself"],
-  "daemon-exited": ["disconnected", "its daemon has ended, and no manager has heard why"],
-  "no-heartbeat": ["disconnected", "its daemon runs, but no manager hears it"],
-  "host-unreachable": ["down", "its host does not answer"],
-  "daemon-crashed": ["down", "its daemon has ended without a word"],
-  "grace-expired": ["down", "its daemon has not returned in time"],
-  removed: ["down", "it was removed"],
+  shutdown: ["down", "host was shut down"],
+  "daemon-stopped": ["away", "daemon was stopped, but containers are still running"],
+  "awaiting-reconnect": ["disconnected", "has not reconnected since the cluster was restored"],
+  "manager-isolated": [
+    "disconnected",
+    "the manager is not receiving any heartbeats and may itself be isolated",
+  ],
+  "daemon-exited": ["disconnected", "daemon exited for an unknown reason"],
+  "no-heartbeat": ["disconnected", "daemon is running, but its heartbeats are not reaching any manager"],
+  "host-unreachable": ["down", "host is unreachable"],
+  "daemon-crashed": ["down", "daemon exited unexpectedly"],
+  "grace-expired": ["down", "daemon did not restart within the grace period"],
+  removed: ["down", "removed from the cluster"],
 };
 
 /** Builds a status from its code. `reported` is the node's own warning or not-ready reason. */

@@ -40,7 +40,7 @@ export class DialBacks {
     if ([...this.#entries.values()].filter((entry) => entry.node === node).length >= maxDialBacks)
       throw new WeftError(
         "QUOTA_EXCEEDED",
-        `this manager has ${maxDialBacks} channels to the node already: end one, or use another manager`,
+        `this manager already has ${maxDialBacks} open streams to the node. Close one, or use another manager`,
       );
     const ticket = newId(this.#random);
     const check = () => {
@@ -63,7 +63,7 @@ export class DialBacks {
     if (entry?.node !== node || entry.isRedeemed)
       throw new WeftError(
         "UNEXPECTED_CONNECTION",
-        `the manager does not wait for this connection of node ${shortId(node)}`,
+        `unexpected dial-back connection from node ${shortId(node)}`,
       );
     entry.isRedeemed = true;
     return (connection) => {

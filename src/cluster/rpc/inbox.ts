@@ -59,12 +59,12 @@ export class Inbox<Item> {
     if (this.#parts.filter((part) => part.node === node).length >= maxWaiting) return { Taken: false };
     this.#lastBatches.set(node, batch);
     const excess = limits && this.#excessOf(node, Items, limits);
-    if (excess !== undefined) return this.end(node, `its answer has more than ${excess}`);
+    if (excess !== undefined) return this.end(node, `response exceeds ${excess}`);
     const items: Item[] = [];
     for (const input of Items) {
       const parsed = this.#item.safeParse(input);
       if (!parsed.success)
-        return this.end(node, "its answer cannot be read: it may have another version of weft");
+        return this.end(node, "invalid response (the node may be running a different weft version)");
       items.push(parsed.data);
     }
     return this.#add({ node, items, isLast: Last, failure: Failure });
@@ -114,7 +114,7 @@ export class Inbox<Item> {
     signal.removeEventListener("abort", wake);
     for (const [node, heard] of this.#awaited)
       if (this.#clock.monotonic() - heard >= silenceMs)
-        this.end(node, `it has not answered within ${silenceMs / 1000} s`);
+        this.end(node, `no response within ${silenceMs / 1000}s`);
   }
 }
 

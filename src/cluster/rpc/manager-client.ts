@@ -122,7 +122,7 @@ export class ManagerClient implements ManagerCaller {
   async #withTimeout<T>(pending: Promise<T>): Promise<T> {
     const settled = new AbortController();
     const silence = this.#clock.sleep(idleTimeoutMs, settled.signal).then(() => {
-      throw new WeftError("MANAGER_UNREACHABLE", `the manager was silent for ${idleTimeoutMs / 1000} s`);
+      throw new WeftError("MANAGER_UNREACHABLE", `no response from the manager for ${idleTimeoutMs / 1000}s`);
     });
     try {
       return await Promise.race([pending, silence]);
@@ -152,7 +152,7 @@ async function roundTrip<T>(
     return schema === undefined ? (undefined as T) : read(text, schema); // routes without a schema return void
   } catch (cause) {
     if (!isWeftError(cause, "ABORTED")) throw cause;
-    const message = `the manager did not answer within ${rpcTimeoutMs / 1000} s: the request may have been carried out or not`;
+    const message = `the manager did not respond within ${rpcTimeoutMs / 1000}s. The request may still have been applied`;
     throw new WeftError("MANAGER_UNREACHABLE", message, { cause });
   }
 }
@@ -164,7 +164,7 @@ function read<T>(text: string, schema: z.ZodType<T>): T {
   } catch {
     throw new WeftError(
       "INVALID_RESPONSE",
-      "this node cannot read the manager's answer: see whether both have the same version of weft",
+      "cannot parse the manager's response. Check that this node and the manager run the same weft version",
     );
   }
 }

@@ -151,7 +151,7 @@ export class Questions {
       const giveUp = () => {
         for (const node of isEndless ? [] : others) {
           const status = manager.statusOf(node);
-          if (!isResponsive(status)) inbox.end(node, `it is ${status.state}: ${status.reason}`);
+          if (!isResponsive(status)) inbox.end(node, `node is ${status.state} (${status.reason})`);
         }
       };
       giveUp();
@@ -164,7 +164,9 @@ export class Questions {
       };
       await store.transact((transaction) => keys.map((key) => table.put(transaction, key, record)));
     } catch (error) {
-      const reason = isWeftError(error, "NOT_A_MANAGER") ? "only a manager can ask it" : messageOf(error);
+      const reason = isWeftError(error, "NOT_A_MANAGER")
+        ? "only managers can query other nodes"
+        : messageOf(error);
       for (const node of others) inbox.end(node, reason);
     }
     return withdraw;
@@ -204,7 +206,8 @@ export class Questions {
   }
 
   #answer({ name, body }: QuestionRecord, post: Post, signal: AbortSignal): void {
-    const answerer = this.#answerers.get(name) ?? (() => Promise.reject(new Error("its daemon is ending")));
+    const answerer =
+      this.#answerers.get(name) ?? (() => Promise.reject(new Error("daemon is shutting down")));
     postAnswer((ended, send) => answerer(body, ended, send), post, this.#init.clock, signal).catch(() => {}); // the reader is gone, or refuses this node
   }
 }

@@ -42,7 +42,7 @@ export async function openStream<Body>(
     return connection;
   dialBack.close();
   signal.throwIfAborted();
-  const reason = answer?.failure ?? "it has not connected";
+  const reason = answer?.failure ?? "it did not connect back to the manager";
   throw new WeftError("NODE_UNREACHABLE", `cannot reach node ${questions.hostnameOf(node)}: ${reason}`);
 }
 

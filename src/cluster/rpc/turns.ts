@@ -14,7 +14,10 @@ export class Turns {
   /** Runs `work` when the holder's earlier requests have ended. Throws QUOTA_EXCEEDED if too many of them wait. */
   async run<T>(holder: string, work: () => Promise<T>): Promise<T> {
     if (this.#countOf(holder) >= maxRequests)
-      throw new WeftError("QUOTA_EXCEEDED", `${maxRequests} requests of this node are open: it has to wait`);
+      throw new WeftError(
+        "QUOTA_EXCEEDED",
+        `this node already has ${maxRequests} pending requests. Try again later`,
+      );
     this.#counts.set(holder, this.#countOf(holder) + 1);
     try {
       return await this.#lock.run(holder, work);

@@ -32,7 +32,7 @@ export function endpointJobs(
       }
     });
   };
-  return [{ name: "endpoints of WireGuard", delayMs: pollIntervalMs, run }];
+  return [{ name: "WireGuard endpoints", delayMs: pollIntervalMs, run }];
 }
 
 /** Returns a node's desired {@link seenTable} record, given its current source endpoint. */

@@ -43,7 +43,7 @@ export class WireguardController {
   constructor(init: WireguardControllerInit) {
     this.#init = init;
     this.#job = init.jobs.add("WireGuard");
-    this.#rounds = init.jobs.add("ways of WireGuard", { cause: this.#job });
+    this.#rounds = init.jobs.add("WireGuard paths", { cause: this.#job });
     init.jobs.signal.addEventListener("abort", () => this.#closeSocketsExcept([]));
   }
 

@@ -30,7 +30,7 @@ const maxTags = 256;
  */
 export async function mountableArchive(file: string, { scratch, signal }: UnpackContext): Promise<string> {
   const found = statSync(file, { throwIfNoEntry: false });
-  if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "the daemon finds no such file");
+  if (found?.isFile() !== true) throw new WeftError("IMAGE_UNAVAILABLE", "no such file on the daemon host");
   if (found.nlink > 0) return realpathSync(file);
   const copy = join(scratch, "archive"); // the CLI passes its standard input as an unnamed file
   await pipeline(createReadStream(file), createWriteStream(copy), { signal }).finally(() =>

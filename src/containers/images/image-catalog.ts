@@ -27,7 +27,7 @@ export function lookUp(reader: StoreReader, reference: string): ImageRecord | un
 export function findImage(reader: StoreReader, reference: string): ImageRecord {
   const image = lookUp(reader, reference);
   if (image !== undefined) return image;
-  throw new WeftError("IMAGE_NOT_FOUND", `no such image: ${reference}; weft image ls lists the images`);
+  throw new WeftError("IMAGE_NOT_FOUND", `no such image: ${reference}. Run weft image ls to list images`);
 }
 
 /**
@@ -69,14 +69,14 @@ export function removeImage(
   if (others.filter(isTag).length > 1 && !force)
     throw new WeftError(
       "IMAGE_IN_USE",
-      `image ${shortId(image.id)} has several names: remove each of them, or use --force`,
+      `image ${shortId(image.id)} has multiple tags. Remove each tag, or use --force`,
     );
   const users = usersOf(image.id);
   if (users.length === 0) return deleteImage(transaction, image);
   if (force && image.names.length > 0) return untag(transaction, image, image.names);
   throw new WeftError(
     "IMAGE_IN_USE",
-    `image ${reference} is in use by sandbox ${users.slice(0, 3).join(", ")}: remove the sandbox first`,
+    `image ${reference} is in use by container ${users.slice(0, 3).join(", ")}. Remove the container first`,
   );
 }
 

@@ -89,7 +89,7 @@ export class Images implements ImageOperations {
       store,
       skopeo,
       clock,
-      job: jobs.add("unused layers of images"),
+      job: jobs.add("unused image layer cleanup"),
     });
   }
 
@@ -114,7 +114,7 @@ export class Images implements ImageOperations {
     if (image !== undefined) return image.layers.map((layer) => this.#store.filesOf(layer));
     throw new WeftError(
       "IMAGE_NOT_FOUND",
-      `image ${shortId(id)} is gone: pull it again, or remove the sandbox`,
+      `image ${shortId(id)} no longer exists. Pull it again, or remove the container`,
     );
   }
 
@@ -177,7 +177,7 @@ export class Images implements ImageOperations {
     onStep: OnStep,
     pulledAs: string | undefined,
   ): Promise<ImageRecord> {
-    onStep(`asking ${name.registry}`);
+    onStep(`contacting ${name.registry}`);
     return this.#changes.add(signal, (unpacking) =>
       this.#registries.locate(name, login, unpacking.signal, async (digest, source) => {
         const pinned = fullName({ ...name, digest });
@@ -318,7 +318,7 @@ async function wrapErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
 function newTag(text: string): string {
   const name = parseImageName(text);
   if (name.digest === undefined) return fullName(name);
-  throw new WeftError("INVALID_NAME", `invalid image name ${text}: it should have a tag, and no digest`);
+  throw new WeftError("INVALID_NAME", `invalid image name ${text}: expected a tag, not a digest`);
 }
 
 /** Whether a name or its repository matches a glob, where `*` matches anything but a slash. */

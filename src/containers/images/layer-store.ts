@@ -115,7 +115,7 @@ export class LayerStore {
   #unknownFormat(cause?: unknown): WeftError {
     return new WeftError(
       "IMAGE_UNAVAILABLE",
-      `weft cannot read what skopeo has written to ${this.dir}: report this with the output of skopeo --version`,
+      `unrecognized skopeo storage format in ${this.dir}. Report this as a bug and include the output of skopeo --version`,
       { cause },
     );
   }

@@ -35,14 +35,18 @@ export interface ImageSource {
 const hints: readonly (readonly [RegExp, (registry: string) => string])[] = [
   [
     /unauthorized|authentication required|denied|invalid username/i,
-    (registry) => `check the name, or run weft login ${registry}; a service also needs --with-registry-auth`,
+    (registry) =>
+      `Check the image name or run weft login ${registry}. Services also need --with-registry-auth`,
   ],
   [
     /HTTP response to HTTPS client/,
     (registry) =>
-      `the registry has no TLS: add ${registry} to insecure-registries in the daemon's configuration`,
+      `The registry does not use TLS. Add ${registry} to insecure-registries in the daemon configuration`,
   ],
-  [/x509: /, (registry) => `copy the registry's CA to /etc/containers/certs.d/${registry}/ca.crt`],
+  [
+    /x509: /,
+    (registry) => `Copy the registry's CA certificate to /etc/containers/certs.d/${registry}/ca.crt`,
+  ],
 ];
 
 /**
@@ -167,5 +171,5 @@ function reasonOf(error: WeftError): string {
 function withHint(error: WeftError, registry: string): string {
   const reason = reasonOf(error);
   const hint = hints.find(([pattern]) => pattern.test(reason))?.[1](registry);
-  return hint === undefined ? reason : `${reason}: ${hint}`;
+  return hint === undefined ? reason : `${reason}. ${hint}`;
 }

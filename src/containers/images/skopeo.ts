@@ -57,7 +57,7 @@ export class Skopeo {
     if (binary === undefined)
       throw new WeftError(
         "RUNTIME_MISSING",
-        "weft needs skopeo for images: install it, on Debian by `apt-get install skopeo`",
+        "skopeo is required for images but was not found. Install it (on Debian: `apt-get install skopeo`)",
       );
     const dir = this.#prepare(login);
     try {
@@ -113,7 +113,7 @@ export class Skopeo {
       idlePolls = now !== undefined && now - before < idleBytes ? idlePolls + 1 : 0;
       before = now ?? 0;
     }
-    throw new WeftError("IMAGE_UNAVAILABLE", `no data has arrived for ${timeoutMs / 1000} s`);
+    throw new WeftError("IMAGE_UNAVAILABLE", `no data received for ${timeoutMs / 1000}s`);
   }
 
   /**

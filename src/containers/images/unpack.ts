@@ -45,9 +45,9 @@ export async function unpack(
   const text = await skopeo.run({ args: ["inspect", "--config", "--raw", target], writes: "store", signal });
   const { created, architecture, os, rootfs, config } = parseConfiguration(text);
   const { id, layers } = store.imageByName(name);
-  if (os !== "linux" && os !== "") throw unusable(`it is for ${os.slice(0, 20)}, and not for Linux`);
-  if (layers.length === 0) throw unusable("it has no files");
-  if (layers.length > maxLayers) throw unusable(`it has more than ${maxLayers} layers`);
+  if (os !== "linux" && os !== "") throw unusable(`the image is built for ${os.slice(0, 20)}, not Linux`);
+  if (layers.length === 0) throw unusable("the image has no layers");
+  if (layers.length > maxLayers) throw unusable(`the image has more than ${maxLayers} layers`);
   // The image ID is only the digest of the config. Without this check, an attacker could supply arbitrary
   // layers under a trusted image's ID.
   if (
@@ -56,25 +56,25 @@ export async function unpack(
       .reverse()
       .join() !== rootfs.diff_ids.join()
   )
-    throw unusable("its layers do not have the digests that its configuration names");
+    throw unusable("layer digests do not match the image configuration");
   await sys.syncFileSystem(store.dir); // flush the layers before the record is committed, in case of power loss
   const size = layers.reduce((sum, { bytes }) => sum + bytes, 0);
   return { id, names: [], created, size, architecture, config, layers: layers.map((layer) => layer.id) };
 }
 
 function parseConfiguration(text: Buffer) {
-  if (text.length > maxConfigBytes) throw unusable("its configuration has more than 1 MiB");
+  if (text.length > maxConfigBytes) throw unusable("the image configuration exceeds 1 MiB");
   let content: unknown;
   try {
     content = JSON.parse(text.toString());
   } catch {
-    throw unusable("its configuration is not valid JSON");
+    throw unusable("the image configuration is not valid JSON");
   }
   const { data, error } = ImageConfiguration.safeParse(content);
   if (data !== undefined) return data;
   const [issue] = error.issues;
   throw unusable(
-    `its configuration has an invalid field ${issue?.path.slice(0, 2).join(".")}: ${issue?.message}`,
+    `invalid field ${issue?.path.slice(0, 2).join(".")} in the image configuration: ${issue?.message}`,
   );
 }
 
@@ -93,7 +93,7 @@ export async function watchDisk({ store, clock, signal }: UnpackContext): Promis
     const bytes = Math.min(reserve.bytes, blocks * bsize * reserve.share);
     if (bavail * bsize < bytes || ffree < Math.min(reserve.inodes, files * reserve.share))
       throw unusable(
-        `the disk of ${store.dir} has no room for it, because weft keeps ${byteSizeText(bytes)} free: run weft image prune --all, or make room otherwise`,
+        `not enough disk space in ${store.dir} (weft keeps ${byteSizeText(bytes)} free). Free up space, for example with weft image prune --all`,
       );
     await clock.sleep(diskPollMs, signal);
   }

@@ -38,7 +38,7 @@ export class HostDns {
     if (this.#hasJob || this.#exposed().length === 0) return;
     const { controller, jobs, resolved } = this.#init;
     const unneeded = new AbortController();
-    const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("names on the host");
+    const job = jobs.group(AbortSignal.any([jobs.signal, unneeded.signal])).add("host DNS registration");
     this.#hasJob = true;
     void job.repeat({ delayMs: registerIntervalMs }, async () => {
       const network = controller.networks().find((one) => one.info().exposed);
@@ -55,7 +55,7 @@ export class HostDns {
     try {
       if (resolved.isRunning()) await registerDomain(resolved);
     } catch (error) {
-      return [`${messageOf(error)}: weft tries again, and weft doctor shows the result`];
+      return [`${messageOf(error)}. weft will retry. Run weft doctor to check the result`];
     } finally {
       this.keepRegistered();
     }
@@ -80,14 +80,14 @@ export class HostDns {
     const { address, port, name } = hostResolver;
     const check = checkOf("host-dns");
     if ((await this.#addressOf(`${name}.`)) === address)
-      return { ...check, Level: "ok", Found: `programs find the names below ${weftDomain}`, Advice: "" };
+      return { ...check, Level: "ok", Found: `the host can resolve names under ${weftDomain}`, Advice: "" };
     const Advice = this.#init.resolved.isRunning()
-      ? "systemd-resolved runs, so let them ask it: make /etc/resolv.conf a link to /run/systemd/resolve/stub-resolv.conf"
-      : `start systemd-resolved, or name dnsmasq in /etc/resolv.conf and give it the line server=/${weftDomain}/${address}#${port}`;
+      ? "systemd-resolved is running. To use it, symlink /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf"
+      : `start systemd-resolved, or point /etc/resolv.conf at dnsmasq and configure dnsmasq with server=/${weftDomain}/${address}#${port}`;
     return {
       ...check,
       Level: "problem",
-      Found: `the host's programs do not find the names below ${weftDomain}`,
+      Found: `the host cannot resolve names under ${weftDomain}`,
       Advice,
     };
   }
@@ -119,8 +119,8 @@ export class HostDns {
       {
         ...checkOf("exposed-network", name),
         Level: "note",
-        Found: `the policies of network ${name} hold for this host's programs when they call containers on other nodes`,
-        Advice: `let them in by a rule with the cidr of this host's address, ${meshAddresses.map(addressPart).join(" and ")}`,
+        Found: `policies on network ${name} apply to connections from this host to containers on other nodes`,
+        Advice: `to allow them, add a cidr rule for this host's address (${meshAddresses.map(addressPart).join(" and ")})`,
       },
     ];
   }

@@ -175,7 +175,7 @@ export class HostNetworks implements NetworkOperations {
       if (manager.openSandboxes.get(record.id)?.info().handover === true && !Force)
         throw new WeftError(
           "INVALID_OPTION",
-          `sandbox ${container} gets its interfaces from Docker: use docker network disconnect`,
+          `container ${container} has its interfaces managed by Docker. Use docker network disconnect instead`,
         );
       name = await manager.disconnect(container, reference);
     } catch (error) {
@@ -213,7 +213,7 @@ export class HostNetworks implements NetworkOperations {
     if (Scope === "local" && Driver === "overlay")
       throw new WeftError(
         "NETWORK_SCOPE",
-        "an overlay network is for the whole cluster: omit --scope, or use the driver bridge",
+        "overlay networks cannot have local scope. Omit --scope, or use the bridge driver",
       );
     if (Scope !== undefined) return Scope !== "local";
     if (Driver === "overlay" || ConfigOnly) return Driver === "overlay";
@@ -290,9 +290,9 @@ export function clusterRequest(request: NetworkCreate): ClusterNetworkRequest {
     [`--ipam-driver ${driver}`, driver === "null" || driver === "cluster"],
     ["--ipam-opt without --ipam-driver", driver === "default" && Object.keys(ipamOptions).length > 0],
   ].flatMap(([option, isGiven]) => (isGiven ? [option] : []));
-  const what = Driver === "overlay" ? "an overlay network" : "a network of the whole cluster";
+  const what = Driver === "overlay" ? "an overlay network" : "a cluster-wide network";
   if (invalid.length > 0)
-    throw new WeftError("INVALID_OPTION", `${what} cannot have ${invalid.join(" or ")}: omit it`);
+    throw new WeftError("INVALID_OPTION", `cannot use ${invalid.join(" or ")} for ${what}`);
   return {
     ...{
       name: Name,

@@ -24,7 +24,7 @@ export const systemResolved: Resolved = {
       return (await promisify(execFile)("resolvectl", args, { timeout: timeoutMs })).stdout;
     } catch (cause) {
       const reason = messageOf(cause).trim().split("\n").at(-1); // last line of its stderr
-      throw new WeftError("RESOLVED", `resolvectl ${args.join(" ")} has failed: ${reason}`, { cause });
+      throw new WeftError("RESOLVED", `resolvectl ${args.join(" ")} failed: ${reason}`, { cause });
     }
   },
 };

@@ -19,7 +19,7 @@ export function findBinaries(): RuntimeBinaries {
   const missing = [runtime === undefined && "runc", monitor === undefined && "conmon"].filter(Boolean);
   throw new WeftError(
     "RUNTIME_MISSING",
-    `cannot run commands without ${missing.join(" and ")}: install them, on Debian by \`apt-get install ${missing.join(" ")}\``,
+    `cannot run containers without ${missing.join(" and ")}. Install the missing packages (on Debian: \`apt-get install ${missing.join(" ")}\`)`,
   );
 }
 

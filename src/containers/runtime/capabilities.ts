@@ -36,7 +36,7 @@ export function capabilitiesOf(
   if (missing !== undefined) {
     throw new WeftError(
       "INVALID_CAPABILITY",
-      `cannot give CAP_${missing}: weft's daemon does not have it itself`,
+      `cannot add CAP_${missing}: the weft daemon does not have this capability`,
     );
   }
   const base = dropped.includes("ALL") ? [] : defaultCapabilities.filter((name) => !dropped.includes(name));

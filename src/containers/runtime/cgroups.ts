@@ -4,7 +4,7 @@ import type { RuntimeBinaries } from "./binaries.ts";
 
 const cgroupDir = "/sys/fs/cgroup";
 const advice =
-  "mount the cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft where they are writable";
+  "mount cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft in an environment with writable cgroups";
 
 /** Diagnoses cgroup problems that would stop the OCI runtime from starting containers, if any. */
 export function cgroupProblem({

@@ -28,7 +28,7 @@ export function readUserFiles(root: string): UserFiles {
     if (text !== undefined) return text;
     throw new WeftError(
       "INVALID_COMMAND",
-      `cannot look up users: /${path} in the sandbox is not a regular file of at most 1 MiB`,
+      `cannot look up users: /${path} in the container must be a regular file no larger than 1 MiB`,
     );
   };
   return { passwd: read("etc/passwd"), group: read("etc/group") };
@@ -116,7 +116,7 @@ function idOf(text: string): number | undefined {
   if (!/^\d+$/.test(text)) return undefined;
   const id = Number(text);
   if (id <= maxId) return id;
-  throw new WeftError("INVALID_COMMAND", `uids and gids must be in range 0-${maxId}: ${text} is not`);
+  throw new WeftError("INVALID_COMMAND", `uids and gids must be in range 0-${maxId}, got ${text}`);
 }
 
 function unknown(what: string, name: string, file: string): WeftError {

@@ -88,7 +88,7 @@ async function prepareVolume(mount: VolumeInit, dir: string, lock: KeyedLock): P
     const reason = messageOf(cause).replace(/, \w+ '.*/s, ""); // strip unhelpful /proc/self/fd paths
     throw new WeftError(
       "LAUNCH",
-      `cannot fill the volume at ${target} with the files of the image: ${reason}; the option nocopy takes it as it is`,
+      `cannot populate the volume at ${target} from the image: ${reason}. Use the nocopy option to skip this step`,
       { cause },
     );
   }
@@ -144,6 +144,6 @@ function findInit(): string {
   if (found !== undefined) return found;
   throw new WeftError(
     "RUNTIME_MISSING",
-    "--init needs tini or catatonit: install one of them, on Debian by `apt-get install tini`",
+    "--init requires tini or catatonit. Install one of them (on Debian: `apt-get install tini`)",
   );
 }

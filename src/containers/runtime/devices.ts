@@ -38,5 +38,5 @@ export function findDevices({ source, target, access }: DeviceInit): readonly Fo
     ];
   });
   if (devices.length > 0) return devices;
-  throw new WeftError("INVALID_OPTION", `this host has no device ${source}`);
+  throw new WeftError("INVALID_OPTION", `device ${source} not found on this host`);
 }

@@ -351,7 +351,7 @@ function identityOfCreated(pid: number): ProcessIdentity {
   } catch (cause) {
     throw new WeftError(
       "LAUNCH",
-      "the OCI runtime ended before it began the command: it counts against --pids-limit and --memory, so raise these limits if they are low",
+      "the OCI runtime exited before starting the container. The runtime counts against --pids-limit and --memory, so raise these limits if they are low",
       { cause },
     );
   }

@@ -112,7 +112,7 @@ function extraMounts(cwd: string, hidden: readonly string[]): readonly string[] 
  * Throws LAUNCH if overlayfs does not support the file system that holds `upper`.
  */
 export function mountRoot([root]: readonly Layer[], path: string): void {
-  if (root === undefined) throw new RangeError("there is no layer of /");
+  if (root === undefined) throw new RangeError("missing root layer");
   mountLayer(root, path, 0);
 }
 
@@ -150,7 +150,7 @@ function mountLayer(layer: Layer, path: string, flags: number): void {
     if (!isKernelError(error, "EINVAL")) throw error;
     throw new WeftError(
       "LAUNCH",
-      `cannot copy the files of ${layer.lower} for a command: ${layer.upper} has to be on a disk or a tmpfs, not on an overlay`,
+      `cannot mount ${layer.lower} for the container: ${layer.upper} must be on a disk or tmpfs, not on overlayfs`,
       { cause: error },
     );
   } finally {
@@ -273,6 +273,6 @@ export function isWithin(path: string, dir: string): boolean {
 
 function layerOf(path: string, layers: readonly Layer[]): Layer {
   const found = layers.findLast(({ point }) => isWithin(path, point)) ?? layers[0];
-  if (found === undefined) throw new RangeError("there is no layer of /");
+  if (found === undefined) throw new RangeError("missing root layer");
   return found;
 }

@@ -83,7 +83,7 @@ function argumentsOf({ id, init, programs, runtimeOptions, dir, exitDir }: Monit
 async function timeout({ clock, dir }: MonitorInit, signal: AbortSignal): Promise<never> {
   await clock.sleep(createTimeoutMs, signal);
   killMonitor(dir); // also kills the OCI runtime
-  throw new WeftError("LAUNCH", `the container could not be created within ${createTimeoutMs / 1000} s`);
+  throw new WeftError("LAUNCH", `container creation timed out after ${createTimeoutMs / 1000}s`);
 }
 
 /** Parses the PID from conmon's response, or throws the error that conmon reported. */
@@ -91,7 +91,7 @@ function pidIn(line: string, command: readonly string[]): number {
   const reply =
     line === "" ? {} : (JSON.parse(line) as { readonly data?: number; readonly message?: string }); // conmon's format
   if (reply.data !== undefined && reply.data > 0) return reply.data;
-  throw startError(reply.message ?? "conmon ended before it created the container", command[0]);
+  throw startError(reply.message ?? "conmon exited before creating the container", command[0]);
 }
 
 /** Reads the first line of a stream, or all of it if there is no newline. */

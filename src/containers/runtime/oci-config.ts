@@ -194,10 +194,10 @@ function ociProcess(
 
 function checkCommand(command: readonly string[], environment: Readonly<Record<string, string>>): void {
   if (command.length === 0 || command[0] === "")
-    throw new WeftError("INVALID_COMMAND", "no command: it should be a program and its arguments");
+    throw new WeftError("INVALID_COMMAND", "no command specified. Provide an executable and its arguments");
   const invalid = [...command, ...Object.entries(environment).flat()].find((arg) => arg.includes("\0"));
   if (invalid !== undefined)
-    throw new WeftError("INVALID_COMMAND", `a NUL character in ${JSON.stringify(invalid)}`);
+    throw new WeftError("INVALID_COMMAND", `invalid NUL character in ${JSON.stringify(invalid)}`);
 }
 
 /** Returns the container's mounts in the order the runtime should apply them. Throws INVALID_OPTION. */
@@ -260,10 +260,7 @@ function ociMount(mount: MountInit): OciMount {
   const paths = mount.type === "bind" ? [mount.source, mount.target] : [mount.target];
   const relative = paths.find((path) => !isAbsolute(path));
   if (relative !== undefined)
-    throw new WeftError(
-      "INVALID_OPTION",
-      `invalid mount path ${JSON.stringify(relative)}: it should be absolute`,
-    );
+    throw new WeftError("INVALID_OPTION", `invalid mount path ${JSON.stringify(relative)}: must be absolute`);
   if (normalize(mount.target) === "/")
     throw new WeftError("INVALID_OPTION", "invalid mount path: the destination can't be '/'");
   if (mount.type === "tmpfs")
@@ -346,7 +343,7 @@ function rlimitsOf(requested: readonly UlimitInit[]) {
   if (unknown !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid ulimit type: ${unknown.name}: it should be one of ${ulimitNames.join(", ")}`,
+      `invalid ulimit type: ${unknown.name}. Valid types are ${ulimitNames.join(", ")}`,
     );
   }
   const hard = hardNofile();

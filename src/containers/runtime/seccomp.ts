@@ -96,7 +96,7 @@ export function parseSeccomp(text: string, capabilities: readonly string[]): Sec
     const profile = (JSON.parse(text) ?? {}) as Partial<SeccompFilter>; // checked below
     const { defaultAction, defaultErrnoRet, syscalls = [] } = profile;
     if (typeof defaultAction !== "string" || !Array.isArray(syscalls) || syscalls.includes(null))
-      throw new WeftError("INVALID_OPTION", "it needs a defaultAction and a list of syscalls");
+      throw new WeftError("INVALID_OPTION", "expected a defaultAction and a list of syscalls");
     const rules = syscalls as readonly ConditionalRule[]; // the runtime reports errors within a rule
     return {
       defaultAction,

@@ -20,7 +20,7 @@ export function startError(output: string, program?: string): WeftError {
   const code = reasons.find(([pattern]) => pattern.test(message))?.[1] ?? "LAUNCH";
   if (code === "COMMAND_NOT_FOUND" && program !== undefined)
     return new WeftError(code, `exec ${JSON.stringify(program)}: executable file not found in $PATH`);
-  const advice = code === "LAUNCH" && /cgroup/.test(message) ? ": see `weft doctor`" : "";
+  const advice = code === "LAUNCH" && /cgroup/.test(message) ? ". Run `weft doctor` for details" : "";
   return new WeftError(code, `${message}${advice}`);
 }
 

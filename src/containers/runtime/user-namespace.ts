@@ -38,7 +38,7 @@ export function entersUserNamespace(privileges: Privileges, sandbox: SandboxName
   if (sandbox.hostNetns === true || !needsUserNamespace(privileges)) return false;
   throw new WeftError(
     "INVALID_CAPABILITY",
-    "cannot give CAP_NET_ADMIN in a network namespace that was not created for it, because the command could change the host's network too: join a sandbox that has NET_ADMIN and no power over the host, or accept this with --privileged",
+    "cannot add CAP_NET_ADMIN in a network namespace created without it, because the container could also modify the host network. Join the network of a container that has NET_ADMIN and no host-level privileges, or use --privileged to accept the risk",
   );
 }
 

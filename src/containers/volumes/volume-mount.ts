@@ -33,12 +33,12 @@ export function checkVolume({ Name, Options }: Pick<VolumeCreate, "Name" | "Opti
   if (key !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
-      `volume ${Name} has the unknown option ${key}: use type, device and o`,
+      `unknown option ${key} for volume ${Name}. Valid options are type, device and o`,
     );
   if (Object.keys(Options).length > 0 && !(type && device))
     throw new WeftError(
       "INVALID_OPTION",
-      `volume ${Name} needs both the options type and device, such as type=none, o=bind and device=/srv/data`,
+      `volume ${Name} requires both the type and device options, for example type=none, o=bind and device=/srv/data`,
     );
 }
 
@@ -62,7 +62,9 @@ export async function mountVolume({ Name, Options }: VolumeCreate, point: string
   } catch (cause) {
     const [, words = messageOf(cause)] =
       (isKernelError(cause) && getSystemErrorMap().get(-cause.errno)) || [];
-    const reason = isKernelError(cause, "ENODEV") ? `this host's kernel has no ${type}` : words;
+    const reason = isKernelError(cause, "ENODEV")
+      ? `the kernel does not support filesystem type ${type}`
+      : words;
     throw new WeftError("VOLUME_UNAVAILABLE", `cannot mount ${device} as volume ${Name}: ${reason}`, {
       cause,
     });

@@ -115,7 +115,7 @@ export class Volumes implements VolumeOperations {
     if (volume !== undefined) return this.#view(volume);
     throw new WeftError(
       "VOLUME_NOT_FOUND",
-      `no such volume: ${name}; Docker and Podman list their own volumes`,
+      `no such volume: ${name}. Docker and Podman volumes are managed separately`,
     );
   }
 
@@ -125,7 +125,7 @@ export class Volumes implements VolumeOperations {
       if (UsedBy.length > 0)
         throw new WeftError(
           "VOLUME_IN_USE",
-          `volume ${name} is in use by sandbox ${UsedBy.slice(0, 3).join(", ")}: remove the sandbox first`,
+          `volume ${name} is in use by container ${UsedBy.slice(0, 3).join(", ")}. Remove the container first`,
         );
       this.#unmount(name);
       // Rename the directory first, so that after a crash a new volume with this name can't see half-deleted
@@ -157,7 +157,7 @@ export class Volumes implements VolumeOperations {
     if (known !== undefined && !isPlain(request) && !deepEqual(known.Options, request.Options))
       throw new WeftError(
         "VOLUME_EXISTS",
-        `volume ${request.Name} exists with other options: choose another name, or delete it and its data with weft volume rm ${request.Name}`,
+        `volume ${request.Name} already exists with different options. Choose another name, or delete the volume and its data with weft volume rm ${request.Name}`,
       );
     const volume = known ?? { ...request, created: clock.now() };
     if (known === undefined)

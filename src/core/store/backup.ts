@@ -29,6 +29,9 @@ function linkIntoPlace(copy: string, target: string): void {
     linkSync(copy, target);
   } catch (error) {
     if (!(error instanceof Error && "code" in error && error.code === "EEXIST")) throw error;
-    throw new WeftError("FILE_EXISTS", `${target} already exists: name another file for the backup`);
+    throw new WeftError(
+      "FILE_EXISTS",
+      `${target} already exists. Choose a different file name for the backup`,
+    );
   }
 }

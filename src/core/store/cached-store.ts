@@ -9,7 +9,7 @@ export class CachedStore extends BatchingStore {
 
   /** Loads all entries, propagating errors from `backing`. {@link close} leaves `backing` open. */
   constructor(backing: Store) {
-    super("the store of the cluster's records");
+    super("the cluster store");
     this.#backing = backing;
     const entries = Array.from(backing.range(""), ({ key, value }) => [key, frozenCopy(key, value)] as const);
     this.apply({ revision: backing.revision, writes: new Map(entries) });

@@ -20,11 +20,11 @@ function check(dir: string): CheckedStore {
   const options = { encoding: "string", create: false } as const;
   const meta: ReturnType<typeof root.openDB<string, string>> | undefined = root.openDB("meta", options);
   const data: typeof meta = root.openDB("data", options);
-  if (meta === undefined || data === undefined) throw new Error("it has no tables of weft");
+  if (meta === undefined || data === undefined) throw new Error("no weft tables found");
   checkIntegrity(root, [data, meta]);
   const schema = Number(meta.get("schema"));
   const revision = Number(meta.get("revision") ?? "0");
-  if (!isVersion(schema) || !Number.isSafeInteger(revision)) throw new Error("its metadata is damaged");
+  if (!isVersion(schema) || !Number.isSafeInteger(revision)) throw new Error("invalid metadata");
   let entries = 0;
   for (const { key, value } of data.getRange({})) {
     checkKey(key);

@@ -47,7 +47,7 @@ async function readIsolated(path: string, file: string): Promise<CheckedStore> {
     if (existsSync(lock)) symlinkSync(lock, join(dir, lockFile));
     const result = await runCheck(dir);
     if (!("error" in result)) return result;
-    throw new WeftError("STORE", `the store at ${path} is damaged: ${result.error}: restore a backup`, {
+    throw new WeftError("STORE", `the store at ${path} is corrupt: ${result.error}. Restore from a backup`, {
       details: { path },
     });
   } finally {
@@ -64,7 +64,8 @@ async function runCheck(dir: string): Promise<CheckResult> {
     output += text;
   });
   await once(child, "close"); // rejects if the process fails to spawn
-  if (child.signalCode !== null) return { error: `reading it ended by ${child.signalCode}` };
-  if (!output.endsWith("\n")) return { error: `reading it ended with status ${child.exitCode}` };
+  if (child.signalCode !== null)
+    return { error: `the integrity check was terminated by ${child.signalCode}` };
+  if (!output.endsWith("\n")) return { error: `the integrity check exited with code ${child.exitCode}` };
   return JSON.parse(output);
 }

@@ -86,7 +86,7 @@ export class EtcdClient {
       if (failure !== undefined) throw new Error(failure);
       return schemas[path].parse(response);
     } catch (cause) {
-      throw new WeftError("STORE", `etcd failed at ${path}: ${messageOf(cause)}`, { cause });
+      throw new WeftError("STORE", `etcd request ${path} failed: ${messageOf(cause)}`, { cause });
     }
   }
 

@@ -43,7 +43,7 @@ export class EtcdStore extends BatchingStore {
   #onCommit = () => {};
 
   private constructor(init: EtcdStoreInit) {
-    super("the store in etcd");
+    super("the etcd store");
     this.#init = init;
   }
 
@@ -71,7 +71,7 @@ export class EtcdStore extends BatchingStore {
   }
 
   protected override catchUp(since: number): Promise<void> {
-    return this.#withRetries(since, "nothing has changed", async (timeoutMs) => {
+    return this.#withRetries(since, "No changes were made", async (timeoutMs) => {
       const { kvs = [] } = await this.#init.client.call("kv/range", { key: commitKey }, timeoutMs);
       await this.#reach(Number(kvs[0]?.version ?? 0), timeoutMs);
     });
@@ -95,14 +95,18 @@ export class EtcdStore extends BatchingStore {
     const pending = this.#pending;
     let attempts = 0;
     // At most one attempt can succeed. If its response is lost, the watch shows whose commit won.
-    return this.#withRetries(clock.monotonic(), "the change may have been made or not", async (timeoutMs) => {
-      attempts++;
-      if ((await client.call("kv/txn", txn, timeoutMs)).succeeded) pending.winner = id;
-      else if (attempts === 1) return false;
-      await this.#reach(pending.revision, timeoutMs);
-      if (pending.winner === undefined) throw new Error("etcd has forgotten the commit");
-      return pending.winner === id;
-    });
+    return this.#withRetries(
+      clock.monotonic(),
+      "The change may or may not have been applied",
+      async (timeoutMs) => {
+        attempts++;
+        if ((await client.call("kv/txn", txn, timeoutMs)).succeeded) pending.winner = id;
+        else if (attempts === 1) return false;
+        await this.#reach(pending.revision, timeoutMs);
+        if (pending.winner === undefined) throw new Error("the commit is no longer in etcd's history");
+        return pending.winner === id;
+      },
+    );
   }
 
   /** Retries until etcd responds. Early timeouts are short, as etcd drops requests in an election. */
@@ -126,7 +130,7 @@ export class EtcdStore extends BatchingStore {
     }
     throw new WeftError(
       "NO_QUORUM",
-      `this manager reaches no majority of the managers, and ${outcome}: weft doctor says what to do`,
+      `this manager cannot reach a majority of the managers. ${outcome}. Run weft doctor for recovery steps`,
       { cause },
     );
   }
@@ -137,12 +141,12 @@ export class EtcdStore extends BatchingStore {
     const reached = new AbortController();
     this.#onCommit = () => this.#seen.commits >= revision && reached.abort();
     await this.#init.clock.sleep(timeoutMs, reached.signal).catch(() => {}); // revision reached
-    if (!reached.signal.aborted) throw new Error("the watch of etcd is behind");
+    if (!reached.signal.aborted) throw new Error("timed out waiting for the etcd watch to catch up");
   }
 
   #follow(): Promise<void> {
     const { signal } = this.#closing;
-    const job = this.#init.jobs.group(signal).add("copy of etcd's records");
+    const job = this.#init.jobs.group(signal).add("etcd watch");
     return job.repeat({ delayMs: retryMs, maxDelayMs: 10 * retryMs }, () => this.#watch(job, signal));
   }
 

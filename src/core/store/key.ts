@@ -8,7 +8,7 @@ const printable = /^[ -~]*$/;
 
 /** Throws INTERNAL unless `key` is 1 to 500 printable ASCII characters. Keys are never user input. */
 export function checkKey(key: StoreKey): void {
-  if (key === "") throw new WeftError("INTERNAL", "invalid store key: it is empty");
+  if (key === "") throw new WeftError("INTERNAL", "invalid store key: must not be empty");
   checkPrefix(key);
 }
 
@@ -17,14 +17,11 @@ export function checkPrefix(prefix: string): void {
   if (prefix.length > maxKeyLength) {
     throw new WeftError(
       "INTERNAL",
-      `invalid store key: it has ${prefix.length} characters, at most ${maxKeyLength} are allowed`,
+      `invalid store key: length ${prefix.length} exceeds the maximum of ${maxKeyLength} characters`,
     );
   }
   if (!printable.test(prefix)) {
-    throw new WeftError(
-      "INTERNAL",
-      `invalid store key ${JSON.stringify(prefix)}: it should be printable ASCII only`,
-    );
+    throw new WeftError("INTERNAL", `invalid store key ${JSON.stringify(prefix)}: must be printable ASCII`);
   }
 }
 

@@ -28,7 +28,7 @@ export class Lifetime {
     if (this.#working) {
       throw new WeftError(
         "INTERNAL",
-        "the store was used inside a transaction's function: use only the transaction there",
+        "cannot access the store directly inside a transaction callback. Use the transaction instead",
       );
     }
   }

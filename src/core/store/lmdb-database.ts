@@ -70,7 +70,7 @@ export class LmdbDatabase implements StoreReader {
       if (this.#tables === undefined || schema === undefined) return undefined;
       const metadata = { schema: Number(schema), revision: Number(this.#tables.meta.get("revision") ?? "0") };
       if (!isVersion(metadata.schema) || !Number.isSafeInteger(metadata.revision)) {
-        throw new Error(`its metadata is damaged: ${JSON.stringify(metadata)}: restore a backup`);
+        throw new Error(`metadata is corrupt (${JSON.stringify(metadata)}). Restore from a backup`);
       }
       return metadata;
     });
@@ -84,7 +84,7 @@ export class LmdbDatabase implements StoreReader {
         meta: this.#root.openDB<string, string>("meta", tableOptions),
       };
       for (const key of this.#tables.data.getKeys({ limit: 1 })) {
-        throw new Error(`it has entries, such as ${key}, but no schema version: restore a backup`);
+        throw new Error(`it has entries, such as ${key}, but no schema version. Restore from a backup`);
       }
     });
     await this.transact(() => this.writeMeta({ schema, revision: 0 }));
@@ -212,6 +212,6 @@ export function checkIntegrity(
 }
 
 function corruption(what: string, found: number, expected: number): Error {
-  const cause = `${found} of its ${expected} ${what} are found`;
-  return new Error(`it is damaged: ${cause}: restore a backup`, { cause });
+  const cause = `found ${found} of ${expected} ${what}`;
+  return new Error(`database is corrupt (${cause}). Restore from a backup`, { cause });
 }

@@ -23,11 +23,11 @@ export async function withStoreErrorsAsync<T>(path: string, verb: string, run: (
 export function storeError(path: string, verb: string, cause: unknown): WeftError {
   const failed = `the store at ${path} could not ${verb}: `;
   if (isDiskFull(path, cause)) {
-    const advice = "the disk is full; nothing was lost: make room and try again";
+    const advice = "the disk is full. No data was lost. Free up space and try again";
     return new WeftError("DISK_FULL", failed + advice, { cause, details: { path } });
   }
   const why = messageOf(cause);
-  const advice = corruptionPattern.test(why) ? ": it is damaged: restore a backup" : "";
+  const advice = corruptionPattern.test(why) ? ". The database is corrupt. Restore from a backup" : "";
   return new WeftError("STORE", failed + why + advice, { cause, details: { path } });
 }
 

@@ -86,7 +86,7 @@ function isComplete(fd: number, name: string): boolean {
   const { size } = fstatSync(fd);
   // Both meta pages are written together, before any commit.
   if (size < 2 * first.pageSize) {
-    if (first.commits > 0n) throw new Error(`${name} is cut short: restore a backup`);
+    if (first.commits > 0n) throw new Error(`${name} is truncated. Restore from a backup`);
     return false;
   }
   const second = metaAt(fd, first.pageSize, name);
@@ -94,7 +94,7 @@ function isComplete(fd: number, name: string): boolean {
   const pages = BigInt(Math.floor(size / pageSize));
   // An empty tree has no root page. Only the roots are checked here; `checkStore` covers the other pages.
   if (roots.some((root) => root !== noPage && root >= pages))
-    throw new Error(`${name} is cut short: restore a backup`);
+    throw new Error(`${name} is truncated. Restore from a backup`);
   return true;
 }
 
@@ -106,11 +106,11 @@ function metaAt(fd: number, at: number, name: string) {
   const read = readSync(fd, bytes, 0, header.bytes, at);
   // LMDB uses host byte order, and all of its Node builds are little-endian.
   if (read < header.bytes || bytes.readUInt32LE(header.magicAt) !== header.magic) {
-    throw new Error(`${name} is not an LMDB database: restore a backup`);
+    throw new Error(`${name} is not an LMDB database. Restore from a backup`);
   }
   const version = bytes.readUInt16LE(header.versionAt);
   if (version !== header.version) {
-    throw new Error(`${name} has LMDB's format ${version}, it should be ${header.version}`);
+    throw new Error(`${name} has LMDB format version ${version}, expected ${header.version}`);
   }
   return {
     pageSize: bytes.readUInt32LE(header.pageSizeAt),

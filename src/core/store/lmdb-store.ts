@@ -132,7 +132,7 @@ export class LmdbStore implements Store {
       await this.#database.transact(() => {
         const meta = this.#meta();
         if (step !== undefined && meta.schema !== step.from) {
-          throw new Error("another process has migrated it meanwhile: try again");
+          throw new Error("another process migrated it concurrently. Try again");
         }
         const { result, writes } = this.#lifetime.work(() => runWork(this.#database, work));
         outcome = { result };

@@ -23,7 +23,7 @@ export class MemoryStore implements Store {
   #revision = 0;
 
   /** `name` identifies the store in error messages. */
-  constructor(name = "the store in memory") {
+  constructor(name = "the in-memory store") {
     this.#lifetime = new Lifetime(name);
   }
 

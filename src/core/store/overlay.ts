@@ -24,10 +24,7 @@ export function runWork<T>(base: StoreReader, work: (transaction: Transaction) =
     if (isThenable(result)) {
       // The transaction fails regardless, so suppress any later rejection.
       result.then(undefined, () => {});
-      throw new WeftError(
-        "INTERNAL",
-        "a transaction's function must be synchronous, but this one returned a promise",
-      );
+      throw new WeftError("INTERNAL", "transaction callback must be synchronous, but it returned a promise");
     }
     return { result, writes: overlay.writes };
   } finally {
@@ -109,8 +106,7 @@ class CheckedTransaction implements Transaction {
   }
 
   #check(): void {
-    if (this.#ended)
-      throw new WeftError("INTERNAL", "a transaction was used after its function had returned");
+    if (this.#ended) throw new WeftError("INTERNAL", "transaction used after its callback returned");
   }
 }
 

@@ -46,7 +46,7 @@ function isCidr(text: string): boolean {
 }
 
 /** The ID of a node, network, endpoint, sandbox, service or task. */
-export const IdText = textOf<Id>("an id", isId);
+export const IdText = textOf<Id>("an ID", isId);
 /** An address family. */
 export const FamilyNumber = z.literal([4, 6]);
 /** An IPv4 or IPv6 address. */
@@ -54,7 +54,7 @@ export const AddressText = textOf<IpAddress>("an address", (text) => isIP(text) 
 /** A subnet, such as 10.0.0.0/24. */
 export const PrefixText = textOf<Prefix>("a subnet", isCidr);
 /** An address with a prefix length, such as 10.0.0.7/24. */
-export const InterfaceAddressText = textOf<InterfaceAddress>("an address with a length", isCidr);
+export const InterfaceAddressText = textOf<InterfaceAddress>("an address in CIDR notation", isCidr);
 /** A lowercase, colon-separated MAC address. */
 export const MacText = textOf<MacAddress>("a MAC address", (text) =>
   /^([\da-f]{2}:){5}[\da-f]{2}$/.test(text),
@@ -77,9 +77,9 @@ export function readRecord<R>(schema: z.ZodType<R>, name: string, value: unknown
   if (result.success) return result.data;
   const issue = result.error.issues.find(({ code }) => code !== "unrecognized_keys");
   if (issue === undefined) return value as R; // all known fields have been validated
-  const part = issue.path.length === 0 ? "it" : `its field ${issue.path.join(".")}`;
-  const problem = `cannot read the record ${name}, because ${part} is invalid`;
-  throw new WeftError("STORE", `${problem}: use the weft that wrote it, or restore a backup`, {
+  const part = issue.path.length === 0 ? "it" : `field ${issue.path.join(".")}`;
+  const problem = `cannot read record ${name} because ${part} is invalid`;
+  throw new WeftError("STORE", `${problem}. Use the weft version that wrote it, or restore from a backup`, {
     details: { problem },
   });
 }

@@ -6,7 +6,7 @@ import { dataFile, lockFile, prepareDir, syncDir, syncFile } from "./lmdb-files.
 import type { LmdbStoreOptions } from "./lmdb-store.ts";
 
 /** The file in the store directory that holds the previous database after a restore. */
-export const previousFile = "data.mdb.former";
+export const previousFile = "data.mdb.previous";
 
 /**
  * Atomically and durably replaces the store at `path` with the backup file `from`. The store must not be in
@@ -15,7 +15,7 @@ export const previousFile = "data.mdb.former";
  */
 export async function restoreStore(from: string, { path, schema }: LmdbStoreOptions): Promise<CheckedStore> {
   await withStoreErrorsAsync(from, "be restored", async () => {
-    if (statSync(from).isDirectory()) throw new Error("it is a folder, but a backup is a file");
+    if (statSync(from).isDirectory()) throw new Error("expected a backup file, not a directory");
   });
   const checked = await checkStore({ path: from, schema });
   await withStoreErrorsAsync(path, "be restored", async () => {

@@ -19,11 +19,12 @@ export interface Schema {
 
 /** Throws INTERNAL if the schema definition is inconsistent. */
 export function checkSchema(schema: Schema): void {
-  if (!isVersion(schema.version)) throw invalid(`its version ${schema.version} is not 1 or more`);
+  if (!isVersion(schema.version)) throw invalid(`version must be at least 1, got ${schema.version}`);
   const seen = new Set<number>();
   for (const { from } of schema.migrations) {
-    if (!isVersion(from) || from >= schema.version) throw invalid(`it has a migration from version ${from}`);
-    if (seen.has(from)) throw invalid(`it has two migrations from version ${from}`);
+    if (!isVersion(from) || from >= schema.version)
+      throw invalid(`migration from version ${from} is out of range`);
+    if (seen.has(from)) throw invalid(`duplicate migration from version ${from}`);
     seen.add(from);
   }
 }
@@ -36,7 +37,7 @@ export function migrationsFrom(stored: number, schema: Schema, path: string): re
   if (stored > schema.version) {
     throw new WeftError(
       "SCHEMA_NEWER",
-      `the store at ${path} has schema version ${stored}, newer than version ${schema.version} of this weft: use the weft that wrote it, or a later one`,
+      `the store at ${path} has schema version ${stored}, but this build only supports up to ${schema.version}. Upgrade to the weft version that wrote it, or later`,
       { details: { path, stored, supported: schema.version } },
     );
   }
@@ -46,7 +47,7 @@ export function migrationsFrom(stored: number, schema: Schema, path: string): re
     if (step === undefined) {
       throw new WeftError(
         "STORE",
-        `the store at ${path} has schema version ${stored}, and this weft has no migration from version ${version} to ${version + 1}: open the store with an older weft first`,
+        `the store at ${path} has schema version ${stored}, and this build has no migration from version ${version} to ${version + 1}. Open the store with an older weft version first`,
         { details: { path, stored, supported: schema.version } },
       );
     }
@@ -61,5 +62,5 @@ export function isVersion(value: number): boolean {
 }
 
 function invalid(what: string): WeftError {
-  return new WeftError("INTERNAL", `the store's schema is wrong: ${what}`);
+  return new WeftError("INTERNAL", `invalid store schema: ${what}`);
 }

@@ -50,7 +50,7 @@ export function decodeValue(key: StoreKey, text: string): StoreValue {
     return JSON.parse(text);
   } catch (cause) {
     const what = `the stored value of ${key} is not JSON: ${messageOf(cause)}`;
-    throw new WeftError("STORE", `${what}: it is damaged: restore a backup`, {
+    throw new WeftError("STORE", `${what}. The database is corrupt. Restore from a backup`, {
       cause: new Error(what, { cause }),
     });
   }
@@ -66,7 +66,7 @@ function checkJson(key: StoreKey, value: unknown, path: (string | number)[]): vo
       throw invalid(key, path, String(value));
     case "object":
       if (value === null) return;
-      if (path.length >= maxDepth) throw invalid(key, path.slice(0, 3), "a value nested too deep");
+      if (path.length >= maxDepth) throw invalid(key, path.slice(0, 3), "a value nested this deeply");
       if (Array.isArray(value)) checkItems(key, value, path);
       else checkMembers(key, value, path);
       return;

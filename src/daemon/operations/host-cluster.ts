@@ -123,7 +123,7 @@ export class HostCluster implements ClusterOperations {
       .filter(({ id, isRelay }) => isRelay && records.isRemoved(id))
       .map(
         ({ hostname }) =>
-          `the former manager ${hostname} stays a relay, and can read what it passes on: if it is lost or stolen, run weft node rm --force ${hostname}`,
+          `previous manager ${hostname} is still a relay and can read the traffic it forwards. If it was lost or stolen, run weft node rm --force ${hostname}`,
       );
     return { ...membership, Warnings: [...(membership.Warnings ?? []), ...relayWarnings] };
   }
@@ -270,13 +270,16 @@ export class HostCluster implements ClusterOperations {
   async removeNode(reference: string, { force }: { readonly force: boolean }): Promise<void> {
     const { id, hostname } = this.#find(reference);
     if (id === this.#node.member?.node)
-      throw new WeftError("NODE_IN_USE", `node ${hostname} is this host: use weft cluster leave`);
+      throw new WeftError(
+        "NODE_IN_USE",
+        `node ${hostname} is the local node. Use weft cluster leave instead`,
+      );
     const { state } = this.#node.manager.statusOf(id);
     if (!force) assertNoWriters(this.#node.manager.store, { id, hostname });
     if (!force && state !== "down")
       throw new WeftError(
         "NODE_IN_USE",
-        `node ${hostname} is ${state}: run weft cluster leave there first, or remove it with --force`,
+        `node ${hostname} is ${state}. Run weft cluster leave on that node first, or use --force`,
       );
     await this.#node.manager.removeNode(id, { force });
   }
@@ -302,10 +305,10 @@ export class HostCluster implements ClusterOperations {
   #statusMessage({ id, hasNameCollision }: NodeRecord, losses: readonly Loss[]): string {
     const { manager } = this.#node;
     if (!this.#node.hasQuorum)
-      return "its status may be old, because this manager has no quorum: see weft doctor";
+      return "status may be stale because this manager has no quorum. Run weft doctor";
     // Check for stolen keys first, because an attacker holding them controls the reported status.
     if (isContested(manager.store, id))
-      return "two machines have its keys, and one may be a thief: remove the node, and let it join again";
+      return "two machines are using this node's keys, which may have been stolen. Remove the node and rejoin it";
     const addresses = manager.rotation.addressesToConfirm(id);
     if (addresses !== undefined) {
       const { Found, Advice } = twoAddressesFinding(id, addresses);
@@ -314,7 +317,7 @@ export class HostCluster implements ClusterOperations {
     const { state, reason } = manager.statusOf(id);
     const tunnel = this.#node.wireguard.statusOf(id);
     if (state === "ready" && tunnel?.isUp === false)
-      return "this manager does not reach it by WireGuard: see weft doctor";
+      return "unreachable from this manager over WireGuard. Run weft doctor";
     // Attribute packet loss to the receiver, whose firewall is the usual cause. The exception is a node that
     // can't reach its manager.
     const [loss, ...more] = losses.filter(
@@ -324,7 +327,7 @@ export class HostCluster implements ClusterOperations {
       loss && `${lossText(this.#node.records, loss)}${more.length > 0 ? ` (and ${more.length} more)` : ""}`;
     if (reason !== "" || lost !== undefined || !hasNameCollision)
       return [reason, lost].filter(Boolean).join("; ");
-    return "another node had its name first, so node.hostname== skips it: see weft node update --hostname";
+    return "another node already has this hostname, so node.hostname== constraints skip this one. Rename it with weft node update --hostname";
   }
 
   #view(node: NodeRecord, losses: readonly Loss[]): Node {
@@ -367,9 +370,9 @@ export class HostCluster implements ClusterOperations {
 /** Warns about a non-local advertise address, which could be either NAT or a mistake. */
 function routerWarnings(local: NodeRecord | undefined): readonly string[] {
   if (local?.wireguard === undefined || advertisedAddressOf(local) === local.wireguard.address) return [];
-  const ports = `${local.wireguard.port}/udp${local.role === "manager" ? " and the managers' TCP port" : ""}`;
+  const ports = `${local.wireguard.port}/udp${local.role === "manager" ? " and the manager TCP port" : ""}`;
   return [
-    `${advertisedAddressOf(local)} is no address of this host: a router or the provider has to forward ${ports} from there`,
+    `${advertisedAddressOf(local)} is not assigned to this host. Your router or hosting provider must forward ${ports} from that address`,
   ];
 }
 
@@ -379,7 +382,7 @@ const defaultWireguardSubnet = "198.19.0.0/16";
 function wireguardSubnetOf({ Wireguard, WireguardSubnet }: ClusterInit): Prefix | undefined {
   if (Wireguard) return parseWireguardSubnet(WireguardSubnet ?? defaultWireguardSubnet);
   if (WireguardSubnet === undefined) return undefined;
-  throw new WeftError("INVALID_OPTION", "--wireguard-subnet needs --wireguard");
+  throw new WeftError("INVALID_OPTION", "--wireguard-subnet requires --wireguard");
 }
 
 function addressesOf({
@@ -404,7 +407,7 @@ function withoutPort(text: string | undefined, port: number): string | undefined
   if (address.port === port) return address.host;
   throw new WeftError(
     "INVALID_ADDRESS",
-    `cannot advertise ${text}: the managers listen at port ${port}; leave the port out, or choose it by weft cluster init --listen-addr`,
+    `cannot advertise ${text}: managers listen on port ${port}. Omit the port, or set it with weft cluster init --listen-addr`,
   );
 }
 
@@ -417,7 +420,7 @@ function parseManager(text: string, defaultPort = managerPort): ManagerAddress {
   if (host === undefined || port < 1 || port > 65_535)
     throw new WeftError(
       "INVALID_ADDRESS",
-      `invalid address ${text}: it should be HOST:PORT, or [ADDRESS]:PORT for IPv6`,
+      `invalid address ${text}: expected HOST:PORT, or [ADDRESS]:PORT for IPv6`,
     );
   return { host, port };
 }

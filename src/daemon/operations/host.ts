@@ -165,9 +165,9 @@ export class Host implements HostOperations {
       if (!(error instanceof Error && "code" in error && error.code === "ENOENT")) throw error;
       const reason =
         config.Command === undefined
-          ? "it has no command; for a container of Docker or Podman, use their logs, or weft service logs"
-          : "its command has not run";
-      throw new WeftError("NO_LOGS", `sandbox ${name} has no output: ${reason}`);
+          ? "weft only manages its network namespace. For a Docker or Podman container, use that engine's logs command or weft service logs"
+          : "it has never been started";
+      throw new WeftError("NO_LOGS", `container ${name} has no logs: ${reason}`);
     }
   }
 

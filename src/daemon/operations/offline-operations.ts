@@ -39,7 +39,7 @@ export function assertNoForeignFiles({ root, run }: Dirs): void {
   for (const dir of [root, run]) {
     const other = foreignEntry(dir);
     if (other === undefined) continue;
-    throw new WeftError("DIRECTORY_NOT_OWNED", `${dir} is not a directory of weft: it contains ${other}`);
+    throw new WeftError("DIRECTORY_NOT_OWNED", `${dir} is not a weft directory: it contains ${other}`);
   }
 }
 

@@ -59,7 +59,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
       controller,
       registry,
       manager,
-      plan: () => Promise.reject(new RangeError("a plan cannot contain a plan")),
+      plan: () => Promise.reject(new RangeError("dry runs cannot be nested")),
     });
     const before = { kernel: dryRun.steps().length, commands: runner.steps.length };
     const service = { host, networks, containers: manager };
@@ -84,7 +84,7 @@ export async function planRequest(init: PlannerInit, request: PlanRequest): Prom
 function unsupported(): never {
   throw new WeftError(
     "FEATURE_MISSING",
-    "a dry run cannot change the cluster, because other hosts take part in it",
+    "dry runs are not supported for cluster changes because they involve other hosts",
   );
 }
 
@@ -125,7 +125,7 @@ class DryRunRunner implements ContainerRunner {
       ...container,
       start: async () => {
         const Value = { args: command, netns: sandbox.key };
-        this.steps.push({ Step: "start", Object: `command of sandbox ${containerId}`, Value });
+        this.steps.push({ Step: "start", Object: `container ${containerId}`, Value });
       },
     };
   }

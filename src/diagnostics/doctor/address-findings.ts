@@ -22,8 +22,8 @@ function fullPoolFindings(network: Network): readonly Finding[] {
   return full.map(({ pool }) => ({
     ...checkOf("addresses", network.name),
     Level: "note",
-    Found: `no address of ${pool} is free: no further sandbox can join`,
-    Advice: "remove sandboxes that nobody needs, or use a network with a larger --subnet or --ip-range",
+    Found: `no free addresses in ${pool}, so no more containers can connect`,
+    Advice: "remove unused containers, or use a network with a larger --subnet or --ip-range",
   }));
 }
 
@@ -52,9 +52,9 @@ async function conflictFindings(
   return held.map(({ address, mac }) => ({
     ...checkOf("addresses", network.name),
     Level: "problem",
-    Found: `${address} also belongs to ${mac}, another machine on ${underlay.link}`,
+    Found: `${address} is also in use by another host (${mac}) on ${underlay.link}`,
     Advice:
-      "give one of them another address; --ip-range keeps weft to a range that your DHCP server leaves alone",
+      "change one of the conflicting addresses. Use --ip-range to keep containers out of your DHCP range",
   }));
 }
 
@@ -70,9 +70,9 @@ async function newNetworkFindings(controller: Pick<Controller, "dryRun">): Promi
       {
         ...checkOf("address-pools"),
         Level: "note",
-        Found: "no subnet is left for another network",
+        Found: "no subnets are available for new networks",
         Advice:
-          'remove networks that nobody needs (`weft network prune`), name a --subnet, or add pools to "default-address-pools" in weft\'s configuration',
+          'remove unused networks (`weft network prune`), specify --subnet, or add pools to "default-address-pools" in the weft configuration',
       },
     ];
   } finally {

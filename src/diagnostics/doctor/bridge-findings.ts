@@ -26,12 +26,12 @@ export function bridgeRouteFindings(
     if (link === bridge) return [];
     const ip = `ip -${familyOf(subnet)}`;
     const symptom =
-      link === undefined ? `has no route to ${address}` : `sends packets for ${address} to ${link}`;
+      link === undefined ? `has no route to ${address}` : `routes traffic for ${address} via ${link}`;
     return {
       ...checkOf("network-route", network.name),
       Level: "problem",
-      Found: `the host ${symptom}, so published ports and connections of the sandboxes fail`,
-      Advice: `if the route is gone: ${ip} route add ${subnet} dev ${bridge}; if a VPN's rule comes first: ${ip} rule add to ${subnet} lookup main priority 100`,
+      Found: `the host ${symptom}, which breaks published ports and container connections`,
+      Advice: `if the route is missing, run ${ip} route add ${subnet} dev ${bridge}; if a VPN rule takes precedence, run ${ip} rule add to ${subnet} lookup main priority 100`,
     };
   });
 }
@@ -62,8 +62,8 @@ export function arpFindings(
     return {
       ...checkOf("gateway-arp", name),
       Level: "problem",
-      Found: `the host answers no ARP request on ${bridge}, so the containers there lose their gateway and their published ports`,
-      Advice: `sysctl -w ${settings.join(" ")}, and set arp_ignore only on the links that need it`,
+      Found: `the host ignores ARP requests on ${bridge}, so containers cannot reach their gateway and published ports do not work`,
+      Advice: `run sysctl -w ${settings.join(" ")}, and set arp_ignore only on interfaces that need it`,
     };
   });
 }

@@ -10,9 +10,9 @@ export function caFindings(awaited: readonly AwaitedNode[] | undefined): readonl
     {
       ...checkOf("cluster-ca"),
       Level: "warning",
-      Found: `it is being replaced, and waits for ${names || "its next step"}`,
+      Found: `CA rotation is in progress, waiting for ${names || "the next step"}`,
       Advice:
-        "the old certificates still count: start or remove the nodes that are off, and see to those that are named below",
+        "the old certificates are still trusted. Start or remove offline nodes, and fix any node problems listed below",
     },
     ...awaited.flatMap(({ node, addresses }): Finding[] =>
       addresses === undefined
@@ -34,7 +34,7 @@ export function twoAddressesFinding(
   { latest, other }: TwoAddresses,
 ): Pick<Finding, "Found" | "Advice"> {
   return {
-    Found: `the replacement of the CA waits, because the node's latest certificate went to ${latest}, and a machine at ${other} has had one too`,
-    Advice: `remove the node, unless weft doctor on its host finds no problem with the cluster: then run weft node update --confirm-address ${latest} ${shortId(node)}`,
+    Found: `CA rotation is blocked because certificates for this node were issued to two addresses, ${latest} (most recent) and ${other}`,
+    Advice: `run weft doctor on that node. If it reports no cluster problems, run weft node update --confirm-address ${latest} ${shortId(node)}; otherwise, remove the node`,
   };
 }

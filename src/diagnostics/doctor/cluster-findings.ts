@@ -27,8 +27,9 @@ export function clusterFindings({
       ({ network, reason }): Finding => ({
         ...checkOf("cluster-network", network.name),
         Level: "warning",
-        Found: `it is not on this node: ${reason}`,
-        Advice: "if this node should stay without it, keep the network's services away by a constraint",
+        Found: `network is unavailable on this node: ${reason}`,
+        Advice:
+          "if this is intended, add a placement constraint to keep the network's services off this node",
       }),
     ),
     ...caFindings(awaitedByCa),
@@ -38,14 +39,14 @@ export function clusterFindings({
     ...pathFindings(paths),
   ];
   if (silent.length === 0)
-    return [{ ...check, Level: "ok", Found: `all ${nodes} nodes answer`, Advice: "" }, ...others];
+    return [{ ...check, Level: "ok", Found: `all ${nodes} nodes are reachable`, Advice: "" }, ...others];
   return [
     {
       ...check,
       Level: "warning",
-      Found: `${silent.join(", ")} ${silent.length === 1 ? "does" : "do"} not answer`,
+      Found: `${silent.join(", ")} ${silent.length === 1 ? "is" : "are"} unreachable`,
       Advice:
-        "see whether weft runs there, and whether firewalls between the hosts let the cluster's ports through",
+        "check that weft is running on each node and that firewalls between the hosts allow the cluster ports",
     },
     ...others,
   ];
@@ -55,8 +56,8 @@ function droppedFinding(count: number): Finding {
   return {
     ...checkOf("cluster-gossip"),
     Level: "note",
-    Found: `${count} entries of other nodes did not count since the daemon's start`,
+    Found: `${count} gossip entries from other nodes were rejected since the daemon started`,
     Advice:
-      "a few are normal after a failure; if the number grows, the daemon's log names the node and the reason",
+      "a few are normal after a failure. If the count keeps growing, check the daemon log for the node and the reason",
   };
 }

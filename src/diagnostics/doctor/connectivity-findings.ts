@@ -19,16 +19,16 @@ export function egressFindings(facts: Pick<HostFacts, "egressRoute" | "downLinks
       {
         ...check,
         Level: "warning",
-        Found: "no route leads to the Internet: the host and its sandboxes reach only networks nearby",
-        Advice: "add a default route (ip route add default via ROUTER), unless this host should have none",
+        Found: "no route to the internet, so the host and its containers can reach only local networks",
+        Advice: "add a default route (ip route add default via ROUTER), unless this is intentional",
       },
     ];
   return [
     {
       ...check,
       Level: "problem",
-      Found: `no route leads to the Internet, and ${down} is down`,
-      Advice: `ip link set ${down} up, then restore the default route (ip route add default via ROUTER)`,
+      Found: `no route to the internet, and ${down} is down`,
+      Advice: `run ip link set ${down} up, then restore the default route (ip route add default via ROUTER)`,
     },
   ];
 }
@@ -40,23 +40,23 @@ function egressFinding(family: Family, { link, gateway, source }: EgressRoute): 
   // A default route over a weft bridge can be valid, but one over a container's veth never is.
   if (ours && (kind === "veth" || gateway === undefined))
     return problem(
-      `${name}, which belongs to weft: another program has made a default route there, so the host reaches nothing outside`,
-      `ip -${family} route del default dev ${name}, and tell the program to ignore weft's links: denyinterfaces in dhcpcd.conf, NetworkInterfaceBlacklist in connman's main.conf`,
+      `another process added a default route on weft interface ${name}, so the host cannot reach external networks`,
+      `run ip -${family} route del default dev ${name}, and configure that process to ignore weft interfaces (denyinterfaces in dhcpcd.conf, NetworkInterfaceBlacklist in connman's main.conf)`,
     );
   if (!running)
     return problem(
-      `${name}, which has no carrier: no cable is plugged in, or the other end is down`,
-      "check the cable and the port of the switch or hypervisor",
+      `${name} has no carrier: the cable is unplugged or the other end is down`,
+      "check the cable and the switch or hypervisor port",
     );
   if (family === 4 && source !== undefined && isLinkLocal(source))
     return problem(
-      `${name}, which has only the automatic address ${source}: no DHCP server has answered`,
-      "check the DHCP server, or give the interface an address",
+      `${name} has only the link-local address ${source} because no DHCP server responded`,
+      "check the DHCP server, or assign a static address",
     );
   return {
     ...check,
     Level: "ok",
-    Found: gateway === undefined ? name : `${name}, by ${gateway}`,
+    Found: gateway === undefined ? name : `${name} via ${gateway}`,
     Advice: "",
   };
 }
@@ -73,8 +73,8 @@ export function linkForwardingFindings(
     ...checkOf("forwarding", link),
     Level: "problem",
     Found:
-      "off: the host forwards no packets from there, so published ports and connections of sandboxes fail",
-    Advice: `sysctl -w net/ipv4/conf/${link}/forwarding=1, and remove what turns it off`,
+      "off: packets from this interface are not forwarded, which breaks published ports and container connections",
+    Advice: `run sysctl -w net/ipv4/conf/${link}/forwarding=1, and remove the setting that disables it`,
   }));
 }
 
@@ -86,8 +86,8 @@ export function tableFindings(facts: Pick<HostFacts, "kernelTables">): readonly 
     .map(({ holds, used, limit, sysctl }) => ({
       ...checkOf("kernel-table", holds),
       Level: "problem",
-      Found: `${used} of ${limit} entries: when it is full, the kernel drops packets`,
-      Advice: `sysctl -w ${sysctl}=${2 * limit}, and write it to /etc/sysctl.d`,
+      Found: `${used} of ${limit} entries in use. The kernel drops packets when the table is full`,
+      Advice: `run sysctl -w ${sysctl}=${2 * limit}, and persist the setting in /etc/sysctl.d`,
     }));
 }
 
@@ -107,14 +107,22 @@ export async function nameserverFindings(
       {
         ...check,
         Level: "warning",
-        Found: "the host's resolv.conf has no name server: sandboxes find each other, but no external names",
-        Advice: `add a name server there, or set "dns" in weft's configuration`,
+        Found:
+          "the host's resolv.conf lists no DNS servers, so containers can resolve each other but not external names",
+        Advice: `add a nameserver to resolv.conf, or set "dns" in the weft configuration`,
       },
     ];
   // Node's resolver ignores zone IDs, so it can't query link-local servers.
   const queried = servers.filter((server) => !server.includes("%"));
   if (queried.length === 0)
-    return [{ ...check, Level: "note", Found: `cannot check ${servers.join(", ")}: link-local`, Advice: "" }];
+    return [
+      {
+        ...check,
+        Level: "note",
+        Found: `cannot check link-local DNS servers: ${servers.join(", ")}`,
+        Advice: "",
+      },
+    ];
   const answers = await Promise.all(queried.map(responds));
   const silent = queried.filter((_, index) => answers[index] === false);
   if (silent.length === 0)
@@ -122,7 +130,7 @@ export async function nameserverFindings(
       {
         ...check,
         Level: "ok",
-        Found: `${queried.join(", ")} answer${queried.length === 1 ? "s" : ""}`,
+        Found: `${queried.join(", ")} ${queried.length === 1 ? "is" : "are"} responding`,
         Advice: "",
       },
     ];
@@ -132,8 +140,8 @@ export async function nameserverFindings(
     {
       ...check,
       Level: silent.length === servers.length ? "warning" : "note",
-      Found: `no answer from ${silent.join(", ")}`,
-      Advice: `replace ${silent.length === 1 ? "it" : "them"} in ${dns.length > 0 ? `"dns" of weft's configuration` : "the host's resolv.conf"}, or check the way there`,
+      Found: `no response from ${silent.join(", ")}`,
+      Advice: `check connectivity, or replace ${silent.length === 1 ? "the server" : "the servers"} in ${dns.length > 0 ? `weft's "dns" setting` : "the host's resolv.conf"}`,
     },
   ];
 }

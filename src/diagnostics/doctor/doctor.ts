@@ -107,7 +107,7 @@ function offenderFinding(name: string): Finding {
 }
 
 function jobFinding({ component, name, error }: FailingJob): Finding {
-  const Advice = "remove the cause that the message names; weft then tries again by itself";
+  const Advice = "fix the reported error, and weft will retry automatically";
   const check =
     component === "cluster" ? checkOf("cluster-job", name) : checkOf("job", `${component}: ${name}`);
   return { ...check, Level: "problem", Found: messageOf(error), Advice };
@@ -120,7 +120,7 @@ function featureFinding({ name, available, module, neededFor }: Feature): Findin
     ...check,
     Level: "note",
     Found: `missing; needed for ${neededFor}`,
-    Advice: `load the module ${module}, or use a kernel that has it`,
+    Advice: `load the ${module} module, or use a kernel that includes it`,
   };
 }
 
@@ -132,7 +132,7 @@ function runtimeFindings(): readonly Finding[] {
     programs = findBinaries();
   } catch (error) {
     if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
-    const Found = "commands cannot run, but networks for existing namespaces work";
+    const Found = "containers cannot run, but networking for existing namespaces still works";
     return [{ ...check, Level: "warning", Found, Advice: messageOf(error) }];
   }
   const problem = cgroupProblem(programs);
@@ -159,7 +159,7 @@ function imageFinding(): Finding {
     ...checkOf("images"),
     Level: "note",
     Found: "skopeo is missing, so only Docker or Podman can run images here",
-    Advice: "install it, on Debian by `apt-get install skopeo`",
+    Advice: "install skopeo (on Debian: `apt-get install skopeo`)",
   };
 }
 
@@ -176,16 +176,17 @@ function forwardingFindings(
       Level: ipv4 || !forwards ? "ok" : "problem",
       Found: ipv4 ? "on" : "off",
       Advice:
-        ipv4 || !forwards ? "" : "another program turned it off: `weft drift --repair` turns it on again",
+        ipv4 || !forwards
+          ? ""
+          : "another process disabled forwarding. Run `weft drift --repair` to re-enable it",
     },
   ];
   if (routes.length === 0) return findings;
   findings.push({
     ...checkOf("forwarding", "IPv6"),
     Level: "note",
-    Found: `${routes.join(", ")} has its default route from router advertisements`,
-    Advice:
-      "Linux drops such routes when forwarding is turned on, unless accept_ra is 2: weft sets accept_ra before it turns forwarding on",
+    Found: `the default route on ${routes.join(", ")} comes from router advertisements`,
+    Advice: "enabling forwarding removes these routes unless accept_ra is 2, so weft sets accept_ra first",
   });
   return findings;
 }
@@ -199,14 +200,14 @@ function firewallFindings(
       return {
         ...check,
         Level: "ok",
-        Found: "accepts forwarded packets for which it has no rule",
+        Found: "accepts forwarded packets by default",
         Advice: "",
       };
     return {
       ...check,
       Level: "note",
-      Found: "drops forwarded packets for which it has no rule",
-      Advice: `weft adds one rule to the chain ${acceptIn}, which lets its own traffic pass unless a specific rule drops it`,
+      Found: "drops forwarded packets by default",
+      Advice: `weft adds a rule to the ${acceptIn} chain that accepts weft traffic unless another rule explicitly drops it`,
     };
   });
   if (!facts.usesLegacyIptables()) return findings;
@@ -215,7 +216,7 @@ function firewallFindings(
     {
       ...checkOf("firewall", "iptables-legacy"),
       Level: "warning",
-      Found: "iptables-legacy has tables in use, which weft cannot read",
+      Found: "iptables-legacy is in use, and weft cannot read its rules",
       Advice:
         "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
     },
@@ -230,8 +231,8 @@ function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
   return {
     ...check,
     Level: "note",
-    Found: "on: frames between sandboxes of one network pass the host's firewall rules",
-    Advice: "this costs throughput: weft turns it off unless another program needs it",
+    Found: "on: traffic between containers on the same network goes through the host firewall",
+    Advice: "this reduces throughput, so weft disables it unless other software needs it",
   };
 }
 
@@ -245,8 +246,8 @@ function diskFindings(root: string): readonly Finding[] {
     {
       ...checkOf("disk"),
       Level: "problem",
-      Found: `${Math.floor(Math.max(0, free) / 1024 / 1024)} MB are free for ${root}: when the disk is full, nothing new can be created`,
-      Advice: "free some space there",
+      Found: `only ${Math.floor(Math.max(0, free) / 1024 / 1024)} MB free in ${root}. Creating resources will fail once the disk is full`,
+      Advice: "free up disk space",
     },
   ];
 }
@@ -259,17 +260,17 @@ function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
       ({ identity, usedBy }): Finding => ({
         ...checkOf("port-conflict", identity),
         Level: "problem",
-        Found: `another program has the port of ${usedBy.join(", ")}: it gets no clients, but those that need weft's proxy are refused`,
-        Advice: "stop that program, which `ss -ltunp` names; weft then takes the port back",
+        Found: `another process is bound to the port published by ${usedBy.join(", ")}. It receives no traffic, but connections that need the weft proxy are refused`,
+        Advice: "find the process with `ss -ltunp` and stop it, and weft will reclaim the port",
       }),
     ),
     others === 0
-      ? { ...checkOf("drift"), Level: "ok", Found: "the host is in the wanted state", Advice: "" }
+      ? { ...checkOf("drift"), Level: "ok", Found: "the host matches the desired state", Advice: "" }
       : {
           ...checkOf("drift"),
           Level: "problem",
-          Found: `${others} objects differ from the wanted state`,
-          Advice: "`weft drift` lists them, and `weft drift --repair` repairs them",
+          Found: `${others} objects differ from the desired state`,
+          Advice: "run `weft drift` to list them, or `weft drift --repair` to repair them",
         },
   ];
 }

@@ -9,9 +9,9 @@ import {
   tunnelName,
 } from "../../network/drivers/index.ts";
 
-const containerAdvice = `send at most ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB a second to broadcast, multicast and unknown MAC addresses, or use a macvlan network`;
+const containerAdvice = `keep broadcast, multicast and unknown unicast traffic within ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB per second, or use a macvlan network`;
 const hostAdvice =
-  "find the program that floods on this host, or the container that makes the host answer to a MAC address that weft has not given out";
+  "look for a host process that is flooding the network, or a container that triggers host replies to a MAC address not assigned by weft";
 
 /** Reports containers, and this host, that exceeded the flood rate limit on a `lan` network. */
 export function floodFindings(
@@ -36,7 +36,7 @@ export function floodFindings(
         {
           ...checkOf("floods", network.name),
           Level: "warning",
-          Found: `${frames} frames of ${name} did not reach the other nodes, the last one within ${floodTtlMinutes} minutes`,
+          Found: `${frames} frames from ${name} were dropped before reaching other nodes, most recently within the last ${floodTtlMinutes} minutes`,
           Advice: advice,
         },
       ];

@@ -24,8 +24,8 @@ export function shadowedNameFindings(
           {
             ...checkOf("name-collision", name),
             Level: "warning",
-            Found: `on network ${controller.network(network).name}, it leads to service ${owner.name} and not to container ${sandbox.containerId}`,
-            Advice: "give the container or the service another name or alias",
+            Found: `on network ${controller.network(network).name}, this name resolves to service ${owner.name} instead of container ${sandbox.containerId}`,
+            Advice: "use a different name or alias for the container or the service",
           },
         ];
       });

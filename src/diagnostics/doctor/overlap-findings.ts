@@ -38,7 +38,7 @@ export function shadowedDnsFindings(
       .map((server) => ({
         ...checkOf("addresses", routed.network.name),
         Level: "problem",
-        Found: `the name server ${server} does not answer: the host looks for it in this network, whose subnet is ${routed.subnet}`,
+        Found: `DNS server ${server} is unreachable because its address falls within this network's subnet, ${routed.subnet}`,
         Advice: adviceToMove(routed),
       })),
   );
@@ -50,8 +50,8 @@ function adviceToMove({ network, subnet }: RoutedSubnet): string {
   if (name === "bridge")
     return `set "bip" or "bip6" in weft's configuration to an address outside of ${subnet}, and restart weft`;
   if (driver === "overlay")
-    return `remove what uses ${name}; then, on a manager, run weft network rm ${name}, and create it again without --subnet or with another one than ${subnet}`;
-  return `create the network again with another --subnet than ${subnet}`;
+    return `remove everything that uses ${name}, run weft network rm ${name} on a manager, then recreate the network without --subnet or with a subnet other than ${subnet}`;
+  return `recreate the network with a --subnet other than ${subnet}`;
 }
 
 /**
@@ -78,7 +78,11 @@ export function overlapFindings(
     const found = [
       ...(server === undefined
         ? []
-        : [warning(`${subnet} will hide the name server ${server} as soon as this host uses the network`)]),
+        : [
+            warning(
+              `subnet ${subnet} will make DNS server ${server} unreachable once this host uses the network`,
+            ),
+          ]),
       ...routeOverlaps(routed, routes),
       ...(network.driver === "overlay" ? nodeOverlaps(subnet, others) : []),
     ];
@@ -127,13 +131,15 @@ function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRout
     ({ destination, table }) => table !== mainTable || containsPrefix(subnet, destination),
   );
   if (conflict !== undefined)
-    return [warning(`the host also has ${describe(conflict)}, so it reaches only one of both`)];
+    return [
+      warning(`the subnet conflicts with ${describe(conflict)}, so the host can reach only one of them`),
+    ];
   const [broader] = overlapping.toSorted((a, b) => lengthOf(b.destination) - lengthOf(a.destination));
   if (broader === undefined) return [];
   return [
     {
       Level: "note",
-      Found: `${subnet} hides a part of ${describe(broader)}: this matters only if machines there have these addresses`,
+      Found: `subnet ${subnet} overrides part of ${describe(broader)}. This matters only if hosts on that route use the overlapping addresses`,
     },
   ];
 }
@@ -141,7 +147,7 @@ function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRout
 function describe({ destination, table, link, gateways }: HostRoute): string {
   if (table === localTable) return `the address ${destination} on ${link}`;
   const via = gateways[0] ?? link;
-  return `a route to ${destination}${via === undefined ? "" : ` by ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
+  return `the route to ${destination}${via === undefined ? "" : ` via ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
 }
 
 /** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
@@ -153,12 +159,10 @@ function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readon
   });
   if (first === undefined) return [];
   const suffix =
-    more.length === 0
-      ? ""
-      : `, and what ${more.length} more ${more.length === 1 ? "node uses" : "nodes use"}`;
+    more.length === 0 ? "" : ` and addresses on ${more.length} other ${more.length === 1 ? "node" : "nodes"}`;
   return [
     warning(
-      `${subnet} overlaps ${first.prefix}, which node ${first.hostname} uses${suffix}: weft doctor says more there`,
+      `${subnet} overlaps ${first.prefix} on node ${first.hostname}${suffix}. Run weft doctor there for details`,
     ),
   ];
 }

@@ -17,8 +17,8 @@ function unknownMtu(nodes: string): Finding {
   return {
     ...checkOf("path-mtu", nodes),
     Level: "note",
-    Found: "a firewall drops large ICMP echo requests, so weft cannot find the largest packets that arrive",
-    Advice: "let them through between all nodes: until then, weft relies on the MTU of the nodes' links",
+    Found: "cannot measure the path MTU because a firewall drops large ICMP echo requests",
+    Advice: "allow large ICMP echo requests between all nodes. Until then, weft uses the interface MTU",
   };
 }
 
@@ -26,7 +26,7 @@ function lowMtu(nodes: string, mtu: number, linkMtu: number): Finding {
   return {
     ...checkOf("path-mtu", nodes),
     Level: "warning",
-    Found: `packets of more than ${mtu} bytes are lost, although this host's link allows ${linkMtu}`,
-    Advice: `overlay networks use smaller packets, as far as their IPv6 allows. Other programs may hang: give the link, or the route, an MTU of ${mtu}, or let the ICMP errors of routers through`,
+    Found: `packets larger than ${mtu} bytes are dropped, although the local interface MTU is ${linkMtu}`,
+    Advice: `overlay networks lower their MTU automatically (within IPv6 limits), but other applications may hang. Set the interface or route MTU to ${mtu}, or allow ICMP errors from routers`,
   };
 }

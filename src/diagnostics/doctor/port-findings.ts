@@ -16,8 +16,9 @@ export function portFindings(
 function closedFindings(sandbox: Pick<Sandbox, "info" | "ports">): readonly Finding[] {
   const { containerId, ports, bindings, hostNetns } = sandbox.info();
   if (hostNetns || ports.length === 0 || bindings.length + sandbox.ports().length > 0) return [];
-  const Found = "none is open, because its default route is by a network that publishes no ports";
-  const Advice = "connect it to a bridge network that is not internal, with the highest gw-priority";
+  const Found =
+    "no published ports are open because the container's default route uses a network that does not publish ports";
+  const Advice = "connect the container to a non-internal bridge network with the highest gw-priority";
   return [warning(containerId, Found, Advice)];
 }
 
@@ -42,8 +43,8 @@ function addressFindings(
       .map(([address, names]) =>
         warning(
           address,
-          `the host lacks this address, on which ports are published: by ${[...names].join(", ")}`,
-          "add the address to an interface: the ports open at once",
+          `this address is not assigned to the host, but is used for ports published by ${[...names].join(", ")}`,
+          "add the address to an interface, and the ports will open immediately",
         ),
       ),
     ...own
@@ -51,8 +52,8 @@ function addressFindings(
       .map(({ address, table }) =>
         warning(
           address,
-          `a rule sends packets from this address by the routing table ${table}, but answers of sandboxes do not take it`,
-          `mark the connections that come by this uplink: see "Several uplinks" in docs/guides/daemon.md`,
+          `a routing rule selects table ${table} for packets from this address, but replies from containers bypass it`,
+          `mark incoming connections on this uplink. See "Multiple uplinks" in docs/reference/daemon.md`,
         ),
       ),
   ];

@@ -4,11 +4,11 @@ import type { Quorum } from "../../cluster/index.ts";
 /** Reports how many manager failures the cluster can tolerate, with advice if quorum is at risk. */
 export function quorumFinding({ voters, needed, silent, joining, leadership }: Quorum): Finding {
   const reachable = voters - silent.length;
-  const count = `${reachable} of ${voters} managers ${reachable === 1 ? "answers" : "answer"}`;
+  const count = `${reachable} of ${voters} managers ${reachable === 1 ? "is" : "are"} reachable`;
   const finding = (
     Level: Finding["Level"],
     Advice: string,
-    state = `${reachable - needed} may be lost`,
+    state = `fault tolerance is ${reachable - needed}`,
   ): Finding => ({
     ...checkOf("cluster-quorum"),
     Level,
@@ -21,35 +21,35 @@ export function quorumFinding({ voters, needed, silent, joining, leadership }: Q
   if (reachable < needed && leadership === undefined)
     return finding(
       "problem",
-      `run weft doctor on a manager; if all is well there, see whether this node reaches ${names} at the managers' port, by default 2377/tcp; if a manager has a new address, run weft cluster join ADDRESS here`,
-      "this node reaches too few, so it may get no changes",
+      `run weft doctor on a manager. If it is healthy, check that this node can reach ${names} on the manager port (default 2377/tcp). If a manager's address changed, run weft cluster join ADDRESS on this node`,
+      "this node cannot reach a majority and may not receive updates",
     );
   if (reachable < needed)
     return finding(
       "problem",
-      `start or reconnect ${names}; if most managers are lost for good, use weft cluster restore (docs/guides/managers.md)`,
-      "the quorum is lost, and the cluster takes no changes",
+      `start or reconnect ${names}. If a majority of managers are permanently lost, use weft cluster restore (docs/guides/managers.md)`,
+      "the cluster has lost quorum and cannot accept changes",
     );
   if (leadership === "no quorum")
     return finding(
       "problem",
-      "see whether the managers reach each other at etcd's port, by default 2378/tcp",
+      "check that the managers can reach each other on the etcd port (default 2378/tcp)",
       "this manager's etcd has no quorum",
     );
   if (silent.length > 0)
     return finding(
       "warning",
-      `start or reconnect ${names}; for a lost manager, use weft node demote, then promote another node`,
+      `start or reconnect ${names}. If a manager is permanently lost, use weft node demote, then promote another node`,
     );
   if (joining.length > 0)
     return finding(
       "warning",
-      `${joining.join(", ")} does not vote yet: if this lasts, run weft doctor there, or demote the node`,
+      `${joining.join(", ")} is not a voting member yet. If this persists, run weft doctor on that node or demote it`,
     );
   if (voters === 2)
     return finding(
       "warning",
-      "two managers are worse than one, because the cluster needs both: promote a third node",
+      "two managers are less reliable than one because quorum requires both. Promote a third node",
     );
   return finding("ok", "");
 }

@@ -51,7 +51,7 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
       : {
           ...checkOf("container", sandbox.containerId),
           Level: noListeners || isReady ? "warning" : "problem",
-          Found: `it ${why}`,
+          Found: `the container ${why}`,
           Advice: listenAdvice,
         };
   });

@@ -42,8 +42,8 @@ function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined)
         ...checkOf("underlay", link.name),
         Level: "note",
         Found:
-          "wireless: the access point accepts one MAC address for each station, so the link cannot be the parent of macvlan networks or a port of a bridge",
-        Advice: "use driver ipvlan, or a wired link",
+          "this wireless interface cannot be a macvlan parent or bridge port because access points accept only one MAC address per client",
+        Advice: "use the ipvlan driver or a wired interface",
       }),
     ),
     ...(platform === undefined || links.length === 0
@@ -74,8 +74,10 @@ function networkFindings(
   });
   const link = facts.wireLink(at);
   if (link === undefined) {
-    const advice = "restore the interface; `weft drift --repair` restores weft's own part";
-    return [finding("link", "problem", `${at} does not exist: the network cannot reach the outside`, advice)];
+    const advice = "restore the interface. Run `weft drift --repair` to restore anything managed by weft";
+    return [
+      finding("link", "problem", `${at} does not exist, so the network has no external connectivity`, advice),
+    ];
   }
   const checks: readonly (Pick<Finding, "Level" | "Found" | "Advice"> & { readonly what: string })[] = [
     linkCheck(link),
@@ -102,8 +104,8 @@ function linkCheck({ name, up, running }: WireLink): Check {
     return {
       what,
       Level: "warning",
-      Found: `${name} has no carrier: no cable is plugged in, or the other end is down`,
-      Advice: "check the cable and the port of the switch or hypervisor",
+      Found: `${name} has no carrier: the cable is unplugged or the other end is down`,
+      Advice: "check the cable and the switch or hypervisor port",
     };
   return { what, Level: "ok", Found: `${name} is up`, Advice: "" };
 }
@@ -134,8 +136,8 @@ function wirelessCheck(link: WireLink, { sharesMac }: Underlay): readonly Check[
     {
       what,
       Level: "problem",
-      Found: `${link.name} is a wireless ${role}: the access point accepts one MAC address for each station, so it drops frames of sandboxes`,
-      Advice: "create the network again with driver ipvlan, or on a wired link",
+      Found: `${link.name} is a wireless ${role}. Container traffic is dropped because the access point accepts only one MAC address per client`,
+      Advice: "recreate the network with the ipvlan driver or on a wired interface",
     },
   ];
 }
@@ -149,77 +151,77 @@ interface PlatformRules {
   readonly ipAdvice?: string;
 }
 
-const dropsMacs = "its network drops frames from MAC addresses that it did not assign";
-const dropsAddresses = "its network drops packets from addresses that it did not assign to the interface";
+const dropsMacs = "the provider drops frames from MAC addresses it did not assign";
+const dropsAddresses = "the provider drops packets from IP addresses not assigned to the interface";
 
 /** Documented anti-spoofing behavior of cloud providers and hypervisors. */
 const platformRules: Readonly<Record<Platform, PlatformRules>> = {
   "Amazon EC2": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3 or l2, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in l3 or l2 mode with addresses assigned to the interface",
     addresses: dropsAddresses,
     ipAdvice:
-      "assign the sandboxes' addresses to the interface, as secondary addresses or as a prefix; or use mode l3, turn the source/destination check off and add routes to this instance",
+      "assign the container IPs to the interface as secondary addresses or a prefix. Alternatively, use l3 mode, disable the source/destination check and add routes to this instance",
   },
   "Google Compute Engine": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, with addresses of an alias IP range",
+    macAdvice: "use ipvlan in l3 mode with addresses from an alias IP range",
     addresses: dropsAddresses,
     ipAdvice:
-      "give the instance an alias IP range for the sandboxes; or turn IP forwarding on and add routes to this instance",
+      "assign the instance an alias IP range for containers, or enable IP forwarding and add routes to this instance",
   },
   "Microsoft Azure": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in l3 mode with addresses assigned to the interface",
     addresses: dropsAddresses,
     ipAdvice:
-      "add the sandboxes' addresses to the interface's IP configurations; or turn IP forwarding on and add a route table",
+      "add the container IPs to the interface's IP configurations, or enable IP forwarding and add a route table",
   },
   "Hyper-V": {
-    macs: "its switch drops frames from MAC addresses other than the adapter's own",
+    macs: "the virtual switch drops frames from MAC addresses other than the adapter's",
     macAdvice:
-      "turn MAC address spoofing on for the adapter (Set-VMNetworkAdapter -MacAddressSpoofing On), or use ipvlan",
+      "enable MAC address spoofing on the adapter (Set-VMNetworkAdapter -MacAddressSpoofing On), or use ipvlan",
   },
   DigitalOcean: {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, and routes; bridges and macvlan networks cannot reach other machines",
+    macAdvice: "use ipvlan in l3 mode and add routes. Bridge and macvlan networks cannot reach other hosts",
     addresses: dropsAddresses,
-    ipAdvice: "use a bridge network with published ports, so that packets have the host's own addresses",
+    ipAdvice: "use a bridge network with published ports so that traffic uses the host's IP addresses",
   },
   OpenStack: {
     macs: "port security drops frames from MAC addresses other than the port's own",
     macAdvice:
-      "add the sandboxes' MAC and IP addresses to the port's allowed address pairs, or turn its port security off",
+      "add the container MAC and IP addresses to the port's allowed address pairs, or disable port security",
     addresses: "port security drops packets from addresses other than the port's own",
-    ipAdvice: "add the sandboxes' addresses to the port's allowed address pairs",
+    ipAdvice: "add the container IPs to the port's allowed address pairs",
   },
   "Oracle Cloud": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the VNIC",
+    macAdvice: "use ipvlan in l3 mode with addresses assigned to the VNIC",
     addresses: dropsAddresses,
     ipAdvice:
-      "assign the sandboxes' addresses to the VNIC as secondary addresses; or turn on 'skip source/destination check' and add routes",
+      "assign the container IPs to the VNIC as secondary addresses, or enable 'skip source/destination check' and add routes",
   },
   "Alibaba Cloud": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, with addresses that are assigned to the interface",
+    macAdvice: "use ipvlan in l3 mode with addresses assigned to the interface",
     addresses: dropsAddresses,
     ipAdvice:
-      "assign the sandboxes' addresses to the interface as secondary addresses, or add routes to this instance",
+      "assign the container IPs to the interface as secondary addresses, or add routes to this instance",
   },
   "Hetzner Cloud": {
     macs: dropsMacs,
-    macAdvice: "use ipvlan in mode l3, and add routes of the private network to this server",
-    addresses: "its private networks forward packets only by their own routes",
-    ipAdvice: "add a route for the sandboxes' subnet to the private network, with this server as gateway",
+    macAdvice: "use ipvlan in l3 mode, and add private network routes that point to this server",
+    addresses: "private networks only forward packets that match a configured route",
+    ipAdvice: "add a route for the container subnet to the private network, with this server as the gateway",
   },
   VMware: {
-    macs: "its switch drops frames from MAC addresses other than the adapter's own, unless its port group allows them",
+    macs: "the virtual switch drops frames from MAC addresses other than the adapter's, unless the port group allows them",
     macAdvice:
-      "let the port group accept forged transmits, and promiscuous mode if it has no MAC learning; or use ipvlan",
+      "allow forged transmits on the port group (and promiscuous mode if MAC learning is unavailable), or use ipvlan",
   },
   VirtualBox: {
-    macs: "its bridged adapter drops frames for other MAC addresses, unless promiscuous mode is allowed",
+    macs: "the bridged adapter drops frames for other MAC addresses unless promiscuous mode is allowed",
     macAdvice: "set the adapter's promiscuous mode to allow all, or use ipvlan",
   },
 };
@@ -240,26 +242,26 @@ function promiscuousCheck(link: WireLink, { underlay, joined }: UnderlayNetwork)
   const { name, promiscuity, promiscuousFlag, master } = link;
   if (promiscuity > 0) {
     const users = [
-      ...(master === undefined ? [] : [`${master}, whose port it is`]),
-      ...(promiscuousFlag ? ["the interface's own flag, which a user or a program has set"] : []),
+      ...(master === undefined ? [] : [`membership in ${master}`]),
+      ...(promiscuousFlag ? ["the promisc flag set by a user or process"] : []),
     ];
     const reasons =
       users.length >= promiscuity
         ? users
         : [
             ...users,
-            `${promiscuity - users.length} other users, such as a passthru interface, a packet capture, or a card that can filter only a few addresses`,
+            `${promiscuity - users.length} other sources, such as a passthru interface, a packet capture, or a NIC with limited address filtering`,
           ];
-    const Found = `on: ${name} receives frames for other machines too, because of ${reasons.join("; ")}`;
+    const Found = `on: ${name} also receives frames addressed to other hosts. Enabled by ${reasons.join("; ")}`;
     if (isNeeded) return [{ what, Level: "ok", Found, Advice: "" }];
     const Advice =
-      "the network does not need it now, and it costs CPU time if many frames are for other machines";
+      "this network does not currently need promiscuous mode, which uses extra CPU on a busy LAN";
     return [{ what, Level: "note", Found, Advice }];
   }
   if (!isNeeded) return [];
-  const Found = `off: ${name} does not receive frames for sandboxes`;
+  const Found = `off: ${name} does not receive frames addressed to containers`;
   const Advice =
-    "another program turned it off: `weft drift --repair` restores the network's links; to do it by hand, run `ip link set " +
+    "another process disabled promiscuous mode. Run `weft drift --repair` to restore the network's interfaces, or run `ip link set " +
     `${name} promisc on\``;
   return [{ what, Level: "problem", Found, Advice }];
 }
@@ -270,8 +272,8 @@ function mtuCheck({ name, mtu }: WireLink, { underlay }: UnderlayNetwork): reado
     {
       what: "MTU",
       Level: "problem",
-      Found: `${name} has an MTU of ${mtu} bytes, and the network one of ${underlay.mtu}: larger packets are lost`,
-      Advice: `raise it (ip link set ${name} mtu ${underlay.mtu}; the switch has to support this too), or create the network again with -o com.docker.network.driver.mtu=${mtu}`,
+      Found: `the MTU of ${name} (${mtu}) is lower than the network MTU (${underlay.mtu}), so large packets are dropped`,
+      Advice: `raise the MTU if the switch supports it (ip link set ${name} mtu ${underlay.mtu}), or recreate the network with -o com.docker.network.driver.mtu=${mtu}`,
     },
   ];
 }

@@ -1,23 +1,20 @@
 import { checkOf, type Finding } from "../../api/index.ts";
 import type { PeerStatus } from "../../cluster/index.ts";
 import type { Prefix } from "../../core/index.ts";
-import { wireguardLink } from "../../linux/kernel/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
+import { openLinkAdvice } from "../probes/losses.ts";
 
 const check = checkOf("cluster-wireguard");
-
-/** Advice for when a firewall drops packets after WireGuard has decrypted them. */
-export const openLinkAdvice = `let the firewalls of both nodes accept all that comes from the link ${wireguardLink}, for example by ufw allow in on ${wireguardLink}`;
 
 /** Reports WireGuard connectivity to each peer. `isManager` refers to the local node. */
 export function wireguardFindings(peers: readonly PeerStatus[], isManager = false): readonly Finding[] {
   const reached = peers.filter(({ isUp }) => isUp);
   const relayed = reached.flatMap(({ node, relay }) =>
-    relay ? `${node.hostname} by the relay ${relay.hostname}` : [],
+    relay ? `${node.hostname} via relay ${relay.hostname}` : [],
   );
   const isIsolated =
     peers.length > 0 && peers.every(({ isUp, activeEndpoint }) => !isUp && activeEndpoint === undefined);
-  const Found = `this node reaches ${[`${reached.length - relayed.length} directly`, ...relayed].join(", ")}`;
+  const Found = `connected peers: ${[`${reached.length - relayed.length} direct`, ...relayed].join(", ")}`;
   return [
     ...(reached.length === 0 ? [] : [{ ...check, Level: "ok", Found, Advice: "" } as const]),
     ...(isManager ? reached.flatMap(relayedManager) : []),
@@ -30,8 +27,8 @@ export function wireguardFindings(peers: readonly PeerStatus[], isManager = fals
 const maybeRemoved: Finding = {
   ...check,
   Level: "note",
-  Found: "no other node answers, so this one may have been removed",
-  Advice: "if weft node ls on a manager lacks it, run weft cluster leave --force here",
+  Found: "no peers are responding, so this node may have been removed from the cluster",
+  Advice: "run weft node ls on a manager. If this node is not listed, run weft cluster leave --force here",
 };
 
 /** Returns the finding for a host subnet that overlaps the cluster's WireGuard subnet. */
@@ -39,8 +36,8 @@ export function hiddenSubnetFinding(subnet: Prefix): Finding {
   return {
     ...check,
     Level: "problem",
-    Found: `this host's subnet ${subnet} overlaps that of WireGuard, and weft drops packets with such addresses outside the tunnel`,
-    Advice: "give that LAN or VPN another subnet",
+    Found: `host subnet ${subnet} overlaps the WireGuard subnet, so weft drops traffic for these addresses outside the tunnel`,
+    Advice: "move that LAN or VPN to a different subnet",
   };
 }
 
@@ -50,9 +47,9 @@ function relayedManager({ node, relay }: PeerStatus): readonly Finding[] {
     {
       ...check,
       Level: "warning",
-      Found: `this manager reaches the manager ${node.hostname} only by ${relay.hostname}, so the quorum may end with ${relay.hostname}`,
+      Found: `manager ${node.hostname} is reachable only via ${relay.hostname}, so the cluster may lose quorum if ${relay.hostname} fails`,
       Advice:
-        "forward WireGuard's port to one of the two, or mark a worker that both reach: weft node update --relay NODE",
+        "forward the WireGuard port to one of the two managers, or relay through a worker that both can reach: weft node update --relay NODE",
     },
   ];
 }
@@ -63,14 +60,14 @@ function unreachable({ node, activeEndpoint, endpoints }: PeerStatus): Finding {
     return {
       ...check,
       Level: "warning",
-      Found: `the kernel of ${hostname} answers, but its daemon's probes do not arrive`,
-      Advice: `see whether weft runs there, and ${openLinkAdvice}`,
+      Found: `WireGuard on ${hostname} is responding, but no probes are arriving from its weft daemon`,
+      Advice: `check that weft is running on that node, and ${openLinkAdvice}`,
     };
   const tried = endpoints.map(({ address, port }) => formatSocketAddress(address, port)).join(" or ");
   return {
     ...check,
     Level: "warning",
-    Found: `nothing arrives from ${hostname}${tried && ` at ${tried}`}, neither directly nor by a relay`,
-    Advice: `see whether ${hostname} runs. One of both nodes, or a relay, has to accept WireGuard's UDP port from the other ones: open it in the firewalls, or forward it in the router`,
+    Found: `no traffic received from ${hostname}${tried && ` at ${tried}`}, either directly or via a relay`,
+    Advice: `check that ${hostname} is up. The WireGuard UDP port must be reachable on one of the two nodes or on a relay. Open it in the firewall, or forward it on the router`,
   };
 }

@@ -77,7 +77,7 @@ async function* merged(
   const others = records.nodes.map(({ id }) => id).filter((id) => id !== questions.own);
   const awaited = new Set(others.filter((id) => isResponsive(manager.statusOf(id))));
   for (const id of others.filter((other) => !awaited.has(other)))
-    buffer.push(missingEvent(questions.hostnameOf(id), `it is ${manager.statusOf(id).state}`, clock));
+    buffer.push(missingEvent(questions.hostnameOf(id), `node is ${manager.statusOf(id).state}`, clock));
   let wake = () => {};
   let bufferBytes = 0;
   const add = async (event: Event) => {
@@ -114,7 +114,7 @@ async function* merged(
     );
     buffer.sort((a, b) => Date.parse(a.Time) - Date.parse(b.Time));
     for (const id of signal.aborted ? [] : awaited)
-      buffer.push(missingEvent(questions.hostnameOf(id), "it has not answered yet", clock));
+      buffer.push(missingEvent(questions.hostnameOf(id), "node has not responded yet", clock));
     while (!isOver || buffer.length > 0) {
       if (buffer.length === 0)
         await new Promise<void>((resolve) => {

@@ -19,17 +19,21 @@ export function clusterMetrics(
   return [
     gauge(
       "certificate_expiry_timestamp_seconds",
-      "When this node's certificate expires, in seconds since 1970.",
+      "Expiry time of this node's certificate, in seconds since the Unix epoch.",
       expiry,
     ),
-    gauge("cluster_connected", "1 while this node follows a manager's records.", Number(node.isFollowing)),
+    gauge(
+      "cluster_connected",
+      "1 if this node is receiving cluster state from a manager.",
+      Number(node.isFollowing),
+    ),
     ...Object.entries({ alive, unreachable: records.nodes.length - alive }).map(([state, count]) =>
-      gauge("gossip_members", "Number of nodes, by whether gossip hears them.", count, { state }),
+      gauge("gossip_members", "Number of gossip members, by state.", count, { state }),
     ),
     ...gossipCounters(node),
-    gauge("probe_losses", "Number of ports that are lost between two nodes.", losses.length),
+    gauge("probe_losses", "Number of failing node-to-node port probes.", losses.length),
     ...losses.map(({ from, to, channel }) =>
-      gauge("probe_lost", "1 for each port that is lost between two nodes.", 1, {
+      gauge("probe_lost", "1 for each port that is unreachable between two nodes.", 1, {
         ...{ from: questions.hostnameOf(from), to: questions.hostnameOf(to) },
         port: portText(records, channel).replace(/,$/, ""),
       }),
@@ -39,13 +43,19 @@ export function clusterMetrics(
         ? []
         : gauge(
             "probe_round_trip_seconds",
-            "The last round trip to a node through the tunnel.",
+            "Latest round-trip time to a node through the tunnel.",
             roundTripMs / 1000,
             { node: questions.hostnameOf(id) },
           ),
     ),
     ...(records.own?.role === "manager"
-      ? [gauge("cluster_quorum", "1 while this manager takes changes.", Number(node.hasQuorum))]
+      ? [
+          gauge(
+            "cluster_quorum",
+            "1 if this manager has quorum and can accept changes.",
+            Number(node.hasQuorum),
+          ),
+        ]
       : []),
     ...(node.isManager ? managerMetrics(node) : []),
   ];
@@ -55,10 +65,10 @@ function gossipCounters({ gossip }: ClusterNode): readonly MetricValue[] {
   if (gossip === undefined) return [];
   const { probes, failedProbes, bytesReceived, bytesSent } = gossip.counters;
   return [
-    counter("gossip_probes_total", "Number of times that gossip has probed a node.", probes),
-    counter("gossip_failed_probes_total", "Number of these probes that got no answer.", failedProbes),
+    counter("gossip_probes_total", "Number of gossip probes sent.", probes),
+    counter("gossip_failed_probes_total", "Number of gossip probes that received no response.", failedProbes),
     ...Object.entries({ in: bytesReceived, out: bytesSent }).map(([direction, bytes]) =>
-      counter("gossip_bytes_total", "Bytes of gossip.", bytes, { direction }),
+      counter("gossip_bytes_total", "Gossip traffic in bytes, by direction.", bytes, { direction }),
     ),
   ];
 }
@@ -68,7 +78,7 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
   return [
     gauge(
       "cluster_leader",
-      "1 while this manager leads.",
+      "1 if this manager is the leader.",
       Number(hasQuorum && leaderOf(manager.store) === member?.node),
     ),
     ...NodeState.options.map((state) =>
@@ -81,8 +91,8 @@ function managerMetrics({ manager, member, hasQuorum }: ClusterNode): readonly M
       .flatMap(({ spec, desired, running, update, closedPorts }) => {
         const labels = { service: spec.Name };
         return [
-          gauge("service_tasks_desired", "Number of tasks that a service should have.", desired, labels),
-          gauge("service_tasks_running", "Number of a service's tasks that run.", running, labels),
+          gauge("service_tasks_desired", "Desired number of tasks per service.", desired, labels),
+          gauge("service_tasks_running", "Number of running tasks per service.", running, labels),
           gauge(
             "service_update_paused",
             "1 while a service's update is paused.",

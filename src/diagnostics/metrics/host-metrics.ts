@@ -20,13 +20,13 @@ export async function hostMetrics({
   jobs,
 }: MetricsDeps): Promise<readonly MetricValue[]> {
   const statuses = Array.from(registry.all(), statusOf);
-  const jobsHelp = "1 for each background job whose last run has failed.";
+  const jobsHelp = "1 for each background job whose last run failed.";
   return [
     gauge("networks", "Number of networks.", controller.networks().length),
     ...["created", "running", "restarting", "exited"].map((status) =>
       gauge(
         "containers",
-        "Number of sandboxes, by status.",
+        "Number of containers, by status.",
         statuses.filter((one) => one === status).length,
         {
           status,
@@ -38,7 +38,7 @@ export async function hostMetrics({
     ...jobs.failing().map(({ component, name }) => gauge("jobs_failing", jobsHelp, 1, { component, name })),
     counter(
       "gossip_dropped_entries_total",
-      "Number of entries of gossip that were invalid, or that the managers' records contradict.",
+      "Number of gossip entries dropped as invalid or inconsistent with cluster state.",
       node.droppedEntries,
     ),
     ...(await controllerMetrics(controller)),
@@ -51,10 +51,10 @@ async function trafficMetrics(controller: Controller): Promise<readonly MetricVa
     const one = (name: string, help: string, value = 0) =>
       counter(`container_network_${name}_total`, help, value, { container });
     return [
-      one("receive_bytes", "Bytes that a container has received.", traffic.RxBytes),
-      one("receive_packets", "Number of packets that a container has received.", traffic.RxPackets),
-      one("transmit_bytes", "Bytes that a container has sent.", traffic.TxBytes),
-      one("transmit_packets", "Number of packets that a container has sent.", traffic.TxPackets),
+      one("receive_bytes", "Bytes received by the container.", traffic.RxBytes),
+      one("receive_packets", "Packets received by the container.", traffic.RxPackets),
+      one("transmit_bytes", "Bytes sent by the container.", traffic.TxBytes),
+      one("transmit_packets", "Packets sent by the container.", traffic.TxPackets),
     ];
   });
 }
@@ -63,10 +63,10 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
   const { operations, running, background, kernel, repairs, ports, dns } = await controller.stats();
   const { proxies } = ports;
   return [
-    counter("repairs_total", "Number of self-repairs of the host.", repairs.repairs),
+    counter("repairs_total", "Number of automatic drift repairs on this host.", repairs.repairs),
     counter(
       "repaired_objects_total",
-      "Number of objects that self-repairs have restored.",
+      "Number of objects restored by automatic drift repair.",
       repairs.repairedObjects,
     ),
     ...Object.entries(operations).flatMap(([operation, { count, failures, totalMs }]) => [
@@ -91,25 +91,25 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
     gauge("controller_operations_in_flight", "Number of running controller operations.", running),
     gauge(
       "controller_background_tasks",
-      "Number of tasks that continue in the background after the answer, such as deletions.",
+      "Number of background tasks, such as deletions, still running after their request completed.",
       background,
     ),
     counter("kernel_batches_total", "Number of batches of kernel changes.", kernel.batches.count),
     counter(
       "kernel_batch_seconds_total",
-      "Total duration of these batches in seconds.",
+      "Total time spent applying batches of kernel changes, in seconds.",
       kernel.batches.totalMs / 1000,
     ),
     counter("kernel_changes_total", "Number of kernel changes.", kernel.changes),
-    counter("kernel_rejected_total", "Number of kernel changes that the kernel refused.", kernel.rejected),
-    counter("kernel_reads_total", "Number of times that the kernel's state was read.", kernel.reads.count),
+    counter("kernel_rejected_total", "Number of changes rejected by the kernel.", kernel.rejected),
+    counter("kernel_reads_total", "Number of kernel state reads.", kernel.reads.count),
     counter(
       "kernel_effects_total",
-      "Number of announcements and deletions of conntrack entries.",
+      "Number of address announcements and conntrack entry deletions.",
       kernel.effects,
     ),
-    gauge("ports_published", "Number of reserved ports of the host.", ports.published),
-    gauge("ports_lost", "Number of published ports that other programs have taken.", ports.lost),
+    gauge("ports_published", "Number of reserved host ports.", ports.published),
+    gauge("ports_lost", "Number of published ports in use by other processes.", ports.lost),
     ...(proxies === undefined
       ? []
       : [
@@ -119,42 +119,39 @@ async function controllerMetrics(controller: Controller): Promise<readonly Metri
             proxies.openConnections,
           ),
           gauge("proxy_sessions", "Number of open UDP sessions through the proxy.", proxies.openSessions),
-          counter("proxy_bytes_total", "Bytes that the proxy forwarded.", proxies.counters.bytesIn, {
+          counter("proxy_bytes_total", "Bytes forwarded by the proxy.", proxies.counters.bytesIn, {
             direction: "in",
           }),
-          counter("proxy_bytes_total", "Bytes that the proxy forwarded.", proxies.counters.bytesOut, {
+          counter("proxy_bytes_total", "Bytes forwarded by the proxy.", proxies.counters.bytesOut, {
             direction: "out",
           }),
           counter(
             "proxy_failures_total",
-            "Number of connections and sessions whose target refused or was unreachable.",
+            "Number of proxied connections and sessions that were refused or could not reach the backend.",
             proxies.counters.connectionFailures + proxies.counters.sessionFailures,
           ),
         ]),
     ...(dns === undefined
       ? []
       : [
-          counter("dns_messages_total", "Number of messages to the resolvers.", dns.counters.udpMessages, {
+          counter("dns_messages_total", "Number of DNS messages received.", dns.counters.udpMessages, {
             transport: "udp",
           }),
-          counter("dns_messages_total", "Number of messages to the resolvers.", dns.counters.tcpMessages, {
+          counter("dns_messages_total", "Number of DNS messages received.", dns.counters.tcpMessages, {
             transport: "tcp",
           }),
           counter(
             "dns_dropped_total",
-            "Number of messages that the resolvers did not answer.",
+            "Number of DNS messages dropped without a response.",
             dns.counters.dropped,
           ),
           ...dns.counters.replies.flatMap((count, code) =>
             count === 0
               ? []
               : [
-                  counter(
-                    "dns_replies_total",
-                    "Number of answers of the resolvers, by response code.",
-                    count,
-                    { rcode: String(code) },
-                  ),
+                  counter("dns_replies_total", "Number of DNS responses, by response code.", count, {
+                    rcode: String(code),
+                  }),
                 ],
           ),
         ]),

@@ -1,8 +1,11 @@
 import { checkOf, type Finding } from "../../api/index.ts";
 import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
-import { openLinkAdvice } from "../doctor/wireguard-findings.ts";
+import { wireguardLink } from "../../linux/kernel/index.ts";
 import type { ProbeChannel, ProbeReport } from "./records.ts";
+
+/** Advice for when a firewall drops packets after WireGuard has decrypted them. */
+export const openLinkAdvice = `allow all incoming traffic on ${wireguardLink} in both nodes' firewalls (for example, ufw allow in on ${wireguardLink})`;
 
 /** Packet loss on one channel between two nodes. */
 export interface Loss {
@@ -55,21 +58,21 @@ export function portText({ fabric, member }: Names, channel: ProbeChannel): stri
 /** Describes a loss for the user, naming the port and both nodes. */
 export function lossText(names: Names, { from, to, channel, isDirected }: Loss): string {
   const ends = [from, to].map((id) => names.node(id)?.hostname ?? id);
-  return `${portText(names, channel)} ${isDirected ? `from ${ends.join(" to ")}` : `between ${ends.sort().join(" and ")}`} is lost`;
+  return `${portText(names, channel)} ${isDirected ? `from ${ends.join(" to ")}` : `between ${ends.sort().join(" and ")}`} is blocked`;
 }
 
-const open = "open it in the firewalls on both nodes and between them";
+const open = "allow this traffic in the firewalls on and between both nodes";
 
 /** The impact of losing each channel, and how to fix it. */
 const lossAdvice = (fix: string): Readonly<Record<ProbeChannel, string>> => ({
-  tunnel: `containers on these nodes do not reach each other: ${fix}; a trace between two of their containers names the rule`,
+  tunnel: `containers on these nodes cannot reach each other. To fix this, ${fix}. Run a trace between two of the containers to find the blocking rule`,
   "tunnel TCP":
-    "some virtual network cards, such as VMware's, write wrong checksums there: try ethtool -K LINK tx-checksum-ip-generic off on both nodes",
-  ESP: `encrypted networks do not work between these nodes: ${fix}; a trace between two of their containers names the rule`,
-  "gossip UDP": `the nodes hear late of each other's containers: ${fix}`,
-  "gossip TCP": `the nodes may not hear of each other's containers: ${fix}`,
-  etcd: `the managers cannot agree on changes: ${fix}`,
-  manager: `the node gets no tasks and no networks from this manager: ${fix}`,
+    "some virtual NICs, such as VMware's, compute bad checksums for tunneled traffic. Try ethtool -K LINK tx-checksum-ip-generic off on both nodes",
+  ESP: `encrypted networks do not work between these nodes. To fix this, ${fix}. Run a trace between two of their containers to find the blocking rule`,
+  "gossip UDP": `container discovery between these nodes is delayed. To fix this, ${fix}`,
+  "gossip TCP": `container discovery between these nodes may fail. To fix this, ${fix}`,
+  etcd: `the managers cannot reach consensus. To fix this, ${fix}`,
+  manager: `the node cannot receive tasks or networks from this manager. To fix this, ${fix}`,
 });
 
 /** Converts losses to `weft doctor` findings. */

@@ -58,8 +58,8 @@ export class NodeProber {
     const { records } = deps.node;
     this.#deps = deps;
     this.#openProbes = openProbes;
-    this.#rounds = jobs.add("probes of the other nodes");
-    this.#reports = jobs.add("report of lost probes");
+    this.#rounds = jobs.add("peer probing");
+    this.#reports = jobs.add("probe failure reporting");
     let reports = records.all(probeReportTable);
     const unsubscribe = records.changes.subscribe(() => {
       if (this.#configKey() !== this.#probes?.configKey) this.#close();

@@ -71,8 +71,8 @@ export async function pingNodes({
         if (id === node || (item === undefined && failure === undefined && !isStopped)) return [];
         const problem: NodePing["Problems"][number] =
           failure === undefined
-            ? { Code: "no-response", Message: `${To} does not answer` }
-            : { Code: "not-probed", Message: `${From} was not asked: ${failure}` };
+            ? { Code: "no-response", Message: `${To} is not responding` }
+            : { Code: "not-probed", Message: `cannot probe from ${From}: ${failure}` };
         const Problems = item?.isUp && !isStopped ? item.lost : [problem];
         return [
           compact({ From, To, RoundTripMs: item?.roundTripMs, MTU: item?.mtu, Path: item?.path, Problems }),

@@ -125,7 +125,7 @@ export class ProbeTunnel {
 
   #bindSocket(type: number): number {
     const fd = inNetnsAt(this.netns, () => sys.socket(sys.AF_INET, type | sys.SOCK_NONBLOCK, 0));
-    sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the port of the probes"); // the port is always free here
+    sys.bind(fd, socketAddress(parseAddress("0.0.0.0"), echoPort), "the probe port"); // the port is always free here
     // Disable UDP checksums, so that broken checksum offload shows up as a TCP-only failure.
     if (type === sys.SOCK_DGRAM) sys.setsockopt(fd, sys.SOL_SOCKET, SO_NO_CHECK, 1);
     return fd;

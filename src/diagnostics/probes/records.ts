@@ -71,7 +71,7 @@ export const probeFeature: ClusterFeature = {
   routes: [reportProbeFailures],
   leaderJobs: ({ store }) => [
     {
-      name: "reports of removed nodes",
+      name: "stale probe report cleanup",
       delayMs: 60_000,
       run: async () => {
         const orphaned = [...probeReportTable.entries(store)].filter(

@@ -60,13 +60,13 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
   if (first !== undefined)
     throw new WeftError(
       "AMBIGUOUS_ID",
-      `several nodes have a container ${name}: name one, as in ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
+      `container ${name} exists on multiple nodes. Specify ${found.map((one) => `${name}@${one.hostname}`).join(" or ")}`,
     );
   const [failed] = node.isManager ? unreachable.filter((one) => matchesNode(one.node)) : [];
   if (failed !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
     throw new WeftError(
       "NODE_UNREACHABLE",
-      `no node that answers has a container ${name}, and ${failed.hostname} was not asked: ${failed.failure}`,
+      `container ${name} not found on any reachable node. Could not query ${failed.hostname}: ${failed.failure}`,
     );
   return {
     node: questions.own,
@@ -76,8 +76,8 @@ export async function findSource({ node, controller }: TraceDeps, reference: str
 
 function adviceOn({ member, isManager }: TraceDeps["node"]): string {
   const elsewhere =
-    member !== undefined && !isManager ? "; only a manager can start a trace on another node" : "";
-  return `it has to run, and a container of Docker or Podman has to be on one of weft's networks${elsewhere}`;
+    member !== undefined && !isManager ? ". Only a manager can start a trace on another node" : "";
+  return `the source must be running, and Docker or Podman containers must be on a weft network${elsewhere}`;
 }
 
 function byId(controller: Controller, reference: string, advice: string): string {
@@ -86,10 +86,7 @@ function byId(controller: Controller, reference: string, advice: string): string
   } catch (error) {
     if (!isWeftError(error, "SANDBOX_NOT_FOUND")) throw error;
   }
-  throw new WeftError(
-    "CONTAINER_NOT_FOUND",
-    `no container, service or node is called ${reference}: ${advice}`,
-  );
+  throw new WeftError("CONTAINER_NOT_FOUND", `no container, service or node named ${reference}: ${advice}`);
 }
 
 /** Searches the cluster for a service or container with a name that the source couldn't resolve. */

@@ -25,14 +25,14 @@ export async function traceConnection(deps: TraceDeps, request: TraceRequest): P
   if (/^(0\.0\.0\.0|[0:]*::[0:]*)$/.test(request.To))
     throw new WeftError(
       "INVALID_REQUEST",
-      `${request.To} means that a server listens on all addresses: trace to one of them, or to the name of its container or node`,
+      `cannot trace to wildcard address ${request.To}. Specify an IP address, container name or node name`,
     );
   const source = await findSource(deps, request.From);
   const traced = await traceAllPackets(deps, source, request);
   if (traced.trace.Reachable && traced.alsoIpv6) {
     // Many clients try IPv6 first. They fall back to IPv4 on an error, but hang if packets are dropped.
     const { trace, evidence } = await traceAllPackets(deps, source, { ...request, IPv6: true });
-    const hint = `IPv4 works, but ${request.To} has an IPv6 address too, which many programs try first.`;
+    const hint = `IPv4 works, but ${request.To} also has an IPv6 address, which many clients try first.`;
     if (!trace.Reachable && evidence?.outcome.result !== "error")
       return { evidence, trace: { ...trace, OtherFindings: [hint, ...trace.OtherFindings] } };
   }
@@ -85,7 +85,7 @@ async function traceAllPackets(
   const echo = await traceFrom(deps, source, ping, sent.length);
   if (echo.trace.Reachable) return large;
   if ((await traceFrom(deps, source, ping, undefined)).trace.Reachable) return echo;
-  const hint = `Large answers were not tried, because ${sent.destination} answers no ping.`;
+  const hint = `Large replies were not tested because ${sent.destination} does not respond to ping.`;
   return { ...large, trace: { ...large.trace, OtherFindings: [...large.trace.OtherFindings, hint] } };
 }
 
@@ -203,7 +203,7 @@ async function callSource<Body, Item>(
   if (first !== undefined && rest.length === count - 1) return [first, ...rest];
   throw new WeftError(
     "NODE_UNREACHABLE",
-    `cannot send a probe on ${node.questions.hostnameOf(source.node)}: ${response?.failure ?? "its answer is not complete"}`,
+    `cannot send a probe from ${node.questions.hostnameOf(source.node)}: ${response?.failure ?? "incomplete response"}`,
   );
 }
 
@@ -213,7 +213,7 @@ function tally({ probes, service }: TraceTarget, failures: number): readonly str
     service === undefined
       ? `the ${probes.length} addresses`
       : `the ${service.tasks} tasks of service ${service.name}`;
-  return [`${probes.length} probes went to ${targets}, and ${failures === 0 ? "none" : failures} failed.`];
+  return [`Sent ${probes.length} probes to ${targets}; ${failures === 0 ? "none" : failures} failed.`];
 }
 
 function failed({ cause, verdict, advice }: TraceFailure, hops: readonly TraceHop[]): Trace {
@@ -230,16 +230,16 @@ function failed({ cause, verdict, advice }: TraceFailure, hops: readonly TraceHo
 function noFreePort(name: string): TraceFailure {
   return {
     cause: "no-free-port",
-    verdict: `${name} has no free port for another connection to this target.`,
+    verdict: `${name} has run out of ephemeral ports for this destination.`,
     advice:
-      "Let its program close or reuse its connections, or widen its sysctl net.ipv4.ip_local_port_range.",
+      "Close or reuse connections in the application, or widen the net.ipv4.ip_local_port_range sysctl.",
   };
 }
 
 function lostRules(node: string): TraceFailure {
   return {
     cause: "missing-mesh-rules",
-    verdict: `${node} has lost the rules that lead this port to the service's tasks.`,
-    advice: `Run \`weft drift --repair\` on ${node}, and stop the program that changes this.`,
+    verdict: `${node} is missing the rules that forward this port to the service's tasks.`,
+    advice: `Run \`weft drift --repair\` on ${node}, and stop the process that changed the configuration.`,
   };
 }

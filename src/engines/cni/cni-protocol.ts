@@ -98,11 +98,11 @@ export function readConfig(text: string): CniConfig {
     throw new CniError(cniCodes.undecodable, "the network configuration on standard input is not valid JSON");
   }
   if (typeof config?.name !== "string" || config.name === "")
-    throw new CniError(cniCodes.invalidConfig, "the network configuration has no name of a weft network");
+    throw new CniError(cniCodes.invalidConfig, 'the network configuration must set "name" to a weft network');
   if (!supportedVersion.test(config.cniVersion))
     throw new CniError(
       cniCodes.incompatibleVersion,
-      `unsupported cniVersion ${JSON.stringify(config.cniVersion)}: use 0.3.1, 0.4.0, 1.0.0 or 1.1.0`,
+      `unsupported cniVersion ${JSON.stringify(config.cniVersion)}. Use 0.3.1, 0.4.0, 1.0.0 or 1.1.0`,
     );
   return config;
 }
@@ -138,6 +138,6 @@ function readArgs(text: string): Readonly<Record<string, string>> {
   if (unknown === undefined || /^(1|t|true)$/i.test(args.IgnoreUnknown ?? "")) return args;
   throw new CniError(
     cniCodes.invalidEnvironment,
-    `unknown key ${JSON.stringify(unknown)} in CNI_ARGS: omit it, or add IgnoreUnknown=1`,
+    `unknown key ${JSON.stringify(unknown)} in CNI_ARGS. Remove it, or add IgnoreUnknown=1`,
   );
 }

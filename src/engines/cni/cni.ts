@@ -55,7 +55,7 @@ async function dispatch(
     default:
       throw new CniError(
         cniCodes.invalidEnvironment,
-        `unknown CNI_COMMAND ${JSON.stringify(env.CNI_COMMAND ?? "")}: use ADD, DEL, CHECK, GC or STATUS`,
+        `unknown CNI_COMMAND ${JSON.stringify(env.CNI_COMMAND ?? "")}. Use ADD, DEL, CHECK, GC or STATUS`,
       );
   }
 }
@@ -80,7 +80,10 @@ async function check(
     filters: { label: [`${containerLabel}=${container}`] },
   });
   if (found === undefined)
-    throw new CniError(cniCodes.unknownContainer, `container ${container} is on no weft network`);
+    throw new CniError(
+      cniCodes.unknownContainer,
+      `container ${container} is not connected to a weft network`,
+    );
   const { Name, Networks } = await client.container(found.Id);
   const endpoint = Object.values(Networks).find(({ Interface }) => Interface === ifname);
   if (endpoint === undefined)
@@ -95,7 +98,7 @@ async function check(
   if (drifted !== undefined)
     throw new CniError(
       cniCodes.failed,
-      `${drifted.Object} is ${drifted.Drift}: repair it with \`weft drift --repair\``,
+      `${drifted.Object} is ${drifted.Drift}. Repair it with \`weft drift --repair\``,
     );
 }
 

@@ -94,7 +94,7 @@ export class DockerEndpoints {
     if (created === undefined)
       throw new WeftError(
         "ENDPOINT_NOT_FOUND",
-        "weft has restarted while Docker connected the container: try again",
+        "weft restarted while Docker was connecting the container. Try again",
       );
     const { network, addresses } = created;
     const publisher = publisherOf(network, Options, created.weftPublishes);
@@ -170,7 +170,7 @@ export class DockerEndpoints {
         if (clock.monotonic() > deadline)
           throw new WeftError(
             "ENGINE",
-            `Docker has not moved the links of ${sandbox.containerId} into its namespace`,
+            `timed out waiting for Docker to move interfaces into container ${sandbox.containerId}`,
           );
       } while (!(await sandbox.followEngine()));
     } catch (error) {

@@ -98,7 +98,7 @@ export class DockerEngine {
     const names = new Set(members.filter(({ endpoint }) => !known.has(endpoint)).map(({ name }) => name));
     return [...names].map(
       (name) =>
-        `container ${name} has lost its network, because weft has no record of it: run docker restart ${name}`,
+        `container ${name} lost network connectivity because weft has no record of it. Run docker restart ${name}`,
     );
   }
 
@@ -195,6 +195,6 @@ export class DockerEngine {
 
   #report(error: unknown): void {
     if (this.#stop.signal.aborted) return;
-    this.#init.log.warn({ component: "docker", err: error }, "weft cannot follow what Docker does");
+    this.#init.log.warn({ component: "docker", err: error }, "failed to sync with Docker");
   }
 }

@@ -25,7 +25,7 @@ export class DockerImages implements LocalDocker {
   async save(id: string, signal: AbortSignal): Promise<Readable> {
     const archive = await new EngineApi(this.#socket()).open(`/images/${id}/get`, signal);
     if (archive === undefined)
-      throw new WeftError("ENGINE", "somebody has just removed the image from Docker");
+      throw new WeftError("ENGINE", "the image was removed from Docker before it could be copied");
     return archive;
   }
 }

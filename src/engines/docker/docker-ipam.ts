@@ -101,7 +101,7 @@ export class DockerIpam {
     if (network === undefined)
       throw new WeftError(
         "NETWORK_NOT_FOUND",
-        `weft has no network with the subnet ${subnet}: remove Docker's, and create it again`,
+        `no weft network has subnet ${subnet}. Remove and recreate the Docker network`,
       );
     const requested = Address === "" ? undefined : parseAddress(Address);
     return { Address: (await this.reserve(network, familyOf(subnet), requested)).address, Data: {} };

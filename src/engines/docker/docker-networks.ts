@@ -97,7 +97,7 @@ export class DockerNetworks {
       });
       await this.#put(Id, { network: created.Id, request });
     } catch (error) {
-      this.#failures.set(Id, `weft cannot create Docker's network ${Name}: ${messageOf(error)}`);
+      this.#failures.set(Id, `cannot create a weft network for Docker network ${Name}: ${messageOf(error)}`);
       throw error;
     }
   }
@@ -120,7 +120,7 @@ export class DockerNetworks {
     }
     throw new WeftError(
       "NETWORK_NOT_FOUND",
-      `weft does not know Docker's network ${id}: remove it, and create it again`,
+      `weft has no record of Docker network ${id}. Remove and recreate it`,
     );
   }
 

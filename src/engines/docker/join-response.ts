@@ -30,7 +30,7 @@ export function publisherOf(
   if (hostAddress !== undefined && hostAddress !== "0.0.0.0" && wildcard !== undefined)
     throw new WeftError(
       "INVALID_PORT",
-      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would use all addresses: use -p ${formatPort({ ...wildcard, HostIP: hostAddress })}`,
+      `network ${network.name} publishes ports only on ${hostAddress}, but Docker would bind to all addresses. Use -p ${formatPort({ ...wildcard, HostIP: hostAddress })}`,
     );
   const listsExposed = exposes && network.info().labels[exposedPortsLabel] === "true";
   return published.length > 0 || listsExposed ? "docker" : "nobody";
@@ -50,7 +50,7 @@ export function checkOnePublisher(
     return;
   throw new WeftError(
     "INVALID_PORT",
-    `cannot publish ports both on network ${name} and on the container's other networks, because one of them is routed: leave one out, or the ports`,
+    `cannot publish ports on both network ${name} and the container's other networks because one of them uses routed mode. Omit one of the networks or the published ports`,
   );
 }
 
@@ -63,7 +63,7 @@ export function prefixFor(ifname: string): string {
   if (prefix !== undefined) return prefix;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid interface name ${JSON.stringify(ifname)}: Docker lets a plugin choose only names that end in a single 0, such as lan0`,
+    `invalid interface name ${JSON.stringify(ifname)}: Docker plugins can only use names that end in a single 0, such as lan0`,
   );
 }
 

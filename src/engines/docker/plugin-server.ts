@@ -86,7 +86,7 @@ async function handle(
     // Docker treats 404 as meaning that the plugin doesn't implement an optional method.
     response
       .writeHead(404, { "content-type": mediaType })
-      .end(JSON.stringify({ Err: `weft has no method ${name}` }));
+      .end(JSON.stringify({ Err: `weft does not implement ${name}` }));
     return;
   }
   let content: unknown;

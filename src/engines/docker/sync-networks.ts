@@ -38,7 +38,10 @@ export async function syncNetworks({
 
   for (const network of inDocker)
     await networks.complete(network).catch((error: unknown) => {
-      problems.set(network.Name, `weft cannot create Docker's network ${network.Name}: ${messageOf(error)}`);
+      problems.set(
+        network.Name,
+        `cannot create a weft network for Docker network ${network.Name}: ${messageOf(error)}`,
+      );
     });
 
   const inWeft = controller.networks();
@@ -49,20 +52,23 @@ export async function syncNetworks({
     known.add(id);
     if (inWeft.some((network) => network.id === id)) continue;
     await api.delete(`/networks/${Id}`).catch((error: unknown) => {
-      problems.set(Name, `Docker keeps the network ${Name}, which weft no longer has: ${reasonOf(error)}`);
+      problems.set(
+        Name,
+        `network ${Name} was removed from weft but cannot be removed from Docker: ${reasonOf(error)}`,
+      );
     });
   }
 
   for (const network of inWeft.filter((one) => isForEngines(one) && !known.has(one.id)))
     await createInDocker(api, network).catch((error: unknown) => {
-      problems.set(network.name, `Docker refuses the network ${network.name}: ${reasonOf(error)}`);
+      problems.set(network.name, `cannot create network ${network.name} in Docker: ${reasonOf(error)}`);
     });
 
   if (!all.some(({ Name }) => Name === gwbridge))
     await createGwbridge(api).catch((error: unknown) => {
       problems.set(
         gwbridge,
-        `Docker refuses the network ${gwbridge}, which published ports need: ${reasonOf(error)}`,
+        `cannot create network ${gwbridge} in Docker (required for published ports): ${reasonOf(error)}`,
       );
     });
   return problems;
@@ -102,7 +108,7 @@ export async function removeNetworks({
   if (users.size > 0)
     throw new WeftError(
       "ENGINE",
-      `containers of Docker use weft's networks: stop ${[...users].join(", ")} first`,
+      `weft networks are in use by Docker containers. Stop ${[...users].join(", ")} first`,
     );
   const all = await api.get("/networks", z.array(EngineNetwork));
   const own = all.filter(({ Driver }) => Driver === driverName);

@@ -80,7 +80,7 @@ async function dispatch(
     default:
       throw new WeftError(
         "INVALID_OPTION",
-        `unknown command ${JSON.stringify(command)}: use create, setup or teardown`,
+        `unknown command ${JSON.stringify(command)}. Use create, setup or teardown`,
       );
   }
 }
@@ -126,7 +126,7 @@ function rejectUnsupported({ subnets, ...network }: PodmanNetwork): void {
   if (other !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
-      `weft does not take ${other} from Podman: use \`weft network create\``,
+      `setting ${other} through Podman is not supported. Use \`weft network create\``,
     );
 }
 

@@ -132,20 +132,20 @@ function espState(): boolean {
 
 const probes: Readonly<Record<FeatureName, Probe>> = {
   bridge: { module: "bridge", neededFor: "bridge networks", attempt: link({ kind: "bridge" }) },
-  veth: { module: "veth", neededFor: "endpoints of bridge networks", attempt: link({ kind: "veth" }) },
+  veth: { module: "veth", neededFor: "bridge network endpoints", attempt: link({ kind: "veth" }) },
   "nftables NAT": {
     module: "nft_masq",
-    neededFor: "access from bridge networks to other networks, and names in sandboxes",
+    neededFor: "outbound access from bridge networks and container DNS",
     attempt: natChain,
   },
   "nftables bridge": {
     module: "nft-bridge",
-    neededFor: "bridge networks with a port to the physical network",
+    neededFor: "bridge networks attached to a physical network",
     attempt: bridgeChain,
   },
   conntrack: {
     module: "nf_conntrack_netlink",
-    neededFor: "ending connections to ports that are no longer published",
+    neededFor: "closing connections to ports that are no longer published",
     attempt: () => withSocket(NETLINK_NETFILTER, (socket) => void conntrack.listFlows(socket)),
   },
   IPv6: {

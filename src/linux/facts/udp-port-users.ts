@@ -21,10 +21,10 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
     (link) => hasPort(link) && link.lowerNetnsId === undefined,
   );
   const links = [
-    ...here.filter((link) => !isOwnLink(link)).map(({ name }) => `the VXLAN link ${name}`),
+    ...here.filter((link) => !isOwnLink(link)).map(({ name }) => `VXLAN interface ${name}`),
     ...movedTunnels(socket, netnsFd)
       .filter((link) => hasPort(link) && !isOwnLink(link))
-      .map(({ name }) => `the VXLAN link ${name} in another network namespace`),
+      .map(({ name }) => `VXLAN interface ${name} in another network namespace`),
   ];
   // A VXLAN link that is up binds the wildcard address, so no process can use the port in that family.
   const linkFamilies = here.filter(({ up }) => up).map(familyOfTunnel);
@@ -33,7 +33,7 @@ export function readUdpPortUsers(socket: NetlinkSocket, netnsFd: number, port: n
     .flatMap((family) => inNetns(netnsFd, () => udpSockets(family, port)));
   const owners = socketOwners(sockets);
   const unknown = sockets.length > 0 && links.length + owners.length === 0;
-  return [...links, ...owners, ...(unknown ? ["a socket of the kernel or of a container"] : [])];
+  return [...links, ...owners, ...(unknown ? ["a kernel or container socket"] : [])];
 }
 
 function familyOfTunnel({ kind }: rtnetlink.Link): Family {
@@ -78,7 +78,7 @@ function socketOwners(sockets: readonly UdpSocket[]): readonly string[] {
     for (const fd of tryRead(() => readdirSync(`/proc/${pid}/fd`)) ?? []) {
       const target = tryRead(() => readlinkSync(`/proc/${pid}/fd/${fd}`)) ?? "";
       const uid = wanted.get(target);
-      if (wanted.delete(target)) found.add(`the program ${nameOf(pid)} (pid ${pid}, uid ${uid})`);
+      if (wanted.delete(target)) found.add(`process ${nameOf(pid)} (pid ${pid}, uid ${uid})`);
     }
   }
   return [...found];

@@ -58,7 +58,7 @@ function returnTo(original: number): void {
   try {
     sys.setns(original, sys.CLONE_NEWNS, "own mount namespace");
   } catch (error) {
-    process.stderr.write(`weft: cannot return to the own mount namespace: ${String(error)}\n`);
+    process.stderr.write(`weft: cannot return to the original mount namespace: ${String(error)}\n`);
     process.abort(); // unsafe to run on a container's files
   }
 }

@@ -26,11 +26,8 @@ export function errnoName(errno: number): string {
 
 /** Hints for errors caused by resource limits rather than by the request itself. */
 const hints = new Map([
-  [
-    "EMFILE",
-    "this process has reached its limit of open files: raise LimitNOFILE= of its unit, or ulimit -n",
-  ],
-  ["ENFILE", "this machine has reached its limit of open files: raise the sysctl fs.file-max"],
+  ["EMFILE", "too many open files in this process. Raise LimitNOFILE= in its systemd unit, or ulimit -n"],
+  ["ENFILE", "too many open files on this host. Raise the fs.file-max sysctl"],
 ]);
 
 /** Details of a request that the kernel rejected. */

@@ -89,7 +89,7 @@ function returnTo(savedFd: number): void {
   try {
     sys.setns(savedFd, sys.CLONE_NEWNET, "own network namespace");
   } catch (error) {
-    process.stderr.write(`weft: cannot return to the own network namespace: ${String(error)}\n`);
+    process.stderr.write(`weft: cannot return to the original network namespace: ${String(error)}\n`);
     process.abort();
   }
 }
@@ -234,16 +234,13 @@ const requiredCapabilities = { CAP_NET_ADMIN: 1n << 12n, CAP_SYS_ADMIN: 1n << 21
  */
 export function requireRoot(): void {
   if (process.geteuid?.() !== 0)
-    throw new WeftError(
-      "ROOT_REQUIRED",
-      "weft needs root to create network namespaces: run this program as root",
-    );
+    throw new WeftError("ROOT_REQUIRED", "weft needs root to create network namespaces. Run it as root");
   const hex = /^CapEff:\s*([0-9a-f]+)$/m.exec(readFileSync("/proc/self/status", "utf8"))?.[1] ?? "0";
   const effective = BigInt(`0x${hex}`);
   const missing = Object.entries(requiredCapabilities).filter(([, bit]) => (effective & bit) === 0n);
   if (missing.length === 0) return;
   throw new WeftError(
     "ROOT_REQUIRED",
-    `weft needs ${missing.map(([name]) => name).join(" and ")}, which root does not have here: give this container or service the missing capabilities`,
+    `weft is running as root but without ${missing.map(([name]) => name).join(" and ")}. Grant the missing capabilities to the container or service that runs it`,
   );
 }

@@ -22,7 +22,7 @@ const maxPathBytes = 108;
 export function sendUnixDatagram(address: string, datagram: Uint8Array): void {
   const isAbstract = address.startsWith("@");
   if ((!isAbstract && !address.startsWith("/")) || Buffer.byteLength(address) >= maxPathBytes)
-    throw new RangeError(`${JSON.stringify(address)} is no unix socket's address`);
+    throw new RangeError(`invalid Unix socket address ${JSON.stringify(address)}`);
   const bytes = isAbstract ? abstractAddress(address.slice(1)) : pathAddress(address);
   const fd = sys.socket(sys.AF_UNIX, sys.SOCK_DGRAM, 0);
   try {

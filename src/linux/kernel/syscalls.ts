@@ -53,7 +53,7 @@ const raw = {
     "int setxattr(const char *path, const char *name, const char *value, size_t length, int flags)",
   ),
   signal: libc.func("void *signal(int number, intptr_t handler)"),
-  sigprocmask: libc.func("int sigprocmask(int how, const void *mask, void *former)"),
+  sigprocmask: libc.func("int sigprocmask(int how, const void *mask, void *oldset)"),
   clone: libc.func("int clone(void *function, uintptr_t stack, int flags, uintptr_t argument)"),
   kill: libc.func("int kill(int pid, int signal)"),
   waitpid: libc.func("int waitpid(int pid, void *status, int options)"),

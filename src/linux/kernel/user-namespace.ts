@@ -29,7 +29,7 @@ function startChild(): number {
   } catch (error) {
     if (!isKernelError(error, "EPERM", "ENOSPC", "EINVAL")) throw error;
     const words =
-      "a sandbox with NET_ADMIN needs one: raise the sysctl user.max_user_namespaces, and run weft outside a chroot and without RestrictNamespaces=";
+      "containers with NET_ADMIN require a user namespace. Raise the user.max_user_namespaces sysctl, and run weft outside a chroot and without RestrictNamespaces=";
     throw new KernelError({ errno: error.errno, call: "clone", object: "a user namespace", words });
   }
 }

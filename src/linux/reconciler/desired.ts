@@ -244,7 +244,7 @@ function conflict(identity: Identity, owner: OwnerId, wanted: PlannedObject, dra
   draft.forEachOwner((_effects, other) => others.push(other));
   return new WeftError(
     "OBJECT_CONFLICT",
-    `${owner} and ${others.join(", ")} want different values of ${identity}`,
+    `${owner} and ${others.join(", ")} require conflicting values for ${identity}`,
     {
       details: { identity, wanted, existing: draft.object },
     },

@@ -429,5 +429,5 @@ function failedTeardown(error: unknown): Applied {
  */
 function rollbackFailed(cause: unknown, errors: readonly unknown[]): WeftError {
   const reasons = errors.map(messageOf).join("; ");
-  return new WeftError("TEARDOWN", `${messageOf(cause)}; undoing the change failed: ${reasons}`, { cause });
+  return new WeftError("TEARDOWN", `${messageOf(cause)}; rollback also failed: ${reasons}`, { cause });
 }

@@ -233,5 +233,8 @@ function blocks(failed: KernelObject, namespace: KernelObject): boolean {
 }
 
 function blockedError({ identity }: Removal, kept: Removal): WeftError {
-  return new WeftError("TEARDOWN", `${identity} is kept because ${kept.identity} in it could not be removed`);
+  return new WeftError(
+    "TEARDOWN",
+    `${identity} was kept because it contains ${kept.identity}, which could not be removed`,
+  );
 }

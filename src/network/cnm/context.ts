@@ -178,13 +178,13 @@ export function nameOfOwner({ tables }: Pick<CnmContext, "tables">, owner: Owner
   const [kind, id] = owner.split(":") as [string, Id]; // owner IDs embed the record ID
   if (kind === "network") return `network ${tables.networks.get(id)?.name ?? id}`;
   if (kind === "service") return `service ${tables.services.get(id)?.name ?? id}`;
-  if (kind === "policy") return `policies of ${tables.networks.get(id)?.name ?? "a container"}`;
+  if (kind === "policy") return `policies for ${tables.networks.get(id)?.name ?? "a container"}`;
   if (kind === "driver") return `driver ${id}`;
-  if (kind === "sandbox") return `sandbox ${tables.sandboxes.get(id)?.containerId ?? id}`;
+  if (kind === "sandbox") return `container ${tables.sandboxes.get(id)?.containerId ?? id}`;
   if (kind === "remote") {
     const remote = tables.remotes.get(id);
     const network = remote && tables.networks.get(remote.network);
-    return `${remote?.names[0] ?? "endpoint"} on another host, on ${network?.name ?? "a network"}`;
+    return `${remote?.names[0] ?? "endpoint"} (remote) on ${network?.name ?? "a network"}`;
   }
   if (kind !== "endpoint") return owner;
   const endpoint = tables.endpoints.get(id);
@@ -220,10 +220,10 @@ export function throwUnknown(
   cause?: WeftError,
 ): never {
   const others = [...known.keys()].filter((one) => one !== name).sort();
-  const reason = cause === undefined ? "" : `, and ${cause.message}`;
+  const reason = cause === undefined ? "" : `: ${cause.message}`;
   throw new WeftError(
     "DRIVER_NOT_FOUND",
-    `could not find ${what} ${JSON.stringify(name)}: there are ${others.join(", ")}${reason}`,
+    `could not find ${what} ${JSON.stringify(name)} (available: ${others.join(", ")})${reason}`,
     { cause },
   );
 }

@@ -44,7 +44,7 @@ export async function openDeps(options: ControllerOptions): Promise<ControllerDe
   if (!isAbsolute(options.root)) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid root folder ${JSON.stringify(options.root)}: it should be an absolute path`,
+      `invalid root directory ${JSON.stringify(options.root)}: must be an absolute path`,
     );
   }
   const nameservers = (options.nameservers ?? []).map(parseAddress);

@@ -384,7 +384,7 @@ export class Controller {
     if (remaining > 0)
       throw new WeftError(
         "TEARDOWN",
-        `${remaining} networks, endpoints or sandboxes could not be removed: open the controller again to retry`,
+        `${remaining} networks, endpoints or sandboxes could not be removed. Reopen the controller to retry`,
       );
   }
 

@@ -73,12 +73,16 @@ export async function callDriver<T>(
   } catch (error) {
     if (isWeftError(error)) throw error;
     if (signal?.aborted === true)
-      throw new WeftError("ABORTED", `the request was aborted during ${verb} of driver ${name}`, {
+      throw new WeftError("ABORTED", `the request was aborted while calling ${verb} on driver ${name}`, {
         cause: error,
       });
-    throw new WeftError("INVALID_DRIVER_RESPONSE", `driver ${name} failed at ${verb}: ${messageOf(error)}`, {
-      cause: error,
-    });
+    throw new WeftError(
+      "INVALID_DRIVER_RESPONSE",
+      `driver ${name} failed during ${verb}: ${messageOf(error)}`,
+      {
+        cause: error,
+      },
+    );
   }
 }
 
@@ -130,7 +134,7 @@ function errorFactory({ name }: Pick<Driver, "name">, verb: string): ErrorFactor
   return (expected, actual) =>
     new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `driver ${name} answered ${preview(actual)} to ${verb} where it should be ${expected}`,
+      `driver ${name} returned ${preview(actual)} from ${verb}, expected ${expected}`,
     );
 }
 
@@ -143,7 +147,7 @@ function asJson(value: unknown): string {
   try {
     return JSON.stringify(value) ?? String(value);
   } catch {
-    return "something that JSON cannot carry";
+    return "a value that is not JSON-serializable";
   }
 }
 
@@ -173,7 +177,7 @@ function read<T>(value: unknown, parse: (text: string) => T, invalid: ErrorFacto
     if (!isWeftError(error)) throw error;
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `${invalid("something else", value).message}: ${error.message}`,
+      `${invalid("a valid value", value).message}: ${error.message}`,
       {
         cause: error,
       },
@@ -191,7 +195,7 @@ function interfaceAddresses(
 
 function stringMap(value: unknown, invalid: ErrorFactory): Readonly<Record<string, string>> {
   if (!isRecord(value) || Object.values(value).some((one) => typeof one !== "string"))
-    throw invalid("an object of texts", value);
+    throw invalid("an object with string values", value);
   return value as Readonly<Record<string, string>>; // checked above
 }
 
@@ -212,6 +216,6 @@ function staticRoute(value: unknown, invalid: ErrorFactory): StaticRoute {
   const destination = read(value.destination, parsePrefix, invalid);
   const gateway = value.gateway === undefined ? undefined : read(value.gateway, parseAddress, invalid);
   if (gateway !== undefined && familyOf(gateway) !== familyOf(destination))
-    throw invalid("a static route by a gateway of its own family", value);
+    throw invalid("a static route with a gateway in the same address family", value);
   return { destination, gateway };
 }

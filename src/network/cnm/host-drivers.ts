@@ -30,7 +30,7 @@ export class HostDrivers {
     drivers: readonly Driver[] = [...this.#context.drivers.values()],
   ): Promise<void> {
     return runAll(
-      "news of the cluster's hosts",
+      "notify drivers of cluster hosts",
       drivers.map((driver) => () => this.#discoveries.run(driver.name, async () => driver.discover?.(hosts))),
     );
   }

@@ -15,13 +15,13 @@ export function checkName(what: string, name: string): void {
   if (name.length > maxNameLength) {
     throw new WeftError(
       "INVALID_NAME",
-      `invalid ${what} name of ${name.length} characters: it should have at most ${maxNameLength}`,
+      `invalid ${what} name: must be at most ${maxNameLength} characters, got ${name.length}`,
     );
   }
   if (!namePattern.test(name)) {
     throw new WeftError(
       "INVALID_NAME",
-      `invalid ${what} name ${JSON.stringify(name)}: it should be letters, digits, and _ . - after the first`,
+      `invalid ${what} name ${JSON.stringify(name)}: must start with a letter or digit and contain only letters, digits and _ . -`,
     );
   }
 }
@@ -43,7 +43,7 @@ export function checkHostname(what: string, name: string): void {
   if (name === "" || (name.length <= 64 && hostnamePattern.test(name))) return;
   throw new WeftError(
     "INVALID_NAME",
-    `invalid ${what} ${JSON.stringify(name)}: it should be at most 64 letters, digits, hyphens and dots`,
+    `invalid ${what} ${JSON.stringify(name)}: must be at most 64 characters (letters, digits, hyphens and dots)`,
   );
 }
 
@@ -55,7 +55,7 @@ export function checkInterfaceName(name: string): void {
   if (/^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$/.test(name)) return;
   throw new WeftError(
     "INVALID_NAME",
-    `invalid interface name ${JSON.stringify(name)}: it should be 1 to ${interfaceNameLength} letters, digits and _ . -`,
+    `invalid interface name ${JSON.stringify(name)}: must be 1 to ${interfaceNameLength} characters (letters, digits and _ . -)`,
   );
 }
 
@@ -64,7 +64,7 @@ export function checkResolverToken(what: string, token: string): void {
   if (/^[\x21-\x7e]{1,255}$/.test(token)) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${JSON.stringify(token)}: it should be 1 to 255 printable characters without blanks`,
+    `invalid ${what} ${JSON.stringify(token)}: must be 1 to 255 printable characters with no spaces`,
   );
 }
 
@@ -75,7 +75,7 @@ export function freeInterfaceName(prefix: string, taken: ReadonlySet<string>): s
     if (name.length > interfaceNameLength) {
       throw new WeftError(
         "INTERFACE_NAME_IN_USE",
-        `no interface name beginning with ${prefix} is free in the sandbox`,
+        `no interface name with prefix ${prefix} is available in the container`,
       );
     }
     if (!taken.has(name)) return name;

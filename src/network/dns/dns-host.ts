@@ -116,7 +116,7 @@ export class DnsHost {
       discardFd(fds.tcpFd);
       throw new WeftError(
         "SANDBOX_EXISTS",
-        `the DNS server of sandbox ${shortId(id)} is already running: stop it first`,
+        `the DNS server for sandbox ${shortId(id)} is already running. Stop it first`,
       );
     }
     const respond = createResponder({

@@ -6,7 +6,7 @@ import { DnsHost, type DnsStats } from "./dns-host.ts";
 import type { DnsChange, DnsRequest, LookupEvent, ToDnsWorker } from "./worker-messages.ts";
 
 const port = parentPort;
-if (port === null) throw new WeftError("INTERNAL", "dns-worker runs in a worker thread only");
+if (port === null) throw new WeftError("INTERNAL", "dns-worker must run in a worker thread");
 /** Callbacks that resume each reported lookup once the main thread acknowledges its event ID. */
 const reported = new Map<number, () => void>();
 let lastEventId = 0;

@@ -81,7 +81,7 @@ export abstract class ImperativeDriver implements Driver {
     if (answer.link === undefined)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `driver ${this.name} named no link for endpoint ${endpoint.name}`,
+        `driver ${this.name} did not return an interface for endpoint ${endpoint.name}`,
       );
     const objects: KernelObject[] = [
       {

@@ -55,6 +55,6 @@ export function checkIpv6Support({ ipv6 }: { readonly ipv6: boolean }, available
   if (!ipv6 || available) return;
   throw new WeftError(
     "FEATURE_MISSING",
-    "IPv6 is not enabled in this kernel: boot without ipv6.disable=1, or create the network without IPv6",
+    "IPv6 is not enabled in this kernel. Boot without ipv6.disable=1, or create the network without IPv6",
   );
 }

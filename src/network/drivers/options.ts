@@ -13,10 +13,11 @@ export function probesForConflicts(options: DriverOptions): boolean {
 export function rejectUnknownOptions(driver: string, options: DriverOptions, known: readonly string[]): void {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === conflictProbeOption) continue;
-    const hint = known.length === 0 ? "it has none" : `it knows ${[...known].sort().join(", ")}`;
+    const hint =
+      known.length === 0 ? "This driver has no options" : `Valid options: ${[...known].sort().join(", ")}`;
     throw new WeftError(
       "UNKNOWN_OPTION",
-      `unknown option ${JSON.stringify(name)} for driver ${driver}: ${hint}`,
+      `unknown option ${JSON.stringify(name)} for driver ${driver}. ${hint}`,
     );
   }
 }
@@ -41,7 +42,7 @@ export function booleanOption(options: DriverOptions, name: string, fallback: bo
   if (["0", "f", "F", "false", "FALSE", "False"].includes(text)) return false;
   throw new WeftError(
     "INVALID_OPTION",
-    `failed to parse ${name} value: ${JSON.stringify(text)} should be true or false`,
+    `failed to parse ${name} value: ${JSON.stringify(text)} (must be true or false)`,
   );
 }
 
@@ -57,7 +58,7 @@ export function mtuOption(options: DriverOptions, name: string, ipv6: boolean): 
   if (mtu < min || mtu > maxMtu) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid MTU number: ${text}: it should be from ${min} to ${maxMtu}`,
+      `invalid MTU number: ${text} (must be between ${min} and ${maxMtu})`,
     );
   }
   return mtu;
@@ -75,7 +76,7 @@ export function addressOption(options: DriverOptions, name: string, family: Fami
   }
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${name} ${JSON.stringify(text)}: it should be an IPv${family} address`,
+    `invalid ${name} ${JSON.stringify(text)}: must be an IPv${family} address`,
   );
 }
 
@@ -105,6 +106,6 @@ export function checkInterfaceName(text: string, what: string, maxLength = 15): 
   if (nameCharacters.test(text) && text.length <= maxLength) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${what} ${JSON.stringify(text)}: it should be 1 to ${maxLength} letters, digits, and _ . @ + - after the first`,
+    `invalid ${what} ${JSON.stringify(text)}: must be 1 to ${maxLength} characters (letters, digits and _ . @ + -), starting with a letter, digit or _`,
   );
 }

@@ -26,7 +26,7 @@ export function stateReader<State extends DriverState>(
 ): (network: { readonly id: Id; readonly answer: DriverState }) => State {
   const checked = new WeakMap<DriverState, State>();
   return ({ id, answer }) => {
-    const read = checked.get(answer) ?? readRecord(schema, `networks/${id} (its driver's answer)`, answer);
+    const read = checked.get(answer) ?? readRecord(schema, `networks/${id} (driver response)`, answer);
     checked.set(answer, read);
     return read;
   };

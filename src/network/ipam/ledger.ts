@@ -103,7 +103,7 @@ export async function releaseNetwork(driver: IpamDriver, pools: readonly Allocat
     ),
     () => driver.releasePool(poolId),
   ]);
-  await runAll("release of the network's addresses", steps);
+  await runAll("releasing network addresses", steps);
 }
 
 /**
@@ -174,7 +174,7 @@ function readAddress(key: StoreKey, prefix: string): IpAddress {
   try {
     return parseAddress(key.slice(prefix.length));
   } catch (cause) {
-    const message = `${key} is not a valid address lease: the store is damaged: restore a backup`;
+    const message = `the store is corrupt: ${key} is not a valid address lease. Restore from a backup`;
     throw new WeftError("STORE", message, { cause });
   }
 }

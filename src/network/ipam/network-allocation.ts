@@ -123,7 +123,7 @@ function readGateway({ driver, lease }: Draft, text: string): InterfaceAddress {
     return parseInterfaceAddress(text);
   } catch (error) {
     if (!isWeftError(error)) throw error;
-    const message = `ipam driver ${driver.name} gave pool ${lease.pool} an invalid gateway: ${error.message}`;
+    const message = `IPAM driver ${driver.name} returned an invalid gateway for pool ${lease.pool}: ${error.message}`;
     throw new WeftError("INVALID_DRIVER_RESPONSE", message, { cause: error });
   }
 }
@@ -206,7 +206,7 @@ async function requestPool(
     while (dynamic && local && isInUse(lease.pool, request)) {
       rejected.push(lease);
       if (rejected.length === maxPoolAttempts) {
-        const message = `ipam driver ${driver.name} gave ${maxPoolAttempts} pools that overlap networks of the host`;
+        const message = `IPAM driver ${driver.name} returned ${maxPoolAttempts} pools that all overlap with host networks`;
         throw new WeftError("INVALID_DRIVER_RESPONSE", message);
       }
       lease = await driver.requestPool(wanted, signal);
@@ -224,7 +224,7 @@ async function requestPool(
 
 function releasePools(driver: IpamDriver, leases: readonly PoolLease[]): Promise<void> {
   const steps = leases.map((lease) => () => driver.releasePool(lease.poolId));
-  return runAll("release of overlapping pools", steps);
+  return runAll("releasing overlapping pools", steps);
 }
 
 function poolRequest(
@@ -255,7 +255,7 @@ async function rollBack(error: unknown, undo: () => Promise<void>): Promise<neve
   try {
     await undo();
   } catch (undoError) {
-    throw new WeftError("TEARDOWN", `${messageOf(error)}; then ${messageOf(undoError)}`, {
+    throw new WeftError("TEARDOWN", `${messageOf(error)}; rollback also failed: ${messageOf(undoError)}`, {
       cause: new AggregateError([error, undoError]),
     });
   }

@@ -106,7 +106,7 @@ function parseSubnet(
   const family = familyOf(subnet.prefix);
   if (!families.includes(family)) {
     problems.push(
-      `invalid subnet ${text}: IPv${family} is not enabled for this network: it needs --ipv${family}, EnableIPv${family}`,
+      `invalid subnet ${text}: IPv${family} is not enabled for this network. Use --ipv${family} (EnableIPv${family} in the API)`,
     );
     return undefined;
   }
@@ -115,7 +115,7 @@ function parseSubnet(
   if (lengthOf(subnet.prefix) === 0) {
     if (hasAddresses)
       problems.push(
-        `invalid subnet ${text}: it means any free subnet, so name one that has the gateway, ip-range and aux-address`,
+        `invalid subnet ${text}: a /0 selects any free subnet. Specify the subnet that contains the gateway, ip-range and aux-address`,
       );
     return anyPool(family);
   }

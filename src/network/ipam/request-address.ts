@@ -19,6 +19,6 @@ export async function requestAddress(
   await driver.releaseAddress(poolId, leased).catch(() => {}); // best effort
   throw new WeftError(
     "INVALID_DRIVER_RESPONSE",
-    `IPAM driver ${driver.name} gave address ${address}, where it should be ${request.address ?? "one"} of pool ${pool}`,
+    `IPAM driver ${driver.name} returned address ${address}, expected ${request.address ?? "an address"} in pool ${pool}`,
   );
 }

@@ -47,7 +47,7 @@ export function findPlugin(name: string, dirs: PluginDirs): PluginAddress {
       `${dirs.sockets}/${name}.sock`,
       ...dirs.specs.map((one) => `${one}/${name}.spec or .json`),
     ];
-    throw new WeftError("DRIVER_NOT_FOUND", `there is no plugin at ${paths.join(", ")}`);
+    throw new WeftError("DRIVER_NOT_FOUND", `no plugin found at ${paths.join(", ")}`);
   }
   if (file.endsWith(".sock")) return { socketPath: file };
   try {
@@ -70,7 +70,7 @@ function readUrl(text: string): PluginAddress {
   if (path !== undefined) return { socketPath: path };
   const [, host, port] = /^tcp:\/\/([^/]+):(\d{1,5})\/?$/.exec(text) ?? [];
   if (host === undefined || Number(port) > 65_535)
-    throw new Error(`${JSON.stringify(text)} should be unix:///PATH or tcp://HOST:PORT`);
+    throw new Error(`expected unix:///PATH or tcp://HOST:PORT, got ${JSON.stringify(text)}`);
   return { host: host.replace(/^\[(.*)\]$/, "$1"), port: Number(port) };
 }
 

@@ -54,7 +54,7 @@ export class Plugin {
   async activate(kind: PluginKind): Promise<void> {
     const { kinds } = await this.#activated();
     if (Array.isArray(kinds) && kinds.includes(kind)) return;
-    throw new WeftError("DRIVER_NOT_FOUND", `plugin ${this.name} is there, but it is no ${kind}`);
+    throw new WeftError("DRIVER_NOT_FOUND", `plugin ${this.name} does not implement ${kind}`);
   }
 
   /**
@@ -117,16 +117,16 @@ export class Plugin {
       response = await post(address, `/${method}`, message, AbortSignal.any(signals));
     } catch (error) {
       if (signal?.aborted === true)
-        throw new WeftError("ABORTED", `the request was aborted during ${method} of plugin ${this.name}`, {
+        throw new WeftError("ABORTED", `${method} request to plugin ${this.name} was aborted`, {
           cause: error,
         });
       this.#activation = undefined; // it may restart at a different address
       const why = shutdown.aborted
-        ? "the daemon is ending"
+        ? "the daemon is shutting down"
         : limit.aborted
-          ? `it did not answer within ${timeoutMs / 1000} s`
+          ? `timed out after ${timeoutMs / 1000}s`
           : messageOf(error);
-      throw new WeftError("PLUGIN_UNREACHABLE", `plugin ${this.name} failed at ${method}: ${why}`, {
+      throw new WeftError("PLUGIN_UNREACHABLE", `${method} request to plugin ${this.name} failed: ${why}`, {
         cause: error,
       });
     }
@@ -144,12 +144,12 @@ export class Plugin {
     if (failure)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `plugin ${this.name} refused ${method}: ${sanitize(String(failure))}`,
+        `plugin ${this.name} rejected ${method}: ${sanitize(String(failure))}`,
       );
     if (response !== undefined && status === 200) return response;
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `plugin ${this.name} answered ${method} with status ${status} and ${sanitize(JSON.stringify(text))}, where it should be a JSON object`,
+      `plugin ${this.name} responded to ${method} with status ${status} and body ${sanitize(JSON.stringify(text))}, expected status 200 and a JSON object`,
     );
   }
 }
@@ -192,7 +192,7 @@ async function post(
       ? httpRequest({ ...options, ...target })
       : process.getBuiltinModule("node:https").request({ ...options, ...target, ...tls }); // rarely needed
   const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const timer = setTimeout(() => request.destroy(new Error("it accepted no connection")), connectTimeoutMs);
+    const timer = setTimeout(() => request.destroy(new Error("connection timed out")), connectTimeoutMs);
     request.once("socket", (socket) => socket.once("connect", () => clearTimeout(timer)));
     request.once("close", () => clearTimeout(timer));
     request.once("response", resolve);
@@ -204,7 +204,7 @@ async function post(
   for await (const part of response as AsyncIterable<Buffer>) {
     // Chunks are Buffers because no encoding is set.
     length += part.length;
-    if (length > maxResponseBytes) throw new Error(`its answer is longer than ${maxResponseBytes} bytes`);
+    if (length > maxResponseBytes) throw new Error(`response exceeds ${maxResponseBytes} bytes`);
     parts.push(part);
   }
   return { status: response.statusCode ?? 0, text: Buffer.concat(parts).toString("utf8") };

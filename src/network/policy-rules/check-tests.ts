@@ -43,7 +43,7 @@ function failureOf(
     expect === "deny" && !end.container ? { names: ["*"], ...end } : end,
   );
   if (clients.length * servers.length * policies.flatMap(peersOf).length > maxSteps)
-    return "the test meets too many rules: give it a smaller cidr, or fewer ports";
+    return "the test matches too many rules. Use a smaller cidr or fewer ports";
   for (const client of clients)
     for (const server of servers) {
       const allowed = allowedPorts(policies, client, server);
@@ -53,8 +53,8 @@ function failureOf(
         (range !== undefined && open.some((one) => one.from === range.from && one.to === range.to));
       const isAny = open === "all" || (range !== undefined && open.length > 0);
       if (expect === "allow" ? isWhole : !isAny) continue;
-      const what = `${server.members[0]} ${range === undefined ? "by ping" : `on port ${portsText(range)}`}`;
-      return `the test fails: ${client.members[0]} would ${expect === "allow" ? "not " : ""}reach ${what}`;
+      const what = `${server.members[0]} ${range === undefined ? "with ping" : `on port ${portsText(range)}`}`;
+      return `test failed: ${client.members[0]} would ${expect === "allow" ? "not " : ""}be able to reach ${what}`;
     }
   return undefined;
 }
@@ -87,7 +87,7 @@ export function unmatchedSelectors(
         : {
             policy: policy.name,
             path,
-            text: `no container on network ${policy.network} matches ${text} now`,
+            text: `no container on network ${policy.network} currently matches ${text}`,
           };
     },
   );

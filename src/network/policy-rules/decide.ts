@@ -138,6 +138,6 @@ export function decisionText(direction: Direction, ruling: DirectionDecision): s
   if (ruling.ruling === "open") return undefined;
   if (ruling.ruling === "allowed") return `${direction} allowed by ${ruling.policy}, rule ${ruling.rule}`;
   return ruling.policies.length === 0
-    ? `${direction} closed until the labels are known`
+    ? `${direction} blocked until the container's labels are known`
     : `${direction} denied by ${ruling.policies.join(" and ")}`;
 }

@@ -17,10 +17,13 @@ function checkedBy<T>(schema: z.ZodType<T>, parse: (value: T) => unknown) {
 
 const Name = z
   .string()
-  .regex(/^[a-zA-Z0-9][\w.-]{0,254}$/, "it should be a name of letters, digits, _, . and -");
+  .regex(
+    /^[a-zA-Z0-9][\w.-]{0,254}$/,
+    "must start with a letter or digit and contain only letters, digits, _, . and -",
+  );
 
 const Block = checkedBy(z.string(), parseBlock).meta({
-  description: "A subnet such as 10.9.0.0/16, or one address.",
+  description: "A subnet such as 10.9.0.0/16, or a single IP address.",
 });
 
 const NamePattern = z
@@ -28,25 +31,25 @@ const NamePattern = z
   .max(253)
   .regex(
     /^(\*|(\*\.)?([\w-]{1,63}\.)*[\w-]{1,63}\.?)$/,
-    "it should be a name such as example.org or *.example.org, or *",
+    "must be a domain name such as example.org or *.example.org, or *",
   )
-  .refine((name) => !/^[\d.]+$/.test(name), "it is an address: write cidr in place of dns");
+  .refine((name) => !/^[\d.]+$/.test(name), "use cidr instead of dns for an IP address");
 
 const Ports = checkedBy(
-  z.union([z.number(), z.string()], "it should be a port, such as 80 or 53/udp"),
+  z.union([z.number(), z.string()], "must be a port, such as 80 or 53/udp"),
   parsePorts,
 ).meta({
-  description: "A port or a range, with /tcp, /udp or /sctp. Default: TCP.",
+  description: "A port or port range, optionally followed by /tcp, /udp or /sctp. Default: TCP.",
 });
 
 const selectorKeys = {
   labels: z
     .record(z.string().min(1), z.string())
     .optional()
-    .meta({ description: "The container has all these labels." }),
-  service: Name.optional().meta({ description: "The container is a task of this service." }),
-  stack: Name.optional().meta({ description: "The container is a task of this stack." }),
-  container: Name.optional().meta({ description: "The container has this name." }),
+    .meta({ description: "Matches containers that have all of these labels." }),
+  service: Name.optional().meta({ description: "Matches containers that belong to this service." }),
+  stack: Name.optional().meta({ description: "Matches containers that belong to this stack." }),
+  container: Name.optional().meta({ description: "Matches the container with this name." }),
 };
 
 /** Selects containers on a network. All keys must match, so `{}` selects every container. */
@@ -58,19 +61,20 @@ export const PolicyPeer = z
   .strictObject({
     ...selectorKeys,
     cidr: Block.optional(),
-    except: z.array(Block).optional().meta({ description: "Parts of cidr that are not meant." }),
+    except: z.array(Block).optional().meta({ description: "Subnets or addresses to exclude from cidr." }),
     dns: NamePattern.optional().meta({
-      description: "A name outside of weft. *.example.org is each name below example.org.",
+      description: "An external domain name. *.example.org matches all subdomains of example.org.",
     }),
   })
   .superRefine(({ cidr, except, dns, ...selector }, context) => {
     const reject = (message: string, ...path: (string | number)[]) =>
       context.addIssue({ code: "custom", message, path });
     const kinds = [cidr, dns, Object.keys(selector)[0]].filter((kind) => kind !== undefined);
-    if (kinds.length > 1) reject("it mixes containers, cidr and dns: write an item for each");
-    if (except !== undefined && cidr === undefined) reject("it needs cidr beside it", "except");
+    if (kinds.length > 1)
+      reject("container selectors, cidr and dns cannot be combined. Use a separate list item for each");
+    if (except !== undefined && cidr === undefined) reject("can only be used with cidr", "except");
     for (const [at, part] of (except ?? []).entries())
-      if (cidr !== undefined && isOutside(part, cidr)) reject(`${part} is no part of ${cidr}`, "except", at);
+      if (cidr !== undefined && isOutside(part, cidr)) reject(`${part} is not within ${cidr}`, "except", at);
   })
   .meta({ id: "PolicyPeer" });
 export type PolicyPeer = z.infer<typeof PolicyPeer>;
@@ -83,27 +87,31 @@ function isOutside(part: string, block: string): boolean {
 /** DNS names cannot be clients, because their addresses are learned from a container's own lookups. */
 const Client = PolicyPeer.superRefine(({ dns }, context) => {
   if (dns !== undefined)
-    context.addIssue({ code: "custom", path: ["dns"], message: "only egress can have names: use cidr" });
+    context.addIssue({
+      code: "custom",
+      path: ["dns"],
+      message: "DNS names are only supported for egress. Use cidr instead",
+    });
 });
 
 /** An optional, non-empty list. Avoids the Kubernetes pitfall where an empty list allows everything. */
 function nonEmpty<Item extends z.ZodType>(item: Item, description: string) {
   return z
     .array(item)
-    .min(1, "it is empty: leave the key out to allow all, or remove the rule")
+    .min(1, "must not be empty. Omit the key to allow everything, or remove the rule")
     .optional()
     .meta({ description });
 }
 
-const ports = nonEmpty(Ports, "Default: all ports and protocols, and ping.");
+const ports = nonEmpty(Ports, "Default: all ports and protocols, including ping.");
 
 /** An assertion that a connection is allowed or denied. */
 const PolicyTest = z
   .strictObject({
     from: Client.optional().meta({ description: "Default: the containers that the policy selects." }),
     to: PolicyPeer.optional().meta({ description: "Default: the containers that the policy selects." }),
-    port: Ports.optional().meta({ description: "Default: a ping." }),
-    expect: z.enum(["allow", "deny"], "it should be allow or deny"),
+    port: Ports.optional().meta({ description: "Port to test. If omitted, tests ping." }),
+    expect: z.enum(["allow", "deny"], "must be allow or deny"),
   })
   .meta({ id: "PolicyTest" });
 export type PolicyTest = z.infer<typeof PolicyTest>;
@@ -114,23 +122,30 @@ export const Policy = z
     name: Name,
     network: Name.meta({ description: "The name of a bridge or overlay network." }),
     select: Selector,
-    mode: z.enum(["enforce", "audit"], "it should be enforce or audit").optional().meta({
+    mode: z.enum(["enforce", "audit"], "must be enforce or audit").optional().meta({
       description:
-        "With audit, everything passes, and `weft flows --denied` shows what would not. Default: enforce.",
+        "In audit mode, the policy blocks nothing and `weft flows --denied` shows what it would deny. Default: enforce.",
     }),
     ingress: z
-      .array(z.strictObject({ from: nonEmpty(Client, "Default: anybody."), ports }))
+      .array(z.strictObject({ from: nonEmpty(Client, "Default: any source."), ports }))
       .optional()
-      .meta({ description: "With this key, the containers accept only what some policy's rule allows." }),
+      .meta({
+        description: "If set, inbound connections are denied unless a rule in any policy allows them.",
+      }),
     egress: z
-      .array(z.strictObject({ to: nonEmpty(PolicyPeer, "Default: anywhere."), ports }))
+      .array(z.strictObject({ to: nonEmpty(PolicyPeer, "Default: any destination."), ports }))
       .optional()
-      .meta({ description: "With this key, the containers open only what some policy's rule allows." }),
-    tests: z.array(PolicyTest).optional().meta({ description: "weft refuses each change that breaks one." }),
+      .meta({
+        description: "If set, outbound connections are denied unless a rule in any policy allows them.",
+      }),
+    tests: z
+      .array(PolicyTest)
+      .optional()
+      .meta({ description: "Policy changes that fail any of these tests are rejected." }),
   })
   .refine(
     ({ ingress, egress }) => ingress !== undefined || egress !== undefined,
-    "it has neither ingress nor egress: write ingress: [] to allow no client",
+    "ingress or egress is required. Use ingress: [] to deny all inbound traffic",
   )
   .meta({ id: "Policy" });
 export type Policy = z.infer<typeof Policy>;

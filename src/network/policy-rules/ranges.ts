@@ -32,7 +32,7 @@ export function parsePorts(value: string | number): PortRange {
   const protocol = portProtocols.find((one) => one === name.toLowerCase());
   if (protocol !== undefined && from >= 1 && from <= to && to <= 65_535) return { protocol, from, to };
   throw new RangeError(
-    `${JSON.stringify(value)} should be a port from 1 to 65535 or a rising range, such as 80, 53/udp or 9100-9110/tcp`,
+    `${JSON.stringify(value)} must be a port (1-65535) or an ascending port range, such as 80, 53/udp or 9100-9110/tcp`,
   );
 }
 

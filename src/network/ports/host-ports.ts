@@ -283,7 +283,7 @@ export class HostPorts {
     const where = request.hostAddresses.join(" and ");
     throw new WeftError(
       "PORTS_EXHAUSTED",
-      `all ports are allocated: none of ${range}/${request.spec.protocol} is free on ${where}`,
+      `all ports are allocated: no free port in ${range}/${request.spec.protocol} on ${where}`,
     );
   }
 

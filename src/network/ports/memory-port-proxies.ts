@@ -17,10 +17,7 @@ export class MemoryPortProxies implements PortProxies {
     const started = new Map<string, PortProxy>();
     for (const proxy of proxies) {
       if (this.#served.has(proxy.id) || started.has(proxy.id))
-        throw new WeftError(
-          "OBJECT_CONFLICT",
-          `the port proxy ${proxy.id} is already running: stop it first`,
-        );
+        throw new WeftError("OBJECT_CONFLICT", `port proxy ${proxy.id} is already running. Stop it first`);
       started.set(proxy.id, proxy);
     }
     for (const [id, proxy] of started) this.#served.set(id, proxy);
@@ -43,7 +40,7 @@ export class MemoryPortProxies implements PortProxies {
 
   /** Simulates a crash of the worker thread. */
   crash(): void {
-    const error = new WeftError("INTERNAL", "the proxies crashed, as the test requested");
+    const error = new WeftError("INTERNAL", "simulated proxy crash");
     this.#closeReason = error;
     this.#served.clear();
     this.failures.emit(error);

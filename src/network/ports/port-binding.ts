@@ -49,7 +49,7 @@ export function bindError({ hostPort, why }: BindFailure): WeftError {
   if (why === "taken") return new WeftError("PORT_IN_USE", `${failed}: address already in use`, { details });
   return new WeftError(
     "HOST_ADDRESS_MISSING",
-    `${failed}: cannot assign requested address: the host has no address ${hostPort.hostAddress}: if it gets the address later, set net.ipv${familyOf(hostPort.hostAddress)}.ip_nonlocal_bind=1`,
+    `${failed}: cannot assign requested address. ${hostPort.hostAddress} is not assigned to this host. If it will be added later, set net.ipv${familyOf(hostPort.hostAddress)}.ip_nonlocal_bind=1`,
     { details },
   );
 }

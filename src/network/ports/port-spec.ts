@@ -28,7 +28,7 @@ export interface ExposedPort {
 export function parsePortSpec(text: string): readonly PortSpec[] {
   const { body, protocol } = splitProtocol(text);
   const { host, hostPorts, ports } = splitParts(body, text);
-  if (ports === "") throw invalid(`no port specified: ${text}: end it with the sandbox's port, such as :80`);
+  if (ports === "") throw invalid(`no port specified: ${text} (must end with a container port, such as :80)`);
   const inside = parseRange(ports, "containerPort");
   const hostAddress = host === "" ? undefined : parseHostAddress(host, text);
   const outside = hostPorts === "" || isZero(hostPorts) ? undefined : parseRange(hostPorts, "hostPort");
@@ -99,7 +99,7 @@ function splitProtocol(text: string): { readonly body: string; readonly protocol
   // Docker also accepts "80/" for "80/tcp".
   const protocol = name === "" ? "tcp" : portProtocols.find((one) => one === name);
   if (protocol === undefined)
-    throw invalid(`invalid proto: ${name} in ${JSON.stringify(text)}: use tcp, udp or sctp`);
+    throw invalid(`invalid proto: ${name} in ${JSON.stringify(text)}. Use tcp, udp or sctp`);
   return { body: text.slice(0, slash), protocol };
 }
 
@@ -121,7 +121,9 @@ function splitParts(body: string, text: string): Parts {
   const parts = body.split(":");
   if (parts.length > 3) {
     const host = parts.slice(0, -2).join(":");
-    throw invalid(`invalid IP address: ${host} in ${JSON.stringify(text)}: put IPv6 in brackets, [${host}]`);
+    throw invalid(
+      `invalid IP address: ${host} in ${JSON.stringify(text)}. Enclose IPv6 addresses in brackets, as in [${host}]`,
+    );
   }
   const [ports = "", hostPorts = "", host = ""] = parts.reverse();
   return { host, hostPorts, ports };
@@ -131,15 +133,15 @@ function parseHostAddress(host: string, text: string): IpAddress {
   const address = addressOf(host);
   const where = `in ${JSON.stringify(text)}`;
   if (address === undefined)
-    throw invalid(`invalid IP address: ${host} ${where}: use an address of the host, not a name`);
+    throw invalid(`invalid IP address: ${host} ${where}. Use a host IP address, not a hostname`);
   if (isIpv6(address) !== text.startsWith("["))
     throw invalid(
-      `invalid IP address: ${host} ${where}: put IPv6 addresses in brackets, and IPv4 addresses not`,
+      `invalid IP address: ${host} ${where}. Brackets are required for IPv6 and not allowed for IPv4`,
     );
   if (address.startsWith("::ffff:"))
-    throw invalid(`invalid IP address: ${host} ${where}: write it as an IPv4 address, without ::ffff:`);
+    throw invalid(`invalid IP address: ${host} ${where}. Use the IPv4 address without the ::ffff: prefix`);
   if (isIpv6(address) && isLinkLocal(address))
-    throw invalid(`invalid IP address: ${host} ${where}: ports cannot be published on link-local addresses`);
+    throw invalid(`invalid IP address: ${host} ${where}. Ports cannot be published on link-local addresses`);
   return address;
 }
 
@@ -157,12 +159,14 @@ const rangeForm = /^(\d+)(?:-(\d+))?$/;
 function parseRange(text: string, what: "containerPort" | "hostPort"): PortRange {
   const [, first, last] = rangeForm.exec(text) ?? [];
   if (first === undefined)
-    throw invalid(`invalid ${what}: ${JSON.stringify(text)} is neither a port nor a range of ports`);
+    throw invalid(`invalid ${what}: ${JSON.stringify(text)} is not a port or port range`);
   const range = { first: Number(first), last: Number(last ?? first) };
   if (range.first < 1 || range.last > maxPort || range.first > maxPort)
-    throw invalid(`invalid ${what}: ${text}: valid ports are 1 to ${maxPort}`);
+    throw invalid(`invalid ${what}: ${text} (valid ports are 1 to ${maxPort})`);
   if (range.last < range.first)
-    throw invalid(`invalid ${what}: invalid range specified for port: ${text}: the end is below the start`);
+    throw invalid(
+      `invalid ${what}: invalid range specified for port: ${text} (end port is lower than start port)`,
+    );
   return range;
 }
 
@@ -174,7 +178,7 @@ function isZero(text: string): boolean {
 function requireSameLength(inside: PortRange, outside: PortRange | undefined, ports: string, host: string) {
   if (outside !== undefined && outside.last - outside.first === inside.last - inside.first) return;
   throw invalid(
-    `invalid ranges specified for container and host Ports: ${ports} and ${host}: they differ in length`,
+    `invalid ranges specified for container and host Ports: ${ports} and ${host} (ranges must be the same size)`,
   );
 }
 

@@ -49,10 +49,7 @@ export class ProxyEngine {
     try {
       for (const proxy of proxies) {
         if (this.#proxies.has(proxy.id))
-          throw new WeftError(
-            "OBJECT_CONFLICT",
-            `the port proxy ${proxy.id} is already running: stop it first`,
-          );
+          throw new WeftError("OBJECT_CONFLICT", `port proxy ${proxy.id} is already running. Stop it first`);
         this.#proxies.set(
           proxy.id,
           proxy.protocol === "tcp" ? new TcpProxy(proxy, this.#tcp) : new UdpProxy(proxy, this.#udp),

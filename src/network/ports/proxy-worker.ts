@@ -12,7 +12,7 @@ import { ProxyEngine } from "./proxy-engine.ts";
 import type { ProxyRequest, ProxyWorkerStart, ToProxyWorker } from "./proxy-messages.ts";
 
 const port = parentPort;
-if (port === null) throw new WeftError("INTERNAL", "proxy-worker runs in a worker thread only");
+if (port === null) throw new WeftError("INTERNAL", "proxy-worker must run in a worker thread");
 const { netnsPath, limits, wakeFd, exiting, ledger }: ProxyWorkerStart = workerData; // ProxyService always sets it
 const counter = Buffer.alloc(8);
 let closed = false;

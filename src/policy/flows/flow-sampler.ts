@@ -44,7 +44,7 @@ export class FlowSampler {
   async sample(): Promise<readonly FlowReport[]> {
     const { policies } = this.#deps.controller;
     const { connections, isPartial } = await policies.connections();
-    const Reason = `it has too many connections, so only ${connections.length} were read`;
+    const Reason = `too many connections (only ${connections.length} were read)`;
     const gaps: FlowReport[] =
       isPartial && !this.#wasPartial ? [{ Type: "missing", Node: this.#deps.hostnameOf(), Reason }] : [];
     this.#wasPartial = isPartial;
@@ -172,7 +172,7 @@ function keyOf({
 function outdated({ verdict }: Evaluation): Partial<Flow> {
   return verdict === "denied"
     ? {}
-    : { Policies: [], Outdated: true, Reason: "it was denied then, and is allowed now" };
+    : { Policies: [], Outdated: true, Reason: "denied at the time, but now allowed" };
 }
 
 function isLocal(end: ResolvedEnd): boolean {

@@ -57,7 +57,7 @@ export function serveFlows(deps: PolicyDeps): void {
       }
       return [];
     } finally {
-      await runAll("end of the flows", [...watches.values()]);
+      await runAll("stopping flow monitoring", [...watches.values()]);
     }
   });
 }
@@ -96,7 +96,7 @@ export function queryFlows(
   if (obstacle !== undefined)
     gaps.push(missing(node.questions.hostnameOf(body.reader), `${obstacle.text}: ${obstacle.advice}`));
   if (body.isAlone && network?.info().scope === "global")
-    gaps.push(missing("the other nodes", "only a manager can ask them"));
+    gaps.push(missing("the other nodes", "only a manager can query other nodes"));
   return readFlows(node, body, gaps, flowFilter(body), signal);
 }
 
@@ -116,7 +116,7 @@ async function* readFlows(
       if (isResponsive(status)) down.delete(id);
       if (isResponsive(status) || down.has(id)) return [];
       down.add(id);
-      return missing(questions.hostnameOf(id), `it is ${status.state}`);
+      return missing(questions.hostnameOf(id), `the node is ${status.state}`);
     });
   yield* [...gaps, ...newlyDown()];
   const options = {
@@ -128,7 +128,7 @@ async function* readFlows(
     const Node = questions.hostnameOf(id); // don't trust a node's own name or its filtering
     for (const item of items)
       if (item.Type === "complete" && complete.has(id))
-        yield* id === questions.own ? newlyDown() : [missing(Node, "its daemon has restarted")];
+        yield* id === questions.own ? newlyDown() : [missing(Node, "the daemon restarted")];
       else if (item.Type !== "flow" || isWanted(item)) {
         if (item.Type === "complete") complete.add(id);
         yield { ...item, Node };

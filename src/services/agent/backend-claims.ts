@@ -19,7 +19,7 @@ export function checkBackends(claims: EndpointClaims): readonly RemoteRecord[] {
     const weight = weights.get(endpoint.id);
     if (backend === undefined) return plain;
     if (weight !== undefined) return { ...plain, backend: { ...backend, weight } };
-    reject(endpoint, "its node has no such task of the service");
+    reject(endpoint, "no matching service task is assigned to its node");
     return plain;
   });
 }

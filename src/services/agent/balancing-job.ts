@@ -32,6 +32,6 @@ function missingAddresses(
   return services.flatMap(({ id, boundPorts = [] }) =>
     [...new Set(boundPorts.map(({ on }) => on))]
       .filter((on) => controller.selectedAddresses(on).length === 0)
-      .map((on) => ({ Service: id, Message: `it has no address that matches ${on}`, Lacks: on })),
+      .map((on) => ({ Service: id, Message: `the node has no address that matches ${on}`, Lacks: on })),
   );
 }

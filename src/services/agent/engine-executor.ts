@@ -67,7 +67,7 @@ export class EngineExecutor implements Executor {
     if (api !== undefined) return api;
     throw new WeftError(
       "ENGINE_NOT_FOUND",
-      "the node's engine does not answer: see weft engine ls there, and for Podman run systemctl enable --now podman.socket",
+      "the container engine is not responding. Check weft engine ls on the node. For Podman, run systemctl enable --now podman.socket",
     );
   }
 
@@ -191,7 +191,7 @@ export class EngineExecutor implements Executor {
     if (this.#api === undefined && this.#hasBackends())
       throw new WeftError(
         "ENGINE",
-        `Podman runs tasks, but its socket ${this.#engines.podmanSocket} is gone: run systemctl enable --now podman.socket`,
+        `tasks are running in Podman, but its socket ${this.#engines.podmanSocket} is missing. Run systemctl enable --now podman.socket`,
       );
     const filters = encodeURIComponent(JSON.stringify({ label: [label] }));
     const listed = (await this.#api?.get(`/containers/json?all=1&filters=${filters}`, Listed)) ?? [];
@@ -250,6 +250,6 @@ async function createVolume(api: EngineApi, { Name, ...Volume }: VolumeCreate): 
   if (Object.keys(Volume.Options).length > 0 && !deepEqual({ type, device, o }, Volume.Options))
     throw new WeftError(
       "VOLUME_EXISTS",
-      `volume ${Name} exists with other options: choose another name, or delete it and its data with ${api.name.toLowerCase()} volume rm ${Name} on the node`,
+      `volume ${Name} already exists with different options. Choose another name, or delete the volume and its data with ${api.name.toLowerCase()} volume rm ${Name} on the node`,
     );
 }

@@ -36,7 +36,7 @@ export interface RuntimeExecutorInit {
 
 /** Error message for a task on the built-in runtime that has both NET_ADMIN and a routing mesh port. */
 export const noMeshWithNetAdmin =
-  "a task with NET_ADMIN cannot answer through the routing mesh, because it has a user namespace of its own: publish with mode=host";
+  "tasks with NET_ADMIN cannot use the routing mesh because they run in a separate user namespace. Publish the port with mode=host";
 
 /** Runs tasks on weft's built-in runtime, the same way as `weft run`. */
 export class RuntimeExecutor implements Executor {

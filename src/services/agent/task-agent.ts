@@ -72,7 +72,7 @@ export class TaskAgent {
     this.#init = init;
     setMaxListeners(0, this.#hostShutdown.signal);
     this.#jobs = init.jobs.group(this.#closing.signal, "services");
-    this.#reportJob = this.#jobs.add("reports of tasks");
+    this.#reportJob = this.#jobs.add("task status reporting");
   }
 
   /** Watches this node's task assignments and acts on them until {@link close}. */
@@ -95,7 +95,7 @@ export class TaskAgent {
     for (const executor of node.records.member !== undefined && engine.isAdded
       ? [runtime, engine]
       : [runtime])
-      void this.#jobs.add("containers of former tasks").retry(backoff, async () => {
+      void this.#jobs.add("task container recovery").retry(backoff, async () => {
         for (const id of await executor.tasks()) this.#manage(id, executor);
       });
     for (const executor of [runtime, engine]) {

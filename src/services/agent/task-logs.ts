@@ -53,6 +53,6 @@ async function* linesOf(
         yield { ...line, Task: task.id, Text: line.Text.slice(at, at + maxLineLength) };
   } catch (error) {
     const Time = new Date(clock.now()).toISOString();
-    yield { Task: task.id, Time, Stream: "stderr", Text: `weft: output is missing: ${messageOf(error)}` };
+    yield { Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` };
   }
 }

@@ -15,7 +15,7 @@ export function withHostAddresses(task: FilledTask, addressesOf: AddressesOf): F
     if (addresses.length > 0) return addresses.map((HostAddress) => ({ ...port, HostAddress }));
     throw new WeftError(
       "HOST_ADDRESS_MISSING",
-      `the node has no address that matches ${port.HostAddress}, for port ${port.Published}/${port.Protocol}: add the address, or choose other nodes by a constraint`,
+      `cannot publish port ${port.Published}/${port.Protocol}: the node has no address that matches ${port.HostAddress}. Add the address, or use a placement constraint to select other nodes`,
     );
   });
   return { ...task, ports };

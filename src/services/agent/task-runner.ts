@@ -126,7 +126,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
     }
   }
   const container = await executor.find(task.id);
-  if (container === undefined) return { State: "failed", Message: "somebody removed its container" };
+  if (container === undefined) return { State: "failed", Message: "container was removed externally" };
   const exited = untilExit(container, signal);
   if (container.pid === undefined) return exited;
   context.onRun?.(task, container.pid);
@@ -202,7 +202,7 @@ async function whileHealthy(
       task.container.Networks.length;
     const times = { timeoutMs: readyTimeoutMs, intervalMs: startPollMs, signal };
     if (!(await waitUntil(context.clock, times, isConnected)))
-      return "its engine has not connected it to weft's networks";
+      return "timed out waiting for the engine to connect the container to its weft networks";
     if (health !== undefined || portsOf(context, task).length > 0) await joinPeers(task, container);
     const failure = await health?.untilHealthy(signal);
     if (failure !== undefined) return failure;
@@ -252,7 +252,7 @@ function checkListeners(context: TaskContext, task: FilledTask, container: TaskC
     isReady: isReady && !isGone,
     noListeners: noListeners || isGone,
     Listeners,
-    Message: why === "" ? "" : `it ${why}`,
+    Message: why === "" ? "" : `container ${why}`,
   };
 }
 

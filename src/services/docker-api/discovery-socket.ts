@@ -64,7 +64,7 @@ export class DiscoverySocket {
     for (const { Type, Source, Target } of mounts)
       if (Type === "bind" && Source === this.#path)
         void this.#init.jobs
-          .add(`discovery socket of ${container}`)
+          .add(`Docker API socket for ${container}`)
           .attempt(() => renewBindMount(pid, Source, Target));
   }
 

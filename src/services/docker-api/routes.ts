@@ -19,14 +19,14 @@ export async function handleRequest(
   const [path = "", query] = url.split("?", 2);
   const [, kind = "", id] = /^(?:\/v1\.\d+)?\/(\w+)(?:\/([\w.-]+))?$/.exec(path) ?? [];
   if (method !== "GET" && method !== "HEAD")
-    throw new WeftError("METHOD_NOT_ALLOWED", "weft's discovery socket is read-only");
+    throw new WeftError("METHOD_NOT_ALLOWED", "weft's Docker API socket is read-only");
   if (kind === "_ping") return "OK";
   if (kind === "version")
     return { Version: weftVersion, ApiVersion: apiVersion, MinAPIVersion: "1.24", Os: "linux" };
   if (!["services", "tasks", "networks", "nodes"].includes(kind))
     throw new WeftError(
       "ROUTE_NOT_FOUND",
-      "weft's discovery socket has only services, tasks, networks and nodes",
+      "weft's Docker API socket only supports services, tasks, networks and nodes",
     );
   const { services, tasks, networks, nodes } = await readSwarm();
   const select = selector(id, new URLSearchParams(query).get("filters"));
@@ -96,7 +96,7 @@ function parseFilters(text: string | null) {
   try {
     return DockerFilters.parse(JSON.parse(text || "{}"));
   } catch (cause) {
-    throw new WeftError("INVALID_REQUEST", 'invalid filters: they should be like {"name":{"web":true}}', {
+    throw new WeftError("INVALID_REQUEST", 'invalid filters: expected JSON such as {"name":{"web":true}}', {
       cause,
     });
   }

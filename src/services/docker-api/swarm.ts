@@ -20,7 +20,7 @@ export async function readSwarm(node: ClusterNode) {
   if (node.member !== undefined && !node.isManager)
     throw new WeftError(
       "NOT_A_MANAGER",
-      "this node is not a manager: give the service the constraint node.role==manager",
+      "this node is not a manager. Add the constraint node.role==manager to the service",
     );
   const { manager } = node;
   const { store } = manager;

@@ -29,7 +29,7 @@ export async function connectPort(netns: string, port: number, name: string): Pr
     // Pass in an fd, because Node can only create sockets in its own network namespace.
     socket = new Socket({ fd: openTcpTo(netns, { address, port }), allowHalfOpen: true }).setNoDelay();
     if ((await within(systemClock, connectTimeoutMs, connected(socket))) === undefined)
-      throw new Error(`it has not accepted the connection within ${connectTimeoutMs / 1000} s`);
+      throw new Error(`connection timed out after ${connectTimeoutMs / 1000}s`);
     return socket;
   } catch (cause) {
     socket?.destroy();

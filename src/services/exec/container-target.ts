@@ -26,7 +26,7 @@ export function containerTarget(deps: ContainerParts, { id, name }: ContainerRec
     exec: async (request, terminal) =>
       execAttached(execCall(deps.launcher, deps.registry.require(id), request), terminal, deps.clock),
     attach: (request) => attachProcess(deps, id, request),
-    connect: async (port) => connectPort(netnsOf(deps, id), port, `sandbox ${name}`),
+    connect: async (port) => connectPort(netnsOf(deps, id), port, `container ${name}`),
   };
 }
 
@@ -34,7 +34,7 @@ function netnsOf({ registry, manager: { openSandboxes } }: ContainerParts, id: I
   const record = registry.require(id);
   const sandbox = openSandboxes.get(openSandboxes.ownerOf(record).id);
   if (sandbox === undefined)
-    throw new WeftError("CONTAINER_NOT_RUNNING", `sandbox ${record.name} is not running`);
+    throw new WeftError("CONTAINER_NOT_RUNNING", `container ${record.name} is not running`);
   return sandbox.key;
 }
 

@@ -26,7 +26,7 @@ export class HostChannels implements ChannelOperations {
 
   containerStream(reference: string): UpgradeHandler {
     const record = this.#init.registry.find(reference);
-    return { peer: `sandbox ${record.name}`, take: this.#serverOf(containerTarget(this.#init, record)) };
+    return { peer: `container ${record.name}`, take: this.#serverOf(containerTarget(this.#init, record)) };
   }
 
   async taskStream(reference: string, signal: AbortSignal): Promise<UpgradeHandler> {

@@ -81,12 +81,12 @@ async function handleStream(
     return runProcess(stream, streams, ChannelAttach, (request) => target.attach(request));
   const port = path.startsWith(channelPaths.port) ? Number(path.slice(channelPaths.port.length)) : 0;
   if (!Number.isInteger(port) || port < 1 || port > 65_535)
-    throw new WeftError("ROUTE_NOT_FOUND", `a channel has no path ${JSON.stringify(path)}`);
+    throw new WeftError("ROUTE_NOT_FOUND", `unknown stream path ${JSON.stringify(path)}`);
   const socket = await target.connect(port);
   if (!stream.closed && !stream.destroyed) stream.respond({ ":status": 200 });
   // Reset both sides so that neither mistakes the failure for a clean close.
   splice(stream, socket, () => {
-    stream.destroy(new Error("the connection broke"));
+    stream.destroy(new Error("connection lost"));
     resetSocket(socket);
   });
 }
@@ -101,7 +101,7 @@ async function runProcess<Request>(
   const [stdout, stderr] = [streams.get(channelPaths.stdio), streams.get(channelPaths.stderr)];
   streams.clear();
   if (stdout === undefined || stderr === undefined)
-    throw invalid(`${channelPaths.stdio} and ${channelPaths.stderr} have to come first`);
+    throw invalid(`${channelPaths.stdio} and ${channelPaths.stderr} must be opened first`);
   const disconnected = new Promise<void>((resolve) => control.once("close", resolve));
   const messages = linesOf(limited(control));
   try {
@@ -151,7 +151,7 @@ async function* limited(stream: ServerHttp2Stream): AsyncIterable<Buffer> {
   let bytes = 0;
   for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
     bytes += chunk.length;
-    if (bytes > maxControlBytes) throw invalid(`it has more than ${maxControlBytes} bytes`);
+    if (bytes > maxControlBytes) throw invalid(`control stream exceeds ${maxControlBytes} bytes`);
     yield chunk;
   }
 }
@@ -160,7 +160,7 @@ function parse<T>(schema: z.ZodType<T>, line: string): T {
   try {
     return schema.parse(JSON.parse(line));
   } catch (error) {
-    throw invalid(error instanceof SyntaxError ? "a message is not JSON" : messageOf(error));
+    throw invalid(error instanceof SyntaxError ? "message is not valid JSON" : messageOf(error));
   }
 }
 

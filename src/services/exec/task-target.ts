@@ -33,7 +33,10 @@ export async function taskTarget({ node, executors }: TaskTargetDeps, id: string
       return container.execAttached(request, terminal);
     },
     async attach() {
-      throw new WeftError("INVALID_REQUEST", `cannot attach to task ${task.name}: use weft service logs -f`);
+      throw new WeftError(
+        "INVALID_REQUEST",
+        `cannot attach to task ${task.name}. Use weft service logs -f instead`,
+      );
     },
     async connect(port) {
       requireRunning();

@@ -15,7 +15,7 @@ export function checkServiceName(name: string): void {
   if (!serviceName.test(name))
     throw new WeftError(
       "INVALID_NAME",
-      `invalid service name ${JSON.stringify(name)}: it should have at most 63 letters, digits, - and _, with a letter or digit at both ends`,
+      `invalid service name ${JSON.stringify(name)}: must be at most 63 letters, digits, - or _, and start and end with a letter or digit`,
     );
 }
 
@@ -30,13 +30,11 @@ export function checkSpec(spec: ServiceSpec, previous = spec): void {
   for (const { Aliases = [] } of Container.Networks) for (const alias of Aliases) checkName("alias", alias);
   checkHostname("domain name", Container.Domainname);
   if (Name !== previous.Name || Mode !== previous.Mode)
-    reject("the name and the mode of a service cannot change: remove the service and create it again");
+    reject("cannot change the name or mode of a service. Remove and recreate it instead");
   if (Mode === "global" && spec.Replicas !== 1)
-    reject("a number of replicas has no effect with mode global: such a service has one task on each node");
+    reject("cannot set replicas on a global service, which runs one task per node");
   if (Mode === "global" && spec.MaxReplicasPerNode > 0)
-    reject(
-      "a limit of replicas per node has no effect with mode global: such a service has one task on each node",
-    );
+    reject("cannot set max replicas per node on a global service, which runs one task per node");
   checkCommand(spec);
   checkNetworks(spec);
   checkAddresses(spec);
@@ -55,7 +53,7 @@ function checkVolumes(spec: ServiceSpec, previous: ServiceSpec): void {
       (mount) => mount.Source === Source && mount.Volume,
     )?.Volume;
     if (Volume !== undefined && prior !== undefined && !deepEqual(Volume.Options, prior.Options))
-      reject(`the options of volume ${Source} cannot change: give the volume another name`);
+      reject(`cannot change the options of volume ${Source}. Use a different volume name`);
   }
 }
 
@@ -68,13 +66,15 @@ function checkCommand({ Health, Container: { Command, Networks } }: ServiceSpec)
     if (Command.Args.length + (Command.Entrypoint?.length ?? 0) === 0)
       reject("a service needs an image, or a rootfs and a command");
     if (Health !== undefined && Health.Args === undefined)
-      reject("a health check needs a command, because the service has no image");
+      reject("a health check command is required when the service has no image");
     return;
   }
   parseImageName(Command.Image);
   // Container engines don't support these options, and any node may be using one.
   if (Networks.some(({ GwPriority, DriverOpts, Links }) => (GwPriority ?? DriverOpts ?? Links) !== undefined))
-    reject("conflicting options: a network's gw-priority, driver-opt and link have no effect with an image");
+    reject(
+      "conflicting options: the gw-priority, driver-opt and link network options cannot be used with an image",
+    );
 }
 
 function checkPorts(all: ServiceSpec["Ports"]): void {
@@ -84,7 +84,7 @@ function checkPorts(all: ServiceSpec["Ports"]): void {
     const duplicate = earlier.find((one) => portsOverlap(one, port));
     if (duplicate !== undefined) {
       const texts = new Set([duplicate, port].map(publishedText));
-      const advice = texts.size > 1 ? " may be at the same address: remove one of them" : "";
+      const advice = texts.size > 1 ? " may bind to the same address. Remove one of them" : "";
       reject(`duplicate published ports provided: ${[...texts].join(" and ")}${advice}`); // the prefix matches Docker
     }
     byNumber.set(port.Published, [...earlier, port]);
@@ -95,45 +95,45 @@ function checkNetworks({ Container, Ports, EndpointMode, Balance, Mode, Update }
   const { NetworkMode } = Container;
   const has = (mode: string) => Ports.some((port) => port.Mode === mode);
   if (!["", "host", "none", "bridge"].includes(NetworkMode))
-    reject(`a service cannot use the network ${NetworkMode}: use overlay networks, bridge, host or none`);
+    reject(`services cannot use network ${NetworkMode}. Use an overlay network, bridge, host or none`);
   if (NetworkMode === "bridge" && has("ingress"))
     reject(
-      "the routing mesh does not reach the network bridge: use an overlay network, or publish with mode=host",
+      "the routing mesh is not available on the bridge network. Use an overlay network, or publish with mode=host",
     );
   if (["host", "none"].includes(NetworkMode) && Ports.length > 0)
     reject(`conflicting options: published ports have no effect with --network ${NetworkMode}`);
   checkPorts(Ports);
   if (EndpointMode === "dnsrr" && has("ingress"))
     reject(
-      "port published with ingress mode can't be used with dnsrr mode: use --endpoint-mode vip, or publish with mode=host", // matches Docker
+      "port published with ingress mode can't be used with dnsrr mode. Use --endpoint-mode vip, or publish with mode=host", // matches Docker
     );
   if (Balance === "client" && (EndpointMode === "dnsrr" || NetworkMode !== ""))
     reject("conflicting options: --balance client has no effect on a service without a virtual IP");
   if (Mode === "global" && has("host") && Update.Order === "start-first")
     reject(
-      "a node cannot start a new task while the old task has its port of mode host: use --update-order stop-first",
+      "a new task cannot start while the old task is using its host-mode port. Use --update-order stop-first",
     );
 }
 
 function checkAddresses(spec: ServiceSpec): void {
   const { Container, Mode, Replicas, Update, EndpointMode } = spec;
   if (Container.Networks.some(({ MacAddress, LinkLocalIPs }) => (MacAddress ?? LinkLocalIPs) !== undefined))
-    reject("a service cannot choose a MAC address or a link-local address: leave it out");
+    reject("services do not support custom MAC addresses or link-local addresses");
   for (const { IPv4Address, IPv6Address } of Container.Networks)
     for (const [family, address] of [
       [4, IPv4Address],
       [6, IPv6Address],
     ] as const)
       if (address !== undefined && familyOf(parseAddress(address)) !== family)
-        reject(`${address} is no IPv${family} address`);
+        reject(`${address} is not an IPv${family} address`);
   const [address] = taskAddresses(Container);
   if (address !== undefined && (Mode === "global" || Replicas > 1))
     reject(
-      `the tasks of a service cannot share the address ${address}: use one replica, or a fixed virtual IP (--vip, x-weft-vip)`,
+      `multiple tasks cannot share address ${address}. Use a single replica, or a static virtual IP (--vip, x-weft-vip)`,
     );
   if (address !== undefined && Update.Order === "start-first")
     reject(
-      `a new task cannot start while the old task has the address ${address}: use --update-order stop-first`,
+      `a new task cannot start while the old task is using address ${address}. Use --update-order stop-first`,
     );
   if (fixedVips(spec).length > 0 && EndpointMode === "dnsrr")
     reject("conflicting options: a service with --endpoint-mode dnsrr has no virtual IP");

@@ -113,7 +113,10 @@ export function rollbackService(
   cause?: UpdateProgress,
 ): ServiceRecord {
   if (service.previous === undefined)
-    throw new WeftError("INVALID_REQUEST", `service ${service.spec.Name} has no earlier configuration`);
+    throw new WeftError(
+      "INVALID_REQUEST",
+      `service ${service.spec.Name} has no previous configuration to roll back to`,
+    );
   const { spec, taskVersion } = service.previous;
   const { previous: _, ...restored } = putService(transaction, deps, spec, service);
   const update = {
@@ -142,7 +145,7 @@ export function assertNoServices(reader: StoreReader, { id, name }: ClusterNetwo
   if (users.length > 0)
     throw new WeftError(
       "NETWORK_HAS_ENDPOINTS",
-      `network ${name} is in use by service ${users.map((user) => user.name).join(", ")}: remove the service first`,
+      `network ${name} is in use by service ${users.map((user) => user.name).join(", ")}. Remove the service first`,
     );
 }
 
@@ -198,7 +201,7 @@ function networksOf(
     if (found === undefined && Network !== ingress.name)
       throw new WeftError(
         "NETWORK_NOT_FOUND",
-        `network ${Network} not found: a service needs networks of the whole cluster, made with weft network create -d overlay or --scope swarm`,
+        `network ${Network} not found. Services require a cluster-wide network, created with weft network create -d overlay or --scope swarm`,
       );
     // IPv6 was not requested, so skip it if the MTU is too low, as it can be over a VPN.
     const network =
@@ -215,10 +218,10 @@ function networksOf(
   if (isClosed())
     throw new WeftError(
       "INVALID_REQUEST",
-      "network ingress is internal and cannot publish ports: add another network to the service",
+      "cannot publish ports because the ingress network is internal. Add another network to the service",
     );
   if (new Set(networks.map(({ network }) => network.id)).size < networks.length)
-    throw new WeftError("INVALID_REQUEST", "the service names a network twice: name each network once");
+    throw new WeftError("INVALID_REQUEST", "the service specifies the same network more than once");
   const gateway = gatewayNetworkOf(
     { Networks: networks.map(({ endpoint }) => endpoint) },
     networks.map(({ network }) => network),
@@ -226,7 +229,7 @@ function networksOf(
   if (Ports.length > 0 && gateway !== undefined && gateway.driver !== "overlay")
     throw new WeftError(
       "INVALID_REQUEST",
-      `the tasks answer by their default route, and ${gateway.driver} network ${gateway.name} publishes no ports: leave the ports out, because clients reach the tasks at their own addresses, or add an overlay network with gw-priority=1`,
+      `cannot publish ports because the tasks' default route is on ${gateway.driver} network ${gateway.name}. Remove the ports and connect to the task IPs directly, or add an overlay network with gw-priority=1`,
     );
   return networks;
 }

@@ -42,7 +42,7 @@ export function putStack(
   checkName("stack", stack.name);
   const names = stack.services.map(({ Name }) => Name);
   if (new Set(names).size < names.length)
-    throw new WeftError("INVALID_REQUEST", "the stack names a service twice: name each service once");
+    throw new WeftError("INVALID_REQUEST", "the stack defines the same service more than once");
   const deployed = serviceTable
     .list(transaction)
     .filter(({ spec }) => spec.Labels[stackLabel] === stack.name);
@@ -146,8 +146,8 @@ function putNetwork(
   throw new WeftError(
     "NETWORK_EXISTS",
     previous.labels[stackLabel] === stack
-      ? "it exists with other settings, and a network cannot change: give it another name, or remove the stack first"
-      : `it exists, but is no part of stack ${stack}: declare it as external, or give it another name`,
+      ? "already exists with different settings and cannot be updated. Use a different name, or remove the stack first"
+      : `already exists but is not part of stack ${stack}. Declare it as external, or use a different name`,
   );
 }
 

@@ -31,15 +31,15 @@ export function checkVips(spec: ServiceSpec, networks: readonly ClusterNetwork[]
         .map((one) => one.subnet)
         .join(" or ");
       throw invalid(
-        `virtual IP ${vip} is in none of the service's networks: ${choices ? `choose one of ${choices}` : "add an overlay network"}`,
+        `virtual IP ${vip} is not in any of the service's networks. ${choices ? `Choose an address in ${choices}` : "Add an overlay network"}`,
       );
     }
     if (!supportsVips(network))
       throw invalid(
-        `a service has no virtual IP on ${network.driver} network ${network.name}: give its only task the address with --network name=${network.name},ip=${vip}`,
+        `${network.driver} network ${network.name} does not support virtual IPs. Assign the address to a single task with --network name=${network.name},ip=${vip}`,
       );
     if (vips.filter((other) => contains(subnet, other)).length > 1)
-      throw invalid(`a service has only one virtual IP in subnet ${subnet}: name one`);
+      throw invalid(`a service can have only one virtual IP in subnet ${subnet}`);
   }
 }
 

@@ -27,7 +27,7 @@ export async function* serviceLogs(
     }
     if (failure === undefined) continue;
     const Time = new Date(clock.now()).toISOString();
-    const Text = `weft: output is missing, because the node does not answer: ${failure}`;
+    const Text = `weft: logs are incomplete because the node is not responding: ${failure}`;
     for (const { name } of tasks.filter((task) => task.node === node))
       yield { Task: name, Node, Time, Stream: "stderr", Text };
   }

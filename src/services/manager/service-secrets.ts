@@ -29,7 +29,10 @@ export function withSecretVersions(reader: StoreReader, spec: ServiceSpec): Serv
   const taken = new Set(["/", ...spec.Container.Command.Mounts.map(({ Target }) => resolve("/", Target))]);
   for (const { Name, Target } of [...Secrets, ...Configs]) {
     if (taken.has(Target))
-      throw new WeftError("INVALID_REQUEST", `duplicate mount point ${Target}: give ${Name} another target`);
+      throw new WeftError(
+        "INVALID_REQUEST",
+        `duplicate mount point ${Target}. Use a different target for ${Name}`,
+      );
     taken.add(Target);
   }
   return { ...spec, Secrets, Configs };
@@ -93,7 +96,7 @@ export function secretOfTask(reader: StoreReader, node: Id, task: Id, secret: Id
     templateToStart(reader, node, task).secrets?.some((file) => file.secret === secret) === true;
   const data = isMounted ? dataTable.get(reader, secret) : undefined;
   if (data !== undefined) return data;
-  throw new WeftError("SECRET_NOT_FOUND", "a secret or a config of the task has been removed");
+  throw new WeftError("SECRET_NOT_FOUND", "a secret or config used by the task has been removed");
 }
 
 /** Returns the registry credentials for a node's task. Throws TASK_NOT_FOUND. */
@@ -107,5 +110,5 @@ function templateToStart(reader: StoreReader, node: Id, id: Id): TaskTemplate {
   const task = taskTable.get(reader, taskKey({ id, node }));
   if (task !== undefined && task.spec.desiredState === "running" && !hasEnded(task))
     return templateFor(reader, task);
-  throw new WeftError("TASK_NOT_FOUND", "this node has no such task to run");
+  throw new WeftError("TASK_NOT_FOUND", "the task is not scheduled to run on this node");
 }

@@ -86,7 +86,7 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
       .map(({ Service, Message }) => ({
         virtual: Service,
         Code: "port-unavailable" as const,
-        Message: `a port is not fully open on node ${hostname}: ${Message}`,
+        Message: `a published port is not fully available on node ${hostname}: ${Message}`,
       })),
   );
   const isMissingOnAll = ({ Service, Lacks }: ClosedPort) =>
@@ -95,7 +95,7 @@ function closedPortsOn(reader: StoreReader, nodes: readonly NodeRecord[]): Nodes
   const nowhere = (reports[0]?.ports ?? []).filter(isMissingOnAll).map(({ Service, Lacks }) => ({
     virtual: Service,
     Code: "no-matching-address" as const,
-    Message: `a port is open nowhere, because no node has an address that matches ${Lacks}`,
+    Message: `a published port is unavailable because no node has an address matching ${Lacks}`,
   }));
   return [...closed, ...nowhere];
 }
@@ -136,7 +136,7 @@ function statusOfService(
   const writers =
     spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
   const problems = [
-    ...culprits.sort(byAge).map((task) => `task ${task.name} does not run: ${reasonOf(task)}`),
+    ...culprits.sort(byAge).map((task) => `task ${task.name} is not running: ${reasonOf(task)}`),
     ...writers
       .filter(
         ({ node, status }) => (node && !nodes.ready.has(node)) || status.presumedEnd?.cause === "timeout",
@@ -158,7 +158,7 @@ function statusOfService(
     crowdedNode: isAtRest ? crowdedNode(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isAtRest
-        ? [`service ${spec.Name} has no task: no node that takes tasks fulfils its constraints`]
+        ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
         : problems,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(spec.Name, running)],
   };
@@ -241,6 +241,6 @@ function unreachableTasks(service: string, running: readonly TaskRecord[]): read
   return Array.from(reasons, ([message, { name, status, count }]) => {
     const which = count === 1 ? `task ${name}` : `${count} tasks of ${service}`;
     const Code = status.listeners?.closed[0]?.endsWith("/udp") ? "no-udp-listener" : "no-tcp-listener";
-    return { Code, Message: `a published port does not reach ${which}: ${message}` };
+    return { Code, Message: `cannot reach ${which} on a published port: ${message}` };
   });
 }

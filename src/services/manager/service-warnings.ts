@@ -39,20 +39,20 @@ function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly s
   const sources = Container.Command.Mounts.flatMap(({ Type, Source }) => (Type === "bind" ? Source : []));
   if (sources.some(isDockerSocket))
     return [
-      `service ${Name} mounts Docker's socket, which only nodes with Docker have, and which tells nothing of weft's services: if it runs Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} in its place`,
+      `service ${Name} mounts the Docker socket, which exists only on nodes with Docker and does not list weft services. For Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} instead`,
     ];
   const mayRunOnWorker = () =>
     nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node));
   if (!sources.some(isDiscoverySocket) || !mayRunOnWorker()) return [];
   return [
-    `the discovery socket of service ${Name} answers only on managers: add the constraint node.role==manager`,
+    `service ${Name} mounts weft's Docker API socket, which only works on managers. Add the constraint node.role==manager`,
   ];
 }
 
 function unusedLogDriver({ Name, Container: { LogConfig } }: ServiceSpec): readonly string[] {
   if (["json-file", "local", undefined].includes(LogConfig.Driver)) return [];
   return [
-    `service ${Name} has the log driver ${LogConfig.Driver} only on nodes with Docker or Podman: other nodes keep its output for weft service logs`,
+    `service ${Name} uses log driver ${LogConfig.Driver}, which only works on nodes with Docker or Podman. Logs from other nodes are available through weft service logs`,
   ];
 }
 
@@ -64,7 +64,7 @@ function mtuWarnings(reader: StoreReader, { id, spec }: ServiceRecord): readonly
       return [];
     const ipv6 = network.subnets.some(({ family }) => family === 6);
     const problem = mtuProblemIn(reader, { ...network, ipv6 });
-    return problem === undefined ? [] : `network ${network.name} may lose large packets: ${problem}`;
+    return problem === undefined ? [] : `network ${network.name} may drop large packets: ${problem}`;
   });
 }
 
@@ -89,9 +89,9 @@ function sharedNames(reader: StoreReader, { id }: ServiceRecord): readonly strin
         .sort()
         .join(", ");
       const outsiders = [name, ...holders.map((other) => other.name)].some(isSame)
-        ? `other containers find only the service ${own}`
-        : "other containers have to use a name that only one service has";
-      return `on ${where}, the name ${own} leads to service ${name} and to ${others}: each stack finds its own service, but ${outsiders}`;
+        ? `other containers always resolve it to service ${own}`
+        : "other containers must use an unambiguous name";
+      return `on ${where}, service ${name} shares the name ${own} with ${others}. Each stack resolves it to its own service, but ${outsiders}`;
     });
   });
 }
@@ -113,7 +113,7 @@ function crossStackNames(reader: StoreReader, { id, spec }: ServiceRecord): read
       aliases.flatMap((alias) => {
         const holders = holdersOf(alias);
         if (holders[0] === undefined || holders.some((holder) => holder.stack === stack)) return [];
-        return `for service ${spec.Name}, the name ${alias} leads to ${holders[0].name} and not to ${name}: give ${spec.Name} a network of ${name} if it needs that service`;
+        return `in service ${spec.Name}, the name ${alias} resolves to ${holders[0].name} instead of ${name}. If that is not intended, connect ${spec.Name} to a network that ${name} is on`;
       }),
     );
   return [...new Set(warnings)];
@@ -129,6 +129,6 @@ function unreadyPeers({ Name, Container, Health, Ports }: ServiceSpec): readonly
     .filter((name) => words.some((word) => `${word}.`.startsWith(`tasks.${name.toLowerCase()}.`)))
     .map(
       (name) =>
-        `tasks.${name} has only tasks that are healthy, or that listen on their published ports: if the tasks of ${Name} need each other before that, use peers.${name}`,
+        `tasks.${name} only resolves to tasks that are healthy or listening on their published ports. If ${Name} tasks need to discover each other during startup, use peers.${name}`,
     );
 }

@@ -135,7 +135,7 @@ export class Services {
       if (service.version !== version)
         throw new WeftError(
           "SERVICE_CHANGED",
-          `service ${service.spec.Name} has changed meanwhile: look at it again, then repeat the update`,
+          `service ${service.spec.Name} was modified by another request. Inspect it and retry the update`,
         );
       putClaims(transaction, claims);
       const updated = putService(transaction, this.#depsFor([spec]), spec, service);

@@ -49,14 +49,14 @@ export function putStackPolicies(
         return {
           policy,
           path: "name",
-          text: `it exists, but is no part of stack ${stack}: remove it, or choose another name`,
+          text: `already exists but is not part of stack ${stack}. Remove it, or use a different name`,
         };
       return networks.some(({ name }) => name === network)
         ? []
         : {
             policy,
             path: "network",
-            text: `the cluster has no network ${network}: name one that a service of the stack uses`,
+            text: `network ${network} not found in the cluster. Specify a network used by one of the stack's services`,
           };
     }),
   );
@@ -73,7 +73,7 @@ export function putStackPolicies(
     (Name): StackChange => ({
       ...{ Kind: "policy", Name, Action: "unchanged" },
       Warnings: [
-        `policy ${Name} still holds, although the files no longer have it: add --prune to remove it`,
+        `policy ${Name} is no longer in the stack files but is still enforced. Use --prune to remove it`,
       ],
     }),
   );

@@ -108,7 +108,7 @@ export function volumeNotices(reader: StoreReader, service: ServiceRecord): read
     );
     if (unused.length > 0 && !locations.some((one) => one.name === name && isRequired(one)))
       notices.push(
-        `service ${Name} starts with an empty volume ${name} unless it is confined to ${unused.map(({ hostname }) => hostname).join(" or ")}, where an older copy exists`,
+        `service ${Name} starts with an empty volume ${name} unless it is constrained to ${unused.map(({ hostname }) => hostname).join(" or ")}, where an older copy exists`,
       );
   }
   const written = volumes.filter(({ isWritable }) => isWritable).map(({ name }) => name);

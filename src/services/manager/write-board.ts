@@ -50,7 +50,7 @@ function writeUpdate(transaction: Transaction, deps: ServiceDeps, id: Id, update
     else serviceTable.put(transaction, id, { ...service, update });
   } catch (error) {
     if (!(error instanceof WeftError)) throw error;
-    const message = `${update.message}; the service cannot go back: ${error.message}`;
+    const message = `${update.message}; rollback failed: ${error.message}`;
     serviceTable.put(transaction, id, { ...service, update: { ...update, state: "paused", message } });
   }
 }

@@ -80,7 +80,7 @@ export function exampleContainer(spec: ServiceSpec, hostname = "n"): TaskContain
   if (unknown === undefined) return container;
   throw new WeftError(
     "INVALID_REQUEST",
-    `unknown placeholder ${unknown}: use one of ${[...values.keys()].join(", ")}, index .Service.Labels "KEY"`,
+    `unknown placeholder ${unknown}. Valid placeholders: ${[...values.keys()].join(", ")}, index .Service.Labels "KEY"`,
   );
 }
 

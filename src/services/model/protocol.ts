@@ -80,7 +80,7 @@ export const maxLineLength = 8192;
 /** One line of a task's log. `Task` is the task ID. */
 const LogLine = z.object({
   Task: IdText,
-  Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a time"),
+  Time: z.string().regex(/^[\dTZ:.+-]{0,40}$/, "expected a timestamp"),
   Stream: TaskOutput.shape.Stream,
   Text: z.string().max(maxLineLength),
 });

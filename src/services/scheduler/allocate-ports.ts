@@ -45,10 +45,10 @@ export function allocatePorts(
     const holder = holdersOf(port).find(({ Mode }) => Mode !== "host" || port.Mode !== "host");
     if (holder !== undefined) {
       const isSame = holder.HostAddress === port.HostAddress;
-      const where = isSame ? "" : ` at ${holder.HostAddress ?? "all addresses"}`;
+      const where = isSame ? "" : ` on ${holder.HostAddress ?? "all addresses"}`;
       throw new WeftError(
         "PORT_IN_USE",
-        `port ${publishedText(port)} is already in use by service ${holder.name}${where}: choose another port`,
+        `port ${publishedText(port)} is already in use by service ${holder.name}${where}. Choose a different port`,
       );
     }
     if (port.Published !== 0) return port;
@@ -64,7 +64,7 @@ export function allocatePorts(
     if (free === undefined)
       throw new WeftError(
         "PORTS_EXHAUSTED",
-        `services use all ports from ${first} to ${last}: choose a port yourself`,
+        `all ports from ${first} to ${last} are in use by services. Specify a published port explicitly`,
       );
     own.push(free);
     return free;

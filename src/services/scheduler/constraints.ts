@@ -35,7 +35,7 @@ export function parseConstraint(text: string): Constraint {
   if (operator === undefined || read === undefined)
     throw new WeftError(
       "INVALID_REQUEST",
-      `invalid constraint ${JSON.stringify(text)}: it should be like node.labels.zone==a, with ${[...fields.keys()].join(", ")} or node.labels.KEY, and == or !=`,
+      `invalid constraint ${JSON.stringify(text)}: expected a comparison with == or !=, such as node.labels.zone==a. Valid fields are ${[...fields.keys()].join(", ")} and node.labels.KEY`,
     );
   return { read, isEqual: operator === "==", value: normalize(field, value) };
 }

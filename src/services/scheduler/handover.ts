@@ -121,7 +121,7 @@ function evaluate(slot: ServiceSlot, old: TaskRecord): Verdict {
   const { presumedEnd, storage = [] } = old.status;
   if (state === "ready")
     return presumedEnd?.cause === "timeout"
-      ? blocked("has failed to stop it. Run weft doctor there")
+      ? blocked("failed to stop it. Run weft doctor on that node")
       : { kind: "stopping" };
 
   // Once the slot has failed over, the old task no longer blocks restarts or updates.

@@ -18,7 +18,9 @@ export interface Demand {
 type Filter = (node: NodeRecord, demand: Demand) => string | undefined;
 
 const hasFreePorts: Filter = ({ id }, { template, load }) =>
-  hostPortsOf(template).some((port) => load.hasPort(id, port)) ? "has its published ports free" : undefined;
+  hostPortsOf(template).some((port) => load.hasPort(id, port))
+    ? "has the required host ports available"
+    : undefined;
 
 const isBelowLimit: Filter = ({ id }, { service, spread }) => {
   const max = service.spec.MaxReplicasPerNode;
@@ -27,7 +29,7 @@ const isBelowLimit: Filter = ({ id }, { service, spread }) => {
 
 const isBelowShare: Filter = ({ id }, { spread, recoveryShare }) =>
   recoveryShare !== undefined && spread.count(id) >= recoveryShare
-    ? "needs another replica yet: waiting up to two minutes for the other nodes to boot"
+    ? "needs another replica yet (waiting up to two minutes for the other nodes to boot)"
     : undefined;
 
 const hasMemory: Filter = ({ id, machine }, { template: { reserved }, load }) =>

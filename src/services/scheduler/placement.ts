@@ -99,7 +99,7 @@ function remedyFor({ cluster, service, wanted }: ServiceSlot): string {
     return !hasEnded(task) && node !== undefined && cluster.isReady(node.id) && acceptsTasks(service, node);
   };
   return service.spec.Update.Order === "start-first" && wanted.some(isBlocking)
-    ? ", and the task that it replaces still runs: use --update-order stop-first"
+    ? ", and the task being replaced is still running. Use --update-order stop-first"
     : "";
 }
 
@@ -177,13 +177,13 @@ class Ranking {
       return `node ${hostname} is set to ${availability}. Run weft node update --availability active ${hostname}`;
     }
     const [first] = this.#eligible.toSorted((a, b) => a.node.number - b.node.number);
-    if (first === undefined) return "no node that takes tasks fulfils its constraints";
+    if (first === undefined) return "no active node satisfies the placement constraints";
     const unmet = new Set(
       this.#eligible.filter(isReady).map(({ node }) => unmetRequirement(node, this.#demand)),
     );
-    if (unmet.size > 0) return `no node that takes tasks ${[...unmet].sort().join(" and ")}`;
+    if (unmet.size > 0) return `no eligible node ${[...unmet].sort().join(" and ")}`;
     const { node, status } = first;
-    return `no node that fulfils its constraints is ready: node ${node.hostname} is ${status.state}: ${status.reason}`;
+    return `no ready node satisfies the placement constraints: node ${node.hostname} is ${status.state} (${status.reason})`;
   }
 
   #rankOf({ id, number }: NodeRecord): Candidate["rank"] {

@@ -112,7 +112,7 @@ export class TaskIndex {
 export function templateFor(reader: StoreReader, { name, spec: { template } }: TaskRecord): TaskTemplate {
   const found = templateTable.get(reader, template);
   if (found === undefined)
-    throw new WeftError("STORE", `the template of task ${name} is missing: restore a backup`);
+    throw new WeftError("STORE", `the template for task ${name} is missing. Restore from a backup`);
   return found;
 }
 

@@ -28,7 +28,7 @@ export function markOrphans(slot: Slot): void {
     if (node !== undefined && state !== "down") continue;
     slot.setStatus(task, {
       state: "orphaned",
-      message: node === undefined ? "its node was removed" : `node ${node.hostname} is down: ${reason}`,
+      message: node === undefined ? "node was removed" : `node ${node.hostname} is down: ${reason}`,
       presumedEnd: { cause: isDoubtful ? "manager-isolated" : "node-down" },
     });
     if (task.status.state !== "running") slot.stop(task);
@@ -77,7 +77,7 @@ function whyStuck(slot: Slot, task: TaskRecord, node: NodeRecord): string | unde
   const { assignedMs } = cluster;
   const due = Math.max(task.status.changed, cluster.facts.leadsSince) + assignedMs;
   slot.requeueAt(due);
-  return cluster.now >= due ? `has not taken the task within ${assignedMs / 1000} s` : undefined;
+  return cluster.now >= due ? `did not accept the task within ${assignedMs / 1000}s` : undefined;
 }
 
 /** Rejects tasks that don't start in time, so a bad worker or hung pull can't stall an update. */
@@ -97,7 +97,7 @@ export function rejectUnstarted(slot: Slot): void {
     if (cluster.now >= due)
       slot.setStatus(task, {
         state: "rejected",
-        message: `node ${node.hostname} has not started it within ${minutes} minutes`,
+        message: `node ${node.hostname} did not start the task within ${minutes} minutes`,
         presumedEnd: { cause: "timeout" },
       });
     else if (startRequested !== task.status.startRequested) slot.setStatus(task, { startRequested });
@@ -127,7 +127,7 @@ export function orphanUnstopped(slot: Slot): void {
     if (cluster.now >= due)
       slot.setStatus(task, {
         state: "orphaned",
-        message: "its node has not stopped it in time",
+        message: "timed out waiting for the node to stop the task",
         presumedEnd: { cause: "timeout" },
       });
     else if (stopRequested !== task.status.stopRequested) slot.setStatus(task, { stopRequested });

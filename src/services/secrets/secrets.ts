@@ -38,7 +38,7 @@ export function findSecret(reader: StoreReader, kind: SecretKind, reference: str
 }
 
 function notFound(kind: SecretKind, name: string): WeftError {
-  return new WeftError("SECRET_NOT_FOUND", `${kind} ${name} not found: create it with weft ${kind} create`);
+  return new WeftError("SECRET_NOT_FOUND", `${kind} ${name} not found. Create it with weft ${kind} create`);
 }
 
 /**
@@ -60,8 +60,8 @@ export function putSecret(
     throw new WeftError(
       "SECRET_EXISTS",
       stack === undefined
-        ? `${kind} ${name} already exists, and cannot change: choose another name`
-        : `it exists, but is no part of stack ${stack}: declare it as external, or give it another name`,
+        ? `${kind} ${name} already exists and cannot be modified. Choose a different name`
+        : `already exists but does not belong to stack ${stack}. Declare it as external, or use a different name`,
     );
   if (latest !== undefined && dataTable.get(transaction, latest.id) === Data) {
     if (deepEqual(labels, latest.labels)) return { id: latest.id, action: "unchanged" };
@@ -84,11 +84,11 @@ export function putSecret(
 function checkData(kind: SecretKind, base64: string): void {
   const data = Buffer.from(base64, "base64");
   if (data.toString("base64") !== base64)
-    throw new WeftError("INVALID_REQUEST", `the data of a ${kind} should be in base64`);
+    throw new WeftError("INVALID_REQUEST", `${kind} data must be base64-encoded`);
   if (data.length === 0 || data.length > maxBytes[kind])
     throw new WeftError(
       "INVALID_REQUEST",
-      `a ${kind} should have 1 to ${maxBytes[kind]} bytes, and this one has ${data.length}`,
+      `${kind} data must be between 1 and ${maxBytes[kind]} bytes, got ${data.length}`,
     );
 }
 
@@ -101,7 +101,7 @@ export function deleteSecret(
   if (users.length > 0)
     throw new WeftError(
       "SECRET_IN_USE",
-      `${kind} ${name} is in use by service ${users.join(", ")}: remove the service, or run weft service update --${kind}-rm ${name} ${users[0]}`,
+      `${kind} ${name} is in use by service ${users.join(", ")}. Remove the service, or run weft service update --${kind}-rm ${name} ${users[0]}`,
     );
   deleteVersions(transaction, (secret) => secret.kind === kind && secret.name === name);
 }

@@ -18,7 +18,7 @@ describe("WeftClient when the daemon is unreachable", () => {
   it("reports the socket path and suggests running weft up", () =>
     withDir(async (dir) => {
       const socketPath = path.join(dir, "weft.sock");
-      const message = `cannot reach the daemon at ${socketPath}: is it running? start it with \`weft up\``;
+      const message = `cannot reach the daemon at ${socketPath}. If it is not running, start it with \`weft up\``;
       const client = new WeftClient({ socketPath });
       await assert.rejects(client.version(), { code: "DAEMON_UNREACHABLE", message });
       await assert.rejects(client.removeNetwork("web"), { code: "DAEMON_UNREACHABLE", message });
@@ -42,7 +42,7 @@ describe("WeftClient when the daemon is unreachable", () => {
       for await (const chunk of child.stdout) output += chunk;
       assert.equal(
         output,
-        `DAEMON_FORBIDDEN permission denied for the socket of the daemon at ${socketPath}: run as root, or join the group that owns the socket\n`,
+        `DAEMON_FORBIDDEN permission denied while connecting to the daemon at ${socketPath}. Run as root, or join the group that owns the socket\n`,
       );
     }));
 });
@@ -57,7 +57,7 @@ it("throws MANAGER_UNREACHABLE whether the manager resolves to one address or se
     const connection = new ApiConnection({ host: "node1", port: 1, tls: { lookup } }, false);
     await assert.rejects(connection.send({ Method: "GET", Path: "/" }, undefined), {
       code: "MANAGER_UNREACHABLE",
-      message: /^no manager answers at node1, port 1: connect /,
+      message: /^cannot reach a manager at node1, port 1: connect /,
     });
   }
 });
@@ -110,7 +110,7 @@ describe("WeftClient given a bad response", () => {
       "closes without responding",
       "",
       "RESPONSE_LOST",
-      "the connection to the daemon at SOCKET broke before it answered: the request may have been carried out or not",
+      "lost connection to the daemon at SOCKET before it responded. The request may or may not have taken effect",
     ],
     ["disconnects partway through the headers", "HTTP/1.1 200 OK\r\nCont", "RESPONSE_LOST", ""],
     [
@@ -130,19 +130,19 @@ describe("WeftClient given a bad response", () => {
       "does not respond with JSON",
       httpResponse(200, "<html>"),
       "INVALID_RESPONSE",
-      "the daemon's answer is not valid JSON",
+      "the daemon's response is not valid JSON",
     ],
     [
       "returns an error status with an HTML body",
       httpResponse(502, "<html>"),
       "INVALID_RESPONSE",
-      "the daemon answered with status 502, but without an error message",
+      "the daemon returned HTTP status 502 with no error message",
     ],
     [
       "returns a malformed error body",
       httpResponse(500, '{"message":7}'),
       "INVALID_RESPONSE",
-      "the daemon answered with status 500, but without an error message",
+      "the daemon returned HTTP status 500 with no error message",
     ],
     [
       "returns an unknown error code",
@@ -186,7 +186,7 @@ describe("WeftClient", () => {
       for (const reference of ["", ".", ".."])
         await assert.rejects(async () => client.removeNetwork(reference), {
           code: "INVALID_NAME",
-          message: `invalid reference ${JSON.stringify(reference)}: it should be a name, an id, or the beginning of an id`,
+          message: `invalid reference ${JSON.stringify(reference)}: must be a name, ID, or ID prefix`,
         });
       assert.deepEqual(calls, []);
     });

@@ -13,7 +13,7 @@ interface BadRequest {
 }
 
 const networkFields =
-  "known are Name, Driver, Scope, EnableIPv4, EnableIPv6, Internal, Attachable, ConfigOnly, ConfigFrom, IPAM, Options, Labels";
+  "expected one of Name, Driver, Scope, EnableIPv4, EnableIPv6, Internal, Attachable, ConfigOnly, ConfigFrom, IPAM, Options, Labels";
 
 /** Builds a case that expects HTTP 400 with INVALID_REQUEST. */
 function invalid(request: BadRequest["request"], message: string): BadRequest {
@@ -22,21 +22,21 @@ function invalid(request: BadRequest["request"], message: string): BadRequest {
 
 const badRequests: readonly BadRequest[] = [
   // Invalid bodies.
-  invalid(["POST", "/v1/networks", ""], "body: missing; expected a JSON object"),
-  invalid(["POST", "/v1/networks", "{"], "body: expected JSON, "),
-  invalid(["POST", "/v1/networks", Buffer.from([0x22, 0xff, 0x22])], "body: expected JSON, "),
+  invalid(["POST", "/v1/networks", ""], "missing body; expected a JSON object"),
+  invalid(["POST", "/v1/networks", "{"], "cannot parse the JSON body ("),
+  invalid(["POST", "/v1/networks", Buffer.from([0x22, 0xff, 0x22])], "cannot parse the JSON body ("),
   invalid(
     ["POST", "/v1/networks", '{"Name":"web","Labels":{"__proto__":"x"}}'],
-    'body: expected JSON, without the key "__proto__"',
+    'cannot parse the JSON body (key "__proto__" is not allowed)',
   ),
   invalid(
     ["POST", "/v1/networks", "[".repeat(33) + "]".repeat(33)],
-    "body: expected JSON, with at most 32 levels of lists and objects",
+    "cannot parse the JSON body (maximum nesting depth of 32 exceeded)",
   ),
   invalid(["POST", "/v1/networks", "null"], "body: expected an object, not null"),
   invalid(["POST", "/v1/networks", "[]"], "body: expected an object, not a list"),
   invalid(["POST", "/v1/networks", '"web"'], 'body: expected an object, not "web"'),
-  invalid(["POST", "/v1/networks", "[".repeat(1_000_000)], "body: expected JSON, "),
+  invalid(["POST", "/v1/networks", "[".repeat(1_000_000)], "cannot parse the JSON body ("),
   invalid(["POST", "/v1/networks", "{}"], "Name: missing; expected a string"),
   invalid(["POST", "/v1/networks", '{"Name":7}'], "Name: expected a string, not 7"),
   invalid(["POST", "/v1/networks", '{"Name":null}'], "Name: expected a string, not null"),
@@ -50,7 +50,7 @@ const badRequests: readonly BadRequest[] = [
   ),
   invalid(
     ["POST", "/v1/networks", '{"Name":"web","IPAM":{"Config":[{"subnet":"10.0.0.0/8"}]}}'],
-    'IPAM.Config[0]: unknown field "subnet"; known are Subnet, IPRange, Gateway, AuxiliaryAddresses',
+    'IPAM.Config[0]: unknown field "subnet"; expected one of Subnet, IPRange, Gateway, AuxiliaryAddresses',
   ),
   invalid(["POST", "/v1/networks", '{"Name":"web","Labels":{"a":1}}'], "Labels.a: expected a string, not 1"),
   invalid(
@@ -64,7 +64,7 @@ const badRequests: readonly BadRequest[] = [
   invalid(["POST", "/v1/networks/web/connect", "{}"], "Container: missing; expected a string"),
   invalid(
     ["POST", "/v1/networks/web/connect", '{"Container":"db","GwPriority":1.5}'],
-    "GwPriority: expected a whole number, not 1.5",
+    "GwPriority: expected an integer, not 1.5",
   ),
   invalid(
     ["POST", "/v1/networks/web/disconnect", '{"Container":"db","Force":1}'],
@@ -81,7 +81,7 @@ const badRequests: readonly BadRequest[] = [
   ),
   invalid(
     ["POST", "/v1/containers", '{"Networks":[{"Network":"web"},{"Netwrk":"db"}]}'],
-    'Networks[1].Network: missing; expected a string; Networks[1]: unknown field "Netwrk"; known are Network, ' +
+    'Networks[1].Network: missing; expected a string; Networks[1]: unknown field "Netwrk"; expected one of Network, ' +
       "Aliases, Links, IPv4Address, IPv6Address, LinkLocalIPs, MacAddress, GwPriority, DriverOpts",
   ),
   invalid(
@@ -104,24 +104,24 @@ const badRequests: readonly BadRequest[] = [
   // A body sent to a route that doesn't take one.
   invalid(
     ["POST", "/v1/containers/db/stop", '{"Timeout":3}'],
-    "body: POST /v1/containers/{container}/stop accepts no body",
+    "POST /v1/containers/{container}/stop does not accept a body",
   ),
-  invalid(["GET", "/v1/networks", "{}"], "body: GET /v1/networks accepts no body"),
-  invalid(["DELETE", "/v1/networks/web", "{}"], "body: DELETE /v1/networks/{network} accepts no body"),
+  invalid(["GET", "/v1/networks", "{}"], "GET /v1/networks does not accept a body"),
+  invalid(["DELETE", "/v1/networks/web", "{}"], "DELETE /v1/networks/{network} does not accept a body"),
   // Invalid query strings.
   invalid(["GET", "/v1/version?x"], 'query: unknown parameter "x"; none are allowed'),
-  invalid(["DELETE", "/v1/networks/web?all=1"], 'query: unknown parameter "all"; known are force'),
-  invalid(["GET", "/v1/containers?al=1"], 'query: unknown parameter "al"; known are all, filters'),
+  invalid(["DELETE", "/v1/networks/web?all=1"], 'query: unknown parameter "all"; expected one of force'),
+  invalid(["GET", "/v1/containers?al=1"], 'query: unknown parameter "al"; expected one of all, filters'),
   invalid(
     ["GET", "/v1/containers?__proto__=1"],
-    'query: unknown parameter "__proto__"; known are all, filters',
+    'query: unknown parameter "__proto__"; expected one of all, filters',
   ),
   invalid(["GET", "/v1/containers?all=yes"], 'all: expected true, 1, false or 0, not "yes"'),
   invalid(["GET", "/v1/containers?all=1&all=0"], "all: given more than once"),
   ...["{", "[]", '{"driver":"bridge"}', '{"driver":[1]}', ""].map((filters) =>
     invalid(
       ["GET", `/v1/networks?filters=${encodeURIComponent(filters)}`],
-      `filters: expected JSON with lists of strings, such as {"driver":["bridge"]}, not ${JSON.stringify(filters)}`,
+      `filters: expected a JSON map of string lists, such as {"driver":["bridge"]}, not ${JSON.stringify(filters)}`,
     ),
   ),
   ...["-1", "1.5", "3s", "", "+1", "1e3", "9999999999"].map((timeout) =>
@@ -140,51 +140,51 @@ const badRequests: readonly BadRequest[] = [
     request: ["GET", "/"],
     status: 404,
     code: "ROUTE_NOT_FOUND",
-    message: 'no such path "/": GET /v1/openapi.json describes all paths',
+    message: 'no such path "/". See GET /v1/openapi.json for available paths',
   },
   {
     request: ["GET", "/v2/networks"],
     status: 404,
     code: "ROUTE_NOT_FOUND",
-    message: 'no such path "/v2/networks": GET /v1/openapi.json describes all paths',
+    message: 'no such path "/v2/networks". See GET /v1/openapi.json for available paths',
   },
   {
     request: ["DELETE", "/v1/networks/"],
     status: 404,
     code: "ROUTE_NOT_FOUND",
-    message: 'no such path "/v1/networks/": GET /v1/openapi.json describes all paths',
+    message: 'no such path "/v1/networks/". See GET /v1/openapi.json for available paths',
   },
   {
     request: ["DELETE", "/v1/networks/../networks"],
     status: 405,
     code: "METHOD_NOT_ALLOWED",
-    message: "/v1/networks does not support DELETE: use POST, GET",
+    message: "/v1/networks does not support DELETE. Use POST, GET",
   },
   {
     request: ["PATCH", "/v1/networks/web", "{}"],
     status: 405,
     code: "METHOD_NOT_ALLOWED",
-    message: "/v1/networks/web does not support PATCH: use GET, DELETE",
+    message: "/v1/networks/web does not support PATCH. Use GET, DELETE",
   },
   {
     request: ["POST", "/v1/networks", "Name=web"],
     headers: { "Content-Type": "application/x-www-form-urlencoded" },
     status: 415,
     code: "UNSUPPORTED_MEDIA_TYPE",
-    message: 'unsupported Content-Type "application/x-www-form-urlencoded": it should be application/json',
+    message: 'unsupported Content-Type "application/x-www-form-urlencoded": must be application/json',
   },
   {
     request: ["POST", "/v1/networks", "{}"],
     headers: { "Content-Type": "application/json; charset=latin1" },
     status: 415,
     code: "UNSUPPORTED_MEDIA_TYPE",
-    message: 'unsupported Content-Type "application/json; charset=latin1": it should be application/json',
+    message: 'unsupported Content-Type "application/json; charset=latin1": must be application/json',
   },
   {
     request: ["POST", "/v1/networks", `{"Name":"${"x".repeat(1_048_576)}"}`],
     status: 413,
     code: "BODY_TOO_LARGE",
-    message: "the request's body is too large: the limit is 1048576 bytes",
+    message: "request body is too large: the limit is 1048576 bytes",
   },
 ];
 
@@ -196,7 +196,7 @@ describe("request validation", () => {
       await withServer(service, async ({ socketPath, log }) => {
         const response = await rawRequest(socketPath, method, target, body, headers);
         const error = JSON.parse(response.text);
-        const actual = message.endsWith("expected JSON, ")
+        const actual = message.endsWith("cannot parse the JSON body (")
           ? error.message.slice(0, message.length)
           : error.message;
         assert.deepEqual([response.status, error.code, actual], [status, code, message]);

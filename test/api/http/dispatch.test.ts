@@ -71,7 +71,7 @@ describe("in-process dispatch", () => {
       if (method === "GET") continue;
       const request = { Method: method, Path: path.replace(/\{\w+\}/, "x") };
       const { Response } = await hostApplication.dispatch(fakeService().service, request);
-      if (!JSON.stringify(Response).includes("cannot be planned")) planned.push(operation);
+      if (!JSON.stringify(Response).includes("does not support dry runs")) planned.push(operation);
     }
     assert.deepEqual(planned, [
       "repair",
@@ -95,17 +95,17 @@ describe("in-process dispatch", () => {
     [
       { Method: "POST", Path: "/v1/plan", Body: { Method: "POST", Path: "/v1/plan" } },
       400,
-      "POST /v1/plan cannot be planned: only changes of networks and sandboxes can",
+      "POST /v1/plan does not support dry runs. Only network and container changes do",
     ],
     [
       { Method: "POST", Path: "/v1/containers/db/wait" },
       400,
-      "POST /v1/containers/{container}/wait cannot be planned: only changes of networks and sandboxes can",
+      "POST /v1/containers/{container}/wait does not support dry runs. Only network and container changes do",
     ],
     [
       { Method: "POST", Path: "/v1/containers/db/start", Body: {} },
       400,
-      "invalid request: body: POST /v1/containers/{container}/start accepts no body",
+      "invalid request: POST /v1/containers/{container}/start does not accept a body",
     ],
     [{ Method: "POST", Path: "/v1/networks" }, 400, "invalid request: body: missing; expected an object"],
     [
@@ -114,11 +114,15 @@ describe("in-process dispatch", () => {
       'invalid request: Path: expected a path that begins with "/"',
     ],
     [{ Method: "POST", Path: "" }, 400, 'invalid request: Path: expected a path that begins with "/"'],
-    [{ Method: "POST", Path: "//[" }, 404, 'no such path "//[": GET /v1/openapi.json describes all paths'],
+    [
+      { Method: "POST", Path: "//[" },
+      404,
+      'no such path "//[". See GET /v1/openapi.json for available paths',
+    ],
     [
       { Method: "POST", Path: "/v1/networks/web" },
       405,
-      "/v1/networks/web does not support POST: use GET, DELETE",
+      "/v1/networks/web does not support POST. Use GET, DELETE",
     ],
   ];
   for (const [request, status, message] of rejected)

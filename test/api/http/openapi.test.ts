@@ -69,7 +69,7 @@ describe("the OpenAPI description", () => {
       {
         name: "force",
         in: "query",
-        description: "Kill the command first if it is running.",
+        description: "Kill the container first if it is running.",
         schema: { type: "boolean" },
       },
     ]);

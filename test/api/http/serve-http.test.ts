@@ -20,17 +20,17 @@ function serve(socketPath: string, options: Partial<HttpOptions> = {}) {
 
 describe("API socket", () => {
   for (const [what, groups, options, mode, gid] of [
-    ["owned by root and the group weft", "root:x:0:\nweft:x:4711:alice\n", {}, 0o660, 4711],
-    ["owned by root's group if there is no group weft", "root:x:0:\nwefty:x:1:\n", {}, 0o660, 0],
+    ["owned by root:weft", "root:x:0:\nweft:x:4711:alice\n", {}, 0o660, 4711],
+    ["owned by the root group if the weft group does not exist", "root:x:0:\nwefty:x:1:\n", {}, 0o660, 0],
     [
-      "owned by another group, with another mode",
+      "created with a custom group and mode",
       "root:x:0:\nops:x:33:\n",
       { group: "ops", mode: 0o600 },
       0o600,
       33,
     ],
-    ["owned by root's group if the group's line is invalid", "weft:x\n", {}, 0o660, 0],
-    ["owned by root's group if the host has no group file", undefined, {}, 0o660, 0],
+    ["owned by the root group if the group entry is malformed", "weft:x\n", {}, 0o660, 0],
+    ["owned by the root group if the host has no group file", undefined, {}, 0o660, 0],
   ] as const)
     it(`is ${what}`, () =>
       withDir(async (dir) => {
@@ -76,7 +76,7 @@ describe("API socket", () => {
       writeFileSync(socketPath, "precious");
       await assert.rejects(serve(socketPath), {
         code: "INVALID_SOCKET_PATH",
-        message: `${socketPath} exists and is not a socket: remove it, or choose another path`,
+        message: `${socketPath} exists and is not a socket. Remove it, or choose another path`,
       });
       assert.equal(readFileSync(socketPath, "utf8"), "precious");
     }));
@@ -98,7 +98,7 @@ describe("API socket", () => {
       await (await serve(longest)).close(0);
       await assert.rejects(serve(`${longest}s`), {
         code: "INVALID_SOCKET_PATH",
-        message: `the path of the socket is too long: ${longest}s: the limit is 103 bytes`,
+        message: `socket path ${longest}s is too long: the limit is 103 bytes`,
       });
     }));
 

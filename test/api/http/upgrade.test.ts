@@ -60,11 +60,11 @@ test("requires the exact upgrade headers, and ignores Upgrade on other routes un
     for (const headers of [{}, h2c, { Upgrade: "weft-channel" }])
       assert.match(
         (await rawRequest(socketPath, "POST", "/v1/tasks/web/stream", undefined, headers)).text,
-        /it needs the headers/,
+        /headers are required/,
       );
     assert.equal((await rawRequest(socketPath, "GET", "/v1/networks", undefined, h2c)).status, 200);
     const { status, text } = await rawRequest(socketPath, "POST", "/v1/networks", '{"Name":"web"}', h2c);
-    assert.deepEqual([status, /cannot have the header Upgrade/.test(text)], [400, true]);
+    assert.deepEqual([status, /an Upgrade request cannot have a body/.test(text)], [400, true]);
   }));
 
 test("closes the connection if an upgrade is pipelined behind a pending request", () => {

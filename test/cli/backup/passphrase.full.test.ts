@@ -40,7 +40,7 @@ test("a passphrase file decrypts age's output", async (t) => {
   await assertRejected(["cluster", "restore", file], /use --passphrase-file/);
   await assertRejected(
     ["cluster", "restore", "--passphrase-file", write("wrong", "x"), file],
-    /passphrase is wrong/,
+    /incorrect passphrase/,
   );
   await assertRestores("--passphrase-file", write("right", "sesame\n"), file);
 });

@@ -42,6 +42,6 @@ test("context use warns only if an environment variable selects a different daem
 
 test("context create rejects an invalid name and an empty socket path", () =>
   withContexts(async (context) => {
-    assert.match((await context("create _a --host ssh://a")).stderr, /begin with a letter or a digit/);
-    assert.match((await context("create a --host unix://")).stderr, /it needs the path of a socket/);
+    assert.match((await context("create _a --host ssh://a")).stderr, /start with a letter or digit/);
+    assert.match((await context("create a --host unix://")).stderr, /expected a socket path/);
   }));

@@ -93,46 +93,46 @@ for (const [line, field, value] of translations)
 
 const diagnostics = {
   warnings: [
-    ["build: .", "4: services.web.build: weft ignores this key"],
+    ["build: .", "4: services.web.build: key ignored"],
     [
       "deploy:\n      resources:\n        reservations: { devices: [] }",
-      "6: services.web.deploy.resources.reservations.devices: weft ignores",
+      "6: services.web.deploy.resources.reservations.devices: key ignored",
     ],
-    [
-      "\nnetworks: { default: { driver: bridge } }",
-      "5: networks.default.driver: weft makes an overlay network",
-    ],
+    ["\nnetworks: { default: { driver: bridge } }", "5: networks.default.driver: using an overlay network"],
     ["user: $UNSET", "4: services.web.user: variable UNSET is not set"],
-    ["\nnetworks: { idle: }", "5: networks.idle: weft does not create this network"],
+    ["\nnetworks: { idle: }", "5: networks.idle: network skipped"],
   ],
   errors: [
     ["secrets: [key]", "4: services.web.secrets: undefined secret key"],
-    ["x-a: &a { imgae: box }\n    <<: *a", "4: services.web.imgae: weft does not support"],
+    ["x-a: &a { imgae: box }\n    <<: *a", "4: services.web.imgae: unsupported key"],
     [
       "ports:\n    - target: 80\n      host_ip: 127.0.0",
-      "6: services.web.ports.host_ip: It has an invalid host address",
+      "6: services.web.ports.host_ip: Invalid host address",
     ],
-    ["ports: [127.0.0:80:80]", "4: services.web.ports: It has an invalid host address"],
-    ["ports: [80:http]", "4: services.web.ports: It should be"],
-    ["deploy: { replicas: -1 }", '4: services.web.deploy.replicas: "-1" should be a whole number'],
+    ["ports: [127.0.0:80:80]", "4: services.web.ports: Invalid host address"],
+    ["ports: [80:http]", "4: services.web.ports: Expected"],
+    ["deploy: { replicas: -1 }", '4: services.web.deploy.replicas: "-1" must be a non-negative integer'],
     ["deploy: { replicas: 1000000 }", "2: services.web: Replicas: a service can have at most"],
-    ["deploy: 3", "4: services.web.deploy: it should have keys"],
-    ["user: [a]", "4: services.web.user: it should be a single value"],
+    ["deploy: 3", "4: services.web.deploy: must be a mapping"],
+    ["user: [a]", "4: services.web.user: must be a single value"],
     ["user: ${EMPTY:?who}", "4: services.web.user: required variable EMPTY is missing a value: who"],
-    ["user: ${SET", "4: services.web.user: a variable has no closing brace"],
-    ["command: echo 'a", "4: services.web.command: a quote has no end"],
+    ["user: ${SET", "4: services.web.user: variable is missing a closing brace"],
+    ["command: echo 'a", "4: services.web.command: unterminated quote"],
     ["networks: [far]", "4: services.web.networks: undefined network far"],
     ["volumes: [data:/b]", "4: services.web.volumes: undefined volume data"],
     ["env_file: /none/such", "4: services.web.env_file: cannot read /none/such: no such file or directory"],
-    ["\n  other:", "5: services.other: it needs an image, or x-weft-rootfs"],
-    ["\n  other: { build: ., command: a }", "5: services.other.build: weft builds no images"],
+    [
+      "\n  other:",
+      "5: services.other: image is required. To run a binary installed on the nodes, set x-weft-rootfs",
+    ],
+    ["\n  other: { build: ., command: a }", "5: services.other.build: building images is not supported"],
     [
       "\nnetworks: { default: { driver: macvlan } }",
-      "5: networks.default.driver: a stack creates only overlay networks: run weft network create --scope swarm first",
+      "5: networks.default.driver: stacks can only create overlay networks. Run weft network create --scope swarm first",
     ],
     [
       "\nnetworks: { default: { ipam: { driver: company } } }",
-      "5: networks.default.ipam.driver: a stack cannot wait for a plugin: run weft network create --ipam-driver first",
+      "5: networks.default.ipam.driver: stacks cannot create networks that use an IPAM plugin. Run weft network create --ipam-driver first",
     ],
     ["image: twice", "4: invalid YAML"],
     ["user: *none", "4: invalid YAML"],
@@ -148,7 +148,7 @@ for (const level of ["warnings", "errors"] as const)
     });
 
 test("rejects an empty Compose file so that --prune can't remove everything by accident", async () => {
-  assert.deepEqual((await read("")).errors, ["stdin:1: the file: it has no services"]);
+  assert.deepEqual((await read("")).errors, ["stdin:1: top level: no services defined"]);
 });
 
 test("doesn't create networks marked external", async () => {

@@ -24,50 +24,50 @@ test("reads policies from YAML documents or lists, keeping values verbatim", () 
 
 /** Each snippet is appended to {@link head}, so it starts on line 4. */
 const invalidCases: readonly (readonly [text: string, ...errors: RegExp[]])[] = [
-  ["", /:1: .*neither ingress nor egress/],
-  ["ingress:", /:4: ingress: it is empty: it should be a list.*write \[\] for no rule/],
-  ["ingres: []", /:1: .*neither/, /:4: ingres: a policy has no such key/],
-  ["mode: log\ningress: []", /:4: mode: it should be enforce or audit/],
-  ["ingress:\n  - from: []", /:5: ingress.from: it is empty: leave the key out/],
+  ["", /:1: .*ingress or egress is required/],
+  ["ingress:", /:4: ingress: value is empty but must be a list.*Use \[\] for no rules/],
+  ["ingres: []", /:1: .*ingress or egress is required/, /:4: ingres: unknown policy key/],
+  ["mode: log\ningress: []", /:4: mode: must be enforce or audit/],
+  ["ingress:\n  - from: []", /:5: ingress.from: must not be empty\. Omit the key/],
   [
     "ingress:\n  - from:\n    ports: [80]",
-    /:5: ingress.from: it is empty: it should be a list, such as \[a, b\]$/,
+    /:5: ingress.from: value is empty but must be a list, such as \[a, b\]$/,
   ],
-  ["ingress:\n  - from: { service: a }", /:5: ingress.from: it should be a list/],
-  ["ingress:\n  - to: [{}]", /:5: ingress.to: a policy has no such key/],
-  ["ingress:\n  - from:\n      -", /:6: ingress.from: it is empty/],
+  ["ingress:\n  - from: { service: a }", /:5: ingress.from: must be a list/],
+  ["ingress:\n  - to: [{}]", /:5: ingress.to: unknown policy key/],
+  ["ingress:\n  - from:\n      -", /:6: ingress.from: value is empty/],
   [
     "ingress:\n  - ports:\n      - 80\n      - 0\n      - 90-80\n      - 80/icmp\n      - 65536\n      - [1]",
     /:7: /,
-    /:8: .*rising range/,
+    /:8: .*ascending port range/,
     /:9: /,
     /:10: /,
     /:11: /,
   ],
-  ["ingress:\n  - from: [{ dns: a.org }]", /:5: .*only egress can have names/],
+  ["ingress:\n  - from: [{ dns: a.org }]", /:5: .*DNS names are only supported for egress/],
   [
     "egress:\n  - to:\n      - dns: a.*.org\n      - cidr: 10.0.0.0/33\n      - { cidr: 10.0.0.0/8, service: a }",
     /:6: .*such as example.org/,
     /:7: egress.to.cidr: /,
-    /:8: .*mixes/,
+    /:8: .*cannot be combined/,
   ],
   [
     "egress:\n  - to:\n      - cidr: 10.9.0.0/16\n        except:\n          - 10.8.0.0/24\n      - except: [10.0.0.0/8]",
-    /:8: .*is no part of 10.9.0.0/,
-    /:9: .*needs cidr/,
+    /:8: .*is not within 10.9.0.0/,
+    /:9: .*can only be used with cidr/,
   ],
-  ["egress:\n  - to: [{ labels: { __proto__: a } }]", /:5: .*no key may have this name/],
-  ["egress:\n  - to: [{ labels: { role: } }]", /:5: egress.to.labels.role: it is empty/],
+  ["egress:\n  - to: [{ labels: { __proto__: a } }]", /:5: .*this key name is reserved/],
+  ["egress:\n  - to: [{ labels: { role: } }]", /:5: egress.to.labels.role: value is empty/],
   [
     "ingress: []\ntests:\n  - { port: 80 }\n  - { expect: no }",
-    /:6: tests: it lacks the key expect/,
+    /:6: tests: missing required key expect/,
     /:7: .*allow or deny/,
   ],
   [
     "ingress: []\n---\ningress: []",
-    /:6: .*lacks the key name/,
-    /:6: .*lacks the key network/,
-    /:6: .*lacks the key select/,
+    /:6: .*missing required key name/,
+    /:6: .*missing required key network/,
+    /:6: .*missing required key select/,
   ],
   ["ingress: [\n", /:5: invalid YAML/],
   ["ingress: []\ningress: []", /:5: invalid YAML: .*unique/],
@@ -79,7 +79,7 @@ test("reports every policy file error with its line number", () => {
     assert.equal(errors.length, patterns.length, `${text}\n${errors.join("\n")}`);
     for (const [at, pattern] of patterns.entries()) assert.match(errors[at] ?? "", pattern);
   }
-  assert.deepEqual(read("# nothing\n").errors, ["p.yaml:1: the file has no policy"]);
+  assert.deepEqual(read("# nothing\n").errors, ["p.yaml:1: no policies found in this file"]);
 });
 
 const stack = (text: string) =>
@@ -119,8 +119,5 @@ test("prefixes stack-local names in policies with the stack name", async () => {
 });
 
 test("rejects a misspelled x-weft-* key instead of ignoring it as an extension", async () => {
-  assert.match(
-    (await stack("x-weft-policy: []")).errors.join(),
-    /^stdin:3: x-weft-policy: weft does not support this key/,
-  );
+  assert.match((await stack("x-weft-policy: []")).errors.join(), /^stdin:3: x-weft-policy: unsupported key/);
 });

@@ -182,36 +182,36 @@ test("applies common Compose keys without warnings", async () => {
 const diagnosticCases: readonly (readonly [line: string, remark: RegExp, isAccepted?: true])[] = [
   [
     "volumes: [a:/b]\nvolumes:\n  a:\n    driver: rexray",
-    /^a.yml:7: volumes.a.driver: weft has only the volume driver local/,
+    /^a.yml:7: volumes.a.driver: only the local volume driver is supported/,
   ],
   ["volumes: ['/a:/b:nocopy']", /^a.yml:4: .*unknown option "nocopy"/],
   ["secrets: [a]", /^a.yml:4: .*undefined secret a/],
   ["secrets: [a]\nsecrets:\n  a:\n    file: missing", /^a.yml:7: .*cannot read \/srv\/missing/],
   ["secrets: [a]\nsecrets: { a: { environment: UNSET } }", /variable UNSET is not set/],
-  ["configs: [a]\nconfigs: { a: { file: /dev/null } }", /its data is empty/],
+  ["configs: [a]\nconfigs: { a: { file: /dev/null } }", /data must not be empty/],
   ["configs: [a]\nconfigs: { a: }", /exactly one of file/],
   [
     "configs: [a]\nconfigs: { a: { content: a, template_driver: golang } }",
-    /template_driver: .*fills in no templates/,
+    /template_driver: .*Templates are not expanded/,
   ],
-  ["ports: ['localhost:80:80']", /^a.yml:4: .*write 127.0.0.1 or ::1/],
+  ["ports: ['localhost:80:80']", /^a.yml:4: .*use 127.0.0.1 or ::1/],
   ["network_mode: service:db", /cannot share a network namespace/],
   ["x-weft-rootfs: /", /both an image and a rootfs/],
   ["extends: web", /^a.yml:4: services.web.extends: service web extends itself/],
   ["extends: { file: missing.yaml, service: a }", /^a.yml:4: .*cannot read/],
-  ["extends: db", /^a.yml:4: .*a.yml has no service "db"/],
-  ["\n---\nservices: {}", /^a.yml:5: invalid YAML: a second document begins/],
-  ["x-a: &a [*a]", /invalid YAML: no anchor comes before the alias a/],
-  ["network_mode: host\n    ports: [80]", /^a.yml:5: .*on the host's network/, true],
+  ["extends: db", /^a.yml:4: .*service "db" not found in .*a.yml/],
+  ["\n---\nservices: {}", /^a.yml:5: invalid YAML: multiple documents are not supported/],
+  ["x-a: &a [*a]", /invalid YAML: alias a refers to an undefined anchor/],
+  ["network_mode: host\n    ports: [80]", /^a.yml:5: .*With host networking/, true],
   ["networks: [a]\nnetworks: { a: { driver: bridge } }", /an overlay network instead/, true],
-  ["links: ['db:sql']", /ignores the name sql/, true],
+  ["links: ['db:sql']", /ignoring link alias sql/, true],
   [
     "depends_on: [a]\n  a: { image: a, depends_on: [] }",
-    /^a.yml:4: .*, also in 1 more service: all services start at once$/,
+    /^a.yml:4: .* here and in 1 other service\. All services start in parallel$/,
     true,
   ],
-  ["volumes: [a:/b]\nvolumes: { a: { driver_opts: { size: 1 } } }", /ignores the option size/, true],
-  ["env_file: quoted", /the value of A keeps its quotes/, true],
+  ["volumes: [a:/b]\nvolumes: { a: { driver_opts: { size: 1 } } }", /the size option is ignored/, true],
+  ["env_file: quoted", /quotes are not stripped from the value of A/, true],
 ];
 
 test("reports unsupported settings with a line number and reason", async () => {
@@ -360,10 +360,7 @@ test("parses .env files the same way as Compose", () => {
     D: "d\\",
   });
   for (const line of ["A='secret", "A secret", "A=${secret"])
-    assert.throws(
-      () => parseDotenv(`\n${line}`, ".env", {}),
-      /^Error: .env:2: the line should be NAME=value$/,
-    );
+    assert.throws(() => parseDotenv(`\n${line}`, ".env", {}), /^Error: .env:2: expected NAME=value$/);
 });
 
 test("allows hundreds of YAML aliases but rejects a billion laughs attack", async () => {
@@ -380,6 +377,6 @@ test("allows hundreds of YAML aliases but rejects a billion laughs attack", asyn
   ).join("");
   assert.match(
     (await read({ "a.yml": `x-0: &a0 a\n${bomb}${web("")}` })).remarks,
-    /aliases make more than 1000000 values/,
+    /aliases expand to more than 1000000 values/,
   );
 });

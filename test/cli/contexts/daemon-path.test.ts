@@ -16,7 +16,7 @@ for (const line of [
 ])
   test(`rejects weft ${line} when the daemon is remote`, async () => {
     const { stderr } = await weftAt("ssh://east", line.split(" "), { env: { PATH: "/nowhere" } });
-    assert.match(stderr, /^weft: .*site is on this machine, but the daemon is on another host.*\n$/);
+    assert.match(stderr, /^weft: .*cannot use local path .*site with a remote daemon.*\n$/);
   });
 
 test("warns about an absolute path only if it is under the user's directory", () => {
@@ -41,8 +41,8 @@ volumes:
   data: { driver_opts: { type: none, o: bind, device: ./data } }`;
   const { status, stderr } = await weftAt("ssh://east", ["stack", "config", "-c", "-"], { input });
   assert.equal(status, 1);
-  assert.match(stderr, /^weft: warning: stdin:7: .*logs means a path on the daemon's host/);
-  assert.deepEqual(stderr.match(/(?<=stdin:)\d+(?=.* is on this machine)/g), ["5", "6", "11"]);
+  assert.match(stderr, /^weft: warning: stdin:7: .*logs refers to a path on the remote host/);
+  assert.deepEqual(stderr.match(/(?<=stdin:)\d+(?=.* cannot use local path)/g), ["5", "6", "11"]);
   assert.equal((await weftAt("/socket", ["stack", "config", "-c", "-"], { input })).stderr, "");
 });
 

@@ -37,7 +37,7 @@ test("selects the daemon by flag, then WEFT_HOST, then WEFT_CONTEXT, then the cu
     ] as const)
       assert.match(
         (await weft(line, { env })).stderr,
-        new RegExp(`^weft: cannot reach ${host} by ssh`),
+        new RegExp(`^weft: cannot reach ${host} over SSH`),
         line,
       );
     assert.match((await weft("-H ssh://south --context east ps")).stderr, /cannot be used with/);
@@ -61,9 +61,9 @@ test("lists, inspects, completes and removes contexts without connecting over SS
       ["create east --host ssh://x", /already exists/],
       ["create default --host ssh://x", /already exists/],
       ["create a/b --host ssh://x", /invalid name/],
-      ["create x", /--host is missing/],
-      ["create x --host root@x", /write ssh:\/\/root@x/],
-      ["create x --host tcp://x", /only a Unix socket/],
+      ["create x", /--host is required/],
+      ["create x --host root@x", /use ssh:\/\/root@x/],
+      ["create x --host tcp://x", /only listens on a Unix socket/],
       ["use x", /does not exist/],
       ["rm default", /cannot be removed/],
       ["rm east", /is in use/],
@@ -79,7 +79,7 @@ test("fails on a corrupt contexts file instead of falling back to the local daem
   withContexts(async (weft, { dir }) => {
     for (const content of ["{", '{"Current":"east","Contexts":[{"Name":"east"}]}']) {
       writeFileSync(path.join(dir, ".config/weft/contexts.json"), content);
-      assert.match((await weft("rm web")).stderr, /^weft: cannot read the contexts in .*contexts.json/);
+      assert.match((await weft("rm web")).stderr, /^weft: cannot read contexts from .*contexts.json/);
     }
   }));
 
@@ -94,7 +94,7 @@ test("local-only commands reject a remote context and suggest the equivalent ssh
       const { status, stderr } = await weft(command);
       assert.ok(
         stderr.endsWith(
-          `run \`ssh me@east weft ${command}\`; for this machine, use weft --context default\n`,
+          `Run \`ssh me@east weft ${command}\`, or use weft --context default to target this machine\n`,
         ),
         stderr,
       );
@@ -109,7 +109,7 @@ test("local-only commands reject a remote context and suggest the equivalent ssh
 
 test("the daemon, lab and engine plugin commands ignore the current context", () =>
   withContexts(async (weft, { logins, dir }) => {
-    assert.match((await weft("daemon --check-config")).stderr, /needs --config/);
+    assert.match((await weft("daemon --check-config")).stderr, /requires --config/);
     assert.match((await weft("lab ps", { env: { WEFT_LAB: path.join(dir, "lab") } })).stderr, /weft lab up/);
     const input = JSON.stringify({ cniVersion: "1.1.0", name: "web", type: "weft-cni" });
     const { stdout } = await weft("cni", { run: runPlugin, input, env: { CNI_COMMAND: "STATUS" } });

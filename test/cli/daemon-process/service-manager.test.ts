@@ -36,7 +36,7 @@ test("does nothing without NOTIFY_SOCKET, and logs send failures instead of thro
     ["", undefined],
     ["/no/such/socket", "cannot notify the service manager: connect /no/such/socket: ENOENT"],
     ["@weft-nobody-listens", "cannot notify the service manager: connect @weft-nobody-listens: ECONNREFUSED"],
-    ["vsock:2:1234", 'cannot notify the service manager: "vsock:2:1234" is no unix socket\'s address'],
+    ["vsock:2:1234", 'cannot notify the service manager: invalid Unix socket address "vsock:2:1234"'],
   ] as const) {
     const errors: string[] = [];
     const env = address === undefined ? {} : { NOTIFY_SOCKET: address };

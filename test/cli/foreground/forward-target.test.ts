@@ -62,7 +62,7 @@ test("retries a missing service instead of falling back to a container with the 
     await target.open();
     await assert.rejects(target.connect(80), { code: "SERVICE_NOT_FOUND" });
     await text((await target.connect(80)).end());
-    assert.deepEqual(printed, ["Forwarding to task 2 now\n"]);
+    assert.deepEqual(printed, ["Now forwarding to task 2\n"]);
   });
 });
 
@@ -78,7 +78,7 @@ test("replaces the session after many resets, and prints a notice only if the ta
       await assert.rejects(target.connect(80), { code: "CONNECTION_FAILED" });
     }
     await first.closed;
-    assert.deepEqual(printed, ["Forwarding to task 2 now\n"]);
+    assert.deepEqual(printed, ["Now forwarding to task 2\n"]);
   });
 });
 
@@ -90,7 +90,7 @@ test("resolves a container by name or by an ID prefix of at least four character
   };
   for (const name of ["db", "0a1b"])
     await withTarget(name, operations, async (target) => assert.equal(await target.open(), "db"));
-  await withTarget("0a1", operations, (target) => assert.rejects(target.open(), /no such sandbox: 0a1/));
+  await withTarget("0a1", operations, (target) => assert.rejects(target.open(), /no such container: 0a1/));
 });
 
 test("close() closes the connection to the daemon", async () => {

@@ -19,7 +19,7 @@ async function withLab(work: (lab: TestLab) => Promise<void>): Promise<void> {
 test("lab nodes run containers and recover from partitions, daemon crashes and reboots", () =>
   withLab(async (lab) => {
     await lab.ok("up", "--nodes", "2");
-    assert.match((await lab.run("up")).stderr, /there is a lab already: .*`weft lab down`/);
+    assert.match((await lab.run("up")).stderr, /a lab already exists\. .*`weft lab down`/);
     assert.equal(
       await lab.ok("ps", "--format", "{{.Name}} {{.IPv4}} {{.IPv6}} {{.State}}"),
       "node1 198.18.0.1 fd18::1 running\nnode2 198.18.0.2 fd18::2 running",
@@ -55,7 +55,7 @@ test("lab nodes run containers and recover from partitions, daemon crashes and r
     await lab.ok("cut", "node1", "node2");
     assert.equal(await lab.ok("ps", "--format", "{{.CutFrom}}"), "node2\nnode1");
     assert.deepEqual(await reached(), [false, false]);
-    assert.match((await lab.run("heal", "node1", "node1")).stderr, /name two nodes/);
+    assert.match((await lab.run("heal", "node1", "node1")).stderr, /Specify two different nodes/);
     assert.deepEqual(await reached(), [false, false]);
     await lab.ok("loss", "node1", "node2", "10%");
     assert.equal(await lab.ok("ps", "--format", "{{.CutFrom}}"), "node2 (10%)\nnode1 (10%)");

@@ -19,12 +19,12 @@ const withProcess = (fields: object) => JSON.stringify([{ ...started, process: {
 
 const damaged: readonly (readonly [string, string, RegExp])[] = [
   ["is truncated", "[{", /cannot read .*nodes\.json: .*JSON/],
-  ["is not an array", "{}", /it is no list/],
-  ["has a null node", "[null]", /node 1 has no valid id/],
-  ["has a path as an ID", '[{"id":"../.."}]', /node 1 has no valid id/],
-  ["has a string PID", withProcess({ pid: "7" }), /node 1 has no valid process/],
-  ["has no start time", withProcess({ startTicks: undefined }), /node 1 has no valid process/],
-  ["has no boot ID", withProcess({ bootId: undefined }), /node 1 has no valid process/],
+  ["is not an array", "{}", /expected a JSON array/],
+  ["has a null node", "[null]", /node 1 has an invalid ID/],
+  ["has a path as an ID", '[{"id":"../.."}]', /node 1 has an invalid ID/],
+  ["has a string PID", withProcess({ pid: "7" }), /node 1 has an invalid process entry/],
+  ["has no start time", withProcess({ startTicks: undefined }), /node 1 has an invalid process entry/],
+  ["has no boot ID", withProcess({ bootId: undefined }), /node 1 has an invalid process entry/],
 ];
 
 for (const [what, text, message] of damaged)

@@ -43,7 +43,7 @@ async function add(t: TestContext, options: string, fixture: Fixture = {}) {
       return Object.entries(found)
         .map((pair) => pair.join("="))
         .join("\n");
-    return { "look for systemd": "yes", ...fixture.answers }[what] ?? "";
+    return { "check for systemd": "yes", ...fixture.answers }[what] ?? "";
   };
   const { service, calls } = fakeService(fixture.daemon);
   let outcome: Awaited<ReturnType<typeof weft>> | undefined;
@@ -97,13 +97,13 @@ test("checks a new host, installs weft and joins it without leaking the token", 
     ["join", { Token: sampleToken, Manager: "192.0.2.1:2377", AdvertiseAddr: "eth1" }],
   ]);
   assert.ok(![...scripts.values(), stdout, stderr].join().includes(sampleToken));
-  assert.doesNotMatch(scripts.get("look for programs") ?? "", /etcd/);
+  assert.doesNotMatch(scripts.get("check dependencies") ?? "", /etcd/);
 });
 
 test("--init installs etcd, and with --wireguard advertises the host's SSH address", async (t) => {
   const advertised = async (options: string) => {
     const { changes, scripts } = await add(t, `${deb} --init ${options}`, {
-      answers: { "look for programs": "etcd-server" },
+      answers: { "check dependencies": "etcd-server" },
     });
     assert.match(scripts.get("install etcd-server") ?? "", /disable --now etcd/);
     assert.equal(Object(changes[0]?.[1]).Wireguard, options === "" ? undefined : true);
@@ -129,7 +129,7 @@ for (const [options, found, isCopied, isInstalled] of [
       [status, scripts.has("upload"), scripts.has("install weft")],
       [0, isCopied, isInstalled],
     );
-    assert.equal(stderr.includes("keeping its weft"), !isInstalled);
+    assert.equal(stderr.includes("is already installed"), !isInstalled);
   });
 
 const problem: Finding = {
@@ -142,23 +142,31 @@ const problem: Finding = {
 };
 
 for (const [options, fixture, message] of [
-  ["--wireguard", {}, /--wireguard needs --init/],
-  [deb, { manager: { nodes: noCluster } }, /no cluster to join: add --init/],
-  [deb, { answers: { "look for systemd": "" } }, /does not run Linux with systemd/],
-  [deb, { found: { program: "/opt/weft" } }, /no package has installed \(\/opt\/weft\)/],
-  [deb, { found: { info: "{}", unit: "inactive" } }, /a daemon that systemd has not started/],
+  ["--wireguard", {}, /--wireguard requires --init/],
+  [deb, { manager: { nodes: noCluster } }, /no cluster to join\. Use --init/],
+  [deb, { answers: { "check for systemd": "" } }, /is not running Linux with systemd/],
+  [deb, { found: { program: "/opt/weft" } }, /not installed from a package \(\/opt\/weft\)/],
+  [deb, { found: { info: "{}", unit: "inactive" } }, /a weft daemon that is not managed by systemd/],
   [deb, { found: { ...member("other"), ...installed("1.0.0") } }, /belongs to another cluster/],
   [deb, { found: installed("2.0.0"), daemon: daemonOf("other") }, /belongs to another cluster/],
-  ["--init", { found: member("x", "worker") }, /is a worker/],
-  ["", { found: installed("0.0.1") }, /cannot copy itself to east: add --package weft_VERSION_amd64.deb/],
-  [deb, { found: { machine: "aarch64" } }, /is for amd64, but east is arm64/],
-  [deb, { found: { apt: "" } }, /has no apt: add --package weft-VERSION-linux-amd64.tar.xz/],
-  ["weft.tar.xz", { found: installed("1.0.0") }, /only another one can replace/],
-  [deb, { found: { free: "300000" } }, /disk of east is too full/],
+  ["--init", { found: member("x", "worker") }, /is already a worker/],
+  [
+    "",
+    { found: installed("0.0.1") },
+    /cannot copy weft to east because .*\. Use --package weft_VERSION_amd64.deb/,
+  ],
+  [deb, { found: { machine: "aarch64" } }, /is built for amd64, but east is arm64/],
+  [
+    deb,
+    { found: { apt: "" } },
+    /apt is not available on east\. Use --package weft-VERSION-linux-amd64.tar.xz/,
+  ],
+  ["weft.tar.xz", { found: installed("1.0.0") }, /can only be replaced by another \.deb/],
+  [deb, { found: { free: "300000" } }, /not enough disk space on east/],
   [
     deb,
     { finding: problem },
-    /problems on east, so weft was not installed: cgroups: read-only \(mount them\)/,
+    /installation aborted because weft doctor found problems on east: cgroups: read-only \(mount them\)/,
   ],
 ] as const satisfies readonly (readonly [string, Fixture, RegExp])[])
   test(`doesn't install or join on error: ${message.source}`, async (t) => {
@@ -186,7 +194,7 @@ test("doesn't rejoin an existing member or update a node based on its self-repor
   for (const [options, expected, message] of [
     ["", 0, /daemon …\n$/],
     ["--init", 0, /daemon …\n$/],
-    ["--advertise-addr eth1", 0, /keeps its addresses: .* --advertise-addr eth1/],
+    ["--advertise-addr eth1", 0, /its addresses were not changed\. .* --advertise-addr eth1/],
     ["--manager", 1, /run weft node promote/],
   ] as const) {
     const { status, stderr, changes, calls } = await add(t, options, fixture);
@@ -237,5 +245,5 @@ test("rejects --init --wireguard if the existing cluster doesn't use WireGuard",
     daemon: daemonOf("x"),
   });
   assert.equal(status, 1);
-  assert.match(stderr, /has a cluster without WireGuard already/);
+  assert.match(stderr, /cannot enable WireGuard for the existing cluster/);
 });

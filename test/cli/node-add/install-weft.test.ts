@@ -103,13 +103,13 @@ test("installs a tarball's /usr/lib/weft last and tolerates a failed daemon rest
 });
 
 test("includes the package size in the free disk space check", () =>
-  assert.rejects(install("deb", {}, 400_000_999), /the disk of east is too full/));
+  assert.rejects(install("deb", {}, 400_000_999), /not enough disk space on east/));
 
 test("includes the host name in the error when doctor output can't be parsed", async () => {
   for (const doctor of ["Killed", '[{"Check":', findings({ Level: "new" })])
     await assert.rejects(install("deb", { doctor }), {
       code: "HOST_SETUP",
-      message: /^cannot (run|read the findings of) weft doctor on east: /,
+      message: /^cannot (run weft doctor on east:|parse the weft doctor output from east\.) /,
     });
 });
 

@@ -45,7 +45,7 @@ test("doesn't execute the rest of an upload as commands when the disk fills up",
     const content = Buffer.alloc(1_000_000, `\n: > ${dir}/ran\n`);
     await assert.rejects(
       shell.upload(Readable.from(content), "/dev/full"),
-      /cannot copy the package on east: its disk is full/,
+      /cannot copy the package on east: the disk is full/,
     );
     assert.equal(existsSync(path.join(dir, "ran")), false);
   }));
@@ -54,7 +54,7 @@ test("suggests rerunning the command when the SSH connection drops", () =>
   withShell((shell) =>
     assert.rejects(shell.run("try", "kill -KILL $$"), {
       code: "SSH_FAILED",
-      message: /^the ssh connection to me@east broke: run the command again/,
+      message: /^lost the SSH connection to me@east\. Run the command again/,
     }),
   ));
 

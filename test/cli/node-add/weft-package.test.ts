@@ -24,8 +24,8 @@ test("parses the version and architecture from a package filename when present",
     assert.deepEqual(read("weft_0.2.0_arm64.deb"), ["deb", "0.2.0", "arm64"]);
     assert.deepEqual(read("weft-1.0.0-rc.1-linux-amd64.tar.xz"), ["tar.xz", "1.0.0-rc.1", "amd64"]);
     assert.deepEqual(read("new.deb"), ["deb", undefined, undefined]);
-    assert.throws(() => read("weft.tgz"), /should be a .deb or a .tar.xz/);
-    assert.throws(() => packageFile("/no/weft.deb"), /there is no file/);
+    assert.throws(() => read("weft.tgz"), /expected a weft .deb or .tar.xz/);
+    assert.throws(() => packageFile("/no/weft.deb"), /file \/no\/weft\.deb not found/);
   }));
 
 test("repackages itself only when installed from a package, and includes only weft's files", () =>

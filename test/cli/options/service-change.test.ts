@@ -35,7 +35,7 @@ test("--publish accepts Docker's short and long syntax", () => {
     "target=80,mode=x",
     "target=80,x=y",
   ])
-    assert.throws(() => publishedPorts(text), /should/, text);
+    assert.throws(() => publishedPorts(text), /Expected|must/, text);
 });
 
 const previous = ServiceSpec.parse({
@@ -61,7 +61,7 @@ test("service update preserves fields that aren't specified", () => {
 
 test("rejects update options that would have no effect", () => {
   assert.throws(() => changed({ RemovedEnv: ["D"] }), /has no variable D/);
-  assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /either --image or --rootfs/);
+  assert.throws(() => changed({ Image: "nginx", Rootfs: "/" }), /--image cannot be combined with --rootfs/);
 });
 
 test("distinguishes ports by host address, and removes all matches if no address is given", () => {
@@ -73,5 +73,5 @@ test("distinguishes ports by host address, and removes all matches if no address
     after({ Ports: publishedPorts("eth0:80:82") }),
     "[::1]:80->80/tcp, *:81->81/tcp, eth0:80->82/tcp",
   );
-  assert.throws(() => after({ RemovedPorts: ["80"] }), /write \[::1\]:80:80\/tcp or eth0:80:80\/tcp/);
+  assert.throws(() => after({ RemovedPorts: ["80"] }), /Specify \[::1\]:80:80\/tcp or eth0:80:80\/tcp/);
 });

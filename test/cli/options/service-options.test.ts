@@ -100,11 +100,11 @@ for (const [line, expected] of [
   });
 
 for (const [line, message] of [
-  ["--publish-rm 82", /82 is ambiguous: write 81:82\/tcp or 82:83\/tcp/],
+  ["--publish-rm 82", /82 is ambiguous\. Specify 81:82\/tcp or 82:83\/tcp/],
   ["--publish-rm 53", /has no published port 53/],
   ["--host-rm cache", /has no host cache/],
-  [`--args '"a'`, /A quote has no end/],
-  ["--mount-add source=/srv,target=/v", /for a path, add type=bind/],
+  [`--args '"a'`, /Unterminated quote/],
+  ["--mount-add source=/srv,target=/v", /For a host path, add type=bind/],
 ] as const)
   test(`rejects service update ${line}`, async () => assert.match(String(await updated(line)), message));
 

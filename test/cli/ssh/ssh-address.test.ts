@@ -33,7 +33,7 @@ test("rejects malformed addresses and those that could inject ssh options or she
 
 test("rejects a password in the URL without echoing it", () => {
   assert.throws(() => parseSshAddress("ssh://me:hunter2@east"), {
-    message: /^an ssh address cannot have a password[^2]*$/,
+    message: /^SSH addresses cannot include a password[^2]*$/,
   });
 });
 

@@ -75,7 +75,7 @@ test("streams support half-close, don't block each other, and report a dropped S
       await once(unread.end(content), "readable");
       assert.ok((await buffer(stream.end(content))).equals(content));
 
-      const failure = { code: "SSH_FAILED", message: /^the ssh connection to me@east broke/ };
+      const failure = { code: "SSH_FAILED", message: /^lost the SSH connection to me@east/ };
       const reading = assert.rejects(buffer(idle), failure);
       ssh.close();
       await reading;

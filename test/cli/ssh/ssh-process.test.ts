@@ -26,7 +26,7 @@ test("passes the host after --, keeps the user's host key settings, and uses Bat
   withFakeSsh("echo 'Host key verification failed.' >&2; exit 255", async ({ env, logins }) => {
     const { status, stderr } = await weftAt("ssh://me@east:23?sudo", ["rm", "a", "b"], { env });
     assert.equal(status, 1);
-    assert.match(stderr, /^weft: ssh does not know the host key of east/);
+    assert.match(stderr, /^weft: unknown SSH host key for east/);
     assert.equal((await weftAt("ssh://east", ["__complete", "--", "logs", ""], { env })).stdout, ":none\n");
     const [command, completion, ...more] = logins().map(({ args }) => args);
     assert.match(command ?? "", / -p 23 -- me@east sudo -n weft __connect$/);

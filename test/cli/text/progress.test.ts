@@ -38,9 +38,9 @@ async function progressOf(line: string, use: CliTestOptions = {}): Promise<strin
 
 const plain = `web.1 east running
 web.2 pending (why\\x1b[2J)
-service web: 1 of 2 tasks run
+service web: 1 of 2 tasks running
 web.2 west running
-service web: 2 of 2 tasks run
+service web: 2 of 2 tasks running
 `;
 
 for (const line of [
@@ -59,8 +59,8 @@ const terminal = { stdin: true, stdout: true, stderr: true };
 
 test("redraws the progress table in place on a TTY unless TERM is dumb", async () => {
   assert.deepEqual((await progressOf("service scale web=2", { terminal })).split("\x1b[3A\x1b[J"), [
-    "web.1     east      running\nweb.2               pending   (why\\x1b[2J)\nservice web: 1 of 2 tasks run\n",
-    "web.1     east      running\nweb.2     west      running\nservice web: 2 of 2 tasks run\n",
+    "web.1     east      running\nweb.2               pending   (why\\x1b[2J)\nservice web: 1 of 2 tasks running\n",
+    "web.1     east      running\nweb.2     west      running\nservice web: 2 of 2 tasks running\n",
   ]);
   assert.equal(await progressOf("service scale web=2", { terminal, env: { TERM: "dumb" } }), plain);
 });

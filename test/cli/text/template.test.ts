@@ -16,7 +16,7 @@ test("renders top-level and nested fields", () => {
   assert.equal(renderTemplate(parseTemplate("{{.ID}} {{.Id}}"), { Id: "1f" }), "1f 1f");
   assert.equal(render("{{json .}}"), JSON.stringify(object));
   for (const format of ["{{.H}}", "{{.constructor}}", "{{.A.B.length}}", "{{.A.Z}}"]) {
-    assert.throws(() => render(format), /^UsageError: --format: no field /);
+    assert.throws(() => render(format), /^UsageError: --format: unknown field /);
   }
 });
 

@@ -107,7 +107,7 @@ test("applies concurrent rotation steps once and rejects overlapping rotations",
   await assert.rejects(start(cluster), { code: "KEY_ROTATION_IN_PROGRESS" });
   await assert.rejects(rotation.advanceCa(true), {
     code: "KEY_ROTATION_IN_PROGRESS",
-    message: /waits for host\d, host\d/,
+    message: /is waiting for host\d, host\d/,
   });
 });
 

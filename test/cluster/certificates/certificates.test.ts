@@ -53,9 +53,9 @@ test("rejects a CSR that is malformed or has an invalid signature", async () => 
   const forged = `-----BEGIN CERTIFICATE REQUEST-----\n${der.toString("base64")}\n-----END CERTIFICATE REQUEST-----`;
   const node = { id: newId(systemRandom), role: "manager" } as const;
   for (const [text, message] of [
-    [forged, /not signed with the key/],
-    ["", /not a PKCS #10 text/],
-    [ca.certificate, /not a PKCS #10 text/],
+    [forged, /signature that does not match its public key/],
+    ["", /not valid PEM-encoded PKCS #10/],
+    [ca.certificate, /not valid PEM-encoded PKCS #10/],
   ] as const)
     await assert.rejects(signRequest(ca, text, node, systemClock), { code: "INVALID_REQUEST", message });
 });
@@ -75,7 +75,7 @@ test("never passes untrusted text to the library's PEM parser, which can hang on
     request + slow,
   ])
     await assert.rejects(signRequest(ca, text, node, systemClock), {
-      cause: new Error("no request in DER between the two lines of PEM"),
+      cause: new Error("the PEM block does not contain a DER-encoded request"),
     });
 });
 
@@ -112,6 +112,6 @@ test("rejects a CSR whose key isn't ECDSA P-256", async () => {
   ])
     await assert.rejects(signRequest(ca, await customCsr(algorithm), node, systemClock), {
       code: "INVALID_REQUEST",
-      message: /no ECDSA key of the curve P-256/,
+      message: /must use an ECDSA P-256 key/,
     });
 });

@@ -26,12 +26,12 @@ test("encodes the cluster's data path port in the join token", () => {
 
 test("rejects a malformed join token without leaking its secret", () => {
   const cases = [
-    ["", /has to begin with WEFT-1-/],
-    [token.replace("WEFT", "SWMTKN"), /has to begin with WEFT-1-/],
-    [token.replace("WEFT-1", "WEFT-2"), /version 2: update weft/],
-    [token.slice(0, -1), /88 characters instead of 89/],
-    [`${token}\n`, /90 characters instead of 89/],
-    [token.toUpperCase(), /or one is wrong/],
+    ["", /must start with WEFT-1-/],
+    [token.replace("WEFT", "SWMTKN"), /must start with WEFT-1-/],
+    [token.replace("WEFT-1", "WEFT-2"), /version 2\. Upgrade weft/],
+    [token.slice(0, -1), /got 88 characters, expected 89/],
+    [`${token}\n`, /got 90 characters, expected 89/],
+    [token.toUpperCase(), /or invalid character/],
   ] as const;
   for (const [text, message] of cases)
     assert.throws(

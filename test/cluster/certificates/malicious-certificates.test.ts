@@ -65,7 +65,7 @@ test("a manager rejects an untrusted client certificate without parsing its fiel
       { ...credentials, ...(await withLongOid()) },
       isRemoved,
     );
-    await assert.rejects(untrusted.call(managerRoutes.status), /not of this cluster/);
+    await assert.rejects(untrusted.call(managerRoutes.status), /issued by a different cluster/);
     assert.equal((await client.call(managerRoutes.status)).HasQuorum, true);
   }));
 
@@ -89,7 +89,7 @@ test("client and server both reject non-P-256 certificates before OpenSSL sees t
     const { client } = await fakeManager(t, manager.key, manager.certificate, odd);
     await assert.rejects(client.call(managerRoutes.status), {
       code: "CERTIFICATE_REJECTED",
-      message: /not of the curve P-256/,
+      message: /key type other than P-256/,
     });
 
     const { credentials } = await join(server, 1);
@@ -109,7 +109,7 @@ test("accepts a manager chain with two CAs but rejects an oversized chain", asyn
   assert.equal((await (await withCas(2)).client.call(managerRoutes.status)).HasQuorum, true);
   const { client } = await withCas(9);
   for (const request of [() => client.call(managerRoutes.status), () => client.call(managerRoutes.lastSeen)])
-    await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /more than 5000 bytes/ });
+    await assert.rejects(request(), { code: "CERTIFICATE_REJECTED", message: /exceeds 5000 bytes/ });
 });
 
 test("rejects a CSR with an invalid curve point without crashing", async () => {

@@ -95,10 +95,10 @@ test("a manager rejects missing, untrusted, expired and not-yet-valid certificat
   const signed = await newNode(worker, "manager");
   const signedByNode = { ...signed, certificate: `${signed.certificate}\n${worker.certificate}` };
   const cases = [
-    [trusting, /^CERTIFICATE_REJECTED: .* join the cluster first/],
-    [await newNode(foreignCa, "manager"), /^CERTIFICATE_REJECTED: .* not of this cluster/],
-    [await newNode(otherCa, "manager"), /^CERTIFICATE_REJECTED: .* not of this cluster/],
-    [signedByNode, /^CERTIFICATE_REJECTED: .* not of this cluster/],
+    [trusting, /^CERTIFICATE_REJECTED: .* Join the cluster first/],
+    [await newNode(foreignCa, "manager"), /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
+    [await newNode(otherCa, "manager"), /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
+    [signedByNode, /^CERTIFICATE_REJECTED: .* issued by a different cluster/],
     [await newNode(ca, "manager", clockIn(-91)), /^CERTIFICATE_REJECTED: .* has expired/],
     [await newNode(ca, "manager", clockIn(1)), /^CERTIFICATE_REJECTED: .* not valid yet/],
   ] as const;
@@ -111,9 +111,9 @@ test("rejects a node on an open connection once its certificate expires or its C
   t.after(() => node.destroy());
   const [socket] = await once(server, "secureConnection");
   assert.equal(peerOf(socket, ca.certificate, clockIn(89)).id, worker.id);
-  assert.throws(() => peerOf(socket, ca.certificate, clockIn(91)), /has expired: join the cluster again/);
+  assert.throws(() => peerOf(socket, ca.certificate, clockIn(91)), /has expired\. Rejoin the cluster/);
   assert.equal(peerOf(socket, `${foreignCa.certificate}\n${ca.certificate}`).id, worker.id);
-  assert.throws(() => peerOf(socket, foreignCa.certificate), /its CA was replaced/);
+  assert.throws(() => peerOf(socket, foreignCa.certificate), /the CA has been rotated/);
 });
 
 test("a node rejects a server that is not a manager of its cluster", async () => {
@@ -153,7 +153,7 @@ test("a joining node detects a foreign cluster or an unreachable manager", async
   const attempt = fetchCa(tokens.worker, host, await listen(silent), abort.signal);
   await assert.rejects(attempt, {
     code: "MANAGER_UNREACHABLE",
-    message: /too late: check the address, and whether a firewall drops \d+\/tcp$/,
+    message: /too late\)\. Check the address and make sure no firewall blocks \d+\/tcp$/,
   });
 
   const closed = createServer();

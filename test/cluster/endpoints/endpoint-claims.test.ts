@@ -57,13 +57,13 @@ test("accepts an endpoint only with its node's VTEP and addresses that no other 
     [mac("02:57:00:00:00:01")],
     [{ vtep: parseAddress("192.0.2.2") }, /tunnel address/],
     [at(), /no address/],
-    [at("10.0.0.1", "10.0.0.9"), /two of one family/],
+    [at("10.0.0.1", "10.0.0.9"), /multiple addresses in the same family/],
     [at("203.0.113.7"), /outside the network/],
     [at("10.0.0.1", "fd01::1"), /outside the network/],
-    [at("10.0.0.2"), /given its address to another/],
-    [at("10.0.0.1", "fd00::2"), /given its address to another/],
-    [mac("02:42:0a:00:00:02"), /has its MAC address/],
-    [mac("02:57:00:00:00:02"), /has its MAC address/],
+    [at("10.0.0.2"), /allocated to another owner/],
+    [at("10.0.0.1", "fd00::2"), /allocated to another owner/],
+    [mac("02:42:0a:00:00:02"), /MAC address belongs to another node/],
+    [mac("02:57:00:00:00:02"), /MAC address belongs to another node/],
   ];
   for (const [fields, reason] of cases) {
     const { kept, reasons } = validate([endpoint(1, fields)]);
@@ -86,7 +86,7 @@ test("limits a node to 16,384 names per network", () => {
     endpoint(256 + number, { names: Array.from({ length: count }, (_, i) => `name${i}`) });
   const full = Array.from({ length: 64 }, (_, i) => named(i, 256));
   const { kept, reasons } = validate([...full, named(64, 1), named(65, 0)]);
-  assert.deepEqual([kept.length, reasons], [65, ["its node has more than 16384 names"]]);
+  assert.deepEqual([kept.length, reasons], [65, ["node has more than 16384 DNS names"]]);
 });
 
 test("only overlay endpoints need a MAC address, and driver table entries cannot have endpoint fields", () => {
@@ -99,7 +99,7 @@ test("only overlay endpoints need a MAC address, and driver table entries cannot
     endpoint(8, entry),
   ];
   assert.deepEqual(validate(plain, withPlugin).kept, plain);
-  assert.deepEqual(new Set(validate(plain).reasons), new Set(["it has no MAC address"]));
+  assert.deepEqual(new Set(validate(plain).reasons), new Set(["missing MAC address"]));
   for (const more of [
     at("10.0.0.2"),
     { names: ["db"] },
@@ -107,6 +107,6 @@ test("only overlay endpoints need a MAC address, and driver table entries cannot
     { backend: { service: id(9), weight: 1 } },
   ])
     assert.deepEqual(validate([endpoint(7, { ...entry, ...more })], withPlugin).reasons, [
-      "it is both an endpoint and an entry of a driver's table",
+      "cannot be both an endpoint and a driver table entry",
     ]);
 });

@@ -39,10 +39,10 @@ test("rejects malformed entries with a reason", () => {
     for (const value of values)
       assert.equal(
         readEntry(id, id, id, changed({ [field]: value })),
-        `its field ${field} is invalid or too long`,
+        `field ${field} is invalid or too long`,
       );
-  assert.equal(readEntry(id, id, "../x", valid), "its key is no id");
-  assert.equal(readEntry(id, id, id, changed({ more: "x".repeat(8192) })), "it has more than 8192 bytes");
+  assert.equal(readEntry(id, id, "../x", valid), "key is not a valid ID");
+  assert.equal(readEntry(id, id, id, changed({ more: "x".repeat(8192) })), "entry exceeds 8192 bytes");
   fc.assert(
     fc.property(fc.oneof(fc.string(), fc.json()), (text) => typeof readEntry(id, id, id, text) === "string"),
   );
@@ -51,7 +51,7 @@ test("rejects malformed entries with a reason", () => {
 test("rejects an endpoint locally if peers would drop it", () => {
   checkAnnouncement(endpoint);
   const names = Array.from({ length: 300 }, (_, i) => `alias${i}`);
-  assert.throws(() => checkAnnouncement({ ...endpoint, names }), /use fewer or shorter aliases/);
+  assert.throws(() => checkAnnouncement({ ...endpoint, names }), /Use fewer or shorter aliases/);
 });
 
 test("readEntry does not throw on malicious field values", () => {
@@ -63,5 +63,5 @@ test("readEntry does not throw on malicious field values", () => {
 
 test("rejects deeply nested JSON before schema validation", () => {
   const nested = `{"names":{"length":${"[".repeat(4000)}${"]".repeat(4000)}}}`;
-  assert.equal(readEntry(id, id, id, nested), "it is no JSON");
+  assert.equal(readEntry(id, id, id, nested), "entry is not valid JSON");
 });

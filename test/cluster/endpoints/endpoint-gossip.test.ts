@@ -128,7 +128,7 @@ test("validates entries on arrival and reports an invalid one once", async () =>
   one.publish(endpoint(1, web, "web"));
   two.publish(endpoint(2, db, ""));
   await nodes.time.run(2000);
-  assert.deepEqual(nodes.updates(1), ["its field names is invalid or too long"]);
+  assert.deepEqual(nodes.updates(1), ["field names is invalid or too long"]);
   assert.deepEqual([one.endpoints(network).length, nodes.updates(1)], [1, []]);
 });
 

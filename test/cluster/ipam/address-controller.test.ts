@@ -80,7 +80,7 @@ for (const [field, address] of [
     await run(2, { [field]: address });
     fixture.cluster.heal();
     await fixture.pass(30);
-    const message = `address ${address} of network app is in use on node host3 and on node host2`;
+    const message = `address ${address} in network app is in use both on node host3 and on node host2`;
     assert.ok(fixture.statusOf(3).startsWith(`ready: ${message}`), fixture.statusOf(3));
     const health = await fixture.cluster.during(fixture.host(1).node.health());
     assert.deepEqual(
@@ -128,5 +128,8 @@ test("a new network avoids the subnets of an in-use network that was lost in a s
   assert.equal(new Set(subnets).size, 4);
   await fixture.pass(5);
   assert.equal(controller.network("next").name, "next");
-  assert.match(JSON.stringify(fixture.host(2).failingJobs()), /no longer has network newer/);
+  assert.match(
+    JSON.stringify(fixture.host(2).failingJobs()),
+    /network newer no longer exists in the cluster/,
+  );
 });

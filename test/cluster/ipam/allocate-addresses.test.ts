@@ -52,7 +52,7 @@ test("limits a worker to half of a subnet plus one address per task", async () =
   for (const more of [{ Chosen: ["10.0.0.250"] }, { Kept: whole, Count: 1 }])
     await assert.rejects(assign(worker, more), {
       code: "QUOTA_EXCEEDED",
-      message: /has 128 addresses .* larger subnet/,
+      message: /quota of 128 addresses .* larger subnet/,
     });
   const Container = { Command: { Args: ["serve"] }, Networks: [{ Network: "front" }] };
   await Services.of(manager).create(
@@ -65,7 +65,7 @@ test("limits a worker to half of a subnet plus one address per task", async () =
   assert.equal(await assign(leader, { Kept: whole }), 124, "a manager can allocate the rest");
   await assert.rejects(
     assign(leader, { Kept: whole, Count: 1 }),
-    /no free address: node host2 has the most, 130$/,
+    /no free addresses\. Node host2 holds the most addresses \(130\)$/,
   );
   await assign(leader, { Revision: 1 });
   const own = Services.of(manager)

@@ -67,14 +67,14 @@ test("allocates unique subnets and a unique VNI to each overlay network", async 
   await assert.rejects(create(store, 3, { name: "net1" }), { code: "NETWORK_EXISTS" });
   await assert.rejects(
     create(store, 3, { options: { [overlayOption.vni]: String(0x80_0001) } }),
-    /network net2 has VNI 8388609/,
+    /VNI 8388609 is already in use by network net2/,
   );
   await assert.rejects(create(store, 3, { subnets: [{ subnet: "10.0.1.128/25" }] }), {
     code: "POOL_OVERLAP",
   });
   await assert.rejects(
     create(store, 3, { subnets: [{ subnet: "10.9.0.0/24", gateway: "10.9.0.1" }] }),
-    /leave the gateway out/,
+    /Omit the gateway/,
   );
 });
 
@@ -84,10 +84,13 @@ test("rejects an invalid network up front with the overlay driver's error messag
   const cases: readonly (readonly [Partial<ClusterNetworkRequest>, RegExp])[] = [
     [{ name: "a b" }, /invalid network name "a b"/],
     [{ options: { color: "red" } }, /unknown option "color" for driver overlay/],
-    [{ options: { [overlayOption.icc]: "maybe" } }, /"maybe" should be true or false/],
-    [{ options: { [overlayOption.vni]: "x" } }, /vxlanid_list "x": it should be one number from/],
-    [mtu("117"), /an overlay network needs an MTU of at least 118 between the hosts, not 117/],
-    [{ ...mtu("1329"), ipv6: true }, /with IPv6 needs an MTU of at least 1330 between the hosts, not 1329/],
+    [{ options: { [overlayOption.icc]: "maybe" } }, /"maybe" \(must be true or false\)/],
+    [{ options: { [overlayOption.vni]: "x" } }, /vxlanid_list "x": must be a single number from/],
+    [mtu("117"), /an overlay network requires an MTU of at least 118 between hosts \(currently 117\)/],
+    [
+      { ...mtu("1329"), ipv6: true },
+      /with IPv6 requires an MTU of at least 1330 between hosts \(currently 1329\)/,
+    ],
     [{ subnets: [{ subnet: "10.1.0.0/24" }, { subnet: "10.2.0.0/24" }] }, /doesn't support multiple subnets/],
   ];
   for (const [more, message] of cases) await assert.rejects(create(store, 1, more), message);
@@ -102,7 +105,7 @@ test("overlay subnets never overlap a node's connected subnets", async () => {
   assert.equal((await create(store, 1)).subnets[0]?.subnet, "10.0.2.0/24");
   await assert.rejects(
     create(store, 2, { subnets: [{ subnet: "10.0.1.0/24" }] }),
-    /which node one is connected to/,
+    /overlaps host subnet \S+ on node one\./,
   );
   const greedy: Partial<NodeRecord> = {
     hostname: "two",
@@ -112,11 +115,11 @@ test("overlay subnets never overlap a node's connected subnets", async () => {
   await store.transact((transaction) => nodeTable.put(transaction, id(2), nodeRecord(id(2), greedy)));
   await assert.rejects(
     create(store, 2),
-    /no free subnet, also because node two is connected to 10\.0\.0\.0\/8/,
+    /no free subnets .* \(they overlap 10\.0\.0\.0\/8, which is in use on node two\)/,
   );
   await assert.rejects(
     create(store, 2, { subnets: [{ subnet: "10.200.0.0/24" }] }),
-    /which node two is connected to/,
+    /overlaps host subnet \S+ on node two\./,
   );
 });
 

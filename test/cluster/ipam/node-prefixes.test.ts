@@ -54,7 +54,7 @@ test("never ignores the prefixes of a manager, or of a worker that blocks only h
   const manager = node("boss", "manager", ["10.0.0.0/22"]);
   assert.throws(
     () => choose([node("a", "worker", ["10.0.0.2/32"]), manager]),
-    /node boss is connected to 10.0.0.0\/22/,
+    /10.0.0.0\/22, which is in use on node boss/,
   );
   const half = node("a", "worker", ["10.0.2.1/32", "10.0.2.2/32", "10.0.3.1/32"]);
   assert.throws(() => choose([half], 2), { code: "POOLS_EXHAUSTED" });

@@ -131,7 +131,7 @@ test("a manager marks no nodes down after a stall, without quorum, or as a follo
   assert.equal(await pass(8, "nothing"), "ready");
   assert.equal(await pass(30, "nothing", "beats", { hasQuorum: false, isLeader: false }), "ready");
   assert.equal(await pass(8, "nothing"), "ready");
-  assert.equal(await pass(5, "nothing", "beats", { leads: false }), "ready");
+  assert.equal(await pass(5, "nothing", "beats", { isLeader: false }), "ready");
   assert.equal(await pass(0.5, "nothing"), "down", "failover does not reset the heartbeat timer");
 });
 

@@ -57,7 +57,7 @@ test("reschedules tasks when the configured restart grace period expires", async
   assert.deepEqual([fixture.counts(), fixture.resolves(3, "box")], [[1, 1, 1], true]);
   await fixture.pass(8);
   assert.deepEqual([fixture.counts(), fixture.resolves(3, "box")], [[2, 1, 1], false]);
-  assert.equal(fixture.statusOf(2), "down: its daemon has not returned in time");
+  assert.equal(fixture.statusOf(2), "down: daemon did not restart within the grace period");
   await cluster.during(fixture.host(2).start());
   await fixture.pass(10);
   assert.deepEqual([fixture.counts(), fixture.resolves(3, "box")], [[2, 0, 1], true]);
@@ -71,7 +71,7 @@ for (const isStopped of [false, true])
     await fixture.host(2).powerOff();
     await fixture.pass(10);
     assert.deepEqual([fixture.counts(), fixture.resolves(3, "box")], [[2, 0, 1], false]);
-    assert.equal(fixture.statusOf(2), "down: its host does not answer");
+    assert.equal(fixture.statusOf(2), "down: host is unreachable");
   });
 
 test("reschedules a dead leader's tasks within 15 seconds without moving other tasks", async () => {
@@ -117,10 +117,10 @@ test("after a daemon crash, keeps container DNS names and tasks that cannot be r
   const [, [, ...pinned] = []] = fixture.tasks();
   await fixture.host(2).kill();
   await fixture.pass(20);
-  assert.equal(fixture.statusOf(2), "down: its daemon has ended without a word");
+  assert.equal(fixture.statusOf(2), "down: daemon exited unexpectedly");
   assert.ok(fixture.resolves(3, "box"));
   const [db] = Services.of(fixture.manager).status([Services.of(fixture.manager).find("db")]);
-  assert.match(db?.problems.join() ?? "", /node host2 is down: its daemon has ended/);
+  assert.match(db?.problems.join() ?? "", /node host2 is down \(daemon exited/);
   await cluster.during(fixture.host(2).start());
   await fixture.pass(10);
   assert.deepEqual(fixture.tasks()[1], pinned);
@@ -162,7 +162,10 @@ test("a node that cannot reach the manager keeps its tasks and gets no new ones"
   cluster.block(fixture.host(2));
   await fixture.serve("more", { Replicas: 3 });
   await fixture.pass(10);
-  assert.equal(fixture.statusOf(2), "disconnected: its daemon runs, but no manager hears it");
+  assert.equal(
+    fixture.statusOf(2),
+    "disconnected: daemon is running, but its heartbeats are not reaching any manager",
+  );
   assert.deepEqual([fixture.tasks()[1], fixture.tasks().flat().length], [before[1], 6]);
   const health = await cluster.during(fixture.host(1).node.health());
   assert.deepEqual(
@@ -182,7 +185,7 @@ test("a node with a full disk reports unready and gets no new tasks, but keeps i
   fixture.host(2).isDiskFull = true;
   await fixture.serve("more", { Replicas: 3 });
   await fixture.pass(5);
-  assert.equal(fixture.statusOf(2), "unready: its disk is full: make room there");
+  assert.equal(fixture.statusOf(2), "unready: disk is full. Free up space on the node");
   assert.deepEqual(
     [fixture.tasks()[1], fixture.tasks().flat().length, fixture.backends(2).length],
     [before[1], 6, 5],
@@ -289,7 +292,7 @@ test("a worker stopped during a manager outage keeps its tasks", async () => {
   await fixture.pass(20);
   assert.deepEqual(
     [fixture.statusOf(2), fixture.tasks()],
-    ["disconnected: its daemon has ended, and no manager has heard why", before],
+    ["disconnected: daemon exited for an unknown reason", before],
   );
   const operations = new HostCluster(fixture.host(1).node);
   await assert.rejects(operations.removeNode("host2", { force: false }), /node host2 is disconnected/);

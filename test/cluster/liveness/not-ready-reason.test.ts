@@ -17,11 +17,17 @@ test("a node is not ready on disk errors, rejected node info or a prolonged reco
     [{}, /^$/],
     [{ streamFailure: full }, /^$/],
     [{ infoFailure: full }, /^$/],
-    [{ infoFailure: new WeftError("INVALID_REQUEST", "taken") }, /wrong record of it: taken$/],
-    [{ freeBytes: 2 ** 20 - 1 }, /^its disk is full/],
-    [{ saveFailure: full }, /^its disk is full/],
-    [{ saveFailure: new Error("x".repeat(600)) }, /^it cannot write its records: x{471}$/],
-    [{ streamDownMs: 8001, streamFailure: new Error("cut") }, /^it does not get the managers' records: cut$/],
+    [
+      { infoFailure: new WeftError("INVALID_REQUEST", "taken") },
+      /node info on the managers is out of date: taken$/,
+    ],
+    [{ freeBytes: 2 ** 20 - 1 }, /^disk is full/],
+    [{ saveFailure: full }, /^disk is full/],
+    [{ saveFailure: new Error("x".repeat(600)) }, /^cannot save cluster state: x{473}$/],
+    [
+      { streamDownMs: 8001, streamFailure: new Error("cut") },
+      /^cannot sync cluster state from the managers: cut$/,
+    ],
   ] as const;
   for (const [condition, text] of cases) assert.match(notReadyReasonOf({ ...healthy, ...condition }), text);
 });

@@ -26,7 +26,7 @@ test("a node receives keepalives on an idle stream and times out when they stop"
       clock.wakeAll();
       await assert.rejects(next, {
         code: "MANAGER_UNREACHABLE",
-        message: "the manager was silent for 15 s",
+        message: "no response from the manager for 15s",
       });
       assert.deepEqual(new Set(clock.sleeps), new Set([15_000]));
     },

@@ -249,7 +249,7 @@ test("CA rotation revokes a stolen certificate, even on open connections", () =>
       assert.ok(!JSON.stringify(next.value).includes(manager.rotation.keys().keyring.keys[1] ?? ""));
     await assert.rejects(attacker.call(managerRoutes.heartbeat, heartbeat), {
       code: "CERTIFICATE_REJECTED",
-      message: /CA was replaced/,
+      message: /CA has been rotated/,
     });
     // A locked-out node and its manager trust different CAs. The test server still uses the old CA, so give
     // the client the new one.
@@ -260,7 +260,7 @@ test("CA rotation revokes a stolen certificate, even on open connections", () =>
     );
     await assert.rejects(lockedOut.call(managerRoutes.status), {
       code: "CERTIFICATE_REJECTED",
-      message: /replaced its CA without this host.*let it join again$/,
+      message: /missed a CA rotation.*Remove this node from the cluster and rejoin$/,
     });
   }));
 
@@ -333,8 +333,8 @@ test("hostname constraints match the older of two same-named nodes, and only an 
     );
     await manager.updateNode(second.node, { hostname: "host1" });
     assert.deepEqual(matching("node.hostname==host1"), [second.node]);
-    await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid host name/);
-    await assert.rejects(join(server, 1), /node other has its address 192.0.2.1/);
+    await assert.rejects(manager.updateNode(first.node, { hostname: "\u001b[2J" }), /invalid hostname/);
+    await assert.rejects(join(server, 1), /address 192.0.2.1 is already in use by node other/);
   }));
 
 test("drops an oversized certificate chain before OpenSSL parses it", () =>
@@ -379,7 +379,7 @@ test("a stolen key cannot exhaust the node's quota, and renewal from a new addre
       await session.update(nodeInfo(1));
     };
     for (let i = 0; i < 30; i++) await updateFrom("192.0.2.66");
-    await assert.rejects(updateFrom("192.0.2.66"), /changes its addresses or its MTU too often/);
+    await assert.rejects(updateFrom("192.0.2.66"), /changes its addresses or MTU too often/);
     await updateFrom("127.0.0.1");
 
     const later = new Manager(store, clock, systemRandom, [serviceFeature]);
@@ -395,7 +395,7 @@ test("a stolen key cannot exhaust the node's quota, and renewal from a new addre
     assert.ok(later.authority.ca.includes(credentials.ca.trim()));
     await assert.rejects(
       later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.67") }),
-      /did not go to/,
+      /was not issued to/,
     );
     await later.updateNode(node, { confirmedAddress: parseAddress("192.0.2.66") });
     await later.rotation.advanceCa();
@@ -456,7 +456,7 @@ test("a stolen manager certificate cannot obtain node or etcd certificates from 
     });
     await assert.rejects(
       attacker.call(managerRoutes.renew, { SigningRequest: request }),
-      /a manager signs its own/,
+      /managers must renew their own/,
     );
   }));
 
@@ -591,7 +591,7 @@ test("limits joins per source address and charges rejected joins to a quota", ()
     const joinFrom = async (source: string, number: number) =>
       (await admitted(source)).join({ SigningRequest, Node: nodeInfo(number) });
     for (let number = 1; number <= 16; number++) await joinFrom("192.0.2.66", number);
-    await assert.rejects(joinFrom("192.0.2.66", 17), /16 nodes have joined from 192.0.2.66/);
+    await assert.rejects(joinFrom("192.0.2.66", 17), /limit of 16 nodes joined from 192.0.2.66/);
     for (let count = 17; count < 20; count++) await admitted("192.0.2.66");
     await assert.rejects(admitted("192.0.2.66"), { code: "QUOTA_EXCEEDED" });
     await joinFrom("192.0.2.67", 17);

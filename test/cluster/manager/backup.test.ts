@@ -100,24 +100,24 @@ test("after a restore, a down node stays down and an unreachable node's status m
   assert.deepEqual(manager.node.manager.statusOf(offId), {
     state: "down",
     code: "shutdown",
-    reason: "its host has shut down",
+    reason: "host was shut down",
   });
   await cluster.time.run(20_000);
-  assert.match(manager.node.manager.statusOf(blockedId).reason, /restored the cluster/);
+  assert.match(manager.node.manager.statusOf(blockedId).reason, /since the cluster was restored/);
 });
 
 test("rejects a restore with a corrupt file, a changed advertise address or a host from another cluster", async () => {
   const { cluster, backup, target } = await withoutManager(1, 0);
   await assert.rejects(
     cluster.during(target.node.restore(backup.subarray(0, 40), {})),
-    /the file is damaged/,
+    /the file is corrupt/,
   );
   await assert.rejects(
     cluster.during(target.node.restore(backup, { advertise: "eth1" })),
-    /keeps its addresses/,
+    /cannot change an existing node's addresses/,
   );
   const late = await new MemoryCluster("another cluster").add();
-  await assert.rejects(cluster.during(late.node.restore(backup, {})), /not a node in the backup/);
+  await assert.rejects(cluster.during(late.node.restore(backup, {})), /this node is not in the backup/);
   assert.throws(() => target.node.manager, { code: "NOT_A_MANAGER" });
 });
 
@@ -139,7 +139,7 @@ test("a backup is a point-in-time snapshot, and truncation at a chunk boundary i
   ]);
   assert.equal(chunks.length, 4);
   assert.deepEqual([...(await readBackup(Buffer.concat(chunks), [])).range("")], all);
-  await assert.rejects(readBackup(Buffer.concat(chunks.slice(0, 3)), []), /the file is damaged/);
+  await assert.rejects(readBackup(Buffer.concat(chunks.slice(0, 3)), []), /the file is corrupt/);
 });
 
 for (const role of ["manager", "worker"] as const)
@@ -191,7 +191,7 @@ test("limits chunks by byte size and fails a backup that would be too large to r
     { plain: 3e6, packed: 1e9 },
     { plain: 1e9, packed: Buffer.concat(chunks).length - 1 },
   ])
-    await assert.rejects(createBackup(store, [], limits), /too large for a backup/);
+    await assert.rejects(createBackup(store, [], limits), /too large to back up/);
 });
 
 test("a manager with a corrupt task record starts, reports it, and can be restored only from a valid backup", async () => {
@@ -205,10 +205,10 @@ test("a manager with a corrupt task record starts, reports it, and can be restor
   ]);
   await cluster.during(host.start());
   await fixture.pass(1);
-  assert.match(host.failingJobs().join(), /the manager's records/);
+  assert.match(host.failingJobs().join(), /manager state watch/);
   await assert.rejects(createBackup(fixture.manager.store, [taskTable]), /waiting\/damaged/);
   const bad = await rawBackup(fixture.manager.store);
-  await assert.rejects(cluster.during(host.node.restore(bad, {})), /the file is damaged/);
+  await assert.rejects(cluster.during(host.node.restore(bad, {})), /the file is corrupt/);
   await cluster.during(host.node.restore(good, {}));
   await fixture.pass(5);
   assert.deepEqual(host.failingJobs(), []);
@@ -222,7 +222,7 @@ test("leader jobs recover once a corrupt task record is deleted", async () => {
   await writeBatched(host.store, [{ key: `manager/${key}`, value: { id: 1 } }]);
   await fixture.cluster.during(host.start());
   await fixture.pass(1);
-  assert.match(host.failingJobs().join(), /the leader's jobs/);
+  assert.match(host.failingJobs().join(), /leader jobs/);
   await fixture.cluster.during(writeBatched(fixture.manager.store, [{ key, value: undefined }]));
   await fixture.pass(5);
   assert.deepEqual(host.failingJobs(), []);

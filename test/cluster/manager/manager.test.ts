@@ -96,7 +96,7 @@ test("disconnects a removed node, frees its addresses, and rejects it even after
     const returned = new ManagerClient(restarted.address, credentials, isRemoved);
     await assert.rejects(returned.call(managerRoutes.update, nodeInfo(1)), { code: "NODE_REMOVED" });
     await assert.rejects(subscribe(returned)(), { code: "NODE_REMOVED" });
-    assert.match(restarted.log[0] ?? "", /^a machine was refused: node .* was removed from the cluster: /);
+    assert.match(restarted.log[0] ?? "", /^rejected request: node .* was removed from the cluster\. /);
     const given = await (await join(restarted, 2)).client.call(managerRoutes.assignAddresses, request, id);
     assert.equal(given.Addresses.length, 2);
   }));
@@ -134,7 +134,7 @@ test("reports PORT_IN_USE when the manager port is taken", () =>
   withManager(({ address }) =>
     assert.rejects(
       withManager(async () => {}, address),
-      { code: "PORT_IN_USE", message: /^another program uses port \d+ at 127\.0\.0\.1/ },
+      { code: "PORT_IN_USE", message: /^port \d+ on 127\.0\.0\.1 is in use by another process/ },
     ),
   ));
 
@@ -185,7 +185,7 @@ test("updated address pools and certificate expiry apply to new networks and cer
 
     const now = manager.info();
     for (const [settings, message] of [
-      [{ certificateExpiry: hour - 1 }, /it should be from 1 to 175200$/],
+      [{ certificateExpiry: hour - 1 }, /must be between 1 and 175200 hours$/],
       [{ certificateExpiry: Number.NaN }, /^invalid certificate expiry of NaN hours/],
       [{ pools: [{ base: "10.0.0.0/8", size: 7 }], certificateExpiry: 2 * hour }, /smaller prefix/],
     ] as const)

@@ -51,7 +51,7 @@ for (const [what, managers, number] of [
     assert.match(
       clone.failingJobs().join("\n"),
       new RegExp(
-        `copy of node host${number}, which runs at 192.0.2.${number}: .* weft cluster leave --force`,
+        `clone of node host${number}, which is running at 192.0.2.${number}\\. .* weft cluster leave --force`,
       ),
     );
     assert.throws(() => clone.node.manager, { code: "NODE_CLONED" });
@@ -75,7 +75,7 @@ test("rejects a clone behind the same NAT", async () => {
   cluster.wireguard.nats.set(fixture.host(4), nat);
   const clone = await cloning;
   await fixture.pass(30);
-  assert.match(clone.failingJobs().join("\n"), /copy of node host3/);
+  assert.match(clone.failingJobs().join("\n"), /clone of node host3/);
   assert.deepEqual([fixture.statusOf(3), fixture.host(3).failingJobs()], ["ready", []]);
 });
 
@@ -95,7 +95,10 @@ for (const end of ["powerOff", "stop"] as const)
     await fixture.host(3)[end]();
     const moved = await cloneOf(fixture, fixture.host(3));
     await fixture.pass(20);
-    assert.match(moved.failingJobs().join("\n"), /no address or interface 192.0.2.3: .* weft cluster join/);
+    assert.match(
+      moved.failingJobs().join("\n"),
+      /address or interface 192.0.2.3 not found .* weft cluster join/,
+    );
     const manager = { host: fixture.host(1).address, port: 2377 };
     await fixture.cluster.during(moved.node.join({ manager, advertise: moved.address }));
     await fixture.pass(20);

@@ -59,7 +59,7 @@ test("a relay is required unless another live relay is at least as reachable", (
 
 test("an offline node still needs its relay, unless it can reach a manager to learn of another", () => {
   const nodes = ["relay 192.0.2.1", "relay 192.0.2.2", "worker 10.0.0.3 silent"];
-  assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 does not answer/);
+  assert.match(whyNeeded(...nodes, "manager 10.0.0.4") ?? "", /^node host3 is unreachable/);
   assert.equal(whyNeeded(...nodes, "manager 192.0.2.4"), undefined);
 });
 
@@ -78,7 +78,7 @@ wgTest("removing the only public relay requires --force", async (s, cluster) => 
   const [open, manager, worker] = await withOnePublicHost(s);
   const operations = new HostCluster(manager.node);
   const rejects = (command: Promise<void>, advice: string) =>
-    assert.rejects(cluster.during(command), new RegExp(`some nodes may reach only host1: .*${advice}`));
+    assert.rejects(cluster.during(command), new RegExp(`some nodes may depend on host1\\. .*${advice}`));
   await rejects(operations.updateNode("host1", { Role: "worker" }), "--relay host1 first");
   await cluster.during(operations.updateNode("host1", { Relay: true, Role: "worker" }));
   await s.pass(10);
@@ -110,7 +110,7 @@ wgTest("restore keeps an old manager as a relay only if needed, with a warning",
   for (const host of [open, spare]) await host.kill();
   const { Warnings } = await cluster.during(operations.restoreCluster({ Backup }));
   assert.equal(Warnings?.length, 1);
-  assert.match(String(Warnings), /^the former manager host1 stays a relay.* --force host1$/);
+  assert.match(String(Warnings), /^previous manager host1 is still a relay.* --force host1$/);
   await s.pass(30);
   assert.deepEqual(worker.node.wireguard.relays, [1, 2, 5]);
   assert.equal(manager.node.manager.statusOf(idOf(worker)).state, "ready");
@@ -149,10 +149,10 @@ wgTest("the last live relay cannot change its port, and disabling it requires fo
   await one.powerOff();
   await s.pass(30);
   const moving = other.node.join({ manager: { host: manager.address, port: 2377 }, wireguardPort: 4000 });
-  await assert.rejects(cluster.during(moving), /new port, but host1 does not answer/);
+  await assert.rejects(cluster.during(moving), /new port to all nodes, but host1 is unreachable/);
   const unmark = (Force: boolean) =>
     cluster.during(new HostCluster(manager.node).updateNode("host4", { Relay: false, Force }));
-  await assert.rejects(unmark(false), /all other relays are silent/);
+  await assert.rejects(unmark(false), /all other relays are unreachable/);
   await unmark(true);
 });
 

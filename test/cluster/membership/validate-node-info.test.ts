@@ -75,21 +75,27 @@ test("with WireGuard, derives tunnel addresses from the node number and allows d
 test("rejects another node's WireGuard key, overlap with the tunnel subnet, and invalid endpoints", async () => {
   const { manager, add, idOf } = await withNodes(2);
   const rows: readonly (readonly [NodeInfo, RegExp])[] = [
-    [nodeInfo(3), /end with -wg: copy the whole token/],
-    [behindNat(2), /key of WireGuard is not its own/],
-    [behindNat(3, { Subnets: ["198.18.0.0/15"] }), /198.18.0.0\/15 overlaps 198.19.0.0\/16/],
+    [nodeInfo(3), /must end in -wg\. Copy the entire token/],
+    [behindNat(2), /WireGuard key has changed or belongs to another node/],
+    [
+      behindNat(3, { Subnets: ["198.18.0.0/15"] }),
+      /198.18.0.0\/15 overlaps the cluster's WireGuard subnet 198.19.0.0\/16/,
+    ],
     [behindNat(3, { Used: { taken: ["198.19.0.53/32"], routed: [] } }), /198.19.0.53\/32 overlaps/],
     [
       behindNat(3, { Used: { taken: [], routed: ["198.18.0.0/15", "198.19.0.0/16"] } }),
       /subnet 198.19.0.0\/16 overlaps/,
     ],
-    [behindNat(3, {}, ["198.19.0.1"]), /198.19.0.1 is inside WireGuard/],
-    [behindNat(3, { Address: "198.19.16.1" }), /198.19.16.1 is inside WireGuard/],
-    [behindNat(3, {}, ["127.0.0.1"]), /cannot reach its address 127.0.0.1/],
-    [behindNat(3, {}, ["192.168.1.2", "ff02::1"]), /cannot reach its address ff02::1/],
+    [behindNat(3, {}, ["198.19.0.1"]), /198.19.0.1 is in the WireGuard subnet/],
+    [behindNat(3, { Address: "198.19.16.1" }), /198.19.16.1 is in the WireGuard subnet/],
+    [behindNat(3, {}, ["127.0.0.1"]), /address 127.0.0.1 is not reachable/],
+    [behindNat(3, {}, ["192.168.1.2", "ff02::1"]), /address ff02::1 is not reachable/],
   ];
   for (const [info, message] of rows) await assert.rejects(add(info), { code: "INVALID_REQUEST", message });
-  await assert.rejects(manager.updateNodeInfo(idOf(2), behindNat(9)), /key of WireGuard is not its own/);
+  await assert.rejects(
+    manager.updateNodeInfo(idOf(2), behindNat(9)),
+    /WireGuard key has changed or belongs to another node/,
+  );
   await manager.updateNodeInfo(idOf(2), behindNat(2, { Subnets: [wireguardSubnet] }));
   const asNumber = (number: number) =>
     validateNodeInfo(behindNat(3), { node: { number }, others: [], fabric });
@@ -117,9 +123,9 @@ test("allows up to 13 relays besides the manager, and only with WireGuard", asyn
   const mark = (number: number, isRelay = true) => manager.updateNode(idOf(number), { isRelay });
   for (let number = 2; number <= 14; number++) await mark(number);
   await mark(14);
-  await assert.rejects(mark(15), /has 14 relays/);
-  await assert.rejects(manager.updateNode(idOf(15), { role: "manager" }), /has 14 relays/);
-  await assert.rejects(mark(1, false), /is a manager, and so a relay/);
+  await assert.rejects(mark(15), /limit of 14 relays/);
+  await assert.rejects(manager.updateNode(idOf(15), { role: "manager" }), /limit of 14 relays/);
+  await assert.rejects(mark(1, false), /is a manager, and managers are always relays/);
   await mark(2, false);
   await manager.updateNode(idOf(3), { availability: "pause" });
   assert.deepEqual([node(2)?.isRelay, node(3)?.isRelay], [undefined, true]);

@@ -48,7 +48,7 @@ test("each node publishes a port on its matching addresses and tracks address ch
   assert.deepEqual(entries(fixture, 1), [`${one} tcp 80`]);
   assert.deepEqual(entries(fixture, 2), [`${two} tcp 80`, `${two} udp 81`]);
   assert.deepEqual(warnings(fixture), [
-    "a port is open nowhere, because no node has an address that matches wg0",
+    "a published port is unavailable because no node has an address matching wg0",
   ]);
 
   setAddress(fixture, 1, "wg0", "fd00::1/64");
@@ -84,7 +84,7 @@ test("when two interfaces share an address, the service that bound the port firs
   assert.deepEqual(owners(), ["first"]);
   assert.match(
     warnings(fixture).join(),
-    /^a port is not fully open on node host1: service first has the port [^,]*$/,
+    /^a published port is not fully available on node host1: port [^,]* is already in use by service first\. [^,]*$/,
   );
   await fixture.cluster.during(Services.of(fixture.manager).remove("first"));
   await fixture.pass(10);
@@ -104,5 +104,5 @@ test("binds a host-mode port to the matching node address, and fails the task if
   const messages = Services.of(fixture.manager)
     .tasks()
     .map(({ status }) => status.message);
-  assert.match(messages.join(), /the node has no address that matches wg0, for port 81\/tcp/);
+  assert.match(messages.join(), /cannot publish port 81\/tcp: the node has no address that matches wg0/);
 });

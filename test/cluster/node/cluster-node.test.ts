@@ -105,7 +105,7 @@ test("a removed node is dropped by its peers and stops reconnecting to the manag
     await cluster.time.run(30_000);
     assert.deepEqual(known(), new Set([two.address]));
     assert.deepEqual(three.controller.remotes(id), [], "the removed node has no tunnel peers");
-    assert.equal(cluster.log.filter((line) => /again manager .* was removed/.test(line)).length, 1);
+    assert.equal(cluster.log.filter((line) => /retrying manager .* was removed/.test(line)).length, 1);
   }));
 
 test("remote endpoints stay reachable across a daemon restart", () =>
@@ -203,7 +203,7 @@ test("CA rotation waits for every node to renew its certificate, including offli
     await three.kill();
     await cluster.during(manager.rotation.advanceCa(true));
     await settled(cluster, () => manager.rotation.nodesWithOldCa().length === 1);
-    await assert.rejects(manager.rotation.advanceCa(true), /waits for/);
+    await assert.rejects(manager.rotation.advanceCa(true), /is waiting for/);
     await cluster.during(three.start());
     await settled(cluster, () => !manager.authority.ca.includes(old));
     await cluster.time.run(1000);
@@ -250,7 +250,7 @@ test("all hosts track the smallest path MTU and keep it across restarts and unan
       await cluster.during(host.node.health());
       assert.match(
         String(host.failingJobs()),
-        /^packet sizes: network both may lose large packets: .* at least 1330 between the hosts, not 1300: raise the MTU/,
+        /^MTU update: network both may drop large packets: .* at least 1330 between hosts \(currently 1300\)\. Increase the MTU/,
       );
     }
     cluster.mtus.delete(between);
@@ -285,7 +285,7 @@ test("a host with a full disk logs it once, keeps containers connected, and catc
     await cluster.time.run(60_000);
     assert.deepEqual(known(), ["box1", "young"]);
     assert.deepEqual(three.failingJobs(), ["records: the disk is full", "network next: the disk is full"]);
-    assert.equal(cluster.log.filter((line) => line.includes("trying again records")).length, 1);
+    assert.equal(cluster.log.filter((line) => line.includes("retrying records")).length, 1);
 
     three.isDiskFull = false;
     await cluster.time.run(15_000);

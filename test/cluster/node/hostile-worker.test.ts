@@ -95,7 +95,7 @@ test("drops forged entries, logs each reason once, and keeps starting containers
   assert.equal(fixture.resolves(1, "evil"), false);
   assert.equal(fixture.host(1).node.droppedEntries, forgeries.length * 2);
   assert.equal(
-    fixture.cluster.log.filter((line) => /host1: an entry .* does not count/.test(line)).length,
+    fixture.cluster.log.filter((line) => /host1: ignoring endpoint gossip entry/.test(line)).length,
     5,
   );
   await fixture.run(1, "young");
@@ -166,7 +166,7 @@ test("a worker cannot steal tasks or traffic by claiming another node's hostname
     );
   await publish({ Hostname: "host2" });
   for (const forged of [{ DataAddress: "192.0.2.2" }, { Address: "192.0.2.1" }])
-    await assert.rejects(publish(forged), /node host\d has its address/);
+    await assert.rejects(publish(forged), /address \S+ is already in use by node host\d/);
   await fixture.serve("db", { Replicas: 3, Constraints: ["node.hostname==host2"] });
   assert.deepEqual(fixture.counts(), [0, 3, 0]);
 });
@@ -317,15 +317,15 @@ test("an attacker cannot take over a node whose address changed since its last r
   });
   await assert.rejects(
     fixture.cluster.during(connection.call(managerRoutes.heartbeat, heartbeat)),
-    /two machines have keys of this node/,
+    /two machines hold keys for this node/,
   );
   assert.deepEqual([await attacker.isAdmitted(), await attacker.renews()], [false, false]);
   assert.ok(nodeTable.has(fixture.manager.store, node));
   const confirmed = fixture.manager.updateNode(node, { confirmedAddress: parseAddress("192.0.2.99") });
-  await assert.rejects(fixture.cluster.during(confirmed), /two machines have keys/);
+  await assert.rejects(fixture.cluster.during(confirmed), /two machines hold keys/);
   assert.match(
     (await new HostCluster(fixture.host(1).node).node("host3")).Message,
-    /^two machines have its keys/,
+    /^two machines are using this node's keys/,
   );
 });
 
@@ -388,7 +388,10 @@ test("forged node addresses block CA rotation, and nodes report why they cannot 
       .sort(),
     ["host2", "host3"],
   );
-  assert.match(fixture.statusOf(3), /^unready: .*wrong record.* node host2 has its address 192.0.2.3/);
+  assert.match(
+    fixture.statusOf(3),
+    /^unready: .*out of date.* address 192.0.2.3 is already in use by node host2/,
+  );
   await cluster.during(manager.removeNode(fixture.idOf(2)));
   await fixture.pass(20);
   assert.deepEqual([manager.rotation.awaitedNodes(), fixture.statusOf(3)], [undefined, "ready"]);

@@ -26,10 +26,10 @@ test("generates a unique key when the join token requires WireGuard", () => {
 
 test("rejects configurations incompatible with WireGuard and suggests a fix", () => {
   const rows = [
-    [plain, { wireguardPort: 1 }, /only for a cluster that is created with --wireguard/],
-    [token, { dataPath: "eth1" }, /leave --data-path-addr out/],
-    [token, { listen: { host: "192.0.2.1", port: 3000 } }, /use --listen-addr 0.0.0.0:3000/],
-    [token, { wireguardPort: 5000 }, /in use by the program vpn: free the port, or choose another one/],
+    [plain, { wireguardPort: 1 }, /requires a cluster created with --wireguard/],
+    [token, { dataPath: "eth1" }, /--data-path-addr cannot be used with WireGuard/],
+    [token, { listen: { host: "192.0.2.1", port: 3000 } }, /Use --listen-addr 0.0.0.0:3000/],
+    [token, { wireguardPort: 5000 }, /in use by the program vpn\. Free the port, or choose another one/],
     [`${token}x`, {}, /invalid join token/],
   ] as const;
   for (const [text, choices, message] of rows)
@@ -40,6 +40,6 @@ test("rejects configurations incompatible with WireGuard and suggests a fix", ()
     ({ name: "WireGuard", available: false, module: "wireguard", neededFor: "" }) as const;
   assert.throws(
     () => prepareHost({ ...facts, missingFeature }, systemRandom, token, {}),
-    /load the module wireguard/,
+    /Load the wireguard module/,
   );
 });

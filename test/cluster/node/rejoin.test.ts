@@ -62,7 +62,7 @@ test("a connected node cannot rejoin, and a standalone host needs a token", asyn
       code: "IN_CLUSTER",
     });
   await fixture.cluster.during(fixture.host(2).node.leave({ force: true }));
-  await assert.rejects(fixture.host(2).node.join({ manager }), /--token is missing/);
+  await assert.rejects(fixture.host(2).node.join({ manager }), /--token is required/);
 });
 
 test("a connected node can set its data path address without a token or leaving the cluster", async () => {
@@ -70,8 +70,8 @@ test("a connected node can set its data path address without a token or leaving 
   const { node, address } = fixture.host(2);
   const manager = { host: fixture.host(1).address, port: 2377 };
   const join = (more = {}) => fixture.cluster.during(node.join({ manager, ...more }));
-  await assert.rejects(join(), /there is nothing to do$/);
-  await assert.rejects(join({ token: "WEFT-1-other", dataPath: address }), /run weft cluster leave first/);
+  await assert.rejects(join(), /nothing to do: .* does not need a new address$/);
+  await assert.rejects(join({ token: "WEFT-1-other", dataPath: address }), /Run weft cluster leave first/);
   assert.equal((await join({ dataPath: address })).dataPath, address);
 });
 
@@ -80,7 +80,7 @@ test("join suggests a restore on a manager that has lost quorum", async () => {
   const join = () =>
     fixture.cluster.during(fixture.host(1).node.join({ manager: { host: "192.0.2.41", port: 2377 } }));
   await fixture.host(3).kill();
-  await assert.rejects(join(), /there is nothing to do$/);
+  await assert.rejects(join(), /nothing to do: .* does not need a new address$/);
   await fixture.host(2).kill();
   await assert.rejects(join(), /run weft cluster restore on one/);
 });

@@ -148,7 +148,7 @@ test("rejects a promotion while a manager is unreachable, even with quorum", asy
   await three.kill();
   await assert.rejects(
     cluster.during(one.node.setRole(idOf(worker), "manager")),
-    /manager host3 does not answer/,
+    /cannot reach manager host3\./,
   );
 });
 

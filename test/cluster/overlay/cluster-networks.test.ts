@@ -83,11 +83,11 @@ test("a swarm-scoped macvlan network uses per-node parents and central IPAM, and
   );
   assert.deepEqual([addresses.size, virtualTable.list(fixture.manager.store)[0]?.vips], [2, []]);
   await assert.rejects(fixture.serve("vip", { Container, FixedVIPs: ["192.0.2.9"] }), {
-    message: /no virtual IP on macvlan network lan/,
+    message: /macvlan network lan does not support virtual IPs/,
   });
   const Ports = [{ Published: 80, Target: 80 }];
   await assert.rejects(fixture.serve("ports", { Container, Ports }), {
-    message: /macvlan network lan publishes no ports/,
+    message: /cannot publish ports because the tasks' default route is on macvlan network lan/,
   });
   await fixture.serve("both", {
     Replicas: 0,
@@ -100,8 +100,8 @@ test("a node reports a missing config-only network consistently and can still re
   const fixture = await ServiceFixture.create(2);
   const { networks, create } = networksOn(fixture, 1);
   const reason =
-    'configuration network "wire" does not exist: create it on this node, such as by weft network create --config-only -o parent=eth0 wire';
-  const message = `network lan is not on this node: ${reason}`;
+    'configuration network "wire" does not exist. Create it on this node, for example with weft network create --config-only -o parent=eth0 wire';
+  const message = `network lan is not available on this node: ${reason}`;
   assert.deepEqual((await create(lan)).Warnings, [message]);
   assert.deepEqual(
     networks.networks({ driver: ["macvlan"] }).map(({ Absent }) => Absent),
@@ -135,24 +135,27 @@ test("rejects invalid swarm-scoped network requests without creating anything", 
   await addConfigNetwork(fixture, 1, { IPAM: { Config: [wire] } });
   const other = (fields: object) => ({ IPAM: { Config: [{ ...wire, ...fields }] } });
   const cases: readonly (readonly [object, RegExp])[] = [
-    [{ Driver: "bridge" }, /a bridge network stays on its host/],
-    [{ Driver: "null" }, /a null network stays on its host/],
-    [{ Driver: "overlay", Scope: "local" }, /an overlay network is for the whole cluster/],
-    [{ Driver: "overlay" }, /an overlay network cannot have --config-from/],
-    [{ ConfigFrom: "front" }, /network front is no configuration network/],
+    [{ Driver: "bridge" }, /bridge networks are local to one host/],
+    [{ Driver: "null" }, /null networks are local to one host/],
+    [{ Driver: "overlay", Scope: "local" }, /overlay networks cannot have local scope/],
+    [{ Driver: "overlay" }, /cannot use --config-from for an overlay network/],
+    [{ ConfigFrom: "front" }, /network front is not a configuration network/],
     [{ IPAM: { Config: [{ Subnet: "10.0.0.0/16" }] } }, /subnet 10.0.0.0\/16 overlaps network front/],
-    [{ EnableIPv4: false }, /a network of the whole cluster cannot have --ipv4=false/],
-    [{ IPAM: { Driver: "null" } }, /cannot have --ipam-driver null/],
-    [{ IPAM: { Options: { a: "b" } } }, /cannot have --ipam-opt without --ipam-driver/],
-    [{ ConfigFrom: "" }, /network lan would not reach the other nodes/],
-    [{ ConfigFrom: "", IPAM: undefined }, /needs the IPv4 subnet of the physical network/],
-    [{ EnableIPv6: true }, /needs the IPv6 subnet of the physical network/],
+    [{ EnableIPv4: false }, /cannot use --ipv4=false for a cluster-wide network/],
+    [{ IPAM: { Driver: "null" } }, /cannot use --ipam-driver null/],
+    [{ IPAM: { Options: { a: "b" } } }, /cannot use --ipam-opt without --ipam-driver/],
+    [{ ConfigFrom: "" }, /network lan needs a parent interface to reach other nodes/],
+    [{ ConfigFrom: "", IPAM: undefined }, /requires the physical network's IPv4 subnet/],
+    [{ EnableIPv6: true }, /requires the physical network's IPv6 subnet/],
     [{ Options: { mode: "l2" } }, /unknown option "mode"/],
     [
       other({ Gateway: "192.0.2.253" }),
-      /configuration network wire has gateway 192.0.2.254, and the cluster's network has not/,
+      /configuration network wire has gateway 192.0.2.254, which does not match the cluster network/,
     ],
-    [other({ Subnet: "192.0.2.0/23" }), /configuration network wire has subnet 192.0.2.0\/24, and/],
+    [
+      other({ Subnet: "192.0.2.0/23" }),
+      /configuration network wire has subnet 192.0.2.0\/24, which does not match/,
+    ],
   ];
   for (const [fields, message] of cases)
     await assert.rejects(networksOn(fixture, 1).create({ ...lan, ...fields }), { message });

@@ -18,7 +18,7 @@ test("active endpoints block network removal even with force, but spare addresse
   const fixture = await ServiceFixture.create();
   await fixture.run(2, "box");
   for (const force of [false, true])
-    await assert.rejects(remove(fixture, force), /has active endpoints on host2: remove/);
+    await assert.rejects(remove(fixture, force), /has active endpoints on host2\. Remove/);
   await fixture.cluster.during(fixture.host(2).controller.sandbox("box").delete());
   await remove(fixture);
   assert.equal(await create(fixture, "front"), "10.0.0.0/24");
@@ -55,10 +55,10 @@ for (const end of ["returns", "is removed"])
     await fixture.run(2, "box");
     await fixture.host(2).kill();
     await fixture.pass(12);
-    await assert.rejects(remove(fixture), /may be in use on host2, which no manager hears: .* --force/);
+    await assert.rejects(remove(fixture), /may be in use on host2 \(unreachable\)\. .* --force/);
     await remove(fixture, true);
     assert.equal(await create(fixture, "front"), "10.0.1.0/24");
-    await assert.rejects(create(fixture, "chosen", "10.0.0.0/25"), /a lost node may still use/);
+    await assert.rejects(create(fixture, "chosen", "10.0.0.0/25"), /an unreachable node may still be using/);
     if (end === "returns") {
       await fixture.cluster.during(fixture.host(2).start());
       await fixture.pass(6);
@@ -91,10 +91,10 @@ test("exposing a network does not block its removal, and host addresses survive 
   for (const number of [1, 2]) await fixture.cluster.during(networkOn(number).expose());
   const own = networkOn(2).info().meshAddresses;
   await fixture.run(2, "box");
-  await assert.rejects(remove(fixture), /has active endpoints on host2: remove/);
+  await assert.rejects(remove(fixture), /has active endpoints on host2\. Remove/);
   await fixture.cluster.during(fixture.host(2).controller.sandbox("box").delete());
   await fixture.run(3, "far");
-  await assert.rejects(remove(fixture), /has active endpoints on host3: remove/);
+  await assert.rejects(remove(fixture), /has active endpoints on host3\. Remove/);
   await fixture.pass(6);
   assert.deepEqual(networkOn(2).info().meshAddresses, own);
   assert.ok(fixture.resolves(2, "far"));

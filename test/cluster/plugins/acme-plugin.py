@@ -1,9 +1,9 @@
-"""A plugin for Docker's protocol that shares no code with weft: a network driver of global scope, and an IPAM driver.
+"""A Docker plugin with a global-scope network driver and an IPAM driver. It shares no code with weft.
 
 Usage: acme-plugin.py SOCKET DATABASE NODE
 
-All nodes' plugins share one SQLite file, as they would share a company's database. A row in the table `faults` makes a method
-end the process (`die`) or stand still (`hang`), after it has done its work and before it answers.
+The plugins on all nodes share one SQLite file, which stands in for a central database. To inject a failure, add a row
+to the `faults` table: the method does its work, then exits (`die`) or blocks (`hang`) before responding.
 """
 
 import http.server
@@ -47,7 +47,7 @@ def request_address(db, message):
     known = db.execute("select address from addresses where request = ?", [request]).fetchone()
     if known is None:
         taken = {address for (address,) in db.execute("select address from addresses")}
-        # The company keeps the first hundred addresses. So a test can tell who has chosen an address.
+        # Skip the first 100 addresses so that tests can tell whether weft or the plugin allocated an address.
         own = (str(pool[n]) for n in range(100, 250))
         known = [message["Address"] or next(address for address in own if address not in taken)]
         db.execute("insert into addresses values (?, ?, ?)", [str(pool), known[0], request])

@@ -100,7 +100,7 @@ test("driver table entries propagate, survive a restart, and are removed with th
   assert.deepEqual(entries(), both);
 
   const tooLong = fixture.run(3, "too-long", "wide");
-  await assert.rejects(tooLong, { message: /an entry of the driver's table is too long/ });
+  await assert.rejects(tooLong, { message: /driver table entry is too long/ });
   await fixture.cluster.during(fixture.host(2).controller.sandbox("c").delete());
   await fixture.pass(1);
   assert.deepEqual(entries(), [[], [], []]);
@@ -150,7 +150,7 @@ test("reallocates a network freed concurrently by another leader, and rejects ov
     "host1 allocateNetwork wide",
   ]);
   const huge = { ...withDriver, name: "huge", options: { number: "1".repeat(20_000) } };
-  await assert.rejects(create(fixture, huge), { message: /options that are no texts, or too long/ });
+  await assert.rejects(create(fixture, huge), { message: /options are too long or are not strings/ });
 });
 
 test("after a driver crash, frees the network whose response was lost and replays the others", async () => {

@@ -94,7 +94,7 @@ test("leaks no allocations, whichever plugin response is lost", async () => {
     assert.deepEqual(fixture.host(1).failingJobs(), []);
   }
   assert.equal(lost.size, 6);
-  assert.ok(fixture.cluster.log.some((line) => line.includes("a plugin's answer was lost")));
+  assert.ok(fixture.cluster.log.some((line) => line.includes("plugin response was lost")));
 });
 
 for (const method of ["requestPool", "requestAddress", "allocateNetwork"])
@@ -128,7 +128,7 @@ test("reclaims spare addresses when the pool is exhausted, then reports the plug
   assert.deepEqual(addresses.sort(), ["10.77.1.101", "10.77.1.102", "10.77.1.103"]);
   await assert.rejects(fixture.run(1, "d", "app"), {
     code: "NO_AVAILABLE_ADDRESSES",
-    message: /gives no further address of 10.77.1.0\/24: the company has none/,
+    message: /cannot allocate more addresses in 10.77.1.0\/24: the company has none/,
   });
 });
 
@@ -156,11 +156,11 @@ test("rejects and releases a plugin subnet that overlaps one in use", async () =
   const cases = [
     [
       "10.0.0.0/16",
-      "subnet 10.0.0.0/16 of plugin company overlaps network front: choose another one with --subnet",
+      "subnet 10.0.0.0/16 from plugin company overlaps network front. Choose a different one with --subnet",
     ],
     [
       "192.0.2.0/24",
-      "subnet 192.0.2.0/24 overlaps 192.0.2.0/24, which node host1 is connected to: choose another subnet",
+      "subnet 192.0.2.0/24 overlaps host subnet 192.0.2.0/24 on node host1. Choose a different subnet",
     ],
   ] as const;
   for (const [subnet, message] of cases)
@@ -196,10 +196,10 @@ test("times out on a hung plugin and deletes orphaned failed requests", async ()
 
   plugin.beforeReply = () => new Promise(() => {});
   await assert.rejects(fixture.run(1, "box", "app"), {
-    message: /^on the leading manager host1: there was no answer from plugin company within 8 s/,
+    message: /^on the leader host1: plugin company did not respond within 8s/,
   });
   const late = () => fixture.host(1).node.networks.create({ ...withIpam, name: "late" });
-  const first = assert.rejects(late(), { message: /no answer from plugin company within 60 s/ });
+  const first = assert.rejects(late(), { message: /plugin company did not respond within 60s/ });
   await fixture.pass(1);
   await assert.rejects(fixture.cluster.during(late()), { code: "NETWORK_EXISTS" });
   await fixture.cluster.during(first);
@@ -212,7 +212,7 @@ test("does not release an in-use pool that the plugin returns for a second netwo
   await create(fixture, withIpam);
   plugin.allocated.clear();
   await assert.rejects(create(fixture, { ...withIpam, name: "second" }), {
-    message: /has given pool 10.77.1.0\/24 to another network/,
+    message: /already allocated pool 10.77.1.0\/24 to another network/,
   });
   await fixture.pass(3);
   assert.deepEqual([...plugin.allocated.keys()], ["10.77.1.0/24"]);
@@ -243,10 +243,10 @@ test("rejects a plugin address outside the network's IP range", async () => {
   const fixture = await new FakePlugin().scene(1);
   await create(fixture, { ...withIpam, subnets: [{ subnet: "10.77.1.0/24", ipRange: "10.77.1.0/26" }] });
   await assert.rejects(fixture.run(1, "box", "app"), {
-    message: /which is no address for containers in 10.77.1.0\/26/,
+    message: /which is not an assignable address in 10.77.1.0\/26/,
   });
   await assert.rejects(fixture.cluster.during(fixture.host(1).node.leave({ force: false })), {
-    message: /remove the networks app first/,
+    message: /Remove networks app first/,
   });
 });
 

@@ -169,7 +169,7 @@ clusterTest("rolls back network creation when the plugin crashes before respondi
   ]) {
     acme.lose(method, "die");
     const message = await follower.fails("network", "create", "-d", "acme", "--ipam-driver", "acme", "wide");
-    assert.match(message, new RegExp(`plugin acme failed at ${method}`));
+    assert.match(message, new RegExp(`${method} request to plugin acme failed`));
     assert.equal(acme.sql("select pool from pools").length, 1);
     await acme.start(leader);
     await acme.untilEmpty();
@@ -190,7 +190,7 @@ clusterTest(
     acme.lose("IpamDriver.RequestAddress", "die");
     const chosen = ["--network", "app", "--ip", "10.77.1.50"];
     const refused = await second.fails("run", "--rm", ...chosen, "--rootfs", "/var/lib/rootfs", "true");
-    assert.match(refused, /plugin acme failed at IpamDriver\./);
+    assert.match(refused, /IpamDriver\.\w+ request to plugin acme failed/);
     await acme.start(leader);
     containers.push(await second.run("chosen", ...chosen));
 

@@ -46,14 +46,14 @@ test("all addresses in a subnet are assignable except the reserved ones", () => 
   }
   assertAssignable(network, lan, parseAddress("10.0.0.2"));
   assert.throws(() => assertAssignable(network, lan, parseAddress("10.0.0.1")), {
-    message: "address 10.0.0.1 is not an address for containers of network app",
+    message: "address 10.0.0.1 cannot be assigned to containers on network app",
   });
 });
 
 test("rejects an address outside the network and lists the valid subnets", () => {
   assert.equal(subnetWith(network, parseAddress("fd00::5")).subnet, "fd00::/64");
   assert.throws(() => subnetWith(network, parseAddress("10.1.0.1")), {
-    message: "address 10.1.0.1 is outside network app: choose one of 10.0.0.0/24 or fd00::/64",
+    message: "address 10.1.0.1 is outside network app. Choose an address in 10.0.0.0/24 or fd00::/64",
   });
 });
 
@@ -63,8 +63,8 @@ test("address conflict errors report the owner, and include the network ID only 
   const cases = [
     [inUse(new MemoryStore(), network, address, owner, () => "service web"), "by service web", recall],
     [inUse(new MemoryStore(), network, address, owner), `weft inspect ${shortId(owner)}`, recall],
-    [fixedForOther(network, address, owner, () => "service web"), "is fixed for service web", {}],
-    [fixedForOther(network, address, network.id), "a container that still has it", recall],
+    [fixedForOther(network, address, owner, () => "service web"), "is reserved for service web", {}],
+    [fixedForOther(network, address, network.id), "is still in use by a container", recall],
   ] as const;
   for (const [error, text, details] of cases) {
     assert.ok(error.message.includes(text), error.message);
@@ -79,10 +79,10 @@ test("address exhaustion errors include the allocation request only for IPAM plu
   assert.deepEqual(shortageError(withPlugin, any).details, { network: network.id, ...any });
   assert.equal(
     shortageError(withPlugin, any).message,
-    "subnet 10.0.0.0/24 of network app has no free address",
+    "subnet 10.0.0.0/24 of network app has no free addresses",
   );
   assert.equal(
     shortageError(withPlugin, { ...any, chosen: [parseAddress("10.0.0.5")] }).message,
-    "plugin acme has not given address 10.0.0.5 of network app",
+    "plugin acme did not allocate address 10.0.0.5 on network app",
   );
 });

@@ -55,9 +55,9 @@ test("rejects a whole message with an invalid record, and ignores unknown tables
     [
       `nodes/${two}`,
       { id: two },
-      /^this node cannot read the record nodes\/3+, because its field number is invalid: see whether/,
+      /^this node cannot read record nodes\/3+ because field number is invalid\. Check that/,
     ],
-    [`assigned/${network}/${two}/x`, { ...assigned, addresses: ["x"] }, /its field addresses.0 is invalid/],
+    [`assigned/${network}/${two}/x`, { ...assigned, addresses: ["x"] }, /field addresses.0 is invalid/],
   ] as const) {
     const Records = {
       [`assigned/${network}/${one}/x`]: assigned,
@@ -97,6 +97,6 @@ test("rejects records written by an earlier build", async () => {
   await store.transact((transaction) => transaction.put("member", {}));
   assert.throws(
     () => new NodeRecords(store, tablesWith([])),
-    /from an earlier build of weft: start that build/,
+    /written by an older build of weft\. Start that build/,
   );
 });

@@ -46,8 +46,8 @@ test("derives node state from the heartbeat, shutdown notice and liveness record
     ["disk full", "restart", "", "away", /daemon was stopped/],
     ["", "restart", "disconnected", "away", /daemon was stopped/],
     ["", "restart", "down", "down", /^silent$/],
-    ["", "shutdown", "", "down", /host has shut down/],
-    ["", "shutdown", "down", "down", /host has shut down/],
+    ["", "shutdown", "", "down", /host was shut down/],
+    ["", "shutdown", "down", "down", /host was shut down/],
   ] as const) {
     const status = statusOf(await storeWith(notReadyReason, shutdownNotice, silence), node);
     assert.deepEqual([status.state, isResponsive(status)], [state, shutdownNotice === "" && silence === ""]);

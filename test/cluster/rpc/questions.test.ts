@@ -38,7 +38,7 @@ for (const managers of [1, 3])
   });
 
 test("a worker can ask only itself", async () => {
-  const refused = "only a manager can ask it";
+  const refused = "only managers can query other nodes";
   assert.deepEqual(summary(await ask(await counting(), 2)), [
     `host1: ${refused}`,
     "host2: 2",
@@ -49,17 +49,17 @@ test("a worker can ask only itself", async () => {
 test("a node that is silent costs the time limit, and one that is down costs nothing", async () => {
   const fixture = await counting();
   await fixture.host(3).powerOff();
-  assert.equal(summary(await ask(fixture, 1))[2], "host3: it has not answered within 5 s");
+  assert.equal(summary(await ask(fixture, 1))[2], "host3: no response within 5s");
   await fixture.pass(120);
   const before = fixture.cluster.time.monotonic();
-  assert.match(summary(await ask(fixture, 1))[2] ?? "", /^host3: it is down: /);
+  assert.match(summary(await ask(fixture, 1))[2] ?? "", /^host3: node is down \(/);
   assert.ok(fixture.cluster.time.monotonic() - before < 1000);
 });
 
 for (const [name, answerer, failure] of [
   ["throws", () => assert.fail("no disk"), "no disk"],
-  ["breaks the schema", () => [0.5], "its answer cannot be read: it may have another version of weft"],
-  ["sends too much", () => upTo(6000), "its answer has more than 5000 items"],
+  ["breaks the schema", () => [0.5], "invalid response (the node may be running a different weft version)"],
+  ["sends too much", () => upTo(6000), "response exceeds 5000 items"],
 ] as const)
   test(`a node that ${name} spoils only its own answer`, async () => {
     const fixture = await counting();
@@ -73,7 +73,7 @@ test("a node that answers drop by drop gets no more time, and stops when nobody 
   fixture.host(2).node.questions.answer(count, async (_body, signal, send) => {
     for (ended = signal; ; await fixture.manager.clock.sleep(1000, signal)) await send(1);
   });
-  assert.equal(summary(await ask(fixture, 1))[1], "host2: it has not answered within 5 s");
+  assert.equal(summary(await ask(fixture, 1))[1], "host2: no response within 5s");
   await fixture.pass(2);
   assert.equal(ended?.aborted, true);
 });
@@ -84,7 +84,7 @@ test("nobody waits for a node that goes down during the question", async () => {
   const answers = fixture.host(1).node.questions.collect(count, 1, { ...toAll, silenceMs: 600_000 });
   assert.match(
     summary(await fixture.cluster.during(answers))[2] ?? "",
-    /^host3: it is (down|disconnected): /,
+    /^host3: node is (down|disconnected) \(/,
   );
 });
 
@@ -122,7 +122,7 @@ test("a few large items are too much too", async () => {
   const answers = await fixture.cluster.during(fixture.host(1).node.questions.collect(texts, null, toAll));
   assert.deepEqual(
     answers.map(({ failure }) => failure),
-    [undefined, "its answer has more than 8000000 bytes", undefined],
+    [undefined, "response exceeds 8000000 bytes", undefined],
   );
 });
 

@@ -57,11 +57,13 @@ test("a node that refuses, lies or is silent gives one reason, and holds no plac
     message: "cannot reach node host2: it greets nobody",
   });
   fixture.host(2).node.questions.answer(greeting, () => []);
-  await assert.rejects(open(fixture, 1, 2), { message: "cannot reach node host2: it has not connected" });
+  await assert.rejects(open(fixture, 1, 2), {
+    message: "cannot reach node host2: it did not connect back to the manager",
+  });
   await fixture.host(3).powerOff();
   await assert.rejects(open(fixture, 1, 3), {
     code: "NODE_UNREACHABLE",
-    message: /^cannot reach node host3: it /,
+    message: /^cannot reach node host3: (node is|no response within) /,
   });
   for (let count = 0; count < maxDialBacks; count++) fixture.manager.dialBacks.expect(fixture.idOf(2));
 });

@@ -56,7 +56,7 @@ test("every request of a node that writes or signs needs the node's turn, except
       answer: () => session.respond({ Question: node, Items: [], Last: true }),
     };
     for (const [name, request] of Object.entries(requests))
-      await assert.rejects(async () => request(), /64 requests of this node are open/, name);
+      await assert.rejects(async () => request(), /this node already has 64 pending requests/, name);
     await session.heartbeat(heartbeat);
   }));
 

@@ -36,8 +36,8 @@ clusterTest(
     );
     const token = await one.ok("cluster", "join-token", "-q", "worker");
     const { stderr } = await two.weft("cluster", "join", "--token", token, one.ipv4);
-    assert.match(stderr, /warning: nothing arrives from node1 at 198\.18\.0\.1:4000/);
-    assert.match((await one.client.node("node2")).Message, /does not reach it by WireGuard/);
+    assert.match(stderr, /warning: no traffic received from node1 at 198\.18\.0\.1:4000/);
+    assert.match((await one.client.node("node2")).Message, /unreachable from this manager over WireGuard/);
     await one.exec("nft", "delete table inet closed");
     await firewall(one, "tcp dport 2377 accept; udp dport 4000 accept;");
     await three.ok("cluster", "join", "--token", token, one.ipv4);

@@ -147,13 +147,13 @@ step(
     const list = await node(1).ok("node", "ls");
     assert.match(list, /node4 +ready +active +worker +198\.19\.0\.4 +198\.18\.0\.102:\d+ +direct +false$/m);
     const trace = await node(1).ok("trace", "on-node3", "on-node4");
-    assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, by WireGuard and the relay node1/);
+    assert.match(trace, /sent to node4, 198\.19\.0\.4:4789, over WireGuard via relay node1/);
     const findings = await node(4).client.doctor();
     assert.deepEqual(
       findings
         .filter(({ Check, Level }) => Check === "cluster: WireGuard" || Level === "problem")
         .map(({ Found }) => Found.split(", ").sort()),
-      [["node3 by the relay node1", "node5 by the relay node1", "this node reaches 2 directly"]],
+      [["connected peers: 2 direct", "node3 via relay node1", "node5 via relay node1"]],
     );
     for (const text of [list, trace, await node(1).ok("node", "ping")]) context.diagnostic(`\n${text}`);
   },

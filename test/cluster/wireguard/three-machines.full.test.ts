@@ -59,7 +59,7 @@ test("builds a cluster of two public hosts and one NATed host from a laptop, and
       assert.equal(await run("busybox wget -qO- http://127.0.0.1:5432/hostname"), "db\n");
       forward.child.kill("SIGINT");
       await forward.status;
-      assert.match(await run("weft trace shop_web db:5432"), / reaches /);
+      assert.match(await run("weft trace shop_web db:5432"), / can reach /);
       await run("weft status");
 
       assert.equal(

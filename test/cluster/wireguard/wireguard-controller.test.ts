@@ -204,7 +204,7 @@ wgTest("managers behind NAT reconnect when the only public manager changes its p
     cluster.during(first.node.join({ manager: { host: first.address, port: 2377 }, wireguardPort }));
   first.facts.udpPorts.set(4000, ["the program vpn"]);
   await assert.rejects(moveTo(4000), { code: "PORT_IN_USE" });
-  await assert.rejects(moveTo(7946), /choose another --wireguard-port/);
+  await assert.rejects(moveTo(7946), /Choose another --wireguard-port/);
   await moveTo(5000);
   await s.pass(30);
   for (const { node } of cluster.hosts.slice(1))
@@ -223,7 +223,7 @@ wgTest("without quorum, a worker can change its WireGuard port but a relay canno
   const move = ({ node }: MemoryHost) =>
     cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));
   await second.kill();
-  await assert.rejects(move(first), /the managers cannot tell them now/);
+  await assert.rejects(move(first), /the managers are unavailable/);
   assert.equal(first.node.wireguard.desired()?.port, 51820);
   await first.kill();
   await move(worker);
@@ -323,7 +323,7 @@ wgTest("a relay reports a port conflict and can then change ports without quorum
   facts.udpPorts.set(51820, ["the program vpn"]);
   facts.uplinks = ["vmbr0"]; // any change triggers a replan of the link
   await s.pass(15);
-  assert.match(first.failingJobs().join(), /in use by the program vpn: .* --wireguard-port PORT/);
+  assert.match(first.failingJobs().join(), /in use by the program vpn\. .* --wireguard-port PORT/);
   await cluster.during(node.join({ manager: { host: first.address, port: 2377 }, wireguardPort: 4000 }));
   assert.doesNotMatch(first.failingJobs().join(), /vpn/);
   facts.udpPorts.clear();

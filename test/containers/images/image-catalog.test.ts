@@ -39,11 +39,11 @@ const removals: readonly (readonly [reference: string, force: boolean, outcome: 
   [`b@${digest}`, false, "a2 b1 c0 d1"],
   [`c:any@${digest}`, false, "a2 b1 d1"],
   ["b".repeat(12), false, "a2 c0 d1"],
-  ["a".repeat(12), false, /has several names/],
+  ["a".repeat(12), false, /has multiple tags/],
   [`sha256:${"a".repeat(64)}`, true, "b1 c0 d1"],
-  ["d:1", false, /in use by sandbox web/],
+  ["d:1", false, /in use by container web/],
   ["d:1", true, "a2 b1 c0 d0"],
-  ["a", false, /no such image: a;/],
+  ["a", false, /no such image: a\. /],
 ];
 for (const [reference, force, outcome] of removals)
   test(`removing ${reference.slice(0, 14)}${force ? " by force" : ""} results in ${outcome}`, async () => {

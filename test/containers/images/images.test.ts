@@ -144,7 +144,7 @@ test("times out on a stalled registry, and reports and skips a stalled mirror", 
       const image = imageOf([base, large]);
       const name = silent.push("library/app:1", image);
       silent.stalled = blobOf(large);
-      await assert.rejects(fixture.pull(name), /no data has arrived for 300 s$/);
+      await assert.rejects(fixture.pull(name), /no data received for 300s$/);
 
       silent.stalled = "1";
       fixture.registry.push("library/app:1", image);
@@ -152,7 +152,7 @@ test("times out on a stalled registry, and reports and skips a stalled mirror", 
       assert.equal((await fixture.pull("app:1")).id, image.id);
       assert.deepEqual(
         fixture.jobs.failing().map(({ name, error }) => `${name}: ${messageOf(error)}`),
-        [`registry mirror http://${silent.host}: no data has arrived for 45 s`],
+        [`registry mirror http://${silent.host}: no data received for 45s`],
       );
       silent.stalled = undefined;
       await fixture.pull("app:1");
@@ -190,7 +190,7 @@ const otherLayers = { rootfs: { type: "layers", diff_ids: [digestOf(tarOf(base))
 const badImages: Readonly<Record<string, readonly [() => CraftedImage, RegExp]>> = {
   "fills the disk": [
     () => imageOf([base, layer("zeros", Buffer.alloc(70 * 1024 * 1024))]),
-    /no room for it|no space left/,
+    /not enough disk space|no space left/,
   ],
   "has a layer with the wrong digest": [
     () => {
@@ -207,7 +207,7 @@ const badImages: Readonly<Record<string, readonly [() => CraftedImage, RegExp]>>
     /digests|does not match/,
   ],
   "is for Windows": [() => imageOf([base], {}, { os: "windows" }), /windows/],
-  "has no layer": [() => imageOf([]), /no files|layer/],
+  "has no layer": [() => imageOf([]), /no layers|layer/],
   "has an invalid field": [
     () => imageOf([base], { Env: Array(2000).fill("A=1") }),
     /invalid field config.Env/,
@@ -266,7 +266,7 @@ test("a pull reports progress, does not block other pulls and cleans up when abo
       );
       abort.abort(new Error("the user has left"));
     }
-    assert.deepEqual([...steps], [`asking ${registry.host}`, "downloading", "the user has left"]);
+    assert.deepEqual([...steps], [`contacting ${registry.host}`, "downloading", "the user has left"]);
     assert.equal(fixture.layers().length, 1);
   }));
 

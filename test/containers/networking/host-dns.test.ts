@@ -103,12 +103,12 @@ test("reports a systemd-resolved error as a warning, then as a failing job", () 
     const { names, jobs, nextRun } = namesOn(world, resolved);
     assert.match(
       String(await names.afterExposure((await exposeBridge(world)).info())),
-      /^access denied: weft tries again/,
+      /^access denied\. weft will retry/,
     );
     await nextRun();
     assert.deepEqual(
       jobs.failing().map(({ name }) => name),
-      ["names on the host"],
+      ["host DNS registration"],
     );
   }));
 
@@ -137,7 +137,7 @@ test("exposing an overlay with an ingress policy gives a warning that includes t
         await controller.policies.set({ scope: "global", policies });
         return String(await names.afterExposure(network.info()));
       };
-      assert.match(await warningsWith({ ingress: [] }), /the policies of network app .* 10\.88\.0\.253$/);
+      assert.match(await warningsWith({ ingress: [] }), /policies on network app .* \(10\.88\.0\.253\)$/);
       for (const fields of [
         { egress: [] },
         { ingress: [], mode: "audit" },

@@ -15,7 +15,7 @@ const networksOf = ({ world, registry, manager, clock, events }: ContainerFixtur
     cluster: noCluster,
     clock,
     emit: ({ Action, Actor: { Name, Attributes } }) =>
-      events.push(["network", Action, Name, Attributes?.sandbox ?? ""].join(" ").trimEnd()),
+      events.push(["network", Action, Name, Attributes?.container ?? ""].join(" ").trimEnd()),
   });
 
 const create = (networks: HostNetworks, Name: string, fields: Partial<NetworkCreateInput> = {}) =>
@@ -28,7 +28,7 @@ suite("HostNetworks", () => {
     const digits = Id.slice(0, 3);
     await assert.rejects(networks.removeNetwork(digits), {
       code: "NETWORK_NOT_FOUND",
-      message: `network ${digits} not found: to remove network front by its id, give at least 4 digits`,
+      message: `network ${digits} not found. To remove network front by ID, use at least 4 characters of the ID`,
     });
     await networks.removeNetwork(Id.slice(0, 4));
     await create(networks, "b9");
@@ -43,7 +43,7 @@ suite("HostNetworks", () => {
     assert.deepEqual(named("builtin").toSorted(), ["bridge", "host", "none"]);
     assert.throws(() => named("built-in"), {
       code: "INVALID_OPTION",
-      message: "invalid filter type=built-in: it should be one of builtin, custom",
+      message: "invalid filter type=built-in: must be one of builtin, custom",
     });
   });
 

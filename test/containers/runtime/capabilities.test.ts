@@ -42,7 +42,7 @@ suite("container capabilities", () => {
     assert.ok(!capabilitiesOf({}, own).includes("MKNOD"));
     assert.throws(() => capabilitiesOf({ add: ["NET_ADMIN"] }, own), {
       code: "INVALID_CAPABILITY",
-      message: "cannot give CAP_NET_ADMIN: weft's daemon does not have it itself",
+      message: "cannot add CAP_NET_ADMIN: the weft daemon does not have this capability",
     });
   });
 });

@@ -54,10 +54,10 @@ const rejected: Readonly<Record<string, string>> = {
   "-1": "unable to find user -1: no matching entries in passwd file",
   Ann: "unable to find user Ann: no matching entries in passwd file",
   "ann:nemo": "unable to find group nemo: no matching entries in group file",
-  "2147483648": "uids and gids must be in range 0-2147483647: 2147483648 is not",
-  "0:2147483648": "uids and gids must be in range 0-2147483647: 2147483648 is not",
-  huge: "uids and gids must be in range 0-2147483647: 4294967296 is not",
-  "ann:huge": "uids and gids must be in range 0-2147483647: 4294967296 is not",
+  "2147483648": "uids and gids must be in range 0-2147483647, got 2147483648",
+  "0:2147483648": "uids and gids must be in range 0-2147483647, got 2147483648",
+  huge: "uids and gids must be in range 0-2147483647, got 4294967296",
+  "ann:huge": "uids and gids must be in range 0-2147483647, got 4294967296",
 };
 
 suite("container user lookup", () => {
@@ -91,11 +91,11 @@ const hostile: Readonly<Record<string, readonly [(dir: string) => void, string |
   "a FIFO": [(dir) => execFileSync("mkfifo", [passwdOf(dir)]), undefined],
   "a directory": [(dir) => mkdirSync(passwdOf(dir)), undefined],
   "a device": [(dir) => execFileSync("mknod", [passwdOf(dir), "c", "1", "5"]), undefined],
-  "a file of the maximum size": [
+  "a file at the size limit": [
     (dir) => writeFileSync(passwdOf(dir), "x".repeat(maxBytes)),
     "x".repeat(maxBytes),
   ],
-  "a file that is too large": [
+  "an oversized file": [
     (dir) => {
       writeFileSync(passwdOf(dir), "");
       truncateSync(passwdOf(dir), maxBytes + 1);
@@ -119,7 +119,7 @@ suite("reading /etc/passwd from a malicious container", () => {
           assert.throws(read, {
             code: "INVALID_COMMAND",
             message:
-              "cannot look up users: /etc/passwd in the sandbox is not a regular file of at most 1 MiB",
+              "cannot look up users: /etc/passwd in the container must be a regular file no larger than 1 MiB",
           });
       } finally {
         rmSync(dir, { recursive: true });

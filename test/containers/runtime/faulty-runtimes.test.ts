@@ -51,7 +51,7 @@ suite("misbehaving OCI runtimes", () => {
         const id = newId(systemRandom);
         await assert.rejects(launcher.run({ id, sandbox: fixture.sandbox, ...sleeper }), {
           code: "LAUNCH",
-          message: "the container could not be created within 60 s",
+          message: "container creation timed out after 60s",
         });
         await launcher.close();
       });

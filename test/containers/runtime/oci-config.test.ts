@@ -71,7 +71,7 @@ suite("OCI config", () => {
     assert.deepEqual(requested({ ulimits: [{ name: "nofile", soft: 5, hard: 6 }] }), ["RLIMIT_NOFILE 5"]);
     assert.throws(() => configOf({ ulimits: [{ ...nproc, name: "files" }] }), {
       code: "INVALID_OPTION",
-      message: /^invalid ulimit type: files: it should be one of core, cpu, /,
+      message: /^invalid ulimit type: files\. Valid types are core, cpu, /,
     });
   });
 
@@ -240,7 +240,7 @@ suite("OCI config mounts", () => {
     ] as const)
       assert.throws(() => configOf({ mounts: [mount] }), {
         code: "INVALID_OPTION",
-        message: 'invalid mount path "data": it should be absolute',
+        message: 'invalid mount path "data": must be absolute',
       });
   });
 });
@@ -251,13 +251,13 @@ suite("container validation", () => {
 
   test("rejects an empty command or NUL characters before creating anything", () => {
     check({});
-    const none = "no command: it should be a program and its arguments";
+    const none = "no command specified. Provide an executable and its arguments";
     for (const [init, message] of [
       [{ command: [] }, none],
       [{ command: [""] }, none],
-      [{ command: ["a", "b\0c"] }, 'a NUL character in "b\\u0000c"'],
-      [{ environment: { A: "\0" } }, 'a NUL character in "\\u0000"'],
-      [{ environment: { "\0": "a" } }, 'a NUL character in "\\u0000"'],
+      [{ command: ["a", "b\0c"] }, 'invalid NUL character in "b\\u0000c"'],
+      [{ environment: { A: "\0" } }, 'invalid NUL character in "\\u0000"'],
+      [{ environment: { "\0": "a" } }, 'invalid NUL character in "\\u0000"'],
     ] as const)
       assert.throws(() => check(init), { code: "INVALID_COMMAND", message });
   });

@@ -134,7 +134,7 @@ suite("a custom seccomp profile", () => {
   });
 
   test("rejects invalid JSON and malformed profiles", () => {
-    const incomplete = "invalid seccomp profile: it needs a defaultAction and a list of syscalls";
+    const incomplete = "invalid seccomp profile: expected a defaultAction and a list of syscalls";
     for (const [text, message] of [
       ["", "invalid seccomp profile: Unexpected end of JSON input"],
       ["{", /^invalid seccomp profile: /],

@@ -51,7 +51,7 @@ const runcCases: readonly Captured[] = [
   [
     runc("unable to apply cgroup configuration: mkdir /sys/fs/cgroup/pids/weft-1: no space left on device"),
     "LAUNCH",
-    "unable to apply cgroup configuration: mkdir /sys/fs/cgroup/pids/weft-1: no space left on device: see `weft doctor`",
+    "unable to apply cgroup configuration: mkdir /sys/fs/cgroup/pids/weft-1: no space left on device. Run `weft doctor` for details",
   ],
   [runc("container does not exist"), "LAUNCH", "container does not exist"],
 ];
@@ -74,7 +74,7 @@ const crunCases: readonly Captured[] = [
   [
     "cgroups in hybrid mode not supported, drop all controllers from cgroupv2",
     "LAUNCH",
-    "cgroups in hybrid mode not supported, drop all controllers from cgroupv2: see `weft doctor`",
+    "cgroups in hybrid mode not supported, drop all controllers from cgroupv2. Run `weft doctor` for details",
   ],
 ];
 

@@ -51,7 +51,7 @@ volumeTest(
     await volumes.createVolume(volume("cache", {}, { kind: "cache" }));
     await volumes.createVolume(volume("other"));
     used.add("data");
-    await assert.rejects(volumes.removeVolume("data"), /in use by sandbox web/);
+    await assert.rejects(volumes.removeVolume("data"), /in use by container web/);
     assert.deepEqual(await volumes.pruneVolumes({ label: ["kind"] }), { VolumesDeleted: ["cache"] });
     assert.deepEqual(await volumes.pruneVolumes({ dangling: ["false"] }), { VolumesDeleted: ["other"] });
     assert.deepEqual(readdirSync(await volumes.open(volume("data"))), ["row"]);
@@ -96,14 +96,14 @@ volumeTest("rejects invalid volumes without leaking passwords in errors", async 
   for (const [request, reason] of [
     [volume("../x"), /invalid volume name/],
     [volume("a", { size: "10" }), /unknown option size/],
-    [volume("b", { o: "bind" }), /needs both the options type and device/],
+    [volume("b", { o: "bind" }), /requires both the type and device options/],
     [
       volume("c", { type: "none", device: "/no/folder", o: "bind" }),
       /cannot mount \/no\/folder as volume c: .*no such file/i,
     ],
     [
       volume("d", { type: "nofs", device: "//nas/x", o: "password=secret" }),
-      /as volume d: this host's kernel has no nofs$/,
+      /as volume d: the kernel does not support filesystem type nofs$/,
     ],
   ] as const)
     await assert.rejects(volumes.open(request), reason);

@@ -129,7 +129,12 @@ export function testEntries(name: string, make: MakeStore): void {
 
     test("every method rejects invalid keys", async (t) => {
       const store = await make(t);
-      const bad = { "": /empty/, ["x".repeat(501)]: /501 characters/, "a\n": /printable/, é: /printable/ };
+      const bad = {
+        "": /empty/,
+        ["x".repeat(501)]: /length 501 exceeds/,
+        "a\n": /printable/,
+        é: /printable/,
+      };
       for (const [key, message] of Object.entries(bad)) {
         const error = { code: "INTERNAL", message };
         assert.throws(() => store.get(key), error);
@@ -174,7 +179,7 @@ export function testEntries(name: string, make: MakeStore): void {
         [{ at: new Date(0) }, /at at: .*Date/],
         [new Map(), /Map/],
         [new Uint8Array(1), /Uint8Array/],
-        [cyclic, /too deep/],
+        [cyclic, /nested this deeply/],
       ];
       for (const [value, message] of bad) {
         await assert.rejects(

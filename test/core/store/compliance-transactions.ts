@@ -154,13 +154,13 @@ export function testTransactions(name: string, make: MakeStore, sharesCommits: b
       });
       await assert.rejects(asynchronous, { code: "INTERNAL", message: /synchronous/ });
       assert.deepEqual(entriesOf(store), {});
-      assert.match(String(late), /after its function had returned/);
+      assert.match(String(late), /after its callback returned/);
     });
 
     test("a transaction cannot be used after its callback returns", async (t) => {
       const store = await make(t);
       const leaked: Transaction = await store.transact((tx) => ({ ...methodsOf(tx) }));
-      const expected = { code: "INTERNAL", message: /after its function had returned/ };
+      const expected = { code: "INTERNAL", message: /after its callback returned/ };
       for (const use of [() => leaked.get("a"), () => leaked.put("a", 1), () => leaked.delete("a")]) {
         assert.throws(use, expected);
       }

@@ -63,7 +63,7 @@ describe("backup", () => {
     const file = join(dir, "backup");
     await assert.rejects(store.backup(file), {
       code: "DISK_FULL",
-      message: /the disk is full; nothing was lost/,
+      message: /the disk is full\. No data was lost/,
     });
     assert.deepEqual(readdirSync(dir), []);
     writeFileSync(file, "mine");
@@ -98,15 +98,15 @@ describe("checkStore", () => {
       assert.rejects(checkStore({ path, schema }), { code, message });
     await assert.rejects(checkStore({ path, schema: { version: 1, migrations: [] } }), {
       code: "SCHEMA_NEWER",
-      message: /use the weft that wrote it, or a later one/,
+      message: /Upgrade to the weft version that wrote it, or later/,
     });
-    const damaged = /is damaged: .*: restore a backup$/;
+    const damaged = /is corrupt: .*\. Restore from a backup$/;
     truncateSync(data, intact.length / 2);
-    await assertFails("STORE", /data\.mdb is cut short: restore a backup$/);
+    await assertFails("STORE", /data\.mdb is truncated\. Restore from a backup$/);
     writeFileSync(data, Buffer.concat([intact.subarray(0, 8192), Buffer.alloc(intact.length - 8192, 0xa5)]));
     await assertFails("STORE", damaged);
     writeFileSync(data, Buffer.from(intact.toString("latin1").replaceAll('"xxxx', "}xxxx"), "latin1"));
-    await assertFails("STORE", /the stored value of entry\/0 is not JSON.*: restore a backup$/);
+    await assertFails("STORE", /the stored value of entry\/0 is not JSON.*\. Restore from a backup$/);
     writeFileSync(data, "no database at all");
     await assertFails("STORE", /data\.mdb is not an LMDB database/);
     writeFileSync(data, "");
@@ -152,12 +152,12 @@ describe("restoreStore", () => {
       await again.close();
     };
     const large = await filledStore(t, 500);
-    await assertFails(large, "STORE", /it is a folder, but a backup is a file/);
-    await assertFails(join(large, "data.mdb"), "DISK_FULL", /the disk is full; nothing was lost/);
+    await assertFails(large, "STORE", /expected a backup file, not a directory/);
+    await assertFails(join(large, "data.mdb"), "DISK_FULL", /the disk is full\. No data was lost/);
     const newer = await filledStore(t, 1, { ...schema, version: 3, migrations: [] });
-    await assertFails(join(newer, "data.mdb"), "SCHEMA_NEWER", /newer than version 2/);
+    await assertFails(join(newer, "data.mdb"), "SCHEMA_NEWER", /only supports up to 2/);
     truncateSync(join(large, "data.mdb"), 40_000);
-    await assertFails(join(large, "data.mdb"), "STORE", /is cut short/);
+    await assertFails(join(large, "data.mdb"), "STORE", /is truncated/);
     await assertFails(join(large, "nothing"), "STORE", /could not be restored: ENOENT/);
   });
 });

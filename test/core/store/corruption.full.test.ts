@@ -43,7 +43,7 @@ describe("corrupt store file", () => {
         detected++;
         assert.match(
           outcome.message,
-          /: restore a backup$|is incomplete: its creation was interrupted/,
+          /\. Restore from a backup$|is incomplete: its creation was interrupted/,
           what,
         );
       } else assert.deepEqual(outcome, { schema: 1, revision: entries, entries }, what);

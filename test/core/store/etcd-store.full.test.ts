@@ -172,7 +172,7 @@ test("a partitioned host rejects writes, then catches up even after etcd compact
   await other.transact((transaction) => transaction.put("old", 1));
   const isolated = await open(t, () => isCut, 300);
   isCut = true;
-  await assert.rejects(increment(isolated), { code: "NO_QUORUM", message: /nothing has changed/ });
+  await assert.rejects(increment(isolated), { code: "NO_QUORUM", message: /No changes were made/ });
   await other.transact((transaction) => transaction.delete("old"));
   for (let i = 0; i < 2; i++) await increment(other);
   const { revision } = (await direct.call("kv/range", everything)).header;

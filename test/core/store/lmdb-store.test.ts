@@ -101,7 +101,7 @@ describe("LmdbStore", () => {
     await assertFails(Buffer.alloc(8192, "no database"), /is not an LMDB database/);
     await assertFails(
       await emptyDataFile(t, (bytes) => bytes.writeUInt16LE(1, 28)),
-      /format 1, it should be 2/,
+      /format version 1, expected 2/,
     );
   });
 
@@ -129,7 +129,7 @@ test("rejects a truncated database that has commits instead of recreating it", a
     writeFileSync(file, intact.subarray(0, bytes));
     await assert.rejects(LmdbStore.open({ path, schema }), {
       code: "STORE",
-      message: /could not be opened: data\.mdb is cut short: restore a backup/,
+      message: /could not be opened: data\.mdb is truncated\. Restore from a backup/,
     });
     assert.equal(statSync(file).size, bytes);
   }
@@ -144,7 +144,7 @@ test("rejects a database with overwritten pages instead of treating it as empty"
   writeFileSync(file, readFileSync(file).fill(7, 2 * 4096));
   await assert.rejects(LmdbStore.open({ path, schema }), {
     code: "STORE",
-    message: /could not be opened: .*it is damaged: .*restore a backup$/,
+    message: /could not be opened: .*database is corrupt.*\. Restore from a backup$/,
   });
 });
 

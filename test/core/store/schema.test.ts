@@ -54,7 +54,7 @@ describe("schema versioning", () => {
     await assert.rejects(LmdbStore.open({ path, schema: version1 }), {
       code: "SCHEMA_NEWER",
       kind: "Unavailable",
-      message: /schema version 7, newer than version 1/,
+      message: /schema version 7, but this build only supports up to 1/,
       details: { path, stored: 7, supported: 1 },
     });
     assert.deepEqual(fingerprint(path), before);
@@ -121,11 +121,11 @@ describe("schema versioning", () => {
   test("rejects an invalid schema before creating the directory", async (t) => {
     const path = join(temporaryDir(t), "store");
     const bad: readonly (readonly [Schema, RegExp])[] = [
-      [{ version: 0, migrations: [] }, /version 0/],
-      [{ version: 1.5, migrations: [] }, /version 1\.5/],
+      [{ version: 0, migrations: [] }, /version must be at least 1, got 0/],
+      [{ version: 1.5, migrations: [] }, /version must be at least 1, got 1\.5/],
       [{ version: 2, migrations: [append(2)] }, /migration from version 2/],
       [{ version: 2, migrations: [append(0)] }, /migration from version 0/],
-      [{ version: 2, migrations: [append(1), append(1)] }, /two migrations from version 1/],
+      [{ version: 2, migrations: [append(1), append(1)] }, /duplicate migration from version 1/],
     ];
     for (const [schema, message] of bad) {
       await assert.rejects(LmdbStore.open({ path, schema }), { code: "INTERNAL", message });

@@ -78,7 +78,7 @@ test("the error for an invalid record names the key and field but not the value"
     transaction.put("pets/rex", { ...pet("dog"), toys: [{ name: ["secret"] }], x: 1 }),
   );
   const message =
-    "cannot read the record pets/rex, because its field toys.0.name is invalid: use the weft that wrote it, or restore a backup";
+    "cannot read record pets/rex because field toys.0.name is invalid. Use the weft version that wrote it, or restore from a backup";
   for (const read of [() => pets.get(store, "rex"), () => pets.list(store), () => pets.entries(store)])
     assert.throws(read, { code: "STORE", message });
 });

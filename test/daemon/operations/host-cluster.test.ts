@@ -48,10 +48,10 @@ test("node ls and doctor report an address change that blocks CA rotation, and h
   await fixture.pass(5);
   assert.match(
     await message(),
-    /went to 192.0.2.66, .* at 192.0.2.2 .* --confirm-address 192.0.2.66 \w{12}$/,
+    /192.0.2.66 \(most recent\) and 192.0.2.2\b.* --confirm-address 192.0.2.66 \w{12}; otherwise, remove the node$/,
   );
   const [waits, move] = await findings();
-  assert.deepEqual([waits?.Found, move?.Level], ["it is being replaced, and waits for host2", "problem"]);
+  assert.deepEqual([waits?.Found, move?.Level], ["CA rotation is in progress, waiting for host2", "problem"]);
 
   await cluster.during(operations.updateNode("host2", { ConfirmedAddress: "192.0.2.66" }));
   assert.doesNotMatch(await message(), /CA/);
@@ -66,7 +66,7 @@ test("cluster init accepts Docker's host:port advertise address, certificate exp
   const operations = new HostCluster(host.node);
   const init = (fields: ClusterInitInput) => cluster.during(operations.init(ClusterInit.parse(fields)));
   for (const AdvertiseAddr of [`${host.address}:2380`, "[2001:db8::1]:2380", "eth0:2380"])
-    await assert.rejects(init({ AdvertiseAddr }), /the managers listen at port 2377/);
+    await assert.rejects(init({ AdvertiseAddr }), /managers listen on port 2377/);
   await init({ AdvertiseAddr: `${host.address}:2377`, CertificateExpiry: 7200, Availability: "drain" });
   const { Address, Availability } = await operations.node("self");
   const { CertificateExpiry } = await cluster.during(operations.inspect());
@@ -82,7 +82,7 @@ test("warns on join if the host's MTU is too small for a network", async () => {
   const { Token, Manager } = await manager.joinToken("worker", { rotate: false });
   for (const [number, mtu, warnings] of [
     [2, 1330, []],
-    [3, 1280, ["network both may lose large packets"]],
+    [3, 1280, ["network both may drop large packets"]],
   ] as const) {
     const host = new MemoryHost(cluster, number);
     host.facts.addressesOn = () => [parseInterfaceAddress(`${host.address}/24`)];
@@ -111,7 +111,7 @@ test("a manager without quorum warns that node status may be stale", async () =>
   const fixture = await ServiceFixture.create(3, 3);
   const operations = new HostCluster(fixture.host(1).node);
   const staleCount = async () =>
-    (await operations.nodes({})).filter(({ Message }) => /may be old.*no quorum/.test(Message)).length;
+    (await operations.nodes({})).filter(({ Message }) => /may be stale.*no quorum/.test(Message)).length;
   assert.equal(await staleCount(), 0);
   for (const number of [2, 3]) await fixture.cluster.during(fixture.host(number).kill());
   await fixture.pass(10);

@@ -53,7 +53,7 @@ containerTest("a dry run plans only the request, not pending restarts", async (f
     return Steps.filter(({ Step }) => Step === "start").map((step) => step.Object);
   };
   assert.deepEqual(await planned("/v1/networks", { Name: "web" }), []);
-  assert.deepEqual(await planned("/v1/containers/flaky/start"), ["command of sandbox flaky"]);
+  assert.deepEqual(await planned("/v1/containers/flaky/start"), ["container flaky"]);
   assert.equal(fixture.commands.running.size, 0);
 });
 
@@ -62,7 +62,7 @@ containerTest("a dry run cannot create an overlay network", async (fixture) => {
   const { Response } = await planRequest(depsOf(fixture), { Method: "POST", Path: "/v1/networks", Body });
   assert.deepEqual(Response, {
     code: "FEATURE_MISSING",
-    message: "a dry run cannot change the cluster, because other hosts take part in it",
+    message: "dry runs are not supported for cluster changes because they involve other hosts",
   });
 });
 

@@ -25,7 +25,7 @@ test("reports a network only when its address pool is exhausted", () =>
     assert.deepEqual(await found(world), []);
     await controller.createSandbox("c1", { endpoints: [{ network }] });
     assert.deepEqual(await found(world), [
-      "addresses of tiny note: no address of 10.7.0.0/30 is free: no further sandbox can join",
+      "addresses on tiny note: no free addresses in 10.7.0.0/30, so no more containers can connect",
     ]);
   }));
 
@@ -34,9 +34,7 @@ test("reports exhausted default address pools before a network creation fails", 
     async (world) => {
       assert.deepEqual(await found(world), []);
       await world.controller.createNetwork("bridge", "n1");
-      assert.deepEqual(await found(world), [
-        "addresses of new networks note: no subnet is left for another network",
-      ]);
+      assert.deepEqual(await found(world), ["address pools note: no subnets are available for new networks"]);
       assert.equal(world.controller.networks().length, 1);
     },
     { pools: [{ base: "10.7.0.0/24", size: 24 }] },
@@ -54,7 +52,7 @@ test("reports an address conflict with another machine unless conflict probes ar
     assert.deepEqual(await found(world), []);
     factsOf(world).held.set(parseAddress("10.7.0.9"), parseMac("52:54:00:00:00:01"));
     assert.deepEqual(await found(world), [
-      "addresses of lan problem: 10.7.0.9 also belongs to 52:54:00:00:00:01, another machine on eth0",
+      "addresses on lan problem: 10.7.0.9 is also in use by another host (52:54:00:00:00:01) on eth0",
     ]);
     await controller.sandbox("c1").delete();
     await network.delete();

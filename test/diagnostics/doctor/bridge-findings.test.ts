@@ -24,7 +24,7 @@ test("reports a network whose containers the host does not route to via its brid
     assert.deepEqual(found("tun0", "tun0"), [], "the network has no containers");
     await controller.createSandbox("box", { endpoints: [{ network }] });
     assert.deepEqual(found(bridge, bridge), []);
-    assert.deepEqual(found("tun0", bridge), ["the host sends packets for 10.7.0.2 to tun0"]);
+    assert.deepEqual(found("tun0", bridge), ["the host routes traffic for 10.7.0.2 via tun0"]);
     assert.deepEqual(found(bridge, undefined), ["the host has no route to fd07::2"]);
     assert.deepEqual(found("tun0", undefined, []), [], "the host has no address on the network");
   }));
@@ -45,7 +45,7 @@ test("reports a network whose bridge ignores all ARP requests", () =>
     assert.deepEqual(advice(8, 8), [], "the network has no containers");
     await controller.createSandbox("box", { endpoints: [{ network }] });
     for (const harmless of [0, 1, 2, 3]) assert.deepEqual(advice(harmless, harmless), []);
-    assert.deepEqual(advice(8, 1), ["sysctl -w net/ipv4/conf/all/arp_ignore=0"]);
-    assert.deepEqual(advice(0, 0, 8), ["sysctl -w net/ipv4/conf/docker_gwbridge/arp_ignore=0"]);
-    assert.deepEqual(advice(0, 8), [`sysctl -w net/ipv4/conf/${bridge}/arp_ignore=0`]);
+    assert.deepEqual(advice(8, 1), ["run sysctl -w net/ipv4/conf/all/arp_ignore=0"]);
+    assert.deepEqual(advice(0, 0, 8), ["run sysctl -w net/ipv4/conf/docker_gwbridge/arp_ignore=0"]);
+    assert.deepEqual(advice(0, 8), [`run sysctl -w net/ipv4/conf/${bridge}/arp_ignore=0`]);
   }));

@@ -40,23 +40,23 @@ const table: readonly (readonly [
   ways: Parameters<typeof found>[0],
   expected: readonly RegExp[],
 ])[] = [
-  ["a router", { 4: { link: eth0, gateway } }, [/^default route: IPv4 ok: eth0, by 192\.0\.2\.1$/]],
-  ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^default route: IPv6 ok: eth0, by fe80::1$/]],
+  ["a router", { 4: { link: eth0, gateway } }, [/^default route: IPv4 ok: eth0 via 192\.0\.2\.1$/]],
+  ["only IPv6", { 6: { link: eth0, gateway: router6 } }, [/^default route: IPv6 ok: eth0 via fe80::1$/]],
   ["a tunnel", { 4: { link: { ...eth0, kind: "wireguard" } } }, [/^default route: IPv4 ok: eth0$/]],
   [
     "no carrier for IPv4, with IPv6 on another link",
     { 4: { link: { ...eth0, running: false }, gateway }, 6: { link: eth0, gateway: router6 } },
-    [/^default route: IPv4 problem: eth0, which has no carrier/, /^default route: IPv6 ok/],
+    [/^default route: IPv4 problem: eth0 has no carrier/, /^default route: IPv6 ok/],
   ],
   [
     "a route via a container's host-side veth",
     { 4: { link: { ...eth0, name: "veth1", kind: "veth", ours: true } } },
-    [/^default route: IPv4 problem: veth1, which belongs to weft/],
+    [/^default route: IPv4 problem: another process added a default route on weft interface veth1,/],
   ],
   [
     "a route via a weft bridge with no gateway",
     { 4: { link: { ...eth0, name: "br-1", kind: "bridge", ours: true } } },
-    [/^default route: IPv4 problem: br-1, which belongs to weft/],
+    [/^default route: IPv4 problem: another process added a default route on weft interface br-1,/],
   ],
   [
     "a gateway behind a weft bridge",
@@ -66,9 +66,9 @@ const table: readonly (readonly [
   [
     "no DHCP server",
     { 4: { link: eth0, source: parseAddress("169.254.7.7") } },
-    [/^default route: IPv4 problem: eth0, which has only the automatic address 169\.254\.7\.7/],
+    [/^default route: IPv4 problem: eth0 has only the link-local address 169\.254\.7\.7/],
   ],
-  ["no default route", {}, [/^default route warning: no route leads to the Internet/]],
+  ["no default route", {}, [/^default route warning: no route to the internet/]],
 ];
 
 for (const [what, routes, expected] of table)
@@ -106,7 +106,7 @@ test("reports a nearly full kernel table and the sysctl that enlarges it", () =>
       [
         "kernel table: connections",
         "problem",
-        "sysctl -w net/netfilter/nf_conntrack_max=2000, and write it to /etc/sysctl.d",
+        "run sysctl -w net/netfilter/nf_conntrack_max=2000, and persist the setting in /etc/sysctl.d",
       ],
     ],
   );
@@ -131,7 +131,7 @@ test("counts a DNS server that returns REFUSED as responding, but not a closed p
     assert.equal(await levelOf(), "warning");
     facts.resolvConfText = "nameserver fe80::1%eth0";
     const [finding] = await nameserverFindings(facts, [], []);
-    assert.equal(finding?.Found, "cannot check fe80::1%eth0: link-local");
+    assert.equal(finding?.Found, "cannot check link-local DNS servers: fe80::1%eth0");
   } finally {
     socket.close();
   }

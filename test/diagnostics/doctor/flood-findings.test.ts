@@ -21,11 +21,11 @@ test("reports each container, and the host, whose flooded frames were rate-limit
   const [container, host, ...more] = found({ [hostLinkName(loud.id)]: 7, [tunnelName(network.id)]: 9 });
   assert.match(
     container ?? "",
-    /^warning: floods on front: 7 frames of loud did not reach .* within 10 minutes: send at most 1000 frames and 1 MB a second/,
+    /^warning: flooding on front: 7 frames from loud were dropped .* within the last 10 minutes: keep .* within 1000 frames and 1 MB per second/,
   );
   assert.match(
     host ?? "",
-    /^warning: floods on front: 9 frames of this host did not reach .*: find the program/,
+    /^warning: flooding on front: 9 frames from this host were dropped .*: look for a host process/,
   );
   assert.deepEqual(more, []);
 });

@@ -28,8 +28,8 @@ test("reports a container whose name or alias is shadowed by a service on its ne
   assert.deepEqual(
     shadowedNameFindings(controller).map(({ Check, Found }) => `${Check}: ${Found}`),
     [
-      "name DB: on network front, it leads to service db and not to container DB",
-      "name www: on network front, it leads to service web and not to container old",
+      "name DB: on network front, this name resolves to service db instead of container DB",
+      "name www: on network front, this name resolves to service web instead of container old",
     ],
   );
 });

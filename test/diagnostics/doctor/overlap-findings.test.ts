@@ -19,11 +19,11 @@ async function subnetsOf({ controller }: World) {
 const routes: readonly (readonly [destination: string, table: number, expected: RegExp])[] = [
   ["10.8.0.0/24", 254, /^$/],
   ["0.0.0.0/1", 52, /^$/],
-  ["10.7.9.0/24", 254, /^warning: .* a route to 10\.7\.9\.0\/24 by tun0, /],
+  ["10.7.9.0/24", 254, /^warning: .* the route to 10\.7\.9\.0\/24 via tun0, /],
   ["10.7.9.9/32", 255, /^warning: .* the address 10\.7\.9\.9\/32 on tun0/],
-  ["fd07::9/128", 52, /^warning: .* a route to fd07::9\/128 by tun0 in table 52/],
+  ["fd07::9/128", 52, /^warning: .* the route to fd07::9\/128 via tun0 in table 52/],
   ["10.0.0.0/8", 52, /^warning: .* in table 52/],
-  ["10.0.0.0/8", 254, /^note: 10\.7\.0\.0\/16 hides a part of a route to 10\.0\.0\.0\/8/],
+  ["10.0.0.0/8", 254, /^note: subnet 10\.7\.0\.0\/16 overrides part of the route to 10\.0\.0\.0\/8/],
 ];
 
 test("reports a network that overlaps a route in any routing table", () =>
@@ -36,7 +36,7 @@ test("reports a network that overlaps a route in any routing table", () =>
       assert.match(findings.map(({ Level, Found }) => `${Level}: ${Found}`).join(), expected);
       const warnings = overlapWarnings(facts, world.controller.network("n1"), [], []);
       assert.equal(warnings.length, Number(expected.source.startsWith("^warning")));
-      for (const { Check } of findings) assert.equal(Check, "addresses of n1");
+      for (const { Check } of findings) assert.equal(Check, "addresses on n1");
     }
   }));
 
@@ -46,7 +46,7 @@ test("reports a network whose subnet shadows, or will shadow, a DNS server", () 
     const hidden = shadowedDnsFindings(subnets, ["10.7.0.2", "10.8.0.2", "fd07::2"]);
     assert.deepEqual(
       hidden.map(({ Check, Level }) => `${Check} ${Level}`),
-      ["addresses of n1 problem", "addresses of n1 problem"],
+      ["addresses on n1 problem", "addresses on n1 problem"],
     );
     const facts = new FixedFacts();
     facts.resolvConfText = "nameserver 10.7.0.2";
@@ -55,6 +55,6 @@ test("reports a network whose subnet shadows, or will shadow, a DNS server", () 
     assert.deepEqual(overlapFindings(facts, subnets, [], []), [], "the DNS server may be a container");
     assert.match(
       overlapWarnings(facts, world.controller.network("n1"), [], []).join(),
-      /^network n1: 10\.7\.0\.0\/16 will hide the name server 10\.7\.0\.2/,
+      /^network n1: subnet 10\.7\.0\.0\/16 will make DNS server 10\.7\.0\.2 unreachable/,
     );
   }));

@@ -13,10 +13,10 @@ test("reports, by node, paths that drop large packets or whose MTU cannot be pro
   assert.deepEqual(
     found.map(({ Check, Level, Found }) => `${Check}: ${Level}: ${Found.split(",")[0]}`),
     [
-      "path to b, d: warning: packets of more than 1400 bytes are lost",
-      "path to c, f: note: a firewall drops large ICMP echo requests",
-      "path to e: warning: packets of more than 1280 bytes are lost",
+      "path to b, d: warning: packets larger than 1400 bytes are dropped",
+      "path to c, f: note: cannot measure the path MTU because a firewall drops large ICMP echo requests",
+      "path to e: warning: packets larger than 1280 bytes are dropped",
     ],
   );
-  assert.match(found[0]?.Advice ?? "", /an MTU of 1400/);
+  assert.match(found[0]?.Advice ?? "", /MTU to 1400/);
 });

@@ -7,6 +7,6 @@ test("suggests a restore only on managers, since a worker may just be partitione
   assert.match(quorumFinding({ ...lost, leadership: "no quorum" }).Advice, /weft cluster restore/);
   assert.match(
     quorumFinding({ ...lost, leadership: undefined }).Advice,
-    /^run weft doctor on a manager; .* node2, node3 at the managers' port[^:]*$/,
+    /^run weft doctor on a manager\. .* node2, node3 on the manager port[^:]*$/,
   );
 });

@@ -47,7 +47,7 @@ const table: readonly (readonly [
   network: UnderlayNetwork,
   expected: Readonly<Record<string, string>>,
 ])[] = [
-  ["a link without problems", {}, network(), { link: "ok" }],
+  ["a healthy link", {}, network(), { link: "ok" }],
   ["a missing link", undefined, network(), { link: "problem" }],
   ["a link that is down", { up: false, running: false }, network(), { link: "problem" }],
   ["a link without carrier", { running: false }, network(), { link: "warning" }],
@@ -79,25 +79,25 @@ const table: readonly (readonly [
   ["a small enough MTU", {}, network({ mtu: 1500 }), { link: "ok" }],
   ["an oversized MTU", {}, network({ mtu: 9000 }), { link: "ok", MTU: "problem" }],
   [
-    "promiscuous mode that is needed but off",
+    "promiscuous mode when required but disabled",
     {},
     network({ promiscuous: "while joined" }),
     { link: "ok", "promiscuous mode": "problem" },
   ],
   [
-    "promiscuous mode that is not needed before a sandbox joins",
+    "promiscuous mode before any container joins",
     {},
     network({ promiscuous: "while joined" }, false),
     { link: "ok" },
   ],
   [
-    "promiscuous mode that a bridge port always needs",
+    "promiscuous mode on a bridge port, which always requires it",
     {},
     network({ promiscuous: "always" }, false),
     { link: "ok", "promiscuous mode": "problem" },
   ],
   [
-    "promiscuous mode that is needed and on",
+    "promiscuous mode when required and enabled",
     { promiscuity: 1, master: "lan0" },
     network({ link: "lan0", port: "eth0", promiscuous: "always" }),
     { link: "ok", "promiscuous mode": "ok" },
@@ -112,7 +112,7 @@ const table: readonly (readonly [
 
 for (const [what, link, one, expected] of table) {
   test(`doctor checks ${what}`, () => {
-    const named = Object.entries(expected).map(([check, level]) => [`underlay of lan: ${check}`, level]);
+    const named = Object.entries(expected).map(([check, level]) => [`underlay for lan: ${check}`, level]);
     assert.deepEqual(levels(factsWith(link), one), Object.fromEntries(named));
   });
 }
@@ -129,12 +129,9 @@ test("reports why an interface is in promiscuous mode", () => {
       ?.Found;
   assert.match(
     found({ promiscuity: 2, promiscuousFlag: true, master: "br7" }) ?? "",
-    /because of br7, whose port it is; the interface's own flag, which a user or a program has set$/,
+    /Enabled by membership in br7; the promisc flag set by a user or process$/,
   );
-  assert.match(
-    found({ promiscuity: 3, master: "br7" }) ?? "",
-    /br7, whose port it is; 2 other users, such as/,
-  );
+  assert.match(found({ promiscuity: 3, master: "br7" }) ?? "", /membership in br7; 2 other sources, such as/);
 });
 
 test("has advice on every platform for both per-container MAC addresses and ipvlan", () => {

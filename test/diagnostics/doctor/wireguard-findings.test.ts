@@ -23,9 +23,9 @@ test("lists relays, and distinguishes an unresponsive daemon from an unreachable
   assert.deepEqual(
     wireguardFindings(peers).map(({ Level, Found }) => `${Level}: ${Found}`),
     [
-      "ok: this node reaches 1 directly, b by the relay a",
-      "warning: the kernel of c answers, but its daemon's probes do not arrive",
-      "warning: nothing arrives from d at [2001:db8::1]:51820, neither directly nor by a relay",
+      "ok: connected peers: 1 direct, b via relay a",
+      "warning: WireGuard on c is responding, but no probes are arriving from its weft daemon",
+      "warning: no traffic received from d at [2001:db8::1]:51820, either directly or via a relay",
     ],
   );
 });

@@ -72,10 +72,10 @@ for (const [name, changes, isUp, lost] of [
   ],
   ["reachable only from other nodes", unreachable, true, ["tunnel", "gossip UDP", "gossip TCP"]],
   ["declared dead by gossip", { gossipPing: "silent", isAlive: false }, true, ["gossip UDP"]],
-  ["a host that is off", { ...unreachable, isAlive: false }, false, []],
+  ["a powered-off host", { ...unreachable, isAlive: false }, false, []],
   ["a daemon that was just killed", { ...unreachable, gossipTcp: "refused" }, false, []],
   ["a daemon that has just stalled", noReplies, true, []],
-  ["a manager that hangs", { ...noReplies, manager: "accepted", isAlive: false }, false, []],
+  ["a hung manager", { ...noReplies, manager: "accepted", isAlive: false }, false, []],
 ] as const)
   test(`classifies probe results: ${name}`, () => {
     const results = { ...healthy, ...changes };

@@ -54,11 +54,11 @@ test("reports a loss and its direction on the manager and both ends, and clears 
   const { cluster, closed, lossesAt } = await probingCluster(4);
   closed.add("host2>host3");
   await cluster.time.run(25_000);
-  const lost = ["4789/udp from host2 to host3 is lost"];
+  const lost = ["4789/udp from host2 to host3 is blocked"];
   assert.deepEqual([1, 2, 3, 4].map(lossesAt), [lost, lost, lost, []]);
   closed.add("host3>host2");
   await cluster.time.run(40_000);
-  assert.deepEqual(lossesAt(1), ["4789/udp between host2 and host3 is lost"]);
+  assert.deepEqual(lossesAt(1), ["4789/udp between host2 and host3 is blocked"]);
   closed.clear();
   await cluster.time.run(5000);
   assert.deepEqual([1, 2, 3].map(lossesAt), [[], [], []]);

@@ -50,18 +50,18 @@ labTest("traces and node probes diagnose ESP failures", async (fixture) => {
   wrong.push(...(await lostPorts()));
 
   await dropping(two, "meta l4proto esp");
-  await expect(/node2 does not accept ESP from node1: the rule/);
+  await expect(/node2 blocks inbound ESP from node1: the rule/);
   await until("the probes report ESP loss", async () =>
-    (await lostPorts()).includes("ESP, or 4790/udp inside it, from node1 to node2 is lost"),
+    (await lostPorts()).includes("ESP, or 4790/udp inside it, from node1 to node2 is blocked"),
   );
   await two.exec("nft", "delete table inet broken");
   await dropping(two, "udp dport 4790");
-  await expect(/^node2: node2 does not accept UDP port 4790 from node1/);
+  await expect(/^node2: node2 blocks inbound UDP port 4790 from node1/);
   await two.exec("nft", "delete table inet broken");
 
   for (const node of [two, one]) {
     await node.exec("ip", "xfrm", "state", "flush");
-    await expect(new RegExp(`${node.name} lacks the IPsec state`));
+    await expect(new RegExp(`${node.name} is missing the IPsec state`));
   }
   assert.deepEqual(wrong, []);
   for (const { client } of [one, two]) await client.repair(); // as the trace advises

@@ -24,24 +24,33 @@ interface Situation {
 }
 
 const situations: readonly (readonly [Situation, RegExp])[] = [
-  [{ lookup: { result: "other family" } }, /^unknown-name: db has no IPv6 address for web/],
-  [{ lookup: { result: "silent", queried: [] } }, /^dead-name-server: .* of web has no name server/],
-  [{ lookup: { result: "silent" } }, /^dead-name-server: web gets no answer .*trace web 10.0.0.53:53\/udp/],
-  [{ lookup: { result: "silent" }, theirs: ["app"] }, /^dead-name-server: web gets no answer/],
-  [{ lookup: { result: "failed" } }, /^dead-name-server: The name server 10.0.0.53 fails .*trace web /],
+  [{ lookup: { result: "other family" } }, /^unknown-name: web cannot resolve db to an IPv6 address/],
+  [{ lookup: { result: "silent", queried: [] } }, /^dead-name-server: web has no DNS servers/],
+  [
+    { lookup: { result: "silent" } },
+    /^dead-name-server: web received no response .*trace web 10.0.0.53:53\/udp/,
+  ],
+  [{ lookup: { result: "silent" }, theirs: ["app"] }, /^dead-name-server: web received no response/],
+  [{ lookup: { result: "failed" } }, /^dead-name-server: DNS server 10.0.0.53 failed .*trace web /],
   [{ lookup: { result: "silent", ...resolver } }, /^dead-name-server: .*trace node1 \[fd00::53\]:53/],
-  [{ lookup: { result: "failed", upstream: [] } }, /^unknown-name: No container or service is called db/],
-  [{}, /^unknown-name: No container or service is called db/],
-  [{ own: ["none"], lookup: { result: "silent", queried: [] } }, /^no-shared-network: web is on no network/],
-  [{ own: [], asker: { isHost: true }, lookup: { result: "silent" }, theirs: ["app"] }, /and web is a host/],
-  [{ theirs: ["app"] }, /^unknown-name: web shares network app .* does not ask weft's resolver/],
-  [{ theirs: ["app"], lookup: resolver }, /^unknown-name: .* node1 knows no address of db there/],
+  [{ lookup: { result: "failed", upstream: [] } }, /^unknown-name: No container or service is named db/],
+  [{}, /^unknown-name: No container or service is named db/],
+  [
+    { own: ["none"], lookup: { result: "silent", queried: [] } },
+    /^no-shared-network: web is not connected to a network/,
+  ],
+  [{ own: [], asker: { isHost: true }, lookup: { result: "silent" }, theirs: ["app"] }, /web is a host, and/],
+  [{ theirs: ["app"] }, /^unknown-name: web shares network app .* does not use the embedded DNS server/],
+  [{ theirs: ["app"], lookup: resolver }, /^unknown-name: .* node1 has no DNS record for db on that network/],
   [{ theirs: ["host"] }, /^no-shared-network: .* --network host, .* the address of its node/],
-  [{ theirs: ["none"] }, /^no-shared-network: .* --network none, .* Start it anew/],
+  [{ theirs: ["none"] }, /^no-shared-network: .* --network none, .* Recreate it/],
   [{ theirs: ["bridge", "back"] }, /^no-shared-network: .*`weft network connect back web`/],
   [{ theirs: ["back"], asker: { name: "web.1.1f", isTask: true } }, /service update --network-add back web`/],
-  [{ own: ["bridge"], theirs: ["bridge"] }, /share no network with names. Create a network/],
-  [{ own: ["far"], theirs: ["far"] }, /share no network with names. Create a network/],
+  [
+    { own: ["bridge"], theirs: ["bridge"] },
+    /do not share a network with DNS service discovery. Create a network/,
+  ],
+  [{ own: ["far"], theirs: ["far"] }, /do not share a network with DNS service discovery. Create a network/],
 ];
 
 for (const [situation, expected] of situations)
@@ -72,9 +81,9 @@ test("the first hop shows how the name was resolved", () => {
       { ...targetOf({ result: "found", addresses }), service: { name: "db", isVip: true, tasks: 1 } },
     ].flatMap(textOf),
     [
-      "lost: db has no address, by 10.0.0.53",
-      "name: db is a node, 10.0.0.2; web itself does not know this name",
-      "name: db is a service, 10.0.0.2, by 10.0.0.53",
+      "lost: cannot resolve db via 10.0.0.53",
+      "name: db is a node, 10.0.0.2; web itself cannot resolve this name",
+      "name: db is a service, 10.0.0.2, resolved by 10.0.0.53",
     ],
   );
 });

@@ -33,14 +33,14 @@ test("each host reports the policy rule for its container and suggests one to al
   };
   assert.deepEqual(
     [decisions(1, "api", "db")[0]?.passed, decisions(2, "api", "db")[0]?.passed],
-    [["egress denied by trial, but only in the mode audit"], ["ingress allowed by db, rule 1"]],
+    [["egress denied by trial (audit mode, not enforced)"], ["ingress allowed by db, rule 1"]],
   );
   assert.deepEqual(decisions(2, "db", "api"), []);
   assert.deepEqual(decisions(1, "web", "db")[0]?.denial, {
     ...{ client: "web", server: "db", reason: "egress denied by out, and ingress denied by db" },
     advice: [
-      "To allow it, add this to the egress of policy out: - { to: [{ container: db }], ports: [5432] }",
-      "To allow it, add this to the ingress of policy db: - { from: [{ container: web }], ports: [5432] }",
+      "To allow it, add this egress rule to policy out: - { to: [{ container: db }], ports: [5432] }",
+      "To allow it, add this ingress rule to policy db: - { from: [{ container: web }], ports: [5432] }",
     ],
   });
   assert.match(
@@ -51,7 +51,7 @@ test("each host reports the policy rule for its container and suggests one to al
   assert.deepEqual(
     [decisions(2, "203.0.113.1", "db"), decisions(2, "db", "web")].flatMap(([one]) => one?.denial?.advice),
     [
-      "To allow it, add this to the ingress of policy db: - { from: [{ cidr: 203.0.113.1 }], ports: [5432] }",
+      "To allow it, add this ingress rule to policy db: - { from: [{ cidr: 203.0.113.1 }], ports: [5432] }",
       "To allow it, apply this policy: { name: web-ingress, network: front, select: { container: web }, ingress: [{ from: [{ container: db }], ports: [5432] }] }",
     ],
   );
@@ -61,7 +61,7 @@ test("each host reports the policy rule for its container and suggests one to al
     [lookUp("api"), lookUp("web")],
     [
       undefined,
-      ["To allow it, add this to the egress of policy out: - { to: [{ dns: a.org }], ports: [443/udp] }"],
+      ["To allow it, add this egress rule to policy out: - { to: [{ dns: a.org }], ports: [443/udp] }"],
     ],
   );
 });
@@ -72,13 +72,13 @@ test("a trace shows a policy decision as a hop, or as the verdict if the kernel 
     const evidence = JSON.parse(JSON.stringify(recordingOf(name)), (key, value) =>
       key === "rules" ? value.map((rule: object) => ({ ...rule, table: "inet weft-policy", chain })) : value,
     );
-    evidence.nodes[0].report.rulings = [{ probe: 0, passed: ["ingress allowed by db, rule 1"], denial }];
+    evidence.nodes[0].report.decisions = [{ probe: 0, passed: ["ingress allowed by db, rule 1"], denial }];
     return evaluateTrace(evidence, false);
   };
   const { Cause, Verdict, Advice } = traceWith("the policy of another firewall", "refuse4");
   assert.deepEqual(
     [Cause, Verdict, Advice],
-    ["policy", "c may not reach db: egress denied by out.", "Allow it."],
+    ["policy", "c is not allowed to connect to db: egress denied by out.", "Allow it."],
   );
   assert.match(traceWith("the policy of another firewall", "target").Advice, /docs.internals.policy.md/);
   assert.equal(traceWith("c 198.18.0.254:7777", "").Hops.filter(({ Step }) => Step === "policy").length, 1);

@@ -66,8 +66,9 @@ test("an unfinished drift check is never treated as having found no drift", () =
     const { Reachable, Cause, Verdict, Advice, OtherFindings } = evaluateTrace(evidence, false);
     const output = [Verdict, Advice, ...OtherFindings].join(" ");
     assert.ok([full.Cause, "not-seen"].includes(Cause), `${name}: ${output}`);
-    if (!Reachable) assert.match(output, /may differ from weft's plan|--repair` on node/, name);
-    assert.doesNotMatch(output, /does not masquerade|it has the option enable_icc/, name);
+    if (!Reachable)
+      assert.match(output, /The drift check on \S+ failed or timed out|--repair` on node/, name);
+    assert.doesNotMatch(output, /does not masquerade|Inter-container communication is disabled/, name);
   }
 });
 
@@ -76,7 +77,7 @@ test("lost trace events never turn a failure into a success or blame a firewall 
   for (const { name, evidence } of recorded.filter((one) => one.evidence.protocol === "tcp"))
     for (let round = 0; round < 5; round++) {
       const thinned = JSON.parse(JSON.stringify(evidence), (key, value) =>
-        key === "sightings" ? value.filter(() => below(8) > 0) : value,
+        key === "traceEvents" ? value.filter(() => below(8) > 0) : value,
       );
       const [full, partial] = [evaluateTrace(evidence, false), evaluateTrace(thinned, false)];
       assert.equal(partial.Reachable, full.Reachable, name);

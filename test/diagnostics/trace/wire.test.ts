@@ -21,25 +21,25 @@ const esp = (fields: Partial<TraceEvent>): TraceEvent => ({
 
 const changes: readonly (readonly [sender: Partial<NetnsReport>, receiver: Partial<NetnsReport>, RegExp])[] =
   [
-    [{}, {}, /^underlay: ESP from node1 does not reach node2/],
+    [{}, {}, /^underlay: ESP traffic from node1 does not reach node2/],
     [
       { traceEvents: [esp({ hook: "output", rules: [drop] })] },
       {},
-      /^firewall: node1 does not let ESP out to node2/,
+      /^firewall: node1 blocks outbound ESP to node2/,
     ],
-    [{}, { traceEvents: [esp({ rules: [drop] })] }, /^firewall: node2 does not accept ESP from node1/],
+    [{}, { traceEvents: [esp({ rules: [drop] })] }, /^firewall: node2 blocks inbound ESP from node1/],
     [{}, { traceEvents: [esp({ source: three, rules: [drop] })] }, /^underlay: /],
     [{ traceEvents: [esp({ destination: three, rules: [drop] })] }, {}, /^underlay: /],
-    [{}, { traceEvents: [esp({})] }, /^not-seen: ESP from node1 arrives at node2, but/],
+    [{}, { traceEvents: [esp({})] }, /^not-seen: ESP traffic from node1 is reaching node2, but/],
     [
       { counters: ["no IPsec state"] },
       {},
-      /^missing-ipsec: .* node1 lacks the IPsec state or policy for node2/,
+      /^missing-ipsec: .* node1 is missing the IPsec state or policy for node2/,
     ],
     [
       {},
       { counters: ["no IPsec state"] },
-      /^missing-ipsec: .* node2 lacks the IPsec state or policy for node1/,
+      /^missing-ipsec: .* node2 is missing the IPsec state or policy for node1/,
     ],
   ];
 
@@ -59,14 +59,14 @@ for (const [at, [sender, receiver, expected]] of changes.entries())
 test("the verdict explains why the remote node's report is missing", () => {
   const evidence = recordingOf("the underlay drops the tunnel");
   for (const [failure, needsManager, advice] of [
-    ["it is down", false, /^`weft status` says how node2 is/],
+    ["it is down", false, /^Run `weft status` to check the health of node2/],
     ["only a manager can ask it", true, /^Run the same trace on a manager/],
   ] as const) {
     const nodes = evidence.nodes.map((node, at) =>
       at === 0 ? node : { ...node, report: undefined, failure, needsManager },
     );
     const { Verdict, Advice, OtherFindings } = evaluateTrace({ ...evidence, nodes }, false);
-    assert.ok(Verdict.endsWith(`to node2, and what became of it there was not seen: ${failure}.`), Verdict);
+    assert.ok(Verdict.endsWith(`to node2, where it could not be traced: ${failure}.`), Verdict);
     assert.match(Advice, advice);
     assert.deepEqual(OtherFindings, []);
   }
@@ -91,15 +91,15 @@ test("a trace reports the WireGuard path and whether the nodes' path probes get 
   const rows = [
     [
       { isUp: false },
-      /4789, directly by WireGuard$/m,
-      /from node1 to node2\. The nodes' own probes find no way either/,
+      /4789, over WireGuard \(direct\)$/m,
+      /from node1 to node2\. Health probes between the nodes are also failing/,
       /UDP port/,
     ],
     [
       { isUp: true, relay: "node3" },
-      /by WireGuard and the relay node3$/m,
-      /by the relay node3\. The nodes' own probes pass/,
-      /forwarded packets on node3/,
+      /over WireGuard via relay node3$/m,
+      /via relay node3\. Health probes between the nodes are succeeding/,
+      /forwarding rules on node3/,
     ],
   ] as const;
   for (const [wireguard, hop, verdict, advice] of rows) {

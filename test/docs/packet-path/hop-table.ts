@@ -34,7 +34,7 @@ export function hopTable(
     return hops.map((hop, index) => lineOf(hop, names, index === 0));
   });
   return [
-    "| where | interface | hook | chain | what decides | the packet from here on |",
+    "| Location | Interface | Hook | Chain | Rule or action | Source → destination |",
     "| --- | --- | --- | --- | --- | --- |",
     ...lines,
   ].join("\n");
@@ -80,7 +80,7 @@ function hopsOf(passage: Traversal): readonly Hop[] {
 
 /** NAT chains see only the first packet of a connection. Conntrack translates the rest. */
 function reverseNatHop(place: string, visit: HookVisit): Hop {
-  const action = "connection tracking translates the answer back";
+  const action = "conntrack reverses NAT for the reply";
   return { place, link: linkOf(visit), hook: visit.hook, chain: "", action, packet: visit.packet };
 }
 
@@ -98,18 +98,18 @@ function hopOf(place: string, visit: HookVisit, sent: boolean): Hop | undefined 
   const { iif, oif } = visit.packet;
   const { family, hook } = visit;
   if (!isTracerChain(visit)) return { place, link: linkOf(visit), hook, ...decision(visit) };
-  const who = visit.packet.destinationPort === vxlanPort ? "the tunnel" : "a program";
-  if (sent) return { place, link: oif, hook, chain: "", action: `${who} sends` };
+  const who = visit.packet.destinationPort === vxlanPort ? "tunnel" : "process";
+  if (sent) return { place, link: oif, hook, chain: "", action: `sent by ${who}` };
   if (family === "bridge")
     return {
       place,
       link: `${iif} → ${oif}`,
       hook: "bridge forward",
       chain: "",
-      action: "the bridge passes it on",
+      action: "forwarded by bridge",
     };
   if (hook !== "input") return undefined;
-  return { place, link: iif, hook, chain: "", action: `${who} receives`, packet: visit.packet };
+  return { place, link: iif, hook, chain: "", action: `received by ${who}`, packet: visit.packet };
 }
 
 function linkOf({ hook, packet: { iif, oif } }: HookVisit): string {
@@ -124,7 +124,8 @@ function decision(visit: HookVisit): Pick<Hop, "chain" | "action"> {
   const chains = [...new Set([chain, ...relevant.map((one) => one.chain)])].join(" → ");
   const own = table === "weft" && family !== "bridge" ? chains : `${chains} (table ${family} ${table})`;
   const rules = relevant.map(({ rule }) => `\`${withoutCounts(rule).replaceAll("|", "\\|")}\``);
-  if (policy !== undefined) rules.push(`${rules.length > 0 ? "no other" : "no"} rule, policy ${policy}`);
+  if (policy !== undefined)
+    rules.push(`${rules.length > 0 ? "no other" : "no"} rule matched, policy ${policy}`);
   return { chain: own, action: `${rules.join("<br>")}${isDropped(visit) ? ": **dropped**" : ""}` };
 }
 

@@ -47,7 +47,7 @@ export async function traceScenarios(
         }
         tables.set(name, await traceScenario(topology, tracers, scenario));
       } catch (cause) {
-        throw new Error(`the way ${name} is not as expected`, { cause });
+        throw new Error(`scenario "${name}" failed`, { cause });
       }
     }
     return tables;
@@ -67,7 +67,7 @@ async function traceScenario(
 ): Promise<string> {
   const { host, places, links } = topology;
   const [from, netns] = [places.get(scenario.from), places.get("host")];
-  if (from === undefined || netns === undefined) throw new Error(`there is no place ${scenario.from}`);
+  if (from === undefined || netns === undefined) throw new Error(`unknown namespace ${scenario.from}`);
   for (const name of ["bridge-nf-call-iptables", "bridge-nf-call-ip6tables"])
     setSysctl(host.netns, `net/bridge/${name}`, (scenario.bridgeNetfilter ?? true) ? "1" : "0");
   // A leftover conntrack entry would change how the packet is handled.

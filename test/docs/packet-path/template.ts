@@ -13,7 +13,7 @@ export function renderTemplate(name: string, parts: ReadonlyMap<string, string>)
     placeholder,
     (_match, key: string) => {
       const part = parts.get(key);
-      if (part === undefined || used.has(key)) throw new Error(`${file}: no other ${key}`);
+      if (part === undefined || used.has(key)) throw new Error(`${file}: unknown or duplicate key ${key}`);
       used.add(key);
       return part;
     },

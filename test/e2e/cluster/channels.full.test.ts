@@ -55,13 +55,16 @@ test("exec, logs and port-forward reach a task on a worker without leaking file 
 
   assert.match(
     await other.fails("service", "exec", "box", "true"),
-    /^weft: this node is a worker: run .* node1/,
+    /^weft: this node is a worker\. Run .* node1/,
   );
   assert.match(
     await other.fails("port-forward", "0:box:7"),
-    /if it is a service or a task, this node is a worker/,
+    /Service and task lookup also failed: this node is a worker/,
   );
-  assert.equal(await manager.fails("port-forward", "0:nix:7"), "weft: no such service, task or sandbox: nix");
+  assert.equal(
+    await manager.fails("port-forward", "0:nix:7"),
+    "weft: no such service, task or container: nix",
+  );
 });
 
 test("exec and port-forward reach a task on the manager, and port-forward a standalone container", async ({
@@ -119,7 +122,7 @@ test("port-forward fails over to the replacement task after an update or node fa
   await manager.ok("service", "update", "--force", "box");
   const [second] = await settled(manager, "box", ([task]) => task?.Name !== first);
   assert.equal(await hostname(), second?.Name);
-  assert.match(await manager.fails("service", "exec", first, "true"), /does not run: its state is shutdown/);
+  assert.match(await manager.fails("service", "exec", first, "true"), /is not running \(state: shutdown\)/);
 
   const sleeper = new RunningWeft(manager, "service", "exec", "box", "sh", "-c", "echo ready; sleep 4321");
   await sleeper.prints("ready");
@@ -127,10 +130,10 @@ test("port-forward fails over to the replacement task after an update or node fa
     if (other !== second?.Node) await lab.ok("cut", second?.Node ?? "", other);
   assert.match(
     await manager.fails("service", "exec", second?.Name ?? "", "true"),
-    /cannot reach node node\d: it /,
+    /cannot reach node node\d: (node is|no response within|it did not connect back) /,
   );
   assert.equal(await sleeper.status, 125);
-  assert.match(sleeper.stderr, /^weft: the connection to task box\.1\.\w+ on node\d broke/);
+  assert.match(sleeper.stderr, /^weft: lost connection to task box\.1\.\w+ on node\d:/);
   const [third] = await settled(manager, "box", ([task]) => task?.Name !== second?.Name);
   assert.equal(await hostname(), third?.Name);
   await lab.ok("heal");
@@ -155,7 +158,7 @@ test("exec fails if either daemon dies, and its process is killed if the manager
     await sleeper.prints("ready");
     await lab.ok("kill", node);
     assert.equal(await sleeper.status, 125);
-    assert.match(sleeper.stderr, /broke/);
+    assert.match(sleeper.stderr, /lost connection/);
     await lab.ok("start", node);
     await until(
       "exec into box works again",

@@ -29,9 +29,14 @@ export async function addDocker(
   node: TestNode,
   release: DockerRelease = newestDocker,
 ): Promise<void> {
+  await installDocker(lab, node, release);
+  await node.ok("engine", "add", "docker");
+}
+
+/** Starts Docker on a node and imports the `box` image, without registering the engine with weft. */
+export async function installDocker(lab: TestLab, node: TestNode, release = newestDocker): Promise<void> {
   await shell(lab, node, `echo '${release.dirs().join(path.delimiter)}' > ${dockerPath}`);
   await shell(lab, node, `${startDocker()}\ntar -C /var/lib/rootfs -c . | docker import - box`);
-  await node.ok("engine", "add", "docker");
 }
 
 /** Removes the Docker integration from a node and stops dockerd. */

@@ -34,7 +34,7 @@ async function untilFetched(node: TestNode, args: string, tasks: readonly { read
 }
 
 async function namesFinding({ client }: TestNode): Promise<string | undefined> {
-  return (await client.doctor()).find(({ Check }) => Check === "names on the host")?.Level;
+  return (await client.doctor()).find(({ Check }) => Check === "host DNS")?.Level;
 }
 
 async function leftovers(node: TestNode): Promise<readonly string[]> {
@@ -140,7 +140,7 @@ clusterTest(
     await apply("");
     assert.equal(await curl(worker, `http://${vip}/`), "");
     const warning = (await worker.weft("network", "expose", "app")).stderr;
-    const [, hostIp] = /the policies of network app .* (\S+)\n$/.exec(warning) ?? assert.fail(warning);
+    const [, hostIp] = /policies on network app .* \((\S+)\)\n$/.exec(warning) ?? assert.fail(warning);
     await apply(`{from: [{cidr: ${hostIp}/32}]}`);
     assert.equal(await httpGet(worker, `http://${vip}/`), tasks[0]?.Name);
     await manager.ok("policy", "rm", "closed");

@@ -211,7 +211,9 @@ clusterTest(
         ({ Check, Level }) => Check.startsWith("cluster:") && Level !== "ok",
       );
     await until("doctor reports the clock skew", async () =>
-      (await problems()).some(({ Found }) => /not yet valid.*: set the clocks of both machines$/.test(Found)),
+      (await problems()).some(({ Found }) =>
+        /not yet valid.*\. Check that the clocks on both hosts are correct$/.test(Found),
+      ),
     );
     const young = await three.run("young", "--network", "app");
     await until(

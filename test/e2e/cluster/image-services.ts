@@ -245,7 +245,7 @@ async function hostPortAndNames({ nodes: [one], outside }: ClusterFixture): Prom
 
   // The node reports the --host address to the managers a few seconds after the task starts.
   await until("new subnets avoid the --host address", async () => (await nextSubnet()) !== free);
-  assert.doesNotMatch((await one.weft("doctor")).stdout, /leads to service|lost its network/);
+  assert.doesNotMatch((await one.weft("doctor")).stdout, /resolves to service|lost network connectivity/);
 }
 
 async function healthChecks({ lab, nodes: [one] }: ClusterFixture, engine: TestEngine): Promise<void> {

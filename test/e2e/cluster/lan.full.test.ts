@@ -265,7 +265,7 @@ clusterTest(
       families.map((family) => far.address(family)),
     );
     const { stdout } = await two.weft("doctor");
-    assert.deepEqual(stdout.match(/frames of \S+/g), ["frames of loud"]);
+    assert.deepEqual(stdout.match(/(?<=\d )frames from \S+/g), ["frames from loud"]);
   },
 );
 

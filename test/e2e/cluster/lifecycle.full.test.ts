@@ -52,7 +52,10 @@ clusterTest("a worker can leave and rejoin as a new node", async ({ nodes }) => 
   const stays = await one.run("stays", "--network", "app");
   const lonely = await three.run("lonely", "--network", "app");
   await untilAllReachable([stays, lonely]);
-  assert.match(await three.fails("cluster", "leave"), /sandboxes on this host use its networks: app/);
+  assert.match(
+    await three.fails("cluster", "leave"),
+    /containers on this host are using cluster networks \(app\)/,
+  );
   await three.ok("cluster", "leave", "-f");
   await until(
     "the container's DNS record is removed",

@@ -42,7 +42,7 @@ clusterTest(
     const runArgs = ["run", "--network", "lan", "--ip", "198.18.0.53", "--rootfs", "/var/lib/rootfs", "true"];
     assert.match(
       await (nodes.find(({ name }) => name !== moved.Node) ?? manager).fails(...runArgs),
-      /address 198.18.0.53 is fixed for /,
+      /address 198.18.0.53 is reserved for /,
     );
   },
 );
@@ -51,7 +51,7 @@ clusterTest(
   "a node reports a missing config-only network and recovers once it is created",
   async (fixture) => {
     const [manager, ...workers] = fixture.nodes;
-    const missing = /configuration network "wire" does not exist: create it on this node/;
+    const missing = /configuration network "wire" does not exist\. Create it on this node/;
     assert.match(await createLan(fixture, "macvlan", workers), missing);
     assert.match(await manager.ok("network", "ls"), /lan +macvlan +global, not on this node/);
     assert.match((await manager.weft("doctor")).stdout, missing);

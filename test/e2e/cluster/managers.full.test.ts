@@ -103,12 +103,12 @@ hitlessTest("adding a second manager migrates state to etcd, and all managers se
     one.ipv4,
   ];
   await lab.ok("exec", "node2", "chmod", "-x", findProgram("etcd"));
-  assert.match(await two.fails(...joining), /node node2 has no etcd.*etcd-server/);
+  assert.match(await two.fails(...joining), /node node2 is missing etcd.*etcd-server/);
   assert.equal(etcdPid(lab, one), undefined);
   await lab.ok("exec", "node2", "chmod", "+x", findProgram("etcd"));
 
   const [{ stderr }] = await Promise.all([two.weft(...joining), allocateOnWorkers(15)]);
-  assert.match(stderr, /two managers are worse than one/);
+  assert.match(stderr, /two managers are less reliable than one/);
   await two.ok("node", "promote", "node3");
   await leaderFirst([one, two, three]);
   assert.equal((await three.client.cluster()).Quorum.FaultTolerance, 1);
@@ -161,8 +161,11 @@ hitlessTest("survives a leader crash during 100 allocations and a rolling update
     (await survivor.client.tasks("rolling")).map(({ State }) => State),
     ["running", "shutdown", "running", "shutdown"],
   );
-  assert.match((await node(4).weft("doctor")).stdout, /2 of 3 managers answer: 0 may be lost/);
-  assert.match(await survivor.fails("node", "demote", survivor.name), /does not answer: start or demote/);
+  assert.match((await node(4).weft("doctor")).stdout, /2 of 3 managers are reachable: fault tolerance is 0/);
+  assert.match(
+    await survivor.fails("node", "demote", survivor.name),
+    /cannot reach manager .+\. Start or demote/,
+  );
   await lab.ok("start", leader.name);
   await leaderFirst(nodes(1, 2, 3));
 });
@@ -173,7 +176,7 @@ hitlessTest("a partitioned manager rejects writes while the majority keeps worki
   await allocateOnWorkers(10);
   assert.match(
     await leader.fails("service", "rm", "steady"),
-    /reaches no majority of the managers, and nothing has changed/,
+    /cannot reach a majority of the managers\. No changes were made/,
   );
   assert.match((await leader.client.cluster()).Quorum.Advice, /weft cluster restore/);
   const [next] = await leaderFirst(majority);
@@ -215,12 +218,12 @@ hitlessTest("the leader demotes itself and is promoted again", async () => {
 hitlessTest("restores after losing two of three managers, which rejoin as workers", async () => {
   const one = node(1);
   await node(2).ok("cluster", "backup", "--plaintext", backup);
-  assert.match(await one.fails("cluster", "restore", backup), /have a quorum/);
+  assert.match(await one.fails("cluster", "restore", backup), /still have quorum/);
   await allocateOnWorkers(10); // these are not in the backup
   for (const lost of nodes(2, 3)) killManager(lab, lost);
-  assert.match((await one.weft("doctor")).stdout, /the quorum is lost/);
+  assert.match((await one.weft("doctor")).stdout, /the cluster has lost quorum/);
   writeFileSync(`${backup}.bad`, "no backup");
-  assert.match(await one.fails("cluster", "restore", `${backup}.bad`), /the file is damaged/);
+  assert.match(await one.fails("cluster", "restore", `${backup}.bad`), /the file is corrupt/);
   await one.ok("cluster", "restore", backup);
   for (let i = 0; i < 10; i++) addresses.push(await allocate(one));
   await allocateOnWorkers(10);

@@ -139,7 +139,7 @@ clusterTest(
     await one.ok(...create, ...webServer);
     const warning = async () => (await one.weft("service", "ps", "frontend")).stderr;
     await until("the port conflict is reported", async () =>
-      /a port is not fully open on node node2: .*8080/.test(await warning()),
+      /a published port is not fully available on node node2: .*8080/.test(await warning()),
     );
     assert.match(await httpGet(outside, `${url}passwd`), /^root/);
     assert.match(await one.fails("run", "-p", "8080:80", "--rootfs", "/", "true"), /8080/);
@@ -221,7 +221,7 @@ clusterTest(
       "wire",
     );
     await until("weft doctor warns", async () =>
-      /no node has an address that matches 198.51.100.0\/24.*give a node such/s.test(
+      /no node has an address matching 198.51.100.0\/24.*assign a matching address to a node/s.test(
         (await one.weft("doctor")).stdout,
       ),
     );

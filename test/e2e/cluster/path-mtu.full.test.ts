@@ -68,7 +68,7 @@ clusterTest(
       await setPathMtu(fixture, "1340");
       for (const family of families) assert.ok(!(await arrive(family, 1290)));
       assert.deepEqual(await paths(), [
-        "path to node2: packets of more than 1340 bytes are lost, although this host's link allows 1500",
+        "path to node2: packets larger than 1340 bytes are dropped, although the local interface MTU is 1500",
       ]);
       await untilMtu(1290);
       await exchange();

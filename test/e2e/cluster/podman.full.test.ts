@@ -21,7 +21,7 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
       await manager.ok("network", "create", "-d", "overlay", "app");
       assert.match(
         await addPodman(lab, node, release),
-        /^linked .*\nwrote .*weft\.conf.*\nkeeps a file for each network in /,
+        /^linked .*\nwrote .*weft\.conf.*\nenabled syncing of network config files to /,
       );
       console.log(await sh("podman --version"));
       assert.equal(await node.ok("engine", "add", "podman"), "");
@@ -58,13 +58,13 @@ for (const [at, release] of [podman4Release, podman5Release].entries())
         );
       }
 
-      assert.match((await manager.weft("trace", "web", "client:80")).stdout, /\nweb reaches client at /);
+      assert.match((await manager.weft("trace", "web", "client:80")).stdout, /\nweb can reach client at /);
       assert.match(
         (await manager.weft("trace", "web", "client:81")).stdout,
         /\nclient listens on 80, not on 81\./,
       );
 
-      assert.match(await node.fails("engine", "rm", "podman"), /stop web, client first/);
+      assert.match(await node.fails("engine", "rm", "podman"), /Stop web, client first/);
       await sh("podman rm --force web client");
       assert.match(await node.ok("engine", "rm", "podman"), /^removed .*\nremoved .*weft\.conf$/);
       assert.equal(await sh("ls /etc/cni/net.d /etc/containers/networks 2>&1 | grep app || true"), "");

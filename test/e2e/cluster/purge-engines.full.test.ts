@@ -36,7 +36,7 @@ for (const [index, { program, version, add }] of [
         .map((name) => `weft: warning: ${program} container ${name} will be disconnected from app\n`)
         .join("");
 
-      const declined = `${warnings}weft: nothing was removed; use --force to skip the question\n`;
+      const declined = `${warnings}weft: nothing was removed. Use --force to skip the confirmation prompt\n`;
       assert.equal((await weft("down --purge", "n")).stderr, declined);
       assert.equal((await weft("down")).status, 0);
       assert.equal(

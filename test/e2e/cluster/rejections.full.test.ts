@@ -58,7 +58,8 @@ clusterTest("tearing down a cluster leaves no state on its hosts", async (fixtur
 clusterTest("invalid cluster commands fail with a clear error and change nothing", async ({ nodes }) => {
   const [one, two, three] = nodes;
   const create = ["network", "create", "-d", "overlay"];
-  const notInCluster = /this host is in no cluster: run weft cluster init or weft cluster join first/;
+  const notInCluster =
+    /this host is not part of a cluster\. Run weft cluster init or weft cluster join first/;
   assert.match(await one.fails(...create, "app"), notInCluster);
   assert.match(await one.fails("cluster", "leave"), notInCluster);
 
@@ -67,11 +68,11 @@ clusterTest("invalid cluster commands fail with a clear error and change nothing
   const wrong = token.replace(/.$/, token.endsWith("a") ? "b" : "a");
   assert.match(await two.fails("cluster", "join", "--token", wrong, one.ipv4), /token/);
   assert.match(await two.fails("cluster", "join", "--token", "secret", one.ipv4), /token/);
-  assert.match(await two.fails("cluster", "join", "--token", token, three.ipv4), /no manager answers at/);
+  assert.match(await two.fails("cluster", "join", "--token", token, three.ipv4), /cannot reach a manager at/);
   for (const worker of [two, three]) await joinWorker(one, worker);
-  assert.match(await two.fails("cluster", "join", "--token", token, one.ipv4), /already a node of a cluster/);
+  assert.match(await two.fails("cluster", "join", "--token", token, one.ipv4), /already part of a cluster/);
 
-  const notManager = /this node is a worker: run this command on a manager/;
+  const notManager = /this node is a worker\. Run this command on a manager/;
   for (const command of [
     [...create, "app"],
     ["node", "ls"],
@@ -83,8 +84,8 @@ clusterTest("invalid cluster commands fail with a clear error and change nothing
   const cases = [
     [["app"], /network with name app already exists/],
     [["--subnet", "10.99.0.0/24", "other"], /overlaps/],
-    [["--subnet", "198.18.0.0/24", "other"], /overlaps 198.18.0.0\/24, which node node\d is connected to/],
-    [["-o", "com.docker.network.bridge.enable_icc=maybe", "other"], /"maybe" should be true or false/],
+    [["--subnet", "198.18.0.0/24", "other"], /overlaps host subnet 198.18.0.0\/24 on node node\d/],
+    [["-o", "com.docker.network.bridge.enable_icc=maybe", "other"], /"maybe" \(must be true or false\)/],
   ] as const;
   for (const [options, message] of cases) assert.match(await one.fails(...create, ...options), message);
 

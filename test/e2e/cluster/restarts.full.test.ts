@@ -53,7 +53,7 @@ clusterTest("stopping a worker's daemon loses no tasks, DNS names or requests", 
     startLoad(outside, urls, { count: 1000, perSecond: 50 }),
     startLoad(client, [`http://${vip}/`], { count: 1000, perSecond: 50 }),
   ];
-  assert.match(await one.ok("node", "ls"), /node2 +away .* its daemon was stopped/);
+  assert.match(await one.ok("node", "ls"), /node2 +away .* daemon was stopped/);
   assert.match(await one.ok("service", "ps", "web"), /running .* node node2 is away/);
   for (const load of loads) assert.deepEqual((await load.result()).failures, []);
   const young = await one.run("young", "--network", "app");
@@ -83,7 +83,7 @@ clusterTest("keeps tasks in place when a daemon hangs or the manager is partitio
 
   for (const { name } of [two, three]) await lab.ok("cut", one.name, name);
   for (const node of [two, three]) await untilStatus(one, node, "disconnected");
-  assert.match(await one.ok("node", "ls"), /may be cut off itself/);
+  assert.match(await one.ok("node", "ls"), /may itself be isolated/);
   await lab.ok("heal");
   for (const node of [two, three]) await untilStatus(one, node, "ready");
   assert.deepEqual(idsOf(await one.client.tasks("web")), idsOf(tasks));
@@ -98,7 +98,7 @@ clusterTest(
     await one.ok("cluster", "update", "--heartbeat-timeout", "1h");
     await lab.ok("exec", two.name, "weft", "down", "--shutdown");
     await settled(one, "web", (all) => all.every(({ Node }) => Node !== two.name));
-    assert.match(await one.ok("node", "ls"), /node2 +down .* its host has shut down/);
+    assert.match(await one.ok("node", "ls"), /node2 +down .* host was shut down/);
     await one.ok("cluster", "update", "--heartbeat-timeout", "8s");
     await lab.ok("start", two.name);
     await until("node2 stops its old task", async () => (await two.ok("ps", "-q")) === "");
@@ -121,7 +121,8 @@ clusterTest(
         idsOf(now.filter(({ Node }) => Node === two.name)),
         idsOf(tasks.filter(({ Node }) => Node === two.name)),
       );
-      const reason = /node2 .*disconnected.* its daemon runs, but no manager hears it/;
+      const reason =
+        /node2 .*disconnected.* daemon is running, but its heartbeats are not reaching any manager/;
       for (const command of [["node", "ls"], ["service", "ps", "web"], ["doctor"]])
         assert.match((await one.weft(...command)).stdout, reason);
     } finally {
@@ -138,7 +139,7 @@ clusterTest(
     await two.run("old", "--network", "app");
     await lab.ok("kill", two.name);
     await untilStatus(one, two, "down");
-    assert.match(await one.fails("network", "rm", "app"), /may be in use on node2, which no manager hears/);
+    assert.match(await one.fails("network", "rm", "app"), /may be in use on node2 \(unreachable\)/);
     await one.ok("network", "rm", "--force", "app");
     const id = await one.ok("network", "create", "-d", "overlay", "app");
     await lab.ok("start", two.name);

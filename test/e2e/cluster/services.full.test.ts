@@ -101,7 +101,7 @@ clusterTest(
     );
     await lab.ok("exec", one.name, "weft", "exec", Name, "rm", "/tmp/well");
     await until("the task has failed", async () =>
-      /failed .* unhealthy: health check took more than 2 s/.test(await one.ok("service", "ps", "web")),
+      /failed .* unhealthy: health check timed out after 2s/.test(await one.ok("service", "ps", "web")),
     );
   },
 );
@@ -168,7 +168,7 @@ clusterTest(
     assert.deepEqual((await startLoad(outside, urls, { count: 100 }).result()).failures, []);
     assert.match(
       (await one.weft("service", "logs", "-n", "0", "web")).stderr,
-      /@node3 \| weft: output is missing/,
+      /@node3 \| weft: logs are incomplete/,
     );
     await lab.ok("heal");
     await until("node3 stops its old task", async () => (await three.ok("ps", "-q")) === "");
@@ -195,7 +195,7 @@ clusterTest("rolls back an update when a new task fails", async ({ nodes: [one] 
 });
 
 clusterTest("invalid service commands fail with a clear error", async ({ nodes: [one, two] }) => {
-  assert.match(await two.fails(...create, "--rootfs", "/", "true"), /run this command on a manager/);
+  assert.match(await two.fails(...create, "--rootfs", "/", "true"), /Run this command on a manager/);
   assert.match(await one.fails(...create, "--cap-add", "FLY", "--rootfs", "/", "true"), /FLY/);
   assert.match(await one.fails("service", "ps", "web"), /service web not found/);
   assert.match(await one.fails(...create, "--rootfs", "/", "no-such-program"), /service web: .* not found/);

@@ -66,7 +66,7 @@ clusterTest(
     assert.equal(await isRefused(gateway, 9), false);
     const verdict = async (To: string, Port: number) =>
       (await two.client.trace({ From: "probe", To, Port })).Verdict;
-    assert.match(await verdict(one.ipv4, 2377), /keeps containers away from the cluster's/);
+    assert.match(await verdict(one.ipv4, 2377), /blocks container access to the cluster's/);
     assert.match(await verdict(gateway, 9), /internal overlay network cannot connect to their host/);
   },
 );

@@ -47,7 +47,7 @@ function untilGuarding(node: TestNode, nodes: readonly TestNode[]): Promise<void
 /** Returns the `weft doctor` finding for the tunnel ports. */
 async function finding(node: TestNode): Promise<string | undefined> {
   const findings = await node.client.doctor();
-  return findings.find(({ Check }) => Check === "cluster: ports of the tunnels")?.Found;
+  return findings.find(({ Check }) => Check === "cluster: tunnel ports")?.Found;
 }
 
 clusterTest("cluster init and join fail when the VXLAN ports are in use", async ({ nodes: [one, two] }) => {
@@ -61,7 +61,7 @@ clusterTest("cluster init and join fail when the VXLAN ports are in use", async 
         });
   };
   await assertRejected(one, "init");
-  assert.match(await one.fails("cluster", "init", "--gossip-port", "4790"), /another --gossip-port/);
+  assert.match(await one.fails("cluster", "init", "--gossip-port", "4790"), /a different --gossip-port/);
   await one.ok("cluster", "init");
   const token = await one.ok("cluster", "join-token", "-q", "--rotate", "worker");
   await assertRejected(two, "join", "--token", token, one.ipv4);
@@ -109,7 +109,7 @@ clusterTest("doctor reports VXLAN port conflicts, and filtering continues", asyn
   await one.ok("cluster", "init");
   await joinWorker(one, two);
   await withVxlan(two, 4789, async () => {
-    assert.match((await finding(two)) ?? "", /4789 is in use by the VXLAN link other0/);
+    assert.match((await finding(two)) ?? "", /4789 is in use by VXLAN interface other0/);
   });
   assert.equal(await finding(two), undefined);
 

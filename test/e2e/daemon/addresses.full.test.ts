@@ -23,10 +23,10 @@ suite("addresses", () => {
           const create = ["network", "create", family, "--subnet", subnet, "--gateway", gateway];
           const { status, stderr } = await daemon.weft(...create, "lan");
           assert.deepEqual(
-            [status, stderr.split(". For containers on that LAN, run ")[0]],
+            [status, stderr.split(". To put containers on that LAN, run ")[0]],
             [
               1,
-              `weft: cannot create network lan (${subnet}): the host has ${subnet} on its link up0 and could no longer reach it: choose another subnet, or accept this with -o weft.allow_overlap=true`,
+              `weft: cannot create network lan (${subnet}): it overlaps with ${subnet} on host interface up0, which would become unreachable. Choose another subnet, or allow the overlap with -o weft.allow_overlap=true`,
             ],
           );
           assert.equal(routes(), before);
@@ -106,7 +106,7 @@ suite("addresses", () => {
       await run("last");
       const { status, stderr } = await daemon.weft("start", "fixed");
       assert.equal(status, 1);
-      assert.match(stderr, /Address already in use: 10\.9\.0\.2 belongs to sandbox last$/m);
+      assert.match(stderr, /Address already in use: 10\.9\.0\.2 belongs to container last$/m);
       await daemon.ok("rm", "-f", "last");
       await daemon.ok("start", "fixed");
     }));
@@ -132,7 +132,7 @@ suite("addresses", () => {
         );
         await until("the router responds", () => canPing(daemon, remote));
         const second = await daemon.weft(...router);
-        assert.match(second.stderr, /Address already in use: 10\.9\.0\.2 belongs to sandbox /);
+        assert.match(second.stderr, /Address already in use: 10\.9\.0\.2 belongs to container /);
         await daemon.ok("restart", "-t", "0", id);
         await daemon.ok("stop", "-t", "0", id);
         await daemon.ok("start", id);

@@ -46,7 +46,7 @@ def paths():
 
 
 def devices():
-    """Asks the device cgroup through access(2), because opening a device can have side effects."""
+    """Checks device cgroup permissions with access(2), because opening a device can have side effects."""
     for kind, mode in (("char", stat.S_IFCHR), ("block", stat.S_IFBLK)):
         for name in os.listdir(f"/sys/dev/{kind}"):
             try:

@@ -54,19 +54,19 @@ test("doctor passes on a healthy host and diagnoses lost outbound connectivity",
       netns.exec("ip", "route", "replace", "default", "dev", name);
       assert.match(
         (await problems(daemon)).join(),
-        new RegExp(`^default route: IPv4: ${name}, which belongs to weft`),
+        new RegExp(`^default route: IPv4: another process added a default route on weft interface ${name},`),
       );
       netns.exec("ip", "route", "replace", ...defaultRoute);
 
       outside.exec("ip", "link", "set", "wire0", "down");
       const [noCarrier] = await problems(daemon);
-      assert.match(noCarrier ?? "", /^default route: IPv4: up0, which has no carrier/);
+      assert.match(noCarrier ?? "", /^default route: IPv4: up0 has no carrier/);
       outside.exec("ip", "link", "set", "wire0", "up");
 
       netns.exec("ip", "link", "set", "up0", "down");
       const [down, names] = await problems(daemon);
-      assert.equal(down, "default route: no route leads to the Internet, and up0 is down");
-      assert.match(names ?? "", /^external names: no answer from 192\.0\.2\.2/);
+      assert.equal(down, "default route: no route to the internet, and up0 is down");
+      assert.match(names ?? "", /^upstream DNS: no response from 192\.0\.2\.2/);
       netns.exec("ip", "link", "set", "up0", "up");
       netns.exec("ip", "route", "add", ...defaultRoute);
     },
@@ -88,7 +88,10 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
       "com.docker.network.bridge.name=front",
       "front",
     );
-    assert.match(stderr, /warning: network front: the host also has a route to 10\.7\.9\.0\/24 by tun0/);
+    assert.match(
+      stderr,
+      /warning: network front: the subnet conflicts with the route to 10\.7\.9\.0\/24 via tun0/,
+    );
     await daemon.ok("run", "-d", "--network", "front", "--rootfs", "/", "sleep", "1000");
     assert.deepEqual(await routeProblems(), []);
     run("ip route del 10.7.0.0/16");
@@ -96,7 +99,7 @@ test("doctor reports a missing route and a conflicting VPN rule, and its advice 
     run("ip -4 route add 10.7.0.0/16 dev front");
     run("ip route add default dev tun0 table 52");
     run("ip rule add priority 5270 lookup 52");
-    assert.match((await routeProblems()).join(), /sends packets for 10\.7\.0\.2 to tun0/);
+    assert.match((await routeProblems()).join(), /routes traffic for 10\.7\.0\.2 via tun0/);
     run("ip -4 rule add to 10.7.0.0/16 lookup main priority 100");
     assert.deepEqual(await routeProblems(), []);
     for (const undo of ["ip rule del priority 100", "ip rule del priority 5270", "ip link del tun0"])
@@ -111,7 +114,10 @@ test("starts when no subnet is free, and creates the default bridge network once
       ip("address add 172.16.0.1/12 dev lan0");
       ip("address add 192.168.0.1/16 dev lan0");
       await daemon.start();
-      assert.match((await problems(daemon)).join(), /network bridge: .* the host uses 172\.16\.0\.0\/12/);
+      assert.match(
+        (await problems(daemon)).join(),
+        /network bridge: .* \(the host already uses 172\.16\.0\.0\/12/,
+      );
       await daemon.ok("network", "create", "--subnet", "10.7.0.0/24", "front");
       ip("route add 172.16.0.0/12 dev lan0 metric 5");
       ip("address del 172.16.0.1/12 dev lan0");
@@ -131,11 +137,11 @@ test("starts when the configured subnet is in use, and explains why the default 
       writeFileSync(config, JSON.stringify({ bip: "10.9.0.1/24" }));
       assert.match(
         (await daemon.start("--config", config)).join(),
-        /without the network bridge for now: .* give "bip" or "bip6" in weft's configuration another subnet/,
+        /without the default bridge network for now: .* Set "bip" or "bip6" to another subnet in the daemon configuration/,
       );
       assert.match(
         (await problems(daemon)).join(),
-        /network bridge: .* has 10\.9\.0\.0\/24 on its link lan0/,
+        /network bridge: .* overlaps with 10\.9\.0\.0\/24 on host interface lan0/,
       );
       ip("link del lan0");
       await until("the default bridge exists", () => linksIn(daemon.netns).includes("weft0"));

@@ -122,7 +122,7 @@ suite("foreground containers", () => {
       assert.equal((await typed.end("typed")).stdout, "65534\n/usr\ntyped");
       await daemon.ok("stop", "-t", "0", "db");
       const { status, stderr } = await daemon.weft("exec", "db", "true");
-      assert.deepEqual([status, stderr], [125, "weft: sandbox db is not running\n"]);
+      assert.deepEqual([status, stderr], [125, "weft: container db is not running\n"]);
     }));
 
   test("attach forwards stdin and signals, and returns when the container exits with input unread", () =>
@@ -139,7 +139,7 @@ suite("foreground containers", () => {
       const rejected = await daemon.weft("attach", "head");
       assert.deepEqual(
         [rejected.status, rejected.stderr],
-        [1, "weft: cannot attach to a stopped sandbox: start head first\n"],
+        [1, "weft: cannot attach to a stopped container. Start head first\n"],
       );
     }));
 

@@ -33,9 +33,9 @@ test("reports a container exit on a full disk, and resumes restarts once space i
         return (await stateOf(daemon, "lasting")).Status === "restarting";
       });
       await until("the restart has failed", () =>
-        /restart a command.*(is full|no space left)/.test(daemon.log()),
+        /restart container.*(is full|no space left)/.test(daemon.log()),
       );
-      assert.match(daemon.log(), /record the state of sandbox .*is full/);
+      assert.match(daemon.log(), /save state for container .*is full/);
       rmSync(filler(daemon));
       await until("the container is running again", async () => (await stateOf(daemon, "lasting")).Running);
       await until("the exited container's network namespace is removed", async () => {

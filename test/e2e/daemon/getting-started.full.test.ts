@@ -53,7 +53,7 @@ suite("getting started", () => {
         );
         await daemon.ok("stop", "-t", "1", "web");
         const rejected = await daemon.weft("exec", "web", "true");
-        assert.deepEqual([rejected.status, rejected.stderr], [125, "weft: sandbox web is not running\n"]);
+        assert.deepEqual([rejected.status, rejected.stderr], [125, "weft: container web is not running\n"]);
         const used = await daemon.weft("network", "rm", "brnet");
         assert.equal(used.status, 1);
         assert.match(used.stderr, /^weft: network brnet has active endpoints/);
@@ -80,7 +80,7 @@ suite("getting started", () => {
       assert.match(outside.exec("ip", "-br", "address"), /eth0.*172\.17\.0\.3/);
       const again = await daemon.weft("sandbox", "create", "--netns", outside.path);
       assert.equal(again.status, 1);
-      assert.match(again.stderr, /a namespace can have only one sandbox/);
+      assert.match(again.stderr, /is already in use by sandbox \S+ and cannot be shared/);
       await daemon.ok("network", "create", "back");
       await daemon.ok("network", "connect", "--ip", "172.18.0.77", "back", "outer");
       assert.match(outside.exec("ip", "-br", "address"), /eth1.*172\.18\.0\.77/);
@@ -128,7 +128,7 @@ suite("getting started", () => {
         "/",
         "true",
       );
-      assert.match(stderr, /^weft: warning: when a program on the host replaces resolv\.conf/);
+      assert.match(stderr, /^weft: warning: if a host process replaces resolv\.conf/);
     }));
 });
 

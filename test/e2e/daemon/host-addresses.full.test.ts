@@ -48,7 +48,7 @@ suite("published ports on specific host addresses", () => {
         await daemon.start();
         assert.deepEqual(await daemon.client.drift(), []);
         assert.deepEqual(await portFindings(daemon), [
-          `published ports: ${late}: the host lacks this address, on which ports are published: by echo`,
+          `published ports: ${late}: this address is not assigned to the host, but is used for ports published by echo`,
         ]);
         change(daemon, "add");
         const echo = new EchoClient(daemon.outside, late, 7000);
@@ -84,7 +84,7 @@ suite("published ports on specific host addresses", () => {
     setSysctl(outside, "net/ipv4/conf/wire0/rp_filter", "1");
   };
 
-  test("replies via a second uplink when configured as in docs/guides/daemon.md", () =>
+  test("replies via a second uplink when configured as in docs/reference/daemon.md", () =>
     withDaemon(
       async (daemon) => {
         await publish(daemon, "7000:7000");
@@ -110,9 +110,9 @@ suite("published ports on specific host addresses", () => {
     ));
 });
 
-/** Extracts the nftables table from the guide, substituting the test's interface name. */
+/** Extracts the nftables table from the docs, substituting the test's interface name. */
 function uplinksTable(): string {
-  const text = readFileSync(join(repositoryDir(), "docs/guides/daemon.md"), "utf8");
+  const text = readFileSync(join(repositoryDir(), "docs/reference/daemon.md"), "utf8");
   const [table = ""] = /^ {4}table inet uplinks \{$.*?^ {4}\}$/ms.exec(text) ?? [];
   assert.match(table, /"eth1"/);
   return table.replace('"eth1"', '"up1"');

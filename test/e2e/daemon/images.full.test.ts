@@ -60,7 +60,7 @@ imageTest("weft run pulls an image and applies its config", async (daemon, regis
   await daemon.kill();
   await daemon.start();
   await shows("(unhealthy)");
-  assert.match((await daemon.weft("rmi", image)).stderr, /in use by sandbox web/);
+  assert.match((await daemon.weft("rmi", image)).stderr, /in use by container web/);
   await daemon.ok("stop", "web");
   assert.equal(await daemon.ok("wait", "web"), "7");
   await daemon.ok("start", "web");
@@ -145,7 +145,7 @@ imageTest("runs an image with 127 layers, and enforces --device permissions", as
     daemon.weft("run", "--rm", "--device", device, image, "sh", "-c", line);
   assert.equal((await open("/dev/kmsg:/log:w", ": > /log")).status, 0);
   assert.match((await open("/dev/kmsg:/log:r", ": > /log")).stderr, /not permitted/);
-  assert.match((await open("/dev/missing", ":")).stderr, /this host has no device \/dev\/missing/);
+  assert.match((await open("/dev/missing", ":")).stderr, /device \/dev\/missing not found on this host/);
 });
 
 imageTest("cleans up a pull when the client or the daemon is killed", async (daemon, registry) => {
@@ -192,7 +192,7 @@ imageTest(
     importing.child.stdin?.write(tarOf(busybox));
     assert.equal((await importing.end()).status, 0);
     assert.equal(await daemon.ok("run", "--rm", "mine", "echo", "hello"), "hello");
-    assert.match((await daemon.weft("run", "mine")).stderr, /image mine has no command/);
+    assert.match((await daemon.weft("run", "mine")).stderr, /image mine has no default command/);
     assert.match(await daemon.ok("plan", "run", "-v", "data:/data", "mine", "true"), /start/);
     assert.equal(await daemon.ok("volume", "ls", "-q"), "");
 

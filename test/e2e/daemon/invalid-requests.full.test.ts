@@ -15,28 +15,28 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
   [
     { Name: "a b" },
     "INVALID_NAME",
-    'invalid container name "a b": it should be letters, digits, and _ . - after the first',
+    'invalid container name "a b": must start with a letter or digit and contain only letters, digits and _ . -',
   ],
   [
     { Name: "-x" },
     "INVALID_NAME",
-    'invalid container name "-x": it should be letters, digits, and _ . - after the first',
+    'invalid container name "-x": must start with a letter or digit and contain only letters, digits and _ . -',
   ],
   [
     { Name: "x".repeat(129) },
     "INVALID_NAME",
-    "invalid container name of 129 characters: it should have at most 128",
+    "invalid container name: must be at most 128 characters, got 129",
   ],
   [
     { NetworkMode: "foo" },
     "INVALID_OPTION",
-    'invalid network mode "foo": it should be host, none or container:CONTAINER',
+    'invalid network mode "foo": must be host, none or container:CONTAINER',
   ],
-  [{ NetworkMode: "container:nobody", ...command() }, "CONTAINER_NOT_FOUND", "no such sandbox: nobody"],
+  [{ NetworkMode: "container:nobody", ...command() }, "CONTAINER_NOT_FOUND", "no such container: nobody"],
   [
     { NetworkMode: "host", Netns: "/x" },
     "INVALID_OPTION",
-    "a sandbox in an existing namespace cannot have a network mode",
+    "cannot specify both a network mode and an existing network namespace",
   ],
   [
     { NetworkMode: "host", Networks: [{ Network: "net" }] },
@@ -61,7 +61,7 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
       [{ ExposedPorts: ["80"] }, "conflicting options: port exposing and the container type network mode"],
       [
         { Sysctls: { "net.ipv4.ip_forward": "1" } },
-        'sysctl "net.ipv4.ip_forward" not allowed in the network namespace of another sandbox',
+        `sysctl "net.ipv4.ip_forward" not allowed in another container's network namespace`,
       ],
     ] as const
   ).map(([fields, message]): readonly [ContainerCreateInput, ...ExpectedError] => [
@@ -83,34 +83,34 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
   [
     onNet({ IPv6Address: "fd00::1" }),
     "INVALID_IPAM_CONFIG",
-    "invalid address fd00::1: network net has no IPv6",
+    "invalid address fd00::1: IPv6 is not enabled on network net",
   ],
   [
     onNet({ MacAddress: "xx" }),
     "INVALID_MAC",
-    'invalid MAC address "xx": it should be six hexadecimal bytes, xx:xx:xx:xx:xx:xx',
+    'invalid MAC address "xx": expected six hexadecimal bytes (xx:xx:xx:xx:xx:xx)',
   ],
   [
     onNet({ LinkLocalIPs: ["10.0.0.1"] }),
     "INVALID_OPTION",
-    'invalid link local IP address "10.0.0.1": it should be of 169.254.0.0/16 or fe80::/64',
+    'invalid link local IP address "10.0.0.1": must be in 169.254.0.0/16 or fe80::/64',
   ],
   [
     onNet({ Aliases: ["a b"] }),
     "INVALID_NAME",
-    'invalid alias name "a b": it should be letters, digits, and _ . - after the first',
+    'invalid alias name "a b": must start with a letter or digit and contain only letters, digits and _ . -',
   ],
-  [onNet({ Links: ["a:b:c"] }), "INVALID_OPTION", 'invalid link "a:b:c": it should be NAME:ALIAS'],
+  [onNet({ Links: ["a:b:c"] }), "INVALID_OPTION", 'invalid link "a:b:c": expected NAME:ALIAS'],
   [
     onNet({ DriverOpts: { foo: "1" } }),
     "UNKNOWN_OPTION",
-    'unknown option "foo" for an endpoint of driver bridge: it knows com.docker.network.endpoint.ifname, com.docker.network.endpoint.sysctls',
+    'unknown endpoint option "foo" for driver bridge. Valid options: com.docker.network.endpoint.ifname, com.docker.network.endpoint.sysctls',
   ],
   [{ Networks: [{ Network: "nope" }] }, "NETWORK_NOT_FOUND", "network nope not found"],
   [
     { Networks: [{ Network: "net" }, { Network: "net" }], ...command() },
     "ENDPOINT_JOINED",
-    "sandbox t is already attached to network net",
+    "container t is already attached to network net",
   ],
   [
     { Networks: [{ Network: "host" }], ...command() },
@@ -125,63 +125,51 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
   [
     { Hostname: "a b", ...command() },
     "INVALID_NAME",
-    'invalid hostname "a b": it should be at most 64 letters, digits, hyphens and dots',
+    'invalid hostname "a b": must be at most 64 characters (letters, digits, hyphens and dots)',
   ],
   [
     { Domainname: "a b", ...command() },
     "INVALID_NAME",
-    'invalid domain name "a b": it should be at most 64 letters, digits, hyphens and dots',
+    'invalid domain name "a b": must be at most 64 characters (letters, digits, hyphens and dots)',
   ],
   [{ Dns: ["x"], ...command() }, "INVALID_ADDRESS", 'invalid address "x"'],
   [
     { DnsSearch: ["a b"], ...command() },
     "INVALID_OPTION",
-    'invalid search domain "a b": it should be 1 to 255 printable characters without blanks',
+    'invalid search domain "a b": must be 1 to 255 printable characters with no spaces',
   ],
   [
     { DnsOptions: ["a b"], ...command() },
     "INVALID_OPTION",
-    'invalid resolver option "a b": it should be 1 to 255 printable characters without blanks',
+    'invalid resolver option "a b": must be 1 to 255 printable characters with no spaces',
   ],
-  [
-    { ExtraHosts: ["x"], ...command() },
-    "INVALID_OPTION",
-    'invalid extra host "x": it should be NAME:ADDRESS',
-  ],
+  [{ ExtraHosts: ["x"], ...command() }, "INVALID_OPTION", 'invalid extra host "x": expected NAME:ADDRESS'],
   [{ ExtraHosts: ["x:y"], ...command() }, "INVALID_ADDRESS", 'invalid address "y"'],
   [
     { Sysctls: { "kernel.foo": "1" }, ...command() },
     "INVALID_OPTION",
-    'sysctl "kernel.foo" is not allowed: it should begin with net.',
+    'sysctl "kernel.foo" is not allowed: only net.* sysctls are supported',
   ],
-  [
-    { Ports: ["x"], ...command() },
-    "INVALID_PORT",
-    'invalid containerPort: "x" is neither a port nor a range of ports',
-  ],
+  [{ Ports: ["x"], ...command() }, "INVALID_PORT", 'invalid containerPort: "x" is not a port or port range'],
   [
     { Ports: ["80:80/foo"], ...command() },
     "INVALID_PORT",
-    'invalid proto: foo in "80:80/foo": use tcp, udp or sctp',
+    'invalid proto: foo in "80:80/foo". Use tcp, udp or sctp',
   ],
   [
     { Ports: ["70000:80"], ...command() },
     "INVALID_PORT",
-    "invalid hostPort: 70000: valid ports are 1 to 65535",
+    "invalid hostPort: 70000 (valid ports are 1 to 65535)",
   ],
   [
     { ExposedPorts: ["80/foo"], ...command() },
     "INVALID_PORT",
-    'invalid proto: foo in "80/foo": use tcp, udp or sctp',
+    'invalid proto: foo in "80/foo". Use tcp, udp or sctp',
   ],
-  [
-    { Netns: "/nope", ...command() },
-    "INVALID_OPTION",
-    'invalid network namespace "/nope": there is no such file',
-  ],
+  [{ Netns: "/nope", ...command() }, "INVALID_OPTION", 'invalid network namespace "/nope": no such file'],
   [{ StopSignal: "SIGFOO", ...command() }, "INVALID_SIGNAL", "Invalid signal: SIGFOO"],
-  [command({ Env: ["x"] }), "INVALID_OPTION", 'invalid environment variable "x": it should be NAME=value'],
-  [command({ Env: ["a\0=x"] }), "INVALID_COMMAND", 'a NUL character in "a\\u0000"'],
+  [command({ Env: ["x"] }), "INVALID_OPTION", 'invalid environment variable "x": expected NAME=value'],
+  [command({ Env: ["a\0=x"] }), "INVALID_COMMAND", 'invalid NUL character in "a\\u0000"'],
   [
     command({ WorkingDir: "rel" }),
     "INVALID_COMMAND",
@@ -194,18 +182,26 @@ const sandboxes: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] 
   ],
   [command({ CapAdd: ["FOO"] }), "INVALID_CAPABILITY", 'invalid CapAdd: unknown capability: "CAP_FOO"'],
   [command({ CapDrop: ["FOO"] }), "INVALID_CAPABILITY", 'invalid CapDrop: unknown capability: "CAP_FOO"'],
-  [{ Command: { Args: [] } }, "INVALID_COMMAND", "no command: it should be a program and its arguments"],
-  [{ Command: { Args: [""] } }, "INVALID_COMMAND", "no command: it should be a program and its arguments"],
-  [{ Command: { Args: ["a\0b"] } }, "INVALID_COMMAND", 'a NUL character in "a\\u0000b"'],
+  [
+    { Command: { Args: [] } },
+    "INVALID_COMMAND",
+    "no command specified. Provide an executable and its arguments",
+  ],
+  [
+    { Command: { Args: [""] } },
+    "INVALID_COMMAND",
+    "no command specified. Provide an executable and its arguments",
+  ],
+  [{ Command: { Args: ["a\0b"] } }, "INVALID_COMMAND", 'invalid NUL character in "a\\u0000b"'],
   [
     { AutoRemove: true },
     "INVALID_OPTION",
-    "a sandbox without a command cannot be removed automatically, because it has no end",
+    "auto-remove requires a command, because a bare sandbox never exits",
   ],
   [
     { AutoRemove: true, RestartPolicy: { Name: "always" }, ...command() },
     "INVALID_OPTION",
-    "a sandbox that is removed automatically cannot have a restart policy",
+    "cannot specify both auto-remove and a restart policy",
   ],
   [
     { RestartPolicy: { Name: "always", MaximumRetryCount: 3 }, ...command() },
@@ -219,7 +215,7 @@ const starts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Sysctls: { "net.nope.foo": "1" }, ...command() },
     "INVALID_OPTION",
-    'sysctl "net.nope.foo" is not allowed: network namespaces of this kernel do not have it',
+    'sysctl "net.nope.foo" is not allowed: this kernel does not provide it in network namespaces',
   ],
   [
     { Netns: "/etc/passwd", ...command() },
@@ -229,12 +225,12 @@ const starts: readonly (readonly [ContainerCreateInput, ...ExpectedError])[] = [
   [
     { Sysctls: { "net.ipv4.tcp_fin_timeout": "soon" }, ...command() },
     "INVALID_OPTION",
-    'invalid value of sysctl net.ipv4.tcp_fin_timeout: the kernel refuses "soon"',
+    'invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected "soon"',
   ],
   [
     { Ports: ["192.0.2.77:80:80"], ...command() },
     "HOST_ADDRESS_MISSING",
-    "failed to bind host port 192.0.2.77:80/tcp: cannot assign requested address: the host has no address 192.0.2.77: if it gets the address later, set net.ipv4.ip_nonlocal_bind=1",
+    "failed to bind host port 192.0.2.77:80/tcp: cannot assign requested address. 192.0.2.77 is not assigned to this host. If it will be added later, set net.ipv4.ip_nonlocal_bind=1",
   ],
   [
     command({ User: "nobody-here" }),
@@ -258,7 +254,7 @@ const networks: readonly (readonly [NetworkCreateInput, ...ExpectedError])[] = [
   [
     { Name: "n", IPAM: { Config: [{ Subnet: "fd00::/64" }] } },
     "INVALID_IPAM_CONFIG",
-    "invalid network config:\ninvalid subnet fd00::/64: IPv6 is not enabled for this network: it needs --ipv6, EnableIPv6",
+    "invalid network config:\ninvalid subnet fd00::/64: IPv6 is not enabled for this network. Use --ipv6 (EnableIPv6 in the API)",
   ],
   [{ Name: "n", EnableIPv4: false }, "INVALID_OPTION", "IPv4 or IPv6 must be enabled"],
   [{ Name: "n", ConfigFrom: "nope" }, "NETWORK_NOT_FOUND", 'configuration network "nope" does not exist'],

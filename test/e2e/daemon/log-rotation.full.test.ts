@@ -50,7 +50,7 @@ test("a daemon started by weft up rotates its own log", () =>
       await until("the log is rotated", () => statSync(log).size < 6e6);
       await daemon.ok("down");
       assert.match(readFileSync(`${log}.1`, "utf8").trimEnd(), /"ready"/);
-      assert.match(readFileSync(log, "utf8"), /^\{.*"ending"/s);
+      assert.match(readFileSync(log, "utf8"), /^\{.*"shutting down"/s);
     },
     { started: false },
   ));

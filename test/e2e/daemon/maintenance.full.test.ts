@@ -85,21 +85,21 @@ suite("host maintenance", () => {
       const intact = join(daemon.dir, "whole");
       copyFileSync(data(daemon), intact);
       writeFileSync(data(daemon), Buffer.alloc(100_000, 7));
-      assert.match(await startupError(daemon), /is not an LMDB database: restore a backup$/m);
+      assert.match(await startupError(daemon), /is not an LMDB database\. Restore from a backup$/m);
       writeFileSync(data(daemon), readFileSync(intact).subarray(0, 5000));
-      assert.match(await startupError(daemon), /is cut short: restore a backup$/m);
+      assert.match(await startupError(daemon), /is truncated\. Restore from a backup$/m);
       // Corruption that only a full scan detects. Some of it crashes the daemon inside LMDB.
       writeFileSync(data(daemon), readFileSync(intact).fill(7, 2 * 4096));
-      assert.match(await startupError(daemon), /it is damaged: restore a backup$/m);
+      assert.match(await startupError(daemon), /The database is corrupt\. Restore from a backup$/m);
       writeFileSync(data(daemon), readFileSync(intact).fill(0x55, 2 * 4096));
-      assert.match(await startupError(daemon), /is damaged: .*restore a backup$/m);
+      assert.match(await startupError(daemon), /is corrupt\b.*\. Restore from a backup$/m);
       assert.match(
         await startupErrorAfterKill(daemon),
-        /^weft: the store at \S+ is damaged: .*restore a backup$/m,
+        /^weft: the store at \S+ is corrupt: .*Restore from a backup$/m,
       );
       const { status, stderr } = await daemon.weft("store", "check", ...daemon.dirs);
       assert.equal(status, 1);
-      assert.match(stderr, /damaged/);
+      assert.match(stderr, /corrupt/);
 
       copyFileSync(intact, data(daemon));
       const later = {
@@ -110,7 +110,7 @@ suite("host maintenance", () => {
       await (await LmdbStore.open({ path: join(daemon.root, "store"), schema: newerSchema })).close();
       assert.match(
         await startupError(daemon),
-        /newer than version .*: use the weft that wrote it, or a later one/,
+        /but this build only supports up to .*\. Upgrade to the weft version that wrote it, or later/,
       );
       copyFileSync(intact, data(daemon));
       await daemon.start();

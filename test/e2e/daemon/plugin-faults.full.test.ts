@@ -15,27 +15,23 @@ const commonFaults = (method: string): readonly Case[] => [
   [
     method,
     { text: '{"Err":' },
-    /answered \S+ with status 200 and "{\\"Err\\":", where it should be a JSON object/,
+    /responded to \S+ with status 200 and body "{\\"Err\\":", expected status 200 and a JSON object/,
   ],
-  [method, { text: "[7]" }, /answered \S+ with status 200 and "\[7\]", where/],
-  [method, { text: '{"Err": "no more cables", "Error": "no more cables"}' }, /refused \S+: no more cables/],
-  [method, { how: "hangs" }, /failed at \S+: it did not answer within 1 s/],
+  [method, { text: "[7]" }, /responded to \S+ with status 200 and body "\[7\]", expected/],
+  [method, { text: '{"Err": "no more cables", "Error": "no more cables"}' }, /rejected \S+: no more cables/],
+  [method, { how: "hangs" }, /\S+ request to plugin \S+ failed: timed out after 1s/],
 ];
 
 const networkFaults: readonly Case[] = [
-  ["Plugin.Activate", { text: "%%%" }, /answered Plugin\.Activate with status 200 and "%%%"/],
-  ["Plugin.Activate", { answer: { Implements: 7 } }, /plugin \S+ is there, but it is no NetworkDriver/],
-  [
-    "IpamDriver.RequestPool",
-    { answer: { Pool: 7 } },
-    /answered 7 to IpamDriver\.RequestPool where it should be/,
-  ],
-  ["IpamDriver.RequestPool", { answer: { Pool: "fd00::/64" } }, /where it should be an IPv4 pool/],
-  ["IpamDriver.RequestPool", { idle: true, answer: {} }, /where it should be a pool with a PoolID/],
+  ["Plugin.Activate", { text: "%%%" }, /responded to Plugin\.Activate with status 200 and body "%%%"/],
+  ["Plugin.Activate", { answer: { Implements: 7 } }, /plugin \S+ does not implement NetworkDriver/],
+  ["IpamDriver.RequestPool", { answer: { Pool: 7 } }, /returned 7 for IpamDriver\.RequestPool, expected/],
+  ["IpamDriver.RequestPool", { answer: { Pool: "fd00::/64" } }, /expected an IPv4 pool/],
+  ["IpamDriver.RequestPool", { idle: true, answer: {} }, /expected a pool with a PoolID/],
   [
     "IpamDriver.RequestAddress",
     { idle: true, answer: { Address: "10.5.0.1/24" } },
-    /gave address 10\.5\.0\.1\/24, where/,
+    /returned address 10\.5\.0\.1\/24, expected/,
   ],
   ...commonFaults("NetworkDriver.CreateNetwork"),
 ];
@@ -45,41 +41,45 @@ const containerFaults: readonly Case[] = [
   [
     "IpamDriver.RequestAddress",
     { idle: true, answer: { Address: "10.5.0.9/24" } },
-    /gave address 10\.5\.0\.9\/24, where it should be one of pool 10\.77\.0\.0\/24/,
+    /returned address 10\.5\.0\.9\/24, expected an address in pool 10\.77\.0\.0\/24/,
   ],
-  ["IpamDriver.RequestAddress", { idle: true, answer: { Address: "" } }, /where it should be an address/],
+  [
+    "IpamDriver.RequestAddress",
+    { idle: true, answer: { Address: "" } },
+    /expected an address in CIDR notation/,
+  ],
   ...commonFaults("NetworkDriver.CreateEndpoint"),
   [
     "NetworkDriver.CreateEndpoint",
     { answer: { Interface: { Address: "10.77.0.99/24" } } },
-    /modified interface address: 10\.77\.0\.2\/24 became 10\.77\.0\.99\/24/,
+    /modified interface address from 10\.77\.0\.2\/24 to 10\.77\.0\.99\/24/,
   ],
   [
     "NetworkDriver.CreateEndpoint",
     { answer: { Interface: { MacAddress: 5 } } },
-    /answered 5 to createEndpoint where it should be text/,
+    /returned 5 from createEndpoint, expected text/,
   ],
   ...commonFaults("NetworkDriver.Join"),
   [
     "NetworkDriver.Join",
     { answer: { InterfaceName: src } },
-    /as plugin \S+ answered to NetworkDriver\.Join: .*nowhere.*ENODEV/,
+    /using the NetworkDriver\.Join response from plugin \S+: .*nowhere.*ENODEV/,
   ],
-  ["NetworkDriver.Join", { answer: { InterfaceName: null } }, /driver \S+ named no link for endpoint/],
+  [
+    "NetworkDriver.Join",
+    { answer: { InterfaceName: null } },
+    /driver \S+ did not return an interface for endpoint/,
+  ],
   [
     "NetworkDriver.Join",
     { answer: { Gateway: "10.5.0.1" } },
-    /as plugin \S+ answered to NetworkDriver\.Join: .*ENETUNREACH/,
+    /using the NetworkDriver\.Join response from plugin \S+: .*ENETUNREACH/,
   ],
-  [
-    "NetworkDriver.Join",
-    { answer: { Gateway: { a: 1 } } },
-    /answered {"a":1} to join where it should be text/,
-  ],
+  ["NetworkDriver.Join", { answer: { Gateway: { a: 1 } } }, /returned {"a":1} from join, expected text/],
   [
     "NetworkDriver.Join",
     { answer: { StaticRoutes: "all" } },
-    /answered all to join where it should be a list of static routes/,
+    /returned all from join, expected a list of static routes/,
   ],
   ...commonFaults("NetworkDriver.ProgramExternalConnectivity"),
 ];
@@ -153,7 +153,10 @@ suite("misbehaving plugins", () => {
         await daemon.ok("rm", "-f", "web");
         await until("the plugin hangs", () => !plugin.hasPendingFault);
         assert.deepEqual(await daemon.end("SIGTERM"), [0, null]);
-        assert.match(daemon.log(), /failed at NetworkDriver\.Leave: the daemon is ending/);
+        assert.match(
+          daemon.log(),
+          /NetworkDriver\.Leave request to plugin \S+ failed: the daemon is shutting down/,
+        );
         await daemon.start();
         await until("the plugin has removed the endpoint", () => same(plugin.state.endpoints, {}));
         await daemon.ok("network", "rm", "net");
@@ -176,7 +179,7 @@ suite("misbehaving plugins", () => {
           const before = await snapshot(daemon, plugin);
           plugin.injectFault({ method, how: "dies" });
           const { stderr } = await daemon.weft(...(method.endsWith("Join") ? run : create));
-          assert.match(stderr, new RegExp(`plugin ${name} failed at ${method}: socket hang up`));
+          assert.match(stderr, new RegExp(`${method} request to plugin ${name} failed: socket hang up`));
           await plugin.kill();
           await plugin.start();
           await until("the state is rolled back", async () => same(await snapshot(daemon, plugin), before));

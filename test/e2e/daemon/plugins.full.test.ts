@@ -74,7 +74,7 @@ suite("Docker network plugins", () => {
       assert.deepEqual(await daemon.client.drift(), []);
       assert.match(await daemon.ok("plan", "network", "create", "other"), /other/);
       const unplanned = await daemon.weft(..."plan run --network net --rootfs / busybox true".split(" "));
-      assert.match(unplanned.stderr, /a dry run cannot call IPAM driver weft-test-/);
+      assert.match(unplanned.stderr, /cannot call IPAM driver weft-test-\S+ in a dry run/);
 
       await daemon.ok("network", "disconnect", "net", "web");
       await daemon.ok("network", "connect", "--ip", "10.77.0.9", "net", "web");
@@ -82,7 +82,10 @@ suite("Docker network plugins", () => {
       await daemon.ok("rm", "-f", "web");
       await daemon.ok("network", "rm", "net");
       await plugin.untilEmpty();
-      assert.ok(!daemon.log().includes("left to the plugin"), "weft returned every interface to the plugin");
+      assert.ok(
+        !daemon.log().includes("plugin cleanup failed"),
+        "weft returned every interface to the plugin",
+      );
     }));
 
   test("works with the built-in IPAM driver and a plugin-assigned MAC address", () =>
@@ -132,7 +135,7 @@ suite("Docker network plugins", () => {
         assert.equal(status, 1);
         assert.match(
           stderr,
-          /could not find (IPAM )?driver "nope": there are .*, and there is no plugin at \/run\/docker\/plugins\/nope\.sock, \/etc\/docker\/plugins\/nope\.spec or \.json, /,
+          /could not find (IPAM )?driver "nope" \(available: .*\): no plugin found at \/run\/docker\/plugins\/nope\.sock, \/etc\/docker\/plugins\/nope\.spec or \.json, /,
         );
       }
     }));
@@ -145,7 +148,10 @@ suite("Docker network plugins", () => {
       await plugin.kill();
       await daemon.start();
       const failed = await daemon.weft(..."run --rm --network net --rootfs / busybox true".split(" "));
-      assert.match(failed.stderr, /plugin weft-test-\S+ failed at Plugin.Activate: connect ECONNREFUSED/);
+      assert.match(
+        failed.stderr,
+        /Plugin.Activate request to plugin weft-test-\S+ failed: connect ECONNREFUSED/,
+      );
       // Removals made while the plugin is down are sent to it when it returns.
       await daemon.ok("rm", "-f", "web");
       assert.equal(Object.keys(plugin.state.joined).length, 1);
@@ -199,7 +205,7 @@ suite("Docker network plugins", () => {
       execFileSync("umount", ["-l", join(daemon.root, "run")]); // also drops all container namespaces
       rmSync(plugin.socketPath);
       await daemon.start();
-      await until("weft has tried to reach the plugin", () => daemon.log().includes("there is no plugin at"));
+      await until("weft has tried to reach the plugin", () => daemon.log().includes("no plugin found at"));
       await plugin.start();
       await until("web is running again", async () => {
         const { Status, RestartCount } = (await daemon.client.container("web")).State;

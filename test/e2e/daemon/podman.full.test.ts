@@ -192,6 +192,6 @@ test("Podman 5 can create weft networks, and weft does not overwrite Podman's ow
 
     await podman("network", "create", "mine");
     const { stderr } = await daemon.weft("network", "create", "mine");
-    assert.match(stderr, /mine\.json describes a network of another driver/);
+    assert.match(stderr, /mine\.json already defines a network with a different driver/);
     assert.equal(await podman("network", "ls", "--filter", "name=mine", "--format", "{{.Driver}}"), "bridge");
   }));

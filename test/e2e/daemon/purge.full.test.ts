@@ -20,7 +20,7 @@ suite("weft down --purge safeguards", () => {
       ]) {
         assert.deepEqual(await shell?.type(`weft ${line}`), {
           status: 1,
-          printed: `weft: no daemon runs at ${socket}: name the directories to purge with --root and --run\n`,
+          printed: `weft: no daemon is running at ${socket}. Specify the directories to purge with --root and --run\n`,
         });
         assert.equal((await shell?.type("ls -d /var/lib/weft /run/weft"))?.status, 0, line);
       }
@@ -37,7 +37,10 @@ suite("weft down --purge safeguards", () => {
         ...["down", "--purge", "-f", "--root", daemon.root, "--run", other, "--netns", daemon.netns.path],
       ]).end();
       assert.equal(rejected.status, 1);
-      assert.match(rejected.stderr, new RegExp(`^weft: another controller \\(pid ${daemon.pid}\\)`, "m"));
+      assert.match(
+        rejected.stderr,
+        new RegExp(`^weft: root directory \\S+ is in use by another controller \\(pid ${daemon.pid}\\)`, "m"),
+      );
       assert.equal((await daemon.client.container("box")).State.Running, true);
       assert.equal(await daemon.ok("drift"), "");
       // A different root directory, but the running daemon's namespace.
@@ -109,7 +112,7 @@ suite("weft down --purge safeguards", () => {
           const down = await daemon.weft("down", "--purge", "-f", ...dirs, "--netns", daemon.netns.path);
           assert.deepEqual(
             [down.status, down.stderr],
-            [1, `weft: ${dir} is not a directory of weft: it contains thesis.txt\n`],
+            [1, `weft: ${dir} is not a weft directory: it contains thesis.txt\n`],
           );
           assert.equal(existsSync(join(dir, "thesis.txt")), true);
           assert.equal(existsSync(join(dir, "store")), false, "weft created nothing there either");
@@ -125,7 +128,7 @@ suite("weft down --purge safeguards", () => {
       const down = await daemon.weft("down", "--purge", "-f", ...daemon.dirs);
       assert.deepEqual(
         [down.status, down.stderr],
-        [1, `weft: ${daemon.root} is not a directory of weft: it contains weft.bak\n`],
+        [1, `weft: ${daemon.root} is not a weft directory: it contains weft.bak\n`],
       );
       assert.equal((await daemon.client.info()).Pid, daemon.pid);
       rmSync(unknownFile);

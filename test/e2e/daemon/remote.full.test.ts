@@ -77,7 +77,7 @@ suite("foreground containers with a remote daemon", () => {
       await until("the first exec process has exited", () => !runs(daemon, "sleep 4321"));
       await daemon.kill("SIGTERM");
       const { status, stderr } = await last.end();
-      assert.deepEqual([status, /the connection to sandbox box broke/.test(stderr)], [125, true]);
+      assert.deepEqual([status, /lost connection to container box:/.test(stderr)], [125, true]);
       await until("the second exec process has exited", () => !runs(daemon, "sleep 4322"));
       assert.ok(runs(daemon, "sleep 4320"));
       await daemon.start();

@@ -48,14 +48,17 @@ suite("container settings", () => {
       assert.equal(await daemon.ok("drift"), "");
       assert.equal(daemon.netns.exec(...value), before);
       for (const [args, message] of [
-        [["--sysctl", "kernel.shmmax=1"], 'sysctl "kernel.shmmax" is not allowed: it should begin with net.'],
+        [
+          ["--sysctl", "kernel.shmmax=1"],
+          'sysctl "kernel.shmmax" is not allowed: only net.* sysctls are supported',
+        ],
         [
           ["--sysctl", "net.ipv4.no_such=1"],
-          'sysctl "net.ipv4.no_such" is not allowed: network namespaces of this kernel do not have it',
+          'sysctl "net.ipv4.no_such" is not allowed: this kernel does not provide it in network namespaces',
         ],
         [
           ["--sysctl", "net.ipv4.tcp_fin_timeout=soon"],
-          'invalid value of sysctl net.ipv4.tcp_fin_timeout: the kernel refuses "soon"',
+          'invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected "soon"',
         ],
         [
           ["--network", "host", "--sysctl", "net.ipv4.tcp_fin_timeout=7"],
@@ -100,12 +103,12 @@ suite("container settings", () => {
       for (const [options, message] of [
         [
           ["--link-local-ip", "10.0.0.1"],
-          'invalid link local IP address "10.0.0.1": it should be of 169.254.0.0/16 or fe80::/64',
+          'invalid link local IP address "10.0.0.1": must be in 169.254.0.0/16 or fe80::/64',
         ],
-        [["--link-local-ip", "169.254.7.7"], "Address already in use: 169.254.7.7 belongs to sandbox one"],
+        [["--link-local-ip", "169.254.7.7"], "Address already in use: 169.254.7.7 belongs to container one"],
         [
           ["--domainname", "a b"],
-          'invalid domain name "a b": it should be at most 64 letters, digits, hyphens and dots',
+          'invalid domain name "a b": must be at most 64 characters (letters, digits, hyphens and dots)',
         ],
       ] as const) {
         const { status, stderr } = await daemon.weft(
@@ -147,10 +150,7 @@ suite("container settings", () => {
       const { status, stderr } = await daemon.weft("ps", "--filter", "publish=x");
       assert.deepEqual(
         [status, stderr],
-        [
-          1,
-          "weft: invalid filter publish=x: it should be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp\n",
-        ],
+        [1, "weft: invalid filter publish=x: must be PORT[-PORT][/PROTOCOL], such as 80 or 8080-8090/udp\n"],
       );
       await daemon.ok("stop", "-t", "0", "web");
       assert.equal(await listed("publish=8080"), "", "a stopped container publishes no ports");

@@ -59,7 +59,10 @@ suite("daemon signal handling", () => {
       const { Pid } = (await daemon.client.container("box")).State;
       for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"] as const) {
         assert.deepEqual(await daemon.end(signal), [0, null], signal);
-        assert.match(daemon.log().trimEnd().split("\n").at(-1) ?? "", new RegExp(`"${signal}".*"ending"`));
+        assert.match(
+          daemon.log().trimEnd().split("\n").at(-1) ?? "",
+          new RegExp(`"${signal}".*"shutting down"`),
+        );
         await daemon.start();
         assert.equal((await daemon.client.container("box")).State.Pid, Pid);
       }
@@ -80,7 +83,7 @@ suite("daemon signal handling", () => {
         async () => (await daemon.ok("logs", "deaf")) === "up\nheard",
       );
       const ended = daemon.end("SIGTERM");
-      await until("the daemon is stopping", () => /"ending"/.test(daemon.log()));
+      await until("the daemon is stopping", () => /"shutting down"/.test(daemon.log()));
       assert.deepEqual(await Promise.race([ended, daemon.end("SIGTERM")]), [null, "SIGTERM"]);
       assert.equal((await stopping.end()).status, 1);
       await daemon.start();

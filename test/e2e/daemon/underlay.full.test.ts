@@ -59,7 +59,7 @@ suite("macvlan networks via the daemon and CLI", () => {
       assert.equal(second.status, 1);
       assert.match(
         second.stderr,
-        /network lan is already using parent interface up0|this kernel lacks ipvlan/,
+        /network lan is already using parent interface up0|requires kernel support for ipvlan/,
       );
       await daemon.ok("rm", "-f", "box");
       await daemon.ok("network", "rm", "lan");

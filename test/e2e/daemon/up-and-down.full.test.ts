@@ -14,12 +14,15 @@ suite("weft up and weft down", () => {
         assert.equal(second.status, 1);
         assert.equal(
           second.stderr,
-          `weft: a daemon runs already at ${daemon.socketPath}, as process ${Pid}\n`,
+          `weft: a daemon is already running at ${daemon.socketPath} (PID ${Pid})\n`,
         );
         await assert.rejects(daemon.start(), new RegExp(`is running.*${Pid}|${Pid}.*is running|${Pid}`));
         await daemon.ok("down", ...daemon.dirs);
         const none = await daemon.weft("down", ...daemon.dirs);
-        assert.deepEqual([none.status, none.stderr], [1, `weft: no daemon runs at ${daemon.socketPath}\n`]);
+        assert.deepEqual(
+          [none.status, none.stderr],
+          [1, `weft: no daemon is running at ${daemon.socketPath}\n`],
+        );
       },
       { started: false },
     ));

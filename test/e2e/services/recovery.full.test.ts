@@ -51,7 +51,7 @@ const attacks = {
     map slots { type ipv4_addr . inet_service : verdict; flags interval; elements = { 10.0.0.0/8 . 1-9 : drop }; }
     map rest { type ipv4_addr : verdict; elements = { * : drop }; }
     set brief { type ipv4_addr; flags timeout; elements = { 10.0.0.1 timeout 1h }; }`),
-  "uses types that weft does not know": replaced(`
+  "uses unsupported types": replaced(`
     counter seen {}
     map services { type ipv4_addr : counter; elements = { ${vips.ipv4} : "seen" }; }
     set slots { typeof ip dscp . tcp flags; elements = { cs1 . syn }; }

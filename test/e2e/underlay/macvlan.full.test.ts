@@ -282,7 +282,7 @@ suite("macvlan", () => {
       });
       await assert.rejects(second, {
         code: "ADDRESS_IN_USE",
-        message: "Address already in use: 192.0.2.254 belongs to sandbox router",
+        message: "Address already in use: 192.0.2.254 belongs to container router",
       });
     }));
 

@@ -31,7 +31,7 @@ export async function checkAddressConflicts(host: TestHost, create: CreateNetwor
     const [address] = Object.values(requested);
     await assert.rejects(sandbox.connect(network, requested), {
       code: "ADDRESS_CONFLICT",
-      message: new RegExp(`^address ${address} is held by ${mac} on `),
+      message: new RegExp(`^address ${address} is already in use by ${mac} on `),
     });
     assert.deepEqual(network.endpoints(), []);
   }

@@ -216,7 +216,7 @@ test("returns the error codes defined by the CNI spec", async () => {
     [4, /CNI_CONTAINERID is not set/, "DEL", { env: { CNI_CONTAINERID: "" } }],
     [4, /CNI_NETNS is not set/, "ADD", { env: { CNI_NETNS: "" } }],
     [4, /unknown key "SIZE"/, "ADD", { env: { CNI_ARGS: "SIZE=7" } }],
-    [7, /no name/, "ADD", { config: { name: "" } }],
+    [7, /must set "name"/, "ADD", { config: { name: "" } }],
     [11, /the pool is full/, "ADD", { service: full }],
     [50, /network app not found/, "STATUS", { service: missing }],
     [100, /network app not found/, "ADD", { service: missing }],

@@ -74,8 +74,8 @@ const publishers: readonly (readonly [string, Partial<NetworkCreateInput>, Conne
   ["no ports", {}, {}, "nobody"],
   ["a published port", {}, { published }, "docker"],
   ["an exposed port", {}, { exposed }, "nobody"],
-  ["an exposed port on a network that lists them", listing, { exposed }, "docker"],
-  ["no ports on a network that lists them", listing, {}, "nobody"],
+  ["an exposed port and list-exposed-ports enabled", listing, { exposed }, "docker"],
+  ["no ports and list-exposed-ports enabled", listing, {}, "nobody"],
   ["a task", {}, { published, driverOptions: { "weft.publish": "true" } }, "weft"],
   ["a routed network", bridge("gateway_mode_ipv4", "routed"), { published }, "weft"],
   ["an internal network", { Internal: true }, { published }, "nobody"],
@@ -96,7 +96,7 @@ dockerTest(
   "fails and rolls back a start whose ports cannot be published as the network requires",
   async (docker, host) => {
     await docker.createNetwork("private", loopback);
-    await assert.rejects(docker.connect({ network: "private", published }), /use -p 127.0.0.1:8080:80\/tcp/);
+    await assert.rejects(docker.connect({ network: "private", published }), /Use -p 127.0.0.1:8080:80\/tcp/);
     assert.deepEqual(
       host.controller
         .network("private")
@@ -106,11 +106,11 @@ dockerTest(
     );
     await docker.createNetwork("routed", bridge("gateway_mode_ipv4", "routed"));
     await docker.connect({ network: "routed", published });
-    await assert.rejects(docker.connect({ published }), /one of them is routed/);
+    await assert.rejects(docker.connect({ published }), /one of them uses routed mode/);
     await docker.connect({ key: "b2", published });
     await assert.rejects(
       docker.connect({ key: "b2", network: "routed", published }),
-      /one of them is routed/,
+      /one of them uses routed mode/,
     );
   },
 );
@@ -144,14 +144,20 @@ for (const crashes of [false, true])
 dockerTest("logs a timeout if Docker never moves the interface", async (docker, host) => {
   await docker.connect();
   host.containers.clock.pass(120_000);
-  await host.until(() => host.logged.some((line) => line.includes("has not moved the links of docker-a1")), {
-    wake: true,
-  });
+  await host.until(
+    () =>
+      host.logged.some((line) =>
+        line.includes("timed out waiting for Docker to move interfaces into container docker-a1"),
+      ),
+    {
+      wake: true,
+    },
+  );
 });
 
 dockerTest("a Join interrupted by a restart tells the user to retry", async (_docker, { engine }) => {
   const join = { EndpointID: "e".repeat(64), SandboxKey: sandboxKey("a1") };
-  await assert.rejects(engine.plugin("NetworkDriver.Join", join), /weft has restarted .*: try again/);
+  await assert.rejects(engine.plugin("NetworkDriver.Join", join), /weft restarted .*\. Try again/);
 });
 
 /** Returns Docker's inspect response for a container on `app`. */
@@ -247,11 +253,11 @@ dockerTest(
     const { ids } = await docker.connect();
     await assert.rejects(
       host.containers.manager.removeContainer("docker-a1", { force: false }),
-      /use docker rm/,
+      /Run docker rm/,
     );
     await assert.rejects(
       host.networks.disconnect("app", { Container: "docker-a1", Force: false }),
-      /use docker network disconnect/,
+      /Use docker network disconnect/,
     );
     await host.networks.disconnect("app", { Container: "docker-a1", Force: true });
     await host.engine.plugin("NetworkDriver.DeleteEndpoint", ids);
@@ -322,6 +328,6 @@ dockerTest("reports a Docker container whose endpoint is unknown to weft", async
   assert.deepEqual(await problems(), []);
   host.engine.members.set("lost", "f".repeat(64));
   assert.deepEqual(await problems(), [
-    "container lost has lost its network, because weft has no record of it: run docker restart lost",
+    "container lost lost network connectivity because weft has no record of it. Run docker restart lost",
   ]);
 });

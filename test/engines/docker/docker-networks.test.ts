@@ -48,8 +48,8 @@ dockerTest(
     engine.emit("network", "destroy", NetworkID, { type: "bridge" });
     await host.until(() => namesInDocker(host).length === 2);
     assert.deepEqual((await engines.removeEngine("docker")).Changes, [
-      "removed Docker's network only6",
-      "removed Docker's network docker_gwbridge",
+      "removed Docker network only6",
+      "removed Docker network docker_gwbridge",
     ]);
     assert.deepEqual([namesInDocker(host), await engines.engines()], [[], []]);
   },
@@ -68,7 +68,7 @@ engineTest("keeps a docker_gwbridge that weft did not create", async (host) => {
 dockerTest("rejects an unreachable engine and keeps the previous one", async (docker, host) => {
   await assert.rejects(
     host.engines.addEngine({ Name: "docker", Socket: "/nowhere" }),
-    /Docker does not answer at \/nowhere/,
+    /cannot connect to Docker at \/nowhere/,
   );
   assert.deepEqual(await host.engines.engines(), [
     { Name: "docker", Socket: host.socket, Version: "28.5.2", Tested: true, Problems: [] },
@@ -82,7 +82,7 @@ dockerTest(
     host.engine.networks.set(NetworkID, { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     await docker.createNetwork("alike");
     await docker.createNetwork("later");
-    const message = "Docker refuses the network alike: network with name alike already exists";
+    const message = "cannot create network alike in Docker: network with name alike already exists";
     assert.deepEqual([await problems(host), host.logged.length], [[message], 1]);
     await host.engines.docker?.sync(["app", "later"]);
     await assert.rejects(async () => host.engines.docker?.sync(["app", "alike"]), { message });
@@ -121,7 +121,7 @@ dockerTest(
     await assert.rejects(createByDocker(host, "mine", { color: "red" }), /unknown option "color"/);
     const PoolID = await createByDocker(host, "no name");
     await host.engines.docker?.sync();
-    const message = /weft cannot create Docker's network no name: invalid network name/;
+    const message = /cannot create a weft network for Docker network no name: invalid network name/;
     assert.match((await problems(host)).join(), message);
     await assert.rejects(host.engine.plugin("IpamDriver.RequestAddress", { PoolID }), message);
   },
@@ -156,7 +156,7 @@ dockerTest("reserves an address until Docker releases it or a minute passes", as
   );
   await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
   await docker.connect();
-  await assert.rejects(allocate("10.66.0.2"), /belongs to sandbox docker-a1/);
+  await assert.rejects(allocate("10.66.0.2"), /belongs to container docker-a1/);
   await host.engine.plugin("IpamDriver.ReleaseAddress", { PoolID, Address: "10.66.0.2" });
   assert.equal(inUse(), before + 2);
   await host.until(() => inUse() === before + 1, { wake: true });
@@ -166,7 +166,7 @@ dockerTest("engine removal is all-or-nothing and keeps the networks in weft", as
   await createByDocker(host, "mine");
   await host.engines.docker?.sync();
   host.engine.members.set("web", "e".repeat(64));
-  await assert.rejects(host.engines.removeEngine("docker"), /stop web first/);
+  await assert.rejects(host.engines.removeEngine("docker"), /Stop web first/);
   assert.ok(!host.engine.requests.some((request) => request.startsWith("DELETE")));
   host.engine.members.clear();
   await host.engines.removeEngine("docker");

@@ -30,7 +30,9 @@ test("serves known methods and survives unknown, malformed and truncated request
     };
     const joined = () => call(socketPath, "NetworkDriver.Join", JSON.stringify(join));
     assert.deepEqual(await joined(), { ports: ["80/tcp", "8080:80/tcp", "[::1]:53-60:80/udp"] });
-    assert.deepEqual(await call(socketPath, "constructor", "{}"), { Err: "weft has no method constructor" });
+    assert.deepEqual(await call(socketPath, "constructor", "{}"), {
+      Err: "weft does not implement constructor",
+    });
     for (const [body, error] of [
       ["{", /JSON/],
       ["{}", /EndpointID/],

@@ -20,7 +20,7 @@ test("systemd socket activation lets Docker connect before the plugin has starte
   try {
     await until("systemd is listening", () => existsSync(socketPath));
     assert.deepEqual(await call(socketPath, "NetworkDriver.Leave", "{}"), {
-      Err: "weft has no method NetworkDriver.Leave",
+      Err: "weft does not implement NetworkDriver.Leave",
     });
   } finally {
     child.kill();

@@ -30,7 +30,7 @@ test("reports a process bound to the UDP port on any IPv4 or IPv6 address", () =
     for (const address of ["0.0.0.0", "127.0.0.1", "::", "::1"]) {
       const fd = bindIn(host, address, port, sys.SOCK_DGRAM);
       try {
-        assert.match(usersIn(host).join(), new RegExp(`^the program \\S+ \\(pid ${process.pid}, uid 0\\)$`));
+        assert.match(usersIn(host).join(), new RegExp(`^process \\S+ \\(pid ${process.pid}, uid 0\\)$`));
         assert.deepEqual(usersIn(host, port + 1), []);
       } finally {
         sys.close(fd);
@@ -45,9 +45,9 @@ test("reports VXLAN links on the port even if they are down, in another namespac
     host.exec("ip", "link", "add", "wire", "type", "veth", "peer", "name", "wire", "netns", other.path);
     assert.deepEqual(usersIn(host), []);
     addTunnel(host, "theirs", 3);
-    assert.deepEqual(usersIn(host), ["the VXLAN link theirs"]);
+    assert.deepEqual(usersIn(host), ["VXLAN interface theirs"]);
     assert.deepEqual(usersIn(host, port + 1), []);
     host.exec("ip", "link", "set", "theirs", "netns", other.path, "up");
-    assert.deepEqual(usersIn(host), ["the VXLAN link theirs in another network namespace"]);
-    assert.deepEqual(usersIn(other), ["the VXLAN link unrelated"]);
+    assert.deepEqual(usersIn(host), ["VXLAN interface theirs in another network namespace"]);
+    assert.deepEqual(usersIn(other), ["VXLAN interface unrelated"]);
   }));

@@ -489,7 +489,7 @@ export function kernelCompliance(name: string, onHost: OnHost): void {
   });
 
   on(
-    "weft's accept rule in a foreign chain is added once, found, and deleted with the chain",
+    "weft's accept rule in a third-party chain is added once, detected, and deleted with the chain",
     async (host) => {
       type ChainRef = readonly ["ip" | "ip6" | "inet", string, string];
       const second: ChainRef = ["ip6", "filter", "FORWARD"];

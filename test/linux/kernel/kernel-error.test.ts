@@ -24,7 +24,7 @@ test("the error message suggests a fix for a host problem such as EMFILE", () =>
   const error = new KernelError({ errno: 24, call: "socket", object: "domain 2 protocol 0" });
   assert.equal(
     error.message,
-    "socket domain 2 protocol 0: EMFILE (this process has reached its limit of open files: raise LimitNOFILE= of its " +
+    "socket domain 2 protocol 0: EMFILE (too many open files in this process. Raise LimitNOFILE= in its systemd " +
       "unit, or ulimit -n)",
   );
 });

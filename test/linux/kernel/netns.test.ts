@@ -117,7 +117,7 @@ test("requireRoot() lists the missing capabilities", () => {
   assert.equal(run("--nnp"), "accepted");
   assert.match(
     run("--bounding-set=-sys_admin"),
-    /^ROOT_REQUIRED weft needs CAP_SYS_ADMIN, which root does not have/,
+    /^ROOT_REQUIRED weft is running as root but without CAP_SYS_ADMIN\./,
   );
-  assert.match(run("--bounding-set=-sys_admin,-net_admin"), /needs CAP_NET_ADMIN and CAP_SYS_ADMIN,/);
+  assert.match(run("--bounding-set=-sys_admin,-net_admin"), /without CAP_NET_ADMIN and CAP_SYS_ADMIN\./);
 });

@@ -175,7 +175,10 @@ test("reports a failed removal without blocking others, and retries it on the ne
   failWhen(world, ({ op, object }) => op === "delete" && object.kind === "link" && object.name === "eth0");
   const { tornDown } = await world.reconciler.sync({ interrupted: [first, second] });
   const [one, other] = tornDown;
-  await assert.rejects(one?.removed ?? Promise.resolve(), /netns .* is kept because link .* eth0 in it/);
+  await assert.rejects(
+    one?.removed ?? Promise.resolve(),
+    /netns .* was kept because it contains link .* eth0,/,
+  );
   await other?.removed;
   // The namespace is kept, because deleting it would destroy the link.
   assertObjects(world, netns(), { ...moved("pg0", mac), spec: { type: "adopted" } });

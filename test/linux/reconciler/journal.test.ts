@@ -365,6 +365,6 @@ test("rejects a corrupt journal entry and reports its key", async () => {
   await store.transact((transaction) => transaction.put("journal/key", corrupt));
   await assert.rejects(new StoreJournal(store).startOn("boot"), {
     code: "STORE",
-    message: /journal\/key, because its field former\.value is invalid/,
+    message: /journal\/key because field previous\.value is invalid/,
   });
 });

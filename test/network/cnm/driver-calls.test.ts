@@ -41,22 +41,22 @@ test("any answer of a driver is either accepted or refused with INVALID_DRIVER_R
 });
 
 const junk: readonly (readonly [keyof typeof checks, unknown, RegExp])[] = [
-  [
-    "checkedNetworkAnswer",
-    undefined,
-    /^driver d answered undefined to createNetwork where it should be an object$/,
-  ],
-  ["checkedNetworkAnswer", [], /answered \[\]/],
+  ["checkedNetworkAnswer", undefined, /^driver d returned undefined from createNetwork, expected an object$/],
+  ["checkedNetworkAnswer", [], /returned \[\]/],
   ["checkedNetworkAnswer", { a: 1n }, /plain JSON$/],
   ["checkedEndpointAnswer", { addresses: "10.0.0.1/24" }, /a list of addresses$/],
-  ["checkedEndpointAnswer", { addresses: ["10.0.0.1"] }, /should be ADDRESS\/LENGTH$/],
+  ["checkedEndpointAnswer", { addresses: ["10.0.0.1"] }, /expected ADDRESS\/LENGTH$/],
   ["checkedEndpointAnswer", { macAddress: "ff:ff:ff:ff:ff:ff" }, /multicast/],
   ["checkedJoinAnswer", { link: "a/b" }, /an interface name of 1 to 15 bytes$/],
   ["checkedJoinAnswer", { link: "sixteen-bytes-xx" }, /1 to 15 bytes$/],
-  ["checkedJoinAnswer", { link: 7 }, /answered 7 to join/],
+  ["checkedJoinAnswer", { link: 7 }, /returned 7 from join/],
   ["checkedJoinAnswer", { gateways: ["nowhere"] }, /invalid address "nowhere"$/],
   ["checkedJoinAnswer", { staticRoutes: [{ destination: "10.0.0.1/8" }] }, /it should be 10\.0\.0\.0\/8$/],
-  ["checkedJoinAnswer", { staticRoutes: [{ destination: "10.0.0.0/8", gateway: "fd00::1" }] }, /own family$/],
+  [
+    "checkedJoinAnswer",
+    { staticRoutes: [{ destination: "10.0.0.0/8", gateway: "fd00::1" }] },
+    /same address family$/,
+  ],
   ["checkedJoinAnswer", { disableGatewayService: "no" }, /a boolean$/],
 ];
 
@@ -101,7 +101,7 @@ test("passes a driver's WeftError through and wraps other errors with the method
   });
   await assert.rejects(thrown, (error) => {
     assert.ok(isWeftError(error, "INVALID_DRIVER_RESPONSE"));
-    assert.equal(error.message, "driver d failed at join: oops");
+    assert.equal(error.message, "driver d failed during join: oops");
     assert.ok(error.cause instanceof TypeError);
     return true;
   });

@@ -45,7 +45,7 @@ export const setUpSteps: readonly LifecycleStep[] = [
       }),
   },
   {
-    name: "connect, and move the ports",
+    name: "connect and move the published ports",
     run: (world) => box(world).connect(world.controller.network("elsewhere"), { name: "e3", priority: 9 }),
   },
 ];
@@ -53,11 +53,11 @@ export const setUpSteps: readonly LifecycleStep[] = [
 /** Deletes everything that {@link setUpSteps} creates. */
 export const tearDownSteps: readonly LifecycleStep[] = [
   {
-    name: "leave, and move the ports back",
+    name: "leave and move the published ports back",
     run: ({ controller }) => controller.network("elsewhere").endpoint("e3").leave(),
   },
   {
-    name: "delete the endpoint that the ports were at",
+    name: "delete the endpoint that published the ports",
     run: ({ controller }) => controller.network("elsewhere").endpoint("e3").delete(),
   },
   { name: "leave", run: (world) => net(world).endpoint("e1").leave() },

@@ -59,12 +59,15 @@ test("rejects a second controller in the same namespace or root directory and re
         const pid = String(child.pid);
         await assert.rejects(Controller.open({ root: join(dir, "b"), hostNetns: host.path }), (error) => {
           assert.ok(isWeftError(error, "CONTROLLER_RUNNING"));
-          assert.equal(error.message, `another controller (pid ${pid}) runs in the host namespace`);
+          assert.equal(
+            error.message,
+            `another controller (pid ${pid}) is already running in the host namespace`,
+          );
           return true;
         });
         await assert.rejects(Controller.open({ root, hostNetns: other.path }), (error) => {
           assert.ok(isWeftError(error, "CONTROLLER_RUNNING"));
-          assert.equal(error.message, `another controller (pid ${pid}) uses the root folder ${root}`);
+          assert.equal(error.message, `root directory ${root} is in use by another controller (pid ${pid})`);
           return true;
         });
       } finally {
@@ -105,7 +108,7 @@ test("rejects a store written by a newer version and leaves it unchanged", () =>
       for (let i = 0; i < 2; i++) {
         await assert.rejects(Controller.open({ root, hostNetns: host.path }), (error) => {
           assert.ok(isWeftError(error, "SCHEMA_NEWER"), String(error));
-          assert.match(error.message, /schema version 99, newer than version \d+/);
+          assert.match(error.message, /schema version 99, but this build only supports up to \d+/);
           return true;
         });
       }
@@ -166,7 +169,10 @@ test("open fails if an existing network's driver is missing, and leaves the netw
       const before = links();
       await assert.rejects(Controller.open({ ...options, drivers: { host: {} } }), (error) => {
         assert.ok(isWeftError(error, "DRIVER_NOT_FOUND"), String(error));
-        assert.match(error.message, /^network net needs driver "bridge": open the controller with it/);
+        assert.match(
+          error.message,
+          /^network net requires driver "bridge"\. Open the controller with the required drivers/,
+        );
         return true;
       });
       assert.equal(links(), before);

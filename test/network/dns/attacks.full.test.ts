@@ -45,7 +45,7 @@ suite("resolver under attack from a sandbox", () => {
       const floods: readonly (readonly [why: string, messages: readonly Uint8Array[]])[] = [
         ["queries", [queryFor("web"), queryFor("many"), queryFor("1.0.0.10.in-addr.arpa", "PTR")]],
         ["garbage", Array.from({ length: 200 }, garbage)],
-        ["queries for answers of 64 KB", [queryFor("huge", "A", opt(65_535))]],
+        ["queries with 64 KB responses", [queryFor("huge", "A", opt(65_535))]],
         ["forwarded queries", Array.from({ length: 5000 }, (_, i) => queryFor(`n${i}.bad.test`))],
       ];
       for (const [why, messages] of floods) await queryUnderFlood(rig, why, messages);
@@ -122,7 +122,7 @@ suite("resolver under attack from a sandbox", () => {
         ],
         ["a length of 65,535 and no more", Buffer.of(255, 255), 0, true],
         ["a length of 4097", Buffer.of(16, 1), 0, true],
-        ["a length and no more", Buffer.of(0, 40), 0, false],
+        ["only a length prefix", Buffer.of(0, 40), 0, false],
         ["half a length", Buffer.of(0), 0, false],
         ["a body shorter than its length", Buffer.concat([Buffer.of(0, 200), query]), 0, false],
         ["a query after a partial one", Buffer.concat([Buffer.of(0, 200), query, framed(query)]), 0, false],

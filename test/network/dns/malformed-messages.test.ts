@@ -48,7 +48,7 @@ const option = (code: number, length: number) =>
 
 /** Each message with its expected rcode, or "none" if it should be dropped. */
 const malformed: readonly (readonly [why: string, message: Buffer, answer: string | "none"])[] = [
-  ["a pointer to itself", messageOf({ body: question(pointer(12)) }), "FORMERR"],
+  ["a self-referencing pointer", messageOf({ body: question(pointer(12)) }), "FORMERR"],
   ["a pointer forward", messageOf({ body: Buffer.concat([question(pointer(18)), web]) }), "FORMERR"],
   ["a pointer into the header", messageOf({ body: question(pointer(4)) }), "FORMERR"],
   ["a chain of pointers", messageOf({ body: question(chain) }), "FORMERR"],
@@ -76,10 +76,10 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
     "FORMERR",
   ],
   ["no question", messageOf({ counts: [0, 0, 0, 0], body: Buffer.alloc(0) }), "FORMERR"],
-  ["a question that is not counted", messageOf({ counts: [0, 0, 0, 0] }), "FORMERR"],
+  ["a question with QDCOUNT 0", messageOf({ counts: [0, 0, 0, 0] }), "FORMERR"],
   ["a missing question", messageOf({ body: Buffer.alloc(0) }), "FORMERR"],
   ["two questions", messageOf({ counts: [2, 0, 0, 0], body: Buffer.concat([asked, asked]) }), "NOERROR"],
-  ["one of two questions", messageOf({ counts: [2, 0, 0, 0] }), "FORMERR"],
+  ["one question with QDCOUNT 2", messageOf({ counts: [2, 0, 0, 0] }), "FORMERR"],
   [
     "65,535 questions, 700 of them there",
     messageOf({ counts: [65_535, 0, 0, 0], body: roots(700) }),
@@ -111,7 +111,7 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
     "NOERROR",
   ],
   [
-    "EDNS that is longer than the message",
+    "an OPT record that overruns the message",
     messageOf({ counts: [1, 0, 0, 1], body: Buffer.concat([asked, optRecord(option(10, 8), 65_535)]) }),
     "FORMERR",
   ],
@@ -128,7 +128,7 @@ const malformed: readonly (readonly [why: string, message: Buffer, answer: strin
     messageOf({ counts: [1, 1, 0, 0], body: Buffer.concat([asked, optRecord(option(10, 8))]) }),
     "FORMERR",
   ],
-  ["a header and no more", messageOf({}).subarray(0, 12), "FORMERR"],
+  ["only a header", messageOf({}).subarray(0, 12), "FORMERR"],
   ["half a header", messageOf({}).subarray(0, 5), "FORMERR"],
   ["an id", messageOf({}).subarray(0, 2), "FORMERR"],
   ["a byte", Buffer.of(7), "none"],

@@ -113,7 +113,7 @@ test("restores all names and sandboxes after a worker crash", () =>
     }
     assert.equal((await rig.ask(other, "web")).rcode, "NXDOMAIN");
     assert.equal(openFdCount(), before);
-    assert.match(rig.events.join(), /^the thread weft-dns ended unexpectedly: worker test crash$/);
+    assert.match(rig.events.join(), /^worker thread weft-dns exited unexpectedly: worker test crash$/);
     await resolver.stop(sandbox);
     await resolver.serve(sandbox, rig.open(sandbox));
   }));

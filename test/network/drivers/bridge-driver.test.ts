@@ -216,7 +216,7 @@ const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readon
     ["adopted br mtu -", ...without("bridge br mtu -")],
   ],
   [
-    "on an existing bridge with a port to the underlay",
+    "on an existing bridge with an underlay port",
     {},
     { linkKind: () => "bridge", underlayPorts: () => ["eth2"] },
     [
@@ -266,7 +266,7 @@ const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readon
     ["adopted br mtu -", ...without("bridge br mtu -")],
   ],
   [
-    "internal, on a bridge with a port to the underlay",
+    "internal, on a bridge with an underlay port",
     { internal: true },
     { linkKind: () => "bridge", underlayPorts: () => ["eth2"] },
     [
@@ -315,7 +315,7 @@ const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readon
     without("net/ipv6/conf/br/disable_ipv6 = 1"),
   ],
   [
-    "with both families, on a host whose default route is from router advertisements",
+    "dual-stack, on a host that learns its default route from router advertisements",
     { ipv6: true, pools: [v4, v6] },
     { linksWithAdvertisedRoute: () => ["wan"] },
     [
@@ -353,19 +353,19 @@ const plans: readonly (readonly [string, Overrides, Partial<BridgeFacts>, readon
     [...without("masq4 10.0.0.0/24"), "snat4 10.0.0.0/24 192.0.2.9"],
   ],
   [
-    "in gateway mode nat-unprotected",
+    "in nat-unprotected gateway mode",
     { options: { [bridgeOption.gatewayModeIpv4]: "nat-unprotected" } },
     {},
     [...plain, "unprotected br,ipv4"],
   ],
   [
-    "in gateway mode routed",
+    "in routed gateway mode",
     { options: { [bridgeOption.gatewayModeIpv4]: "routed" } },
     {},
     [...without("masq4 10.0.0.0/24"), "routed br,ipv4"],
   ],
   [
-    "in gateway mode isolated",
+    "in isolated gateway mode",
     { internal: true, options: { [bridgeOption.gatewayModeIpv4]: "isolated" } },
     {},
     [
@@ -558,21 +558,21 @@ const rejections: readonly (readonly [
   RegExp,
 ])[] = [
   [
-    "the bridge of another network",
+    "a bridge used by another network",
     { options: { [bridgeOption.name]: "br-other" } },
     {},
     [other({ pools: [] })],
     /same bridge name$/,
   ],
   [
-    "a pool that overlaps one of another IPAM driver",
+    "a pool that overlaps another IPAM driver's pool",
     { pools: [{ ...v4, pool: parsePrefix("10.0.0.128/25") }] },
     {},
     [other()],
     /^cannot create network net \(10\.0\.0\.128\/25\): conflicts with network other: networks have overlapping IPv4$/,
   ],
   [
-    "two pools of one family",
+    "two pools in the same address family",
     { pools: [v4, { ...v4, pool: parsePrefix("10.9.0.0/24") }] },
     {},
     [],
@@ -590,21 +590,21 @@ const rejections: readonly (readonly [
     { options: { [bridgeOption.name]: "wan" } },
     { linkKind: () => "device" },
     [],
-    /its kind is device$/,
+    /an interface of type device with that name$/,
   ],
   [
-    "an existing bridge with the name that weft would choose",
+    "a generated bridge name that is already in use",
     {},
     { linkKind: () => "bridge" },
     [],
-    /already has an interface br-[0-9a-f]{12}/,
+    /cannot use br-[0-9a-f]{12} as the network's bridge: the host already has an interface/,
   ],
   [
     "a link-local address for the bridge",
     { ipv6: true, pools: [{ ...v6, gateway: parseInterfaceAddress("fe80::1/64") }] },
     {},
     [],
-    /^invalid gateway fe80::1: .* with --aux-address DefaultGatewayIPv6=fe80::1$/,
+    /^invalid gateway fe80::1: .* pass --aux-address DefaultGatewayIPv6=fe80::1$/,
   ],
   ...["10.0.0.0/24", "10.0.0.0/8", "10.0.0.128/25"].map(
     (subnet) =>
@@ -613,7 +613,7 @@ const rejections: readonly (readonly [
         {},
         { hostSubnets: () => [{ subnet: parsePrefix(subnet), link: "up0", joined: true }] },
         [],
-        /^cannot create network net \(10\.0\.0\.0\/24\): the host has 10\S+ on its link up0 and could .* -o weft\.allow_overlap=true$/,
+        /^cannot create network net \(10\.0\.0\.0\/24\): it overlaps with 10\S+ on host interface up0, which would .* -o weft\.allow_overlap=true$/,
       ] as const,
   ),
 ];
@@ -660,42 +660,52 @@ const parentRejections: readonly (readonly [
       "a bridge as parent",
       { [parent]: "br9" },
       {},
-      /^invalid com\.docker\.network\.bridge\.parent br9: it is a bridge: use it as the network's bridge with com\.docker\.network\.bridge\.name$/,
+      /^invalid com\.docker\.network\.bridge\.parent br9: it is a bridge\. To use it as the network's bridge, set com\.docker\.network\.bridge\.name instead$/,
     ],
     [
-      "a port of another bridge as parent",
+      "a parent attached to another bridge",
       { [parent]: "eth3" },
       {},
-      /^parent interface eth3 is already a port of bridge br9: use that bridge for the network with com\.docker\.network\.bridge\.name, or remove the port first \(ip link set eth3 nomaster\)$/,
+      /^parent interface eth3 is already attached to bridge br9\. Set com\.docker\.network\.bridge\.name to use that bridge, or detach the interface first \(ip link set eth3 nomaster\)$/,
     ],
     [
-      "a port of the bridge itself as parent",
+      "a parent already attached to the network's bridge",
       { [parent]: "eth3", [bridgeName]: "br9" },
       { linkKind: () => "bridge" },
-      /^parent interface eth3 is already a port of bridge br9: omit com\.docker\.network\.bridge\.parent$/,
+      /^parent interface eth3 is already attached to bridge br9\. Omit the com\.docker\.network\.bridge\.parent option$/,
     ],
-    ["a member of a bond as parent", { [parent]: "eth4" }, {}, /is a port of bond0, which gets its frames/],
     [
-      "a parent with a macvlan on it",
+      "a bond member as parent",
+      { [parent]: "eth4" },
+      {},
+      /is attached to bond0, which receives all its traffic/,
+    ],
+    [
+      "a parent in use by a macvlan",
       { [parent]: "eth2" },
       { parents: { ...parentFacts({ links }), linksOn: () => [hostLink("mv0", { kind: "macvlan" })] } },
-      /^parent interface eth2 has mv0 on it, of kind macvlan: it cannot serve bridge port at the same time$/,
+      /^parent interface eth2 is in use by mv0 \(macvlan\) and cannot also be used for bridge port$/,
     ],
-    ["a parent that is not an Ethernet link", { [parent]: "tun0" }, {}, /not an Ethernet link/],
+    ["a non-Ethernet parent", { [parent]: "tun0" }, {}, /not an Ethernet interface/],
     [
       "a parent with host addresses",
       { [parent]: "eth2" },
       { parents: parentFacts({ links, addresses: { eth2: ["192.0.2.5/24"] } }) },
-      /^parent interface eth2 has addresses of its own, which the host would lose: 192\.0\.2\.5\/24: remove them first/,
+      /^parent interface eth2 has host IP addresses that would become unreachable \(192\.0\.2\.5\/24\)\. Remove them first/,
     ],
     ["a missing parent", { [parent]: "eth9" }, {}, /the host has no interface eth9$/],
     [
       "a parent, without nftables bridge support",
       { [parent]: "eth2" },
       { parents: parentFacts({ links, missing: ["nftables bridge"] }) },
-      /^this kernel lacks nftables bridge, which a bridge network with a parent needs: /,
+      /^a bridge network with a parent requires kernel support for nftables bridge\. /,
     ],
-    ["a VLAN of a link that is down", { [parent]: "eth5.10" }, {}, /^interface eth5 is down/],
+    [
+      "a VLAN whose parent is down",
+      { [parent]: "eth5.10" },
+      {},
+      /^cannot bring up VLAN sub-interface eth5\.10: interface eth5 is down/,
+    ],
     [
       "an out-of-range VLAN ID",
       { [parent]: "eth2.4095" },
@@ -706,10 +716,10 @@ const parentRejections: readonly (readonly [
       "an MTU larger than the parent's",
       { [parent]: "eth2", [mtu]: "1501" },
       {},
-      /^invalid MTU number: 1501: parent interface eth2 has 1500, and a link on it cannot have more$/,
+      /^invalid MTU number: 1501 exceeds the MTU of parent interface eth2 \(1500\)$/,
     ],
     [
-      "the parent of another network",
+      "a parent used by another network",
       { [parent]: "eth2" },
       {
         parents: parentFacts({
@@ -723,7 +733,7 @@ const parentRejections: readonly (readonly [
           ],
         }),
       },
-      /^network first is already using parent interface eth2: an interface can serve only one bridge port network$/,
+      /^network first is already using parent interface eth2\. An interface supports only one bridge port network$/,
     ],
   ] as const
 ).map(([what, options, hostFacts, pattern]) => [

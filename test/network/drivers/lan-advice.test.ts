@@ -64,5 +64,8 @@ test("tailors the advice to the requested subnet and warns about what is not mig
     move("eth0", addresses.eth0, "10.0.0.1"),
     "weft network create -o com.docker.network.bridge.name=br-lan --subnet 10.0.9.0/24 --gateway 10.0.9.5 net",
   ]);
-  assert.match(advice, /do not move other routes of eth0, nor a DHCP client or network manager/);
+  assert.match(
+    advice,
+    /other routes, DHCP client or network manager on eth0 must be moved to br-lan manually/,
+  );
 });

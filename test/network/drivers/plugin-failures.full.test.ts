@@ -72,25 +72,25 @@ function failuresAt(verb: PluginMethod): Failure[] {
       verb,
       how: "throws",
       code: "INVALID_DRIVER_RESPONSE",
-      message: /^driver plugin failed at \w+: the plugin is not there$/,
+      message: /^driver plugin failed during \w+: the plugin is not there$/,
     },
     {
       verb,
       how: "rejects",
       code: "INVALID_DRIVER_RESPONSE",
-      message: /^driver plugin failed at \w+: the plugin fell over$/,
+      message: /^driver plugin failed during \w+: the plugin fell over$/,
     },
     {
       verb,
       how: "hangs",
       code: "ABORTED",
-      message: /^the request was aborted during \w+ of driver plugin$/,
+      message: /^the request was aborted while calling \w+ on driver plugin$/,
     },
     {
       verb,
       how: "answers junk",
       code: "INVALID_DRIVER_RESPONSE",
-      message: /^driver plugin answered %%% to \w+ where it should be an object$/,
+      message: /^driver plugin returned %%% from \w+, expected an object$/,
     },
   ];
 }
@@ -102,20 +102,20 @@ const failures: readonly Failure[] = [
     verb: "createEndpoint",
     how: "changes the address",
     code: "INVALID_DRIVER_RESPONSE",
-    message: /^driver plugin modified interface address: 172\.17\.0\.2\/16 became 10\.66\.66\.66\/24$/,
+    message: /^driver plugin modified interface address from 172\.17\.0\.2\/16 to 10\.66\.66\.66\/24$/,
   },
   {
     verb: "createEndpoint",
     how: "changes the MAC address",
     code: "INVALID_DRIVER_RESPONSE",
-    message: /^driver plugin modified interface MAC address: .* became 02:00:00:00:00:99$/,
+    message: /^driver plugin modified interface MAC address from .* to 02:00:00:00:00:99$/,
   },
   ...failuresAt("join"),
   {
     verb: "join",
     how: "names no link",
     code: "INVALID_DRIVER_RESPONSE",
-    message: /^driver plugin named no link for endpoint e1$/,
+    message: /^driver plugin did not return an interface for endpoint e1$/,
   },
   {
     verb: "join",
@@ -231,7 +231,7 @@ withPlugin(
     plugin.failure = { verb: "programExternalConnectivity", how: "rejects" };
     await assert.rejects(
       box.connect(second, { name: "e2", priority: 9 }),
-      /failed at programExternalConnectivity/,
+      /failed during programExternalConnectivity/,
     );
     assert.ok(plugin.state.has("external e1") && !plugin.state.has("external e2"));
     await box.connect(second, { name: "e2", priority: 9 });

@@ -96,9 +96,9 @@ describe("lease storage", () => {
   });
 
   const unreadable = (field: string) => (key: string) =>
-    `cannot read the record ${key}, because its field ${field} is invalid: use the weft that wrote it, or restore a backup`;
+    `cannot read record ${key} because field ${field} is invalid. Use the weft version that wrote it, or restore from a backup`;
   const noLease = (key: string) =>
-    `${key} is not a valid address lease: the store is damaged: restore a backup`;
+    `the store is corrupt: ${key} is not a valid address lease. Restore from a backup`;
   for (const [what, key, value, message] of [
     ["a value without an owner", leaseKey(lease("10.0.1.2")), { kind: "aux" }, unreadable("owner")],
     ["an unknown kind", leaseKey(lease("10.0.1.2")), { owner: "e1", kind: "loan" }, unreadable("kind")],

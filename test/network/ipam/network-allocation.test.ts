@@ -209,7 +209,7 @@ describe("allocateNetwork", () => {
       allocateNetwork(driver, request(subnets)),
       errorWith(
         "TEARDOWN",
-        "failed to allocate secondary ip address (a:10.0.0.1): fault at requestAddress 10.0.0.1; then fault at releaseAddress 10.0.0.9",
+        "failed to allocate secondary ip address (a:10.0.0.1): fault at requestAddress 10.0.0.1; rollback also failed: fault at releaseAddress 10.0.0.9",
       ),
     );
     assertEmpty(allocator);
@@ -264,7 +264,7 @@ describe("automatic pool selection", () => {
       allocateNetwork(driver, request([], { reserved: [parsePrefix("10.0.0.0/8")] })),
       errorWith(
         "INVALID_DRIVER_RESPONSE",
-        "ipam driver default gave 256 pools that overlap networks of the host",
+        "IPAM driver default returned 256 pools that all overlap with host networks",
       ),
     );
     assertEmpty(allocator);

@@ -30,7 +30,10 @@ describe("parseNetworkConfig", () => {
       { subnet: "0.0.0.0/0", ipRange: "10.0.0.0/24" },
       { subnet: "::/0", auxAddresses: { nas: "fd00::9" } },
     ])
-      assert.throws(() => parseNetworkConfig(config([subnet])), /it means any free subnet, so name one/);
+      assert.throws(
+        () => parseNetworkConfig(config([subnet])),
+        /a \/0 selects any free subnet\. Specify the subnet/,
+      );
   });
 
   it("canonicalizes every field and sorts IPv4 first", () => {
@@ -71,7 +74,7 @@ describe("parseNetworkConfig", () => {
     ] as const) {
       assert.throws(() => parseNetworkConfig(config(subnets, ipv4, ipv6)), {
         code: "INVALID_IPAM_CONFIG",
-        message: `invalid network config:\ninvalid subnet ${subnet}: IPv${family} is not enabled for this network: it needs --ipv${family}, EnableIPv${family}`,
+        message: `invalid network config:\ninvalid subnet ${subnet}: IPv${family} is not enabled for this network. Use --ipv${family} (EnableIPv${family} in the API)`,
       });
     }
   });

@@ -44,17 +44,17 @@ test("lists the searched paths for a missing plugin and prevents path traversal"
   for (const name of ["none", "../secret", "", "..", "vendor/net:latest"])
     assert.throws(() => findPlugin(name, dirs), {
       code: "DRIVER_NOT_FOUND",
-      message: `there is no plugin at ${root}/run/${name}.sock, ${root}/etc/${name}.spec or .json, ${root}/lib/${name}.spec or .json`,
+      message: `no plugin found at ${root}/run/${name}.sock, ${root}/etc/${name}.spec or .json, ${root}/lib/${name}.spec or .json`,
     });
 });
 
 test("reports which plugin file has an invalid address", () => {
   const cases: readonly (readonly [file: string, text: string, why: RegExp])[] = [
-    ["a.spec", "127.0.0.1:80", /"127\.0\.0\.1:80" should be unix:\/\/\/PATH or tcp:\/\/HOST:PORT$/],
-    ["b.spec", "", /"" should be/],
-    ["c.spec", "tcp://host:99999", /"tcp:\/\/host:99999" should be/],
+    ["a.spec", "127.0.0.1:80", /expected unix:\/\/\/PATH or tcp:\/\/HOST:PORT, got "127\.0\.0\.1:80"$/],
+    ["b.spec", "", /, got ""$/],
+    ["c.spec", "tcp://host:99999", /, got "tcp:\/\/host:99999"$/],
     ["d.json", "{", /JSON/],
-    ["e.json", "{}", /"undefined" should be/],
+    ["e.json", "{}", /, got "undefined"$/],
     ["f.json", "null", /null/],
     ["g.json", '{"Addr": "tcp://h:1", "TLSConfig": {"CAFile": "/none"}}', /ENOENT.*\/none/],
   ];

@@ -98,7 +98,7 @@ test("verifies a plugin's TLS certificate against the configured CA", async () =
   await attempt({ CAFile: join(root, "other.pem"), InsecureSkipVerify: true });
   await assert.rejects(attempt({ CAFile: join(root, "other.pem") }), {
     code: "PLUGIN_UNREACHABLE",
-    message: /^plugin net failed at Plugin\.Activate: .*self.signed certificate/,
+    message: /^Plugin\.Activate request to plugin net failed: .*self.signed certificate/,
   });
 });
 
@@ -109,7 +109,7 @@ test("rejects a response that exceeds the size limit", async () => {
   });
   await listen(createServer(handler), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}), {
-    message: "plugin net failed at NetworkDriver.Join: its answer is longer than 1048576 bytes",
+    message: "NetworkDriver.Join request to plugin net failed: response exceeds 1048576 bytes",
   });
 });
 
@@ -118,7 +118,7 @@ test("aborts a call when its signal fires", async () => {
   await listen(createServer(withActivation(() => caller.abort())), join(root, "run/net.sock"));
   await assert.rejects(plugin().call("NetworkDriver.Join", {}, { signal: caller.signal }), {
     code: "ABORTED",
-    message: "the request was aborted during NetworkDriver.Join of plugin net",
+    message: "NetworkDriver.Join request to plugin net was aborted",
   });
 });
 
@@ -127,7 +127,7 @@ test("tolerates a 404 only for optional methods", async () => {
   await listen(createServer(handler), join(root, "run/net.sock"));
   assert.deepEqual(await plugin().call("NetworkDriver.Leave", {}, { optional: true }), {});
   await assert.rejects(plugin().call("NetworkDriver.Leave", {}), {
-    message: /with status 404 and "404 page/,
+    message: /with status 404 and body "404 page/,
   });
 });
 
@@ -138,7 +138,7 @@ test("discovers a plugin that starts late or changes its address", async () => {
   await listen(first, join(root, "run/net.sock"));
   await late.activate("NetworkDriver");
   await assert.rejects(late.activate("IpamDriver"), {
-    message: "plugin net is there, but it is no IpamDriver",
+    message: "plugin net does not implement IpamDriver",
   });
   first.close(); // also removes the socket
   await assert.rejects(late.call("NetworkDriver.Join", {}), { code: "PLUGIN_UNREACHABLE" });
@@ -175,5 +175,5 @@ test("times out on an unresponsive host before the kernel does", () =>
       const plugin = new Plugin("net", { dirs, timeoutMs: 60_000, shutdown });
       await plugin.activate("NetworkDriver").catch((error) => console.log(error.message));`;
     const output = host.exec(process.execPath, "--input-type=module", "-e", program);
-    assert.equal(output, "plugin net failed at Plugin.Activate: it accepted no connection\n");
+    assert.equal(output, "Plugin.Activate request to plugin net failed: connection timed out\n");
   }));

@@ -42,20 +42,35 @@ const cases: readonly (readonly [PolicyTest, failure?: string])[] = [
   [{ from: { cidr: "10.9.1.0/24" }, port: 5432, expect: "deny" }],
   [{ to: { dns: "a.example.org" }, port: 443, expect: "allow" }],
   [{ from: role("web"), to: role("api"), expect: "allow" }],
-  [{ from: role("api"), port: 5432, expect: "deny" }, "api would reach db on port 5432"],
-  [{ from: {}, port: 5432, expect: "deny" }, "api would reach db on port 5432"],
-  [{ from: role("api"), port: "9100-9111", expect: "allow" }, "api would not reach db on port 9100-9111"],
-  [{ from: role("api"), port: "9099-9110", expect: "allow" }, "api would not reach db on port 9099-9110"],
-  [{ from: role("web"), to: role("api"), expect: "deny" }, "web would reach api by ping"],
-  [{ from: role("api"), port: "9110-9200", expect: "deny" }, "api would reach db on port 9110-9200"],
-  [{ from: role("api"), port: "5432/udp", expect: "allow" }, "api would not reach db on port 5432/udp"],
-  [{ from: role("api"), expect: "allow" }, "api would not reach db by ping"],
+  [{ from: role("api"), port: 5432, expect: "deny" }, "api would be able to reach db on port 5432"],
+  [{ from: {}, port: 5432, expect: "deny" }, "api would be able to reach db on port 5432"],
+  [
+    { from: role("api"), port: "9100-9111", expect: "allow" },
+    "api would not be able to reach db on port 9100-9111",
+  ],
+  [
+    { from: role("api"), port: "9099-9110", expect: "allow" },
+    "api would not be able to reach db on port 9099-9110",
+  ],
+  [{ from: role("web"), to: role("api"), expect: "deny" }, "web would be able to reach api with ping"],
+  [
+    { from: role("api"), port: "9110-9200", expect: "deny" },
+    "api would be able to reach db on port 9110-9200",
+  ],
+  [
+    { from: role("api"), port: "5432/udp", expect: "allow" },
+    "api would not be able to reach db on port 5432/udp",
+  ],
+  [{ from: role("api"), expect: "allow" }, "api would not be able to reach db with ping"],
   [
     { from: { cidr: "10.9.0.0/16" }, port: 5432, expect: "allow" },
-    "10.9.1.0 would not reach db on port 5432",
+    "10.9.1.0 would not be able to reach db on port 5432",
   ],
-  [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }, "api would reach db on port 5432"],
-  [{ to: { dns: "example.org" }, port: 443, expect: "allow" }, "db would not reach example.org on port 443"],
+  [{ from: { cidr: "0.0.0.0/0" }, port: 5432, expect: "deny" }, "api would be able to reach db on port 5432"],
+  [
+    { to: { dns: "example.org" }, port: 443, expect: "allow" },
+    "db would not be able to reach example.org on port 443",
+  ],
 ];
 
 test("a policy test must hold for every matching peer and port, even in audit mode", () => {
@@ -63,7 +78,7 @@ test("a policy test must hold for every matching peer and port, even in audit mo
     for (const [one, failure] of cases)
       assert.deepEqual(
         failedTests([{ ...db, mode, tests: [one] }], containers),
-        failure ? [{ policy: "db", path: "tests.0", text: `the test fails: ${failure}` }] : [],
+        failure ? [{ policy: "db", path: "tests.0", text: `test failed: ${failure}` }] : [],
         JSON.stringify(one),
       );
 });
@@ -109,7 +124,7 @@ test("a policy test evaluates only the rules for its port and fails if there are
   };
   assert.deepEqual(
     [failures((at) => at + 1), failures(() => 5432)],
-    [[], ["the test meets too many rules: give it a smaller cidr, or fewer ports"]],
+    [[], ["the test matches too many rules. Use a smaller cidr or fewer ports"]],
   );
 });
 

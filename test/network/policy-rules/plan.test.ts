@@ -243,8 +243,8 @@ test("blocks broadcasts to ingress-isolated containers and adds anti-spoofing on
 });
 
 test("additional addresses exclude other containers' IPs, and a floating IP inherits its owner's rules", () => {
-  const further = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
-  const fixture = fixtureOf([db], { endpoints: [api, { ...first, extra: further }] });
+  const extra = ["10.0.0.0/15", "10.1.0.3", "10.1.0.99"].map(parseBlock);
+  const fixture = fixtureOf([db], { endpoints: [api, { ...first, extra }] });
   assert.deepEqual(keysOf(fixture, "further4"), [
     "veth-c2 10.0.0.0-10.0.255.255",
     "veth-c2 10.1.0.99-10.1.0.99",
@@ -301,8 +301,8 @@ test("isolates a container's address on Docker's gateway bridge without matching
 });
 
 test("only a single unused address in the subnet can float, and the first container to claim it wins", () => {
-  const further = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
-  const fixture = fixtureOf([db], { endpoints: [first, second].map((one) => ({ ...one, further })) });
+  const extra = ["10.1.0.99", "10.1.0.128/31", "192.168.0.1"].map(parseBlock);
+  const fixture = fixtureOf([db], { endpoints: [first, second].map((one) => ({ ...one, extra })) });
   assert.deepEqual(keysOf(fixture, "ingress4"), ["10.1.0.4", "10.1.0.5", "10.1.0.99"]);
 });
 

@@ -65,7 +65,7 @@ test("allocates ephemeral ports sequentially per protocol, skipping reserved and
   assert.equal(next("84"), 40_001);
   const exhausted = failsWith(
     "PORTS_EXHAUSTED",
-    "all ports are allocated: none of 40000-40009/tcp is free on 0.0.0.0 and ::",
+    "all ports are allocated: no free port in 40000-40009/tcp on 0.0.0.0 and ::",
   );
   assert.throws(() => next("85"), exhausted);
   assert.equal(next("85/udp"), 40_001);
@@ -85,7 +85,7 @@ test("allocates the first free port in a range", () => {
   sockets.occupy(hostPortOf("[::]:8000/tcp"));
   const next = () => ports.allocate("owner", [request("8000-8002:80")])[0]?.hostPort;
   assert.deepEqual([next(), next()], [8001, 8002]);
-  assert.throws(next, failsWith("PORTS_EXHAUSTED", "none of 8000-8002/tcp is free"));
+  assert.throws(next, failsWith("PORTS_EXHAUSTED", "no free port in 8000-8002/tcp"));
   ports.release(
     "owner",
     ports.bindings.filter(({ hostPort }) => hostPort === 8001),

@@ -134,7 +134,7 @@ test("rejects an IPv6 address that failed duplicate address detection", async ()
     );
     const ports = new HostPorts({ sockets: new LinuxPortSockets(host.path), settings });
     const request = { spec: specOf("80:80"), hostAddresses: addresses("2001:db8:1::1") };
-    assert.throws(() => ports.allocate("owner", [request]), /the host has no address 2001:db8:1::1/);
+    assert.throws(() => ports.allocate("owner", [request]), /2001:db8:1::1 is not assigned to this host/);
   });
 });
 

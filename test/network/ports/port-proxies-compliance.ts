@@ -9,7 +9,7 @@ export async function checkPortProxies(proxies: PortProxies, samples: readonly P
   const served = async () => (await proxies.stats()).ports;
   const conflict = (error: unknown) =>
     isWeftError(error, "OBJECT_CONFLICT") &&
-    /the port proxy .* is already running: stop it first/.test(error.message);
+    /port proxy .* is already running\. Stop it first/.test(error.message);
   await proxies.serve([]);
   await proxies.serve([a, b]);
   assert.equal(await served(), 2);

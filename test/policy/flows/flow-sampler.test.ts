@@ -72,7 +72,7 @@ test("reports new denials since the last sample, and notes if the traffic is now
   count(1);
   fixture.setPolicy("app", { select: { container: "nobody" } });
   assert.deepEqual(await sample(), [
-    "5000 web db 80/tcp 1 it was denied then, and is allowed now",
+    "5000 web db 80/tcp 1 denied at the time, but now allowed",
     "lost east 10.1.0.99 1",
   ]);
 });
@@ -84,6 +84,6 @@ test("warns once when the host has more connections than the sampling limit", as
   fixture.facts.flows.set("host", flows.slice(1));
   assert.deepEqual(await sample(), []);
   fixture.facts.flows.set("host", flows);
-  assert.deepEqual(await sample(), ["missing east it has too many connections, so only 2 were read"]);
+  assert.deepEqual(await sample(), ["missing east too many connections (only 2 were read)"]);
   assert.deepEqual(await sample(), []);
 });

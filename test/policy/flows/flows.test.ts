@@ -117,15 +117,15 @@ test("attributes a denial to the address's owner at the time, and reports unreac
   await during(controller.createNetwork("null", "nothing"));
   assert.match(
     (await reader(world, { network: "nothing" }).taken()).join(),
-    /^missing host1 the frames of a network with the driver null/,
+    /^missing host1 traffic on null networks bypasses/,
   );
   const following = reader(world, { follow: true, port: "9" });
   await following.taken();
   await fixture.host(2).kill();
   await fixture.pass(20);
-  assert.match((await following.taken()).join(), /^missing host2 it is \w+$/);
+  assert.match((await following.taken()).join(), /^missing host2 the node is \w+$/);
   for (const follow of [false, true])
-    assert.match((await reader(world, { follow }).taken()).join(), /missing host2 it is /);
+    assert.match((await reader(world, { follow }).taken()).join(), /missing host2 (the )?node is /);
 });
 
 test("filters flows by name, service, task slot, address and port", () => {

@@ -28,7 +28,7 @@ dockerTest(
     host.engine.networks.set("1", { Name: "alike", Driver: "bridge", IPAM: { Config: [] } });
     for (const name of ["alike", "back"]) await host.createNetwork(name);
     const executor = new EngineExecutor(host.engines, host.controller, { tryMount: async () => {} });
-    await assert.rejects(executor.start(taskOn("app", "alike")), /Docker refuses the network alike/);
+    await assert.rejects(executor.start(taskOn("app", "alike")), /cannot create network alike in Docker/);
     await executor.start(taskOn("app", "back"));
     const marked = { DriverOpts: { "weft.publish": "true", "weft.name": "web.1" } };
     const [created, connected] = host.engine.bodies;
@@ -113,6 +113,6 @@ engineTest("does not treat Podman tasks as removed while the Podman socket is mi
   );
   assert.deepEqual(await executor.tasks(), [], "neither container is a Podman task");
   await serve("web");
-  await assert.rejects(executor.tasks(), /its socket \/not\/there is gone/);
+  await assert.rejects(executor.tasks(), /its socket \/not\/there is missing/);
   await assert.rejects(executor.find("t1"), { code: "ENGINE" });
 });

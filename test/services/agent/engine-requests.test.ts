@@ -50,7 +50,7 @@ async function podmanWith(t: TestContext, replies: Readonly<Record<string, unkno
 }
 
 function executorAt(podmanSocket: string): EngineExecutor {
-  const controller = { containers: () => [], own: () => new MemoryStore() };
+  const controller = { sandboxes: () => [], own: () => new MemoryStore() };
   return new EngineExecutor({ podmanSocket } as HostEngines, controller as unknown as Controller, {
     tryMount: async () => {},
   }); // only these members are used
@@ -104,7 +104,7 @@ test("removes a container that fails to start", async (t) => {
     "POST /containers/create": { Id: "c1" },
     "POST /containers/c1/start": 500,
   });
-  await assert.rejects(executor.start(task), /Podman refused POST \/containers\/c1\/start: no/);
+  await assert.rejects(executor.start(task), /Podman rejected POST \/containers\/c1\/start: no/);
   assert.deepEqual([requests.length, requests.at(-1)], [3, "DELETE /containers/c1?force=1&v=1"]);
 });
 
@@ -173,7 +173,10 @@ test("rejects a volume that already exists in the engine with different options"
   const volume = { Name: "data", Options, Labels: {} };
   for (const [found, expected] of [
     [{ ...Options, SIZE: "0" }, /^started$/],
-    [null, /other options: choose another name, or delete it and its data with podman volume rm data/],
+    [
+      null,
+      /different options\. Choose another name, or delete the volume and its data with podman volume rm data/,
+    ],
   ] as const) {
     const { executor } = await podmanWith(t, {
       "POST /volumes/create": { Options: found },

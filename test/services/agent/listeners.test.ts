@@ -6,7 +6,7 @@ import { AgentFixture, type TaskFields, taskRecord } from "./agent-fixture.ts";
 const listening = (address: string) => [
   { address: parseAddress(address), port: 80, isIpv6Only: false, isFull: false },
 ];
-const onLoopback = "it listens on 127.0.0.1:80 only";
+const onLoopback = "container listens on 127.0.0.1:80 only";
 
 /** Returns a fixture with a just-started task that publishes port 80. */
 async function starting(fields: TaskFields = {}): Promise<AgentFixture> {
@@ -35,7 +35,9 @@ test("warns about a loopback-only listener, runs the task after 30 s and keeps t
   fixture.listeners = listening("::");
   assert.deepEqual(await fixture.after(10_000), ["42000 running"]);
   fixture.listeners = [];
-  assert.deepEqual(await fixture.after(60_000), ["102000 running: it listens on no port, so not on 80"]);
+  assert.deepEqual(await fixture.after(60_000), [
+    "102000 running: container is not listening on 80 or any other port",
+  ]);
 });
 
 test("routes no traffic to a mustListen task until its port is open", async () => {
@@ -53,7 +55,7 @@ test("waits only the default 30 s for a port that was already closed before the 
   const fixture = await starting({ spec: { mustListen: { except: ["80/tcp"] } } });
   assert.deepEqual(await fixture.after(40_000), [
     "30000 weight 1",
-    "30000 running: it listens on no port, so not on 80",
+    "30000 running: container is not listening on 80 or any other port",
   ]);
 });
 

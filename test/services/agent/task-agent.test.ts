@@ -84,7 +84,7 @@ test("reuses a container that was started but not reported before a daemon crash
 test("fails a task whose container is missing, and never starts a finished task", async () => {
   const { scene: fixture } = await started(taskRecord({ status: { state: "running" } }));
   await fixture.putTask(taskRecord({ status: { state: "failed" } }));
-  assert.deepEqual(await fixture.after(0), ["0 failed: somebody removed its container"]);
+  assert.deepEqual(await fixture.after(0), ["0 failed: container was removed externally"]);
 });
 
 test("reports a still-running orphaned task exactly once", async () => {
@@ -120,7 +120,10 @@ test("routes traffic to a task only while it is healthy", async () => {
 test("fails a task that never becomes healthy or connected, without routing traffic to it", async () => {
   for (const [fault, end] of [
     [{ healthStatus: 1 }, "4062.5 failed: unhealthy: health check exited with code 1"],
-    [{ isConnected: false }, "30000 failed: its engine has not connected it to weft's networks"],
+    [
+      { isConnected: false },
+      "30000 failed: timed out waiting for the engine to connect the container to its weft networks",
+    ],
   ] as const) {
     const { scene: fixture } = await started(taskRecord({}, { Health }), (one) => {
       one.onStart = async (created) => void Object.assign(created, fault);

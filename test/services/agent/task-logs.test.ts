@@ -59,5 +59,5 @@ test("tells the client why logs are missing", async () => {
   await fixture.after(0);
   fixture.faults.find = new Error("Docker does not answer");
   await ask();
-  assert.deepEqual(texts, ["weft: output is missing: Docker does not answer", "(end)"]);
+  assert.deepEqual(texts, ["weft: cannot read logs: Docker does not answer", "(end)"]);
 });

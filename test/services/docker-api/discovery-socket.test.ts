@@ -138,7 +138,7 @@ test("the socket is accessible to any container user and suggests a manager cons
     );
   assert.equal(await get("/_ping"), "200 1.44 OK");
   assert.match(await get("/v1.24/version"), /^200 .*"ApiVersion":"1.44"/);
-  assert.match(await get("/services"), /^403 .*give the service the constraint node.role==manager/);
+  assert.match(await get("/services"), /^403 .*Add the constraint node.role==manager to the service/);
 });
 
 test("drops clients that pipeline requests and evicts the oldest connection at the limit", async (t) => {

@@ -34,9 +34,11 @@ function listenAt(path: string): number {
 test("checks that the container is running when a stream opens and on every connection", async () => {
   const { deps, namespaces } = depsWith();
   const target = containerTarget(deps, record);
-  await assert.rejects(target.connect(80), { message: /^sandbox db listens on no port/ });
+  await assert.rejects(target.connect(80), {
+    message: /^container db is not listening on 80 or any other port/,
+  });
   namespaces.clear();
-  const stopped = { code: "CONTAINER_NOT_RUNNING", message: "sandbox db is not running" };
+  const stopped = { code: "CONTAINER_NOT_RUNNING", message: "container db is not running" };
   await assert.rejects(target.connect(80), stopped);
   assert.throws(() => containerTarget(deps, record), stopped);
 });

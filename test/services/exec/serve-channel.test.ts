@@ -74,7 +74,7 @@ test("detaches from the process without sending stdin EOF when the connection dr
   process.input.write("half");
   await once(fake.input, "data");
   conn.destroy();
-  const lost = { code: "RESPONSE_LOST", message: /the connection to task web.1 on east broke/ };
+  const lost = { code: "RESPONSE_LOST", message: /lost connection to task web.1 on east/ };
   await assert.rejects(outputOf(process).then(process.exitStatus), lost);
   await until("the daemon detaches from the process", () => fake.events.includes("leave"));
   assert.equal(fake.input.writableEnded, false);
@@ -118,7 +118,7 @@ test("propagates daemon errors to the client with their codes", async (t) => {
     code: "INVALID_REQUEST",
   });
   const huge = channel.exec({ Program: { Args: ["x".repeat(4_200_000)] }, Size });
-  await assert.rejects(huge.exitStatus(), /it has more than 4194304 bytes/);
+  await assert.rejects(huge.exitStatus(), /control stream exceeds 4194304 bytes/);
 });
 
 test("doesn't block client writes after the process closes stdin", async (t) => {
@@ -150,7 +150,7 @@ test("doesn't reuse stdio streams for a second exec", async (t) => {
   const exec = () => text(post("/exec").end(`${JSON.stringify(shell)}\n`));
   for (const path of ["/stdio", "/stderr"]) post(path).end().resume();
   assert.equal(await exec(), '{"StatusCode":0}');
-  assert.match(await exec(), /have to come first/);
+  assert.match(await exec(), /must be opened first/);
 });
 
 test("forwards TCP data in both directions and supports half-close", async (t) => {
@@ -224,14 +224,14 @@ for (const [what, answer, expected] of [
   [
     "an oversized response",
     (stream: ServerHttp2Stream) => stream.write(Buffer.alloc(70_000)),
-    /cannot read the answer/,
+    /invalid response from/,
   ],
   [
     "a malformed exit code",
     (stream: ServerHttp2Stream) => stream.end('{"StatusCode":"0"}'),
-    /cannot read the answer/,
+    /invalid response from/,
   ],
-  ["no exit code", (stream: ServerHttp2Stream) => stream.end(), /broke/],
+  ["no exit code", (stream: ServerHttp2Stream) => stream.end(), /lost connection/],
 ] as const)
   test(`fails if a malicious node sends ${what}`, async () => {
     const [conn, nodeSide] = streamPair();

@@ -21,16 +21,16 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Container: on({ Aliases: ["a b"] }) }, /alias/],
   [{ Container: { Command, Domainname: "{{.Service.Name}}" } }, /invalid domain name/],
   [{ Container: { Command, Domainname: "example.org" } }],
-  [{ Mode: "global", Replicas: 2 }, /replicas has no effect/],
+  [{ Mode: "global", Replicas: 2 }, /cannot set replicas on a global service/],
   [{ Container: {} }, /needs an image, or a rootfs and a command/],
   [{ Container: { Command: { Image } } }],
   [{ Container: { Command: { Image: "Box" } } }, /invalid image name/],
-  [{ Health: { Retries: 2 } }, /a health check needs a command/],
+  [{ Health: { Retries: 2 } }, /a health check command is required/],
   [{ Container: on({ GwPriority: 1 }) }],
-  [{ Container: { ...on({ GwPriority: 1 }), Command: { Image } } }, /have no effect with an image/],
-  [{ Container: { Command, NetworkMode: "container:x" } }, /cannot use the network/],
+  [{ Container: { ...on({ GwPriority: 1 }), Command: { Image } } }, /cannot be used with an image/],
+  [{ Container: { Command, NetworkMode: "container:x" } }, /cannot use network/],
   [{ Container: { Command, NetworkMode: "bridge" }, Ports: host }],
-  [{ Container: { Command, NetworkMode: "bridge" }, Ports: mesh }, /does not reach the network bridge/],
+  [{ Container: { Command, NetworkMode: "bridge" }, Ports: mesh }, /is not available on the bridge network/],
   [{ Container: { Command, NetworkMode: "none" }, Ports: host }, /no effect with --network none/],
   [{ Ports: [...mesh, ...host] }, /duplicate published ports provided: 80\/tcp/],
   [{ Ports: [{ Target: 80 }, { Target: 81 }] }],
@@ -41,8 +41,8 @@ const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp?])[] = [
   [{ Balance: "client", Container: { Command, NetworkMode: "host" } }, /without a virtual IP/],
   [{ Ports: host, Update: { Order: "start-first" } }],
   [{ Mode: "global", Ports: host }],
-  [{ Mode: "global", Ports: host, Update: { Order: "start-first" } }, /use --update-order stop-first/],
-  [{ Container: on({ MacAddress: "02:00:00:00:00:01" }) }, /cannot choose a MAC address/],
+  [{ Mode: "global", Ports: host, Update: { Order: "start-first" } }, /Use --update-order stop-first/],
+  [{ Container: on({ MacAddress: "02:00:00:00:00:01" }) }, /do not support custom MAC addresses/],
 ];
 
 test("accepts valid service specs and rejects invalid ones", () => {
@@ -70,5 +70,5 @@ test("rejects a change to volume options unless the volume name also changes", (
   for (const after of [before, withVolume("data"), withVolume("other", { device: "/b" })])
     checkSpec(after, before);
   for (const after of [withVolume("data", { device: "/b" }), withVolume("data", {})])
-    assert.throws(() => checkSpec(after, before), /options of volume data cannot change/);
+    assert.throws(() => checkSpec(after, before), /cannot change the options of volume data/);
 });

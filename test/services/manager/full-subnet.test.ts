@@ -52,7 +52,7 @@ test("the subnet-full error names the unreachable node that still holds spare ad
   await fixture.host(3).powerOff();
   await fixture.pass(20);
   const message =
-    /has the most, 2; node host3 is not ready and keeps its spare addresses: start it, or remove it$/;
+    /holds the most addresses \(2\)\. Node host3 is not ready and cannot release its unused addresses\. Start or remove it$/;
   await assert.rejects(cluster.during(Services.of(fixture.manager).create(specOf("new", "tiny"))), message);
   const other = fixture.host(2).controller;
   await assert.rejects(

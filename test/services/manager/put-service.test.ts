@@ -43,13 +43,13 @@ test("rejects an invalid service without changing any state", async () => {
     [{ Ports: [port], EndpointMode: "dnsrr" }, /ingress mode can't be used with dnsrr mode/],
     [{ Ports: [port], Container: { Command, NetworkMode: "host" } }, /no effect with --network host/],
     [{ Balance: "client", EndpointMode: "dnsrr" }, /no effect/],
-    [{ Mode: "global", Replicas: 2 }, /no effect with mode global/],
+    [{ Mode: "global", Replicas: 2 }, /cannot set replicas on a global service/],
     [{ Constraints: ["constructor==a"] }, /invalid constraint/],
     [{ Container: on("missing") }, /network missing not found/],
-    [{ Container: on("app", "app") }, /network twice/],
+    [{ Container: on("app", "app") }, /same network more than once/],
     [
       { Replicas: 2, Container: { Command, Networks: [{ Network: "app", IPv4Address: "10.0.0.9" }] } },
-      /cannot share the address 10.0.0.9/,
+      /cannot share address 10.0.0.9/,
     ],
     [{ Container: { Command, Hostname: "{{.Slot}}" } }, /unknown placeholder/],
     [{ Container: {} }, /needs an image, or a rootfs and a command/],
@@ -133,7 +133,7 @@ test("pauses instead of rolling back if another service now uses the previous po
   world.fault = () => "broken";
   await world.run(4000);
   const { update } = world.services.find("web");
-  assert.match(`${update?.state} ${update?.message}`, /^paused .*cannot go back: port 8080/);
+  assert.match(`${update?.state} ${update?.message}`, /^paused .*rollback failed: port 8080/);
 });
 
 test("routes published ports to the network that provides the tasks' default route", async () => {

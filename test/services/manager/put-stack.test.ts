@@ -69,10 +69,13 @@ const rejections: readonly (readonly [Partial<StackRequest>, RegExp])[] = [
   ],
   [{ services: [a, service("d", 81)] }, /service d: port 81\/tcp is already in use by service a/],
   [{ services: [service("web")] }, /service with name web already exists/],
-  [{ services: [a, a] }, /names a service twice/],
-  [{ networks: [{ ...net, name: "ingress" }] }, /network ingress: it exists, but is no part of stack app/],
-  [{ networks: [{ ...net, internal: true }] }, /a network cannot change/],
-  [{ networks: [{ ...net, subnets: [{ subnet: "10.9.0.0/24" }] }] }, /exists with other settings/],
+  [{ services: [a, a] }, /defines the same service more than once/],
+  [
+    { networks: [{ ...net, name: "ingress" }] },
+    /network ingress: already exists but is not part of stack app/,
+  ],
+  [{ networks: [{ ...net, internal: true }] }, /different settings and cannot be updated/],
+  [{ networks: [{ ...net, subnets: [{ subnet: "10.9.0.0/24" }] }] }, /exists with different settings/],
   [{ name: "a b" }, /invalid stack name/],
 ];
 for (const [change, message] of rejections)
@@ -89,15 +92,15 @@ test("warns about a DNS name collision only with services outside the stack on a
     const Container = { Command: { Args: ["serve"] }, Networks: [{ Network, Aliases }] };
     const specs = ["one", "two"].map((Name) => ServiceSpec.parse({ Name: `${name}_${Name}`, Container }));
     const done = await services.deploy({ name, networks: [], services: specs, prune: false });
-    return done[0]?.Warnings?.map((warning) => warning.split(":")[0]) ?? [];
+    return done[0]?.Warnings?.map((warning) => warning.split(". ")[0]) ?? [];
   };
   assert.deepEqual(await warningsOf("blog", "net", "db"), []);
   assert.deepEqual(await warningsOf("wiki", "ingress", "db"), []);
   assert.deepEqual(await warningsOf("shop", "net", "DB", "cache"), [
-    "on network net, the name DB leads to service shop_one and to blog_one, blog_two",
+    "on network net, service shop_one shares the name DB with blog_one, blog_two",
   ]);
   assert.deepEqual(await warningsOf("mail", "ingress", "web"), [
-    "on network ingress, the name web leads to service mail_one and to web",
+    "on network ingress, service mail_one shares the name web with web",
   ]);
 });
 
@@ -111,12 +114,12 @@ test("warns when a name resolves to another stack because the stack's own servic
     services.deploy({ name, networks: [{ ...net, name: `${name}_back` }], services: specs, prune: false });
   await deploy("blog", on("blog_db", "DB", "net"));
   for (const [networks, warnings] of [
-    [["net"], ["for service shop_api, the name db leads to blog_db and not to shop_db"]],
+    [["net"], ["in service shop_api, the name db resolves to blog_db instead of shop_db"]],
     [["net", "shop_back"], []],
     [["ingress"], []],
   ] as const) {
     const done = await deploy("shop", on("shop_api", "api", ...networks), on("shop_db", "db", "shop_back"));
-    const found = done.flatMap(({ Warnings = [] }) => Warnings.map((warning) => warning.split(":")[0]));
+    const found = done.flatMap(({ Warnings = [] }) => Warnings.map((warning) => warning.split(". ")[0]));
     assert.deepEqual(found, warnings, networks.join());
   }
 });
@@ -150,6 +153,6 @@ test("warns when a service's network needs a larger MTU than a node supports", a
   const warned = changes.flatMap(({ Name, Warnings = [] }) => Warnings.map((text) => `${Name}: ${text}`));
   assert.match(
     warned.join("\n"),
-    /^a: network net may lose .* 1330 between the hosts, not 1280: .* without IPv6$/,
+    /^a: network net may drop .* 1330 between hosts \(currently 1280\)\. .* without IPv6$/,
   );
 });

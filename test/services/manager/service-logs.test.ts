@@ -47,6 +47,6 @@ test("accepts a node's logs only for its own tasks of the service, and reports u
     lines.push(`${Task}: ${Text}`);
   assert.deepEqual(lines, [
     `${first.name}: one`,
-    `${second.name}: weft: output is missing, because the node does not answer: it is down`,
+    `${second.name}: weft: logs are incomplete because the node is not responding: it is down`,
   ]);
 });

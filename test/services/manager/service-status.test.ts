@@ -13,7 +13,7 @@ test("reports a port that a node could not open, unless that node is down", asyn
   ];
   await world.services.report(id, { Tasks: [], ClosedPorts });
   assert.deepEqual(status().closedPorts, [
-    { Code: "port-unavailable", Message: "a port is not fully open on node host2: taken" },
+    { Code: "port-unavailable", Message: "a published port is not fully available on node host2: taken" },
   ]);
   world.silent.add(id);
   await world.run(500);

@@ -40,7 +40,7 @@ for (const [fields, tasks, why] of placements)
     assert.deepEqual(spread(world), tasks);
     assert.equal(
       world.services.tasks().find(({ status }) => status.state === "pending")?.status.message,
-      `no node that takes tasks ${why}`,
+      `no eligible node ${why}`,
     );
   });
 
@@ -143,14 +143,14 @@ const warnings: readonly (readonly [object, RegExp])[] = [
   [{ Container: withMount("volume", ""), Update: { Order: "start-first" } }, /^$/],
   [{ Container: withMount("bind", "/var/run/docker.sock") }, /--discovery-socket/],
   [{ Container: withMount("bind", "/run/docker.sock") }, /--discovery-socket/],
-  [{ Container: withMount("bind", "/run/weft/discovery/docker.sock") }, /answers only on managers/],
+  [{ Container: withMount("bind", "/run/weft/discovery/docker.sock") }, /only works on managers/],
   [
     { Container: withMount("bind", "/run/weft/discovery/docker.sock"), Constraints: ["node.role!=worker"] },
     /^$/,
   ],
   [
     { Container: { Command: { Image: "app" }, LogConfig: { Driver: "gelf" } } },
-    /log driver gelf only on nodes with Docker/,
+    /log driver gelf, which only works on nodes with Docker/,
   ],
   [
     { Container: { Command: { Image: "app" }, LogConfig: { Driver: "json-file", Options: { tag: "a" } } } },

@@ -31,7 +31,8 @@ for (const [Update, state, commands] of [
     const { update } = statusOf(world);
     assert.deepEqual([update?.state, commandsOf(world)], [state, commands]);
     assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${why}$`));
-    if (state === "paused") assert.match(statusOf(world).problems.join(), /does not run: it listens on 3000/);
+    if (state === "paused")
+      assert.match(statusOf(world).problems.join(), /is not running: it listens on 3000/);
     await world.put(version("mended"));
     await world.run(60_000);
     assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["mended", "mended"]]);
@@ -43,7 +44,7 @@ test("a service that has never listened on its port runs with a warning and can 
     statusOf(world)
       .closedPorts.map(({ Message }) => Message)
       .join(),
-    new RegExp(`^a published port does not reach 2 tasks of \\w+: ${why}$`),
+    new RegExp(`^cannot reach 2 tasks of \\w+ on a published port: ${why}$`),
   );
   await world.put(version("deaf2"));
   await world.run(60_000);

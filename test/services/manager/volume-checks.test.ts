@@ -8,7 +8,7 @@ import { nfs, nodeAt, specWith, volume } from "./stateful-world.ts";
 const on = (number: number) => ({ Constraints: [`node.hostname==host${number}`] });
 const db = (fields = {}, mount: object = volume()) => specWith("db", [mount], fields);
 const noFailover = /will not fail over/;
-const olderCopy = /starts with an empty volume data unless it is confined to host2/;
+const olderCopy = /starts with an empty volume data unless it is constrained to host2/;
 
 /** Each case is [services, state of the volume on host2, expected notices for `db`]. */
 const cases: Readonly<

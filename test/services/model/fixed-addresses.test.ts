@@ -62,27 +62,27 @@ test("rejects invalid or conflicting static IPs without changing any state", asy
   const cases: readonly (readonly [Partial<ServiceSpecInput>, RegExp])[] = [
     [
       { FixedVIPs: ["10.1.0.1"] },
-      /10.1.0.1 is in none of the service's networks: choose one of 10.0.0.0\/24/,
+      /10.1.0.1 is not in any of the service's networks\. Choose an address in 10.0.0.0\/24/,
     ],
     [{ FixedVIPs: ["10.0.0.8", "10.0.0.9"] }, /only one virtual IP in subnet 10.0.0.0\/24/],
     [{ FixedVIPs: ["10.0.0.8"], EndpointMode: "dnsrr" }, /dnsrr has no virtual IP/],
-    [{ FixedVIPs: ["10.0.0.255"] }, /is not an address for containers/],
+    [{ FixedVIPs: ["10.0.0.255"] }, /cannot be assigned to containers/],
     [{ FixedVIPs: ["web"] }, /invalid/],
     [{ FixedVIPs: ["10.0.0.1"] }, /10.0.0.1 is in use on node host1/],
-    [{ FixedVIPs: ["10.0.0.53"] }, /10.0.0.53 is fixed for service web:/],
-    [{ FixedVIPs: ["10.0.0.9"], ...at("10.0.0.9") }, /10.0.0.9 is fixed for service other:/],
-    [at("10.0.0.80"), /10.0.0.80 is in use by service web:/],
-    [at("10.0.0.53"), /10.0.0.53 is fixed for/],
-    [at("10.0.0.0"), /is not an address for containers/],
-    [at("10.1.0.1"), /10.1.0.1 is outside network front: choose one of 10.0.0.0\/24/],
-    [at("fd00::1"), /fd00::1 is no IPv4 address/],
-    [{ ...at("10.0.0.9"), Replicas: 2 }, /cannot share the address 10.0.0.9/],
-    [{ ...at("10.0.0.9"), Mode: "global" }, /cannot share the address 10.0.0.9/],
-    [{ ...at("10.0.0.9"), Update: { Order: "start-first" } }, /use --update-order stop-first/],
+    [{ FixedVIPs: ["10.0.0.53"] }, /10.0.0.53 is reserved for service web\./],
+    [{ FixedVIPs: ["10.0.0.9"], ...at("10.0.0.9") }, /10.0.0.9 is reserved for service other\./],
+    [at("10.0.0.80"), /10.0.0.80 is in use by service web\./],
+    [at("10.0.0.53"), /10.0.0.53 is reserved for/],
+    [at("10.0.0.0"), /cannot be assigned to containers/],
+    [at("10.1.0.1"), /10.1.0.1 is outside network front\. Choose an address in 10.0.0.0\/24/],
+    [at("fd00::1"), /fd00::1 is not an IPv4 address/],
+    [{ ...at("10.0.0.9"), Replicas: 2 }, /cannot share address 10.0.0.9/],
+    [{ ...at("10.0.0.9"), Mode: "global" }, /cannot share address 10.0.0.9/],
+    [{ ...at("10.0.0.9"), Update: { Order: "start-first" } }, /Use --update-order stop-first/],
   ];
   for (const [fields, message] of cases) await assert.rejects(fixture.serve("other", fields), { message });
   await assert.rejects(fixture.run(1, "thief", "front", { ipv4Address: "10.0.0.53" }), {
-    message: /is fixed for/,
+    message: /is reserved for/,
   });
   assert.deepEqual([vipsOf(fixture), fixedIn(fixture)], [["web 10.0.0.80"], ["10.0.0.53"]]);
 });
@@ -148,7 +148,7 @@ test("denies a worker a static IP unless it runs the task, even if it claims to 
     );
   };
   for (const address of ["10.0.0.53", "10.0.0.54"]) {
-    await assert.rejects(assign([], [address]), { message: /is fixed for/ });
+    await assert.rejects(assign([], [address]), { message: /is reserved for/ });
     assert.ok(!(await assign([address], [])).Addresses.includes(address));
   }
 });
@@ -205,7 +205,7 @@ test("moves in-use static IPs between a stack's services in a single deployment"
   await deploy(["a", 52, 82], ["b", 51, 81]);
   await deploy(["b", 51, 81], ["c", 52, 82]);
   await assert.rejects(deploy(["b", 81, 51], ["c", 52, 82]), {
-    message: /10.0.0.51 was fixed for a container that still has it/,
+    message: /static address 10.0.0.51 is still in use by a container/,
   });
 });
 

@@ -15,9 +15,9 @@ test("services can publish the same port only on non-overlapping host addresses"
   await services.create(specOf("a", "127.0.0.1:80:80", "10.0.0.0/24:80:81", "eth0::80"));
   await services.create(specOf("b", "10.0.1.1:80:80"));
   for (const [ports, message] of [
-    [["80:80"], /port 80\/tcp is already in use by service \w at /],
-    [["10.0.0.7:80:80"], /port 10.0.0.7:80\/tcp is already in use by service a at 10.0.0.0\/24/],
-    [["eth0:81:80", "81:80"], /duplicate published ports provided: eth0:81\/tcp and 81\/tcp may be/],
+    [["80:80"], /port 80\/tcp is already in use by service \w on /],
+    [["10.0.0.7:80:80"], /port 10.0.0.7:80\/tcp is already in use by service a on 10.0.0.0\/24/],
+    [["eth0:81:80", "81:80"], /duplicate published ports provided: eth0:81\/tcp and 81\/tcp may bind/],
   ] as const)
     await assert.rejects(services.create(specOf("c", ...ports)), message);
   const { spec } = await services.create(specOf("c", "80"));

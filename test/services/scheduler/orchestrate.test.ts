@@ -48,7 +48,7 @@ test("a host-mode port allows one task per node, and extra tasks stay pending wi
   const waiting = world.services.tasks().filter(({ status }) => status.state === "pending");
   assert.deepEqual(
     waiting.map(({ status }) => status.message),
-    ["no node that takes tasks has its published ports free"],
+    ["no eligible node has the required host ports available"],
   );
 });
 
@@ -171,7 +171,7 @@ test("a mistyped constraint leaves tasks running and can be rolled back even aft
   assert.equal(kept.length, 3);
   assert.match(
     world.services.status(world.services.all())[0]?.problems.join() ?? "",
-    /fulfils its constraints/,
+    /satisfies the placement constraints/,
   );
   await world.put({ Replicas: 4 });
   await world.services.rollBack("web");
@@ -232,7 +232,9 @@ test("reports a problem when no node satisfies a global service's constraints", 
   assert.deepEqual(problems(), []);
   await world.put({ Constraints: ["node.labels.zone==typo"] });
   await world.run(2000);
-  assert.deepEqual(problems(), ["service web has no task: no node that takes tasks fulfils its constraints"]);
+  assert.deepEqual(problems(), [
+    "service web has no tasks: no active node satisfies the placement constraints",
+  ]);
 });
 
 test("reschedules a rejected task on another node", async () => {

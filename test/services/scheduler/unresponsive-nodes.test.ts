@@ -89,7 +89,7 @@ test("reschedules a task that a ready node has not accepted within 30 s, and rec
   assert.ok(
     world.services
       .tasks()
-      .some(({ status }) => status.message === "node host1 has not taken the task within 30 s"),
+      .some(({ status }) => status.message === "node host1 did not accept the task within 30s"),
   );
 });
 
@@ -121,7 +121,10 @@ test("a task that its node fails to stop loses traffic immediately and delays th
   await world.run(39_000);
   assert.deepEqual([counts(), world.running.length], [{ serving: 0, stopping: 1 }, 1]);
   await world.run(3000);
-  assert.deepEqual([counts(), task()?.status.message], [undefined, "its node has not stopped it in time"]);
+  assert.deepEqual(
+    [counts(), task()?.status.message],
+    [undefined, "timed out waiting for the node to stop the task"],
+  );
   assert.equal(world.running.length, 1);
 });
 
@@ -143,7 +146,7 @@ for (const State of ["preparing", "starting"] as const)
     assert.equal(update()?.state, "updating");
     await world.run(10_000);
     assert.equal(update()?.state, "paused");
-    assert.match(update()?.message ?? "", /node host2 has not started it within 35 minutes$/);
+    assert.match(update()?.message ?? "", /node host2 did not start the task within 35 minutes$/);
     assert.deepEqual(
       world.running.map(({ spec }) => spec.version),
       [1],

@@ -55,7 +55,7 @@ for (const [remedy, more] of Object.entries({
       await world.run(2000);
       await world.put(changed);
       await world.run(5000);
-      assert.match(problemsOf(world).join(), /ports free, .*: use --update-order stop-first$/);
+      assert.match(problemsOf(world).join(), /host ports available, .*\. Use --update-order stop-first$/);
 
       await world.put({ Update: { Order: "stop-first" }, ...more });
       world.onStep = () => assert.deepEqual(problemsOf(world), []); // would fail a waiting CLI
@@ -121,7 +121,7 @@ async function exitNewTasks(world: ServiceWorld, State: "failed" | "complete"): 
 
 /** Failed slot scenarios when an update resumes: [restart policy, ms since the failure]. */
 const failedSlots = {
-  "waits for its restart": [{ Delay: 60 }, 1000],
+  "is waiting to restart": [{ Delay: 60 }, 1000],
   "runs again": [{ Delay: 1 }, 2000],
   "is not restarted": [{ Condition: "none" }, 1000],
 } as const;

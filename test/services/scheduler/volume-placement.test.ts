@@ -117,21 +117,21 @@ const deployments: Readonly<
   ],
   "one existing copy": [[specWith("x", [a])], { a: { 3: "data" } }, "x.1@3"],
   "an empty copy": [[specWith("x", [a])], { a: { 3: "empty" } }, "x.1@3"],
-  "data beside an empty copy": [[specWith("x", [a])], { a: { 2: "empty", 3: "data" } }, "x.1@3"],
+  "one populated and one empty copy": [[specWith("x", [a])], { a: { 2: "empty", 3: "data" } }, "x.1@3"],
   "two copies": [
     [specWith("x", [a])],
     { a: { 2: "data", 3: "data" } },
     /volume a is on host2, host3, and the copies may differ/,
   ],
   "two copies and a constraint": [[specWith("x", [a], on(3))], { a: { 2: "data", 3: "data" } }, "x.1@3"],
-  "two copies for a reader": [[specWith("x", [readsA])], { a: { 2: "data", 3: "data" } }, "x.1@2"],
-  "two copies for two replicas": [
+  "two copies and a read-only mount": [[specWith("x", [readsA])], { a: { 2: "data", 3: "data" } }, "x.1@2"],
+  "two copies and two replicas": [
     [specWith("x", [a], { Replicas: 2 })],
     { a: { 2: "data", 3: "data" } },
     "x.1@2 x.2@3",
   ],
   "a network volume on some nodes": [[specWith("x", [a])], { a: { 2: "network", 3: "network" } }, "x.1@2"],
-  "data beside a network volume": [
+  "both local data and a network volume": [
     [specWith("x", [a])],
     { a: { 2: "network", 3: "data" } },
     /the copies may differ/,

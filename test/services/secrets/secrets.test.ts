@@ -57,7 +57,7 @@ test("creates, lists and removes secrets and configs, and reveals only config da
     [["another", "key"], ["key"]],
   );
   assert.throws(() => configs.inspect(Id), { code: "SECRET_NOT_FOUND" });
-  await assert.rejects(secrets.remove(Id.slice(0, 3)), /at least 4 digits/);
+  await assert.rejects(secrets.remove(Id.slice(0, 3)), /at least 4 characters/);
 
   await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));
   assert.deepEqual([secrets.inspect("key").UsedBy, configs.inspect("key").UsedBy], [["db"], []]);
@@ -75,12 +75,12 @@ test("rejects duplicate or invalid secrets", async () => {
   for (const [request, reason] of [
     [secret("key"), /already exists/],
     [secret("../key"), /invalid secret name/],
-    [secret("empty", ""), /1 to 512000 bytes/],
-    [secret("large", "x".repeat(500 * 1024 + 1)), /has 512001/],
-    [{ ...secret("plain"), Data: "not base64" }, /should be in base64$/],
+    [secret("empty", ""), /between 1 and 512000 bytes/],
+    [secret("large", "x".repeat(500 * 1024 + 1)), /got 512001/],
+    [{ ...secret("plain"), Data: "not base64" }, /must be base64-encoded$/],
   ] as const)
     await assert.rejects(secrets.create(request), reason);
-  await assert.rejects(deploy("mine"), /secret key: it exists, but is no part of stack app/);
+  await assert.rejects(deploy("mine"), /secret key: already exists but does not belong to stack app/);
 });
 
 test("mounts each secret and config as a separate file", async () => {
@@ -201,7 +201,7 @@ test("rolls back to a spec with a removed secret only after the secret is recrea
   await world.services.create(service("db", { Secrets: [{ Name: "key" }] }));
   await world.services.update("db", service("db", {}), 1);
   await secrets.remove("key");
-  await assert.rejects(world.services.rollBack("db"), /secret key not found: create it/);
+  await assert.rejects(world.services.rollBack("db"), /secret key not found\. Create it/);
   const { Id } = await secrets.create(secret("key"));
   await world.services.rollBack("db");
   assert.equal(world.services.find("db").spec.Secrets[0]?.Id, Id);

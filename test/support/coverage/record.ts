@@ -1,4 +1,4 @@
-// Preloaded into every test process by `npm test`. Writes coverage for dist/src to the WEFT_COVERAGE
+// Preloaded into every test process by `npm run test:coverage`. Writes coverage for dist/src to the WEFT_COVERAGE
 // directory. NODE_V8_COVERAGE counts every call and dumps every module, which takes minutes.
 import { writeFileSync } from "node:fs";
 import { Session } from "node:inspector";

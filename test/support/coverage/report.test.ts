@@ -31,7 +31,7 @@ test("reports coverage per directory and enforces the 85% thresholds", () => {
     },
   );
   assert.deepEqual(reportCoverage([file("engines/a.js", 16)]), {
-    text: "engines      84.0 % of 100 lines: it needs 85 %",
+    text: "engines      84.0 % of 100 lines: below the required 85 %",
     passed: false,
   });
 });

@@ -72,7 +72,7 @@ export function reportCoverage(files: readonly FileCoverage[]): {
     const lines = own.reduce((sum, file) => sum + file.lines, 0);
     const percent = (100 * own.reduce((sum, file) => sum + file.lines - file.missed.length, 0)) / lines;
     const min = minPercent[dir] ?? 0;
-    const shortfall = percent < min ? `: it needs ${min} %` : "";
+    const shortfall = percent < min ? `: below the required ${min} %` : "";
     return {
       passed: shortfall === "",
       text: `${dir.padEnd(12)}${percent.toFixed(1).padStart(5)} % of ${lines} lines${shortfall}`,

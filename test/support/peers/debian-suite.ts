@@ -78,7 +78,7 @@ function aptFor(suite: string, parent: string) {
 export function mirror(): string {
   const sources = run("/", "apt-get", "indextargets", "--no-release-info", "--format", "$(REPO_URI)");
   const found = sources.split("\n").find((address) => /\/debian\/?$/.test(address));
-  if (found === undefined) throw new Error("apt has no source that is a Debian archive");
+  if (found === undefined) throw new Error("no Debian archive found in the apt sources");
   return found;
 }
 

@@ -80,7 +80,7 @@ suite("dockerd test harness", { concurrency: false }, () => {
       const before = hostState();
       await assert.rejects(
         Dockerd.start(host.path, { bip: "not an address" }),
-        /dockerd: it ended \(1\) before it said "API listen on": .*invalid CIDR address: not an address/s,
+        /dockerd: exited \(1\) before printing "API listen on": .*invalid CIDR address: not an address/s,
       );
       assert.deepEqual(hostState(), before);
       assert.deepEqual(processesOf(host), []);

@@ -122,11 +122,11 @@ export class Dockerd {
   async pidOf(container: Container): Promise<number> {
     const { State } = await this.engine.inspect(container);
     const init = this.#init();
-    if (init === undefined) throw new Error("dockerd has ended");
-    if (!State.Running) throw new Error(`${container.name} does not run`);
+    if (init === undefined) throw new Error("dockerd has exited");
+    if (!State.Running) throw new Error(`${container.name} is not running`);
     const mounts = readlinkSync(`/proc/${init}/root/proc/${State.Pid}/ns/mnt`);
     const pid = readdirSync("/proc").find((name) => isProcess(name, State.Pid, mounts));
-    if (pid === undefined) throw new Error(`${container.name} has ended`);
+    if (pid === undefined) throw new Error(`${container.name} has exited`);
     return Number(pid);
   }
 

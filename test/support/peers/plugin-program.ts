@@ -121,7 +121,7 @@ const methods: Record<string, (message: Message) => object> = {
   },
   "IpamDriver.ReleaseAddress": ({ PoolID, Address }) => {
     const taken = state.pools[PoolID] ?? [];
-    if (!taken.includes(Address)) throw new Error(`${Address} is not taken`);
+    if (!taken.includes(Address)) throw new Error(`${Address} is not allocated`);
     taken.splice(taken.indexOf(Address), 1);
     return {};
   },

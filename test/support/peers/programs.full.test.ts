@@ -21,7 +21,7 @@ suite("external tool helpers", () => {
 
   test("kills a command that times out", () =>
     assert.rejects(runProgram(ownNetns, "sleep", ["1000"], { timeoutMs: 10 }), {
-      message: "sleep 1000: killed, perhaps after 10 ms: ",
+      message: "sleep 1000: killed, possibly by the 10 ms timeout: ",
     }));
 
   test("waits for a server to be ready and reports an early exit", () =>
@@ -32,7 +32,7 @@ suite("external tool helpers", () => {
       await server.stop();
       await assert.rejects(
         startServer(host.path, "iperf3", ["--no-such-option"], "Server listening"),
-        /iperf3 --no-such-option: it ended \(1\) before it said "Server listening": /,
+        /iperf3 --no-such-option: exited \(1\) before printing "Server listening": /,
       );
     }));
 });

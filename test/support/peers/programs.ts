@@ -72,7 +72,8 @@ export async function runProgram(
     killSignal: "SIGKILL",
   });
   const { stdin, stdout, stderr } = child;
-  if (stdin === null || stdout === null || stderr === null) throw new Error("no pipes to a program");
+  if (stdin === null || stdout === null || stderr === null)
+    throw new Error("child process has no stdio pipes");
   stdin.on("error", () => {}); // an early exit is reported through the exit code
   stdin.end(input);
   const [printed, errors, [code, signal]] = await Promise.all([
@@ -81,7 +82,8 @@ export async function runProgram(
     once(child, "close") as Promise<[number | null, NodeJS.Signals | null]>, // exit code, signal
   ]);
   if (code === 0) return printed;
-  const how = signal === "SIGKILL" ? `killed, perhaps after ${timeoutMs} ms` : String(signal ?? code);
+  const how =
+    signal === "SIGKILL" ? `killed, possibly by the ${timeoutMs} ms timeout` : String(signal ?? code);
   throw new Error(`${[name, ...args].join(" ")}: ${how}: ${(errors + printed).trim()}`);
 }
 
@@ -139,9 +141,9 @@ export function printed(child: ChildProcess, marker: string, timeoutMs: number):
     let seen = "";
     const fail = (what: string) => {
       clearTimeout(limit);
-      reject(new Error(`${what} before it said "${marker}": ${seen.trim()}`));
+      reject(new Error(`${what} before printing "${marker}": ${seen.trim()}`));
     };
-    const limit = setTimeout(() => fail(`${timeoutMs} ms passed`), timeoutMs);
+    const limit = setTimeout(() => fail(`timed out (${timeoutMs} ms)`), timeoutMs);
     for (const stream of [child.stdout, child.stderr])
       stream?.setEncoding("utf8").on("data", (chunk: string) => {
         seen = (seen + chunk).slice(-tailLength);
@@ -150,6 +152,6 @@ export function printed(child: ChildProcess, marker: string, timeoutMs: number):
         resolve();
       });
     child.once("error", (error) => fail(error.message));
-    child.once("close", (code, signal) => fail(`it ended (${signal ?? code})`));
+    child.once("close", (code, signal) => fail(`exited (${signal ?? code})`));
   });
 }

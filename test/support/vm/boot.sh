@@ -1,6 +1,6 @@
 #!/bin/busybox sh
-# The guest's first program, in its memory disk. It makes a root of the machine's own file system, which can be
-# read but not written, with a layer in memory above it that takes whatever is written, and goes on there.
+# Init script for the guest's initramfs. Mounts the host's file system read-only, overlays it with a writable
+# tmpfs, and switches root to the overlay.
 set -e
 /bin/busybox mkdir -p /dev /proc /sys /machine /layer /root
 /bin/busybox --install -s /bin

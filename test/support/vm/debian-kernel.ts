@@ -22,8 +22,7 @@ const metaPackage = "linux-image-amd64";
  * delete its cache directory. Throws if no kernel can be obtained.
  */
 export function debianKernel(log: (line: string) => void): DebianKernel {
-  if (process.arch !== "x64")
-    throw new Error(`guests are made of Debian's kernel for amd64, and this machine is ${process.arch}`);
+  if (process.arch !== "x64") throw new Error(`test VMs require amd64, but this machine is ${process.arch}`);
   const dir = cachedDir(path.join(cacheDir(), metaPackage), (empty) => fetch(empty, log));
   const [version] = readdirSync(path.join(dir, "lib/modules"));
   if (version === undefined) throw new Error(`${dir} has no kernel modules: remove it to fetch it again`);
@@ -39,7 +38,7 @@ function fetch(dir: string, log: (line: string) => void): void {
     download(dir, log);
   }
   const [file] = readdirSync(dir);
-  if (file === undefined) throw new Error(`apt-get download ${metaPackage} gave no file`);
+  if (file === undefined) throw new Error(`apt-get download ${metaPackage} produced no file`);
   run(dir, "dpkg-deb", "--extract", file, dir);
   rmSync(path.join(dir, file));
   const [version = ""] = readdirSync(path.join(dir, "lib/modules"));
@@ -49,8 +48,8 @@ function fetch(dir: string, log: (line: string) => void): void {
 function download(dir: string, log: (line: string) => void): void {
   const described = run(dir, "apt-cache", "show", "--no-all-versions", metaPackage);
   const [, name] = /^Depends:.*?\b(linux-image-[^\s,]+)/m.exec(described) ?? [];
-  if (name === undefined) throw new Error(`apt-cache knows no kernel that ${metaPackage} depends on`);
-  log(`fetching Debian's ${name} for guests`);
+  if (name === undefined) throw new Error(`apt-cache found no kernel dependency for ${metaPackage}`);
+  log(`downloading Debian's ${name} for test VMs`);
   // Download as root, because the _apt user cannot write to root's cache directory.
   run(dir, "apt-get", "-q", "-o", "APT::Sandbox::User=root", "download", name);
 }

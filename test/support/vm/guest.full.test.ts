@@ -77,7 +77,7 @@ import assert from "node:assert/strict";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { hostname, networkInterfaces, tmpdir, release } from "node:os";
 import { test } from "node:test";
-test("a root of its own that can be written", () => {
+test("has a private, writable root filesystem", () => {
   assert.match(release(), /^6\\..*-amd64$/);
   assert.equal(hostname(), "guest");
   assert.deepEqual(Object.keys(networkInterfaces()), ["lo"]);
@@ -97,8 +97,8 @@ test("a guest test failure fails the run with full output, and guest writes neve
     const { child, closed } = runTests(dir, ["--vm", "ing.test"], { WEFT_TEST_SETTING: "as 'told'" });
     const printed = await closed;
     assert.equal(child.exitCode, 1, printed);
-    assert.match(printed, /2 files of tests in a guest with Linux 6\./);
-    assert.match(printed, /✔ a root of its own that can be written/, printed);
+    assert.match(printed, /Running 2 files in a Linux 6\.\S+ VM/);
+    assert.match(printed, /✔ has a private, writable root filesystem/, printed);
     for (const line of [
       "ℹ tests 2",
       "ℹ pass 1",
@@ -131,7 +131,7 @@ test("kills a guest that times out and reports the timeout", async () => {
     timeoutMs: 100,
     output: quiet,
   });
-  await assert.rejects(started, /^Error: the guest was killed: it was not done after 0\.1 seconds$/);
+  await assert.rejects(started, /^Error: the guest was killed: timed out after 0\.1 seconds$/);
   assert.deepEqual(guestsOf(process), []);
 });
 
@@ -143,7 +143,7 @@ test("reports the exit code and output when QEMU fails to start", async () => {
   };
   const broken = { ...kernel, image: path.join(kernel.dir, "no-such-image") };
   const command = { command: ["true"], dir: "/", timeoutMs: 60_000, output };
-  await assert.rejects(runInGuest(broken, command), /^Error: qemu-system-x86_64 ended with 1$/);
+  await assert.rejects(runInGuest(broken, command), /^Error: qemu-system-x86_64 exited with 1$/);
   assert.match(printed, /no-such-image/);
 });
 
@@ -152,7 +152,7 @@ test("includes the end of the console log in the error when the guest kernel pan
   const command = { command: crash, dir: "/", timeoutMs: 120_000, output: quiet };
   await assert.rejects(
     runInGuest(debianKernel(quiet), command),
-    /^Error: the guest ended without an exit status; [\s\S]*Kernel panic - not syncing: sysrq triggered crash/,
+    /^Error: the guest stopped without an exit code; [\s\S]*Kernel panic - not syncing: sysrq triggered crash/,
   );
 });
 
@@ -182,6 +182,6 @@ test("retries once when the guest boot times out, then fails", async () => {
     printed += chunk;
   };
   const command = { command: ["true"], dir: "/", timeoutMs: 600_000, bootLimitMs: 1, output };
-  await assert.rejects(runInGuest(debianKernel(quiet), command), /has not booted after 0.001 seconds$/);
-  assert.equal(printed, "the guest has not booted after 0.001 seconds: it boots once more\n");
+  await assert.rejects(runInGuest(debianKernel(quiet), command), /did not boot within 0.001 seconds$/);
+  assert.equal(printed, "the guest did not boot within 0.001 seconds: retrying\n");
 });

@@ -46,7 +46,7 @@ export async function runInGuest(kernel: DebianKernel, command: GuestCommand): P
     return await bootAndRun(kernel, command);
   } catch (error) {
     if (!(error instanceof BootHang)) throw error;
-    command.output(Buffer.from(`${error.message}: it boots once more\n`));
+    command.output(Buffer.from(`${error.message}: retrying\n`));
     return bootAndRun(kernel, command);
   }
 }
@@ -64,9 +64,7 @@ async function bootAndRun(kernel: DebianKernel, command: GuestCommand): Promise<
     const logText = readLog();
     const [, status] = /^status (\d+)\r?$/m.exec(logText) ?? [];
     if (status !== undefined) return Number(status);
-    throw new Error(
-      `the guest ended without an exit status; its console's last words:\n${lastLines(logText)}`,
-    );
+    throw new Error(`the guest stopped without an exit code; last console output:\n${lastLines(logText)}`);
   } finally {
     closeSync(disk);
     closeSync(log);
@@ -89,7 +87,7 @@ async function runQemu(
   try {
     const [code, by] = await ended;
     if (killer.reason !== undefined) throw killer.reason;
-    if (code !== 0) throw new Error(`qemu-system-x86_64 ended with ${by ?? code}`);
+    if (code !== 0) throw new Error(`qemu-system-x86_64 exited with ${by ?? code}`);
   } finally {
     killer.stop();
   }
@@ -108,11 +106,11 @@ function watchdog(
   };
   const interrupted = () => kill(new Error("the guest was killed: the run was interrupted"));
   const limit = setTimeout(
-    () => kill(new Error(`the guest was killed: it was not done after ${timeoutMs / 1000} seconds`)),
+    () => kill(new Error(`the guest was killed: timed out after ${timeoutMs / 1000} seconds`)),
     timeoutMs,
   );
   const bootLimit = setTimeout(() => {
-    if (!hasBooted()) kill(new BootHang(`the guest has not booted after ${bootLimitMs / 1000} seconds`));
+    if (!hasBooted()) kill(new BootHang(`the guest did not boot within ${bootLimitMs / 1000} seconds`));
   }, bootLimitMs);
   signal?.addEventListener("abort", interrupted);
   if (signal?.aborted) interrupted();

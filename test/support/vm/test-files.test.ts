@@ -19,10 +19,10 @@ test("parses single-line and multiline needsKernel calls", () => {
 
 test("rejects malformed needsKernel calls and unknown features", () => {
   const rows: readonly (readonly [RegExp, string])[] = [
-    [/a\.test\.ts: needsKernel\(…\) has to stand at the left margin/, '  needsKernel("vxlan");'],
-    [/has to stand at the left margin/, 'needsKernel("vxlan"); needsKernel("ESP");'],
-    [/needs "vlan" of the kernel, which src\/facts does not know/, 'needsKernel("vlan");'],
-    [/needs names of the kernel/, "needsKernel(names);"],
+    [/a\.test\.ts: needsKernel\(…\) must start its own line/, '  needsKernel("vxlan");'],
+    [/must start its own line/, 'needsKernel("vxlan"); needsKernel("ESP");'],
+    [/requires unknown kernel feature "vlan"/, 'needsKernel("vlan");'],
+    [/requires unknown kernel feature names/, "needsKernel(names);"],
   ];
   for (const [message, text] of rows) assert.throws(() => neededFeatures("a.test.ts", text), message);
 });

@@ -38,7 +38,9 @@ export function neededFeatures(file: string, text: string): readonly KernelNeed[
   const calls = [...text.matchAll(/^needsKernel\(([^)]*)\);$/gm)];
   const mentions = text.match(/^[ \t]*needsKernel\(/gm)?.length ?? 0;
   if (calls.length !== mentions)
-    throw new Error(`${file}: needsKernel(…) has to stand at the left margin, with the names as plain text`);
+    throw new Error(
+      `${file}: needsKernel(…) must start its own line, unindented, with string literal arguments`,
+    );
   return calls.flatMap(([, inside = ""]) => {
     const listed = inside.split(",").map((part) => part.trim());
     return listed.filter((part) => part !== "").map((part) => featureNamed(file, part));
@@ -48,7 +50,7 @@ export function neededFeatures(file: string, text: string): readonly KernelNeed[
 function featureNamed(file: string, quoted: string): KernelNeed {
   const name = needNames.find((one) => `"${one}"` === quoted);
   if (name !== undefined) return name;
-  throw new Error(`${file} needs ${quoted} of the kernel, which src/linux/facts does not know`);
+  throw new Error(`${file} requires unknown kernel feature ${quoted}; see src/linux/facts`);
 }
 
 /** Splits files between host and guest. A file runs in the guest if it needs a `missing` feature. */

@@ -6,7 +6,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     method: "POST",
     path: "/v1/containers/{container}/stream",
     operation: "containerStream",
-    summary: "Opens a channel to a sandbox, for its command, further programs and its ports.",
+    summary: "Opens a stream to a container for attach, exec, and port forwarding.",
     response: { kind: "upgrade" },
     run: ({ channels }, { reference }) => channels.containerStream(reference),
   }),
@@ -15,7 +15,7 @@ export const channelRoutes: readonly AnyRoute[] = [
     path: "/v1/tasks/{task}/stream",
     operation: "taskStream",
     summary:
-      "Opens a channel to a task on any node, for further programs and its ports. A service's name means one of its running tasks.",
+      "Opens a stream to a task on any node for exec and port forwarding. Pass a service name to use one of its running tasks.",
     response: { kind: "upgrade" },
     run: ({ channels }, { reference, signal }) => channels.taskStream(reference, signal),
   }),

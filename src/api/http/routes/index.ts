@@ -20,7 +20,7 @@ const openApiRoute = route({
   method: "GET",
   path: "/v1/openapi.json",
   operation: "openapi",
-  summary: "Returns this description.",
+  summary: "Returns the OpenAPI specification.",
   response: { kind: "json", status: 200, schema: OpenApiDocument },
   notMeasured: true,
   run: () => openApi(),

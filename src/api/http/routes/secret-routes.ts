@@ -38,7 +38,7 @@ export function secretRoutes(kind: "secret" | "config"): readonly AnyRoute[] {
       method: "DELETE",
       path: `/v1/${plural}/{${kind}}`,
       operation: `remove${capitalized}`,
-      summary: `Removes all versions of a ${kind} that no service has.`,
+      summary: `Removes all versions of a ${kind}. Fails if a service is using it.`,
       response: { kind: "nothing" },
       run: (service, { reference }) => service[plural].remove(reference),
     }),

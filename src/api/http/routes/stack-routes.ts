@@ -8,7 +8,7 @@ export const stackRoutes: readonly AnyRoute[] = [
     path: "/v1/stacks/{stack}",
     operation: "deployStack",
     summary:
-      "Creates or changes networks, secrets, configs and services, all or none, and gives them the label weft.stack.",
+      "Atomically creates or updates a stack's networks, secrets, configs, and services, and labels them with weft.stack.",
     body: StackSpec,
     bodyBytes: 16 * 1024 * 1024, // includes secret and config data
     response: { kind: "list", item: StackChange },
@@ -18,7 +18,8 @@ export const stackRoutes: readonly AnyRoute[] = [
     method: "DELETE",
     path: "/v1/stacks/{stack}",
     operation: "removeStack",
-    summary: "Removes a stack's services, waits until their tasks have ended, and removes its other parts.",
+    summary:
+      "Removes a stack's services, waits for their tasks to stop, then removes its remaining resources.",
     response: { kind: "list", item: StackChange },
     run: ({ services }, { reference, signal }) => services.removeStack(reference, signal),
   }),

@@ -25,7 +25,7 @@ export function foldCards(cards: readonly Card[], mustStay: (card: Card) => bool
       id: `${group} more`,
       group,
       title: `${rest.length} more`,
-      subtitle: "choose to show them",
+      subtitle: "click to expand",
       engines: "",
       members: rest.flatMap(itemsOn),
       problems:

@@ -23,7 +23,7 @@ export function grouping(
     if (seen.size < max) seen.add(group.id);
     return seen.has(group.id)
       ? group
-      : { id: "further", kind: "network", title: "on further networks", items: [] };
+      : { id: "further", kind: "network", title: "other networks", items: [] };
   };
 }
 
@@ -36,15 +36,15 @@ function groupFor(
 ): Group {
   const special = (kind: Group["kind"], title: string) => ({ id: kind, kind, title, items: [] });
   if (item.kind === "external")
-    return item.id === outsideClients ? special("clients", "from outside") : special("servers", "to outside");
+    return item.id === outsideClients ? special("clients", "inbound") : special("servers", "outbound");
   if (by === "node") {
-    if (item.node === undefined) return special("node", "on no known node");
+    if (item.node === undefined) return special("node", "unknown node");
     const id = itemId("node", item.node);
     return { id, kind: "node", title: item.node, items: [id] };
   }
   if (item.kind === "node") return special("nodes", hasSeveralNodes ? "nodes" : "this host");
   const ids = item.kind === "network" ? [item.id] : item.networks.toSorted();
-  if (ids.length === 0) return special("network", "on no network");
+  if (ids.length === 0) return special("network", "no network");
   const titles = ids.map((id) => {
     const { name = id.slice(itemId("network", "").length), node } = items.get(id) ?? {};
     return node !== undefined && hasSeveralNodes ? `${name} on ${node}` : name;

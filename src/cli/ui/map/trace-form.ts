@@ -16,12 +16,12 @@ export function traceRequestOf({
   port,
 }: TraceForm): Pick<TraceRequest, "From" | "To" | "Port" | "Protocol"> | string {
   const [From, To] = [from.trim(), to.trim()];
-  if (From === "" || To === "") return "A trace needs a start and a target.";
+  if (From === "" || To === "") return "Enter a source and a destination.";
   if (port.trim() === "") return { From, To, Protocol: "tcp" };
   const [, digits = "0", protocol] = /^(\d{1,5})(?:\/(tcp|udp))?$/.exec(port.trim().toLowerCase()) ?? [];
   const Port = Number(digits);
   if (Port < 1 || Port > 65_535)
-    return "The port should look like 5432 or 53/udp. Without a port, the probe is a ping.";
+    return "Enter a port such as 5432 or 53/udp, or leave it empty to send a ping.";
   return { From, To, Port, Protocol: protocol === "udp" ? "udp" : "tcp" };
 }
 
@@ -32,7 +32,7 @@ export function targetOf(
   server: Item,
 ): { readonly to: string } | { readonly reason: string } {
   const target = (to: string | undefined) =>
-    to ? { to } : { reason: `The map knows no fitting address of ${server.name}. Type one as the target.` };
+    to ? { to } : { reason: `No suitable address found for ${server.name}. Enter one as the destination.` };
   // A standalone host has no node address, so fall back to the gateway of a local network.
   const addressOf = (node = "") =>
     items.find(({ id }) => id === itemId("node", node))?.traceTo ??
@@ -57,7 +57,7 @@ export function targetOf(
   const isOnOtherNode = (network: string) => start.node !== end.node && network.endsWith(`@${end.node}`);
   if (end.networks.length > 0 && end.networks.every(isOnOtherNode))
     return {
-      reason: `${server.name} is only on local networks of ${end.node}. From other nodes, trace to a published port of ${end.node}.`,
+      reason: `${server.name} is only connected to local networks on ${end.node}. From other nodes, trace to a published port on ${end.node}.`,
     };
   const [first = ""] = end.networks; // the network of addresses[0]
   return target(!isOnOtherNode(first) && (isOnHost(start) || isShared(first)) ? end.addresses[0] : undefined);

@@ -30,7 +30,7 @@ export function tracePathOf(hops: readonly TraceHop[], { cardOf }: Pick<Graph, "
       from: visits[at - 1] ?? to,
       to,
       kind: "trace",
-      label: "the probe's way",
+      label: "probe path",
       bytesPerSecond: 0,
     };
     if (line.from !== to && !lines.has(lineId({ ...line, from: to, to: line.from })))

@@ -88,7 +88,7 @@ export function App() {
 function Outage({ fabric: { outage, host } }: { readonly fabric: Fabric }) {
   return outage === "" ? null : (
     <p class="outage" role="alert">
-      <strong>Not live:</strong> {outage}. {host !== "" && "The map shows what was known last."}
+      <strong>Not live:</strong> {outage}. {host !== "" && "Showing the last known state."}
     </p>
   );
 }

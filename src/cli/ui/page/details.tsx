@@ -43,7 +43,7 @@ export function Details({ item, fabric, unfolded, onChoose, onToggleFold, onTrac
         )}
         {service !== undefined && (
           <button type="button" onClick={() => onToggleFold(service)}>
-            {unfolded.has(service) ? "Fold the tasks" : "Unfold the tasks"}
+            {unfolded.has(service) ? "Collapse tasks" : "Expand tasks"}
           </button>
         )}
       </p>

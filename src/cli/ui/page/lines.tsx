@@ -81,7 +81,7 @@ const legendEntries = [
   ["allowed", "flow"],
   ["denied", "denied"],
   ["audited", "would be denied"],
-  ["lost", "lost between nodes"],
+  ["lost", "packet loss between nodes"],
 ] as const;
 
 /** Legend for the line styles, with a notice if some lines are hidden. */
@@ -105,7 +105,7 @@ export function Legend({ drawn, all }: { readonly drawn: number; readonly all: n
       ))}
       {drawn < all && (
         <strong>
-          {drawn} of {all} lines: choose a card to see its own
+          {drawn} of {all} connections shown. Select a card to see its connections.
         </strong>
       )}
     </p>

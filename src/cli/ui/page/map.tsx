@@ -101,20 +101,20 @@ function Hint({
   readonly fabric: Fabric;
   readonly hasNoMatch: boolean;
 }) {
-  if (host === "") return <p class="hint">{outage === "" && "Asking the daemon…"}</p>;
-  if (hasNoMatch) return <p class="hint">Nothing matches. Change the search or the filter.</p>;
+  if (host === "") return <p class="hint">{outage === "" && "Connecting to the daemon…"}</p>;
+  if (hasNoMatch) return <p class="hint">No matches. Try a different search or filter.</p>;
   if (items.some(({ kind }) => kind === "container" || kind === "service")) return null;
   return (
     <div class="hint">
-      <h2>Nothing runs here yet</h2>
-      <p>Start a server and a client on {host}. They appear here at once.</p>
+      <h2>No containers running yet</h2>
+      <p>Start a server and a client on {host}. They will appear here immediately.</p>
       <pre>weft network create app</pre>
       <pre>weft run -d --name web --network app nginx</pre>
       <pre>weft run -d --name client --network app busybox watch wget -qO- web</pre>
       <p>
-        For the containers of Docker or Podman, run <code>weft engine add docker</code> or{" "}
-        <code>weft engine add podman</code> first. Without the Internet, as in a lab, <code>--rootfs /</code>{" "}
-        runs a program of the host.
+        To use Docker or Podman containers, run <code>weft engine add docker</code> or{" "}
+        <code>weft engine add podman</code> first. Without internet access (in a lab, for example), use{" "}
+        <code>--rootfs /</code> to run a binary from the host.
       </p>
     </div>
   );

@@ -11,8 +11,8 @@ export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) 
   if (shown === undefined)
     return (
       <p class="quiet">
-        No network has a policy, so all containers of a network reach each other.{" "}
-        <code>weft policy suggest NETWORK</code> writes policies from the flows.
+        No policies are defined, so all containers on the same network can reach each other.{" "}
+        <code>weft policy suggest NETWORK</code> generates policies from observed flows.
       </p>
     );
   return (
@@ -27,7 +27,7 @@ export function Policies({ fabric: { policies } }: { readonly fabric: Fabric }) 
             <option key={network}>{network}</option>
           ))}
         </select>{" "}
-        has these policies: {shown.names.join(", ")}. Each cell lists the open ports.
+        has these policies: {shown.names.join(", ")}. Each cell lists the allowed ports.
       </p>
       <Matrix key={shown.network} network={shown.network} />
     </>
@@ -46,7 +46,7 @@ function Matrix({ network }: { readonly network: string }) {
     const timer = setTimeout(() => requestAnimationFrame(load), response.state === "waiting" ? 0 : refreshMs);
     return () => clearTimeout(timer);
   }, [network, response]);
-  if (response.state === "waiting") return <p class="quiet">Asking the nodes…</p>;
+  if (response.state === "waiting") return <p class="quiet">Querying nodes…</p>;
   if (response.state === "failed") return <p class="finding problem">{response.reason}</p>;
 
   const { Groups, Ports, Warnings } = response.value;

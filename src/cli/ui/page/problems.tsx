@@ -12,7 +12,7 @@ export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readon
   });
   return (
     <section>
-      <h2>Seen from {host}</h2>
+      <h2>View from {host}</h2>
       <p>{counts.join(", ")}</p>
       {problems.length + gaps.length === 0 && outage === "" && (
         <p>
@@ -20,15 +20,15 @@ export function Overview({ fabric, onChoose }: { readonly fabric: Fabric; readon
         </p>
       )}
       <ProblemList problems={problems} items={items} onChoose={onChoose} />
-      {gaps.length > 0 && <h3>What the map lacks</h3>}
+      {gaps.length > 0 && <h3>Missing data</h3>}
       <ul class="quiet">
         {gaps.map((gap) => (
           <li key={gap}>{gap}</li>
         ))}
       </ul>
       <p class="quiet">
-        Choose a card for its details. On the map, the arrow keys move and <kbd>Enter</kbd> chooses.{" "}
-        <kbd>/</kbd> searches, <kbd>t</kbd> traces, and <kbd>Esc</kbd> goes back.
+        Select a card to see its details. Use the arrow keys to navigate, <kbd>Enter</kbd> to select,{" "}
+        <kbd>/</kbd> to search, <kbd>t</kbd> to trace, and <kbd>Esc</kbd> to go back.
       </p>
     </section>
   );
@@ -56,7 +56,7 @@ export function ProblemList({
           <p>{Found}</p>
           {Advice !== "" && (
             <p>
-              <strong>What to do:</strong> {Advice}
+              <strong>Suggested fix:</strong> {Advice}
             </p>
           )}
           <ItemLinks
@@ -66,7 +66,7 @@ export function ProblemList({
         </article>
       ))}
       {problems.length > maxProblems && (
-        <p>And {problems.length - maxProblems} more: see weft doctor --all-nodes.</p>
+        <p>And {problems.length - maxProblems} more. Run weft doctor --all-nodes to see them all.</p>
       )}
     </>
   );

@@ -6,9 +6,9 @@ import { emptyFabric, type Fabric } from "../fabric.ts";
 /** Live updates put load on the nodes, so they pause after the tab has been hidden for this long. */
 const hiddenMs = 300_000;
 
-const unreachable = "weft ui does not answer: if it has ended, start it again, and open its new address";
+const unreachable = "weft ui is not responding. If it has exited, restart it and open the new URL";
 const rejected =
-  "weft ui has refused this page: it serves four pages at a time, and has a new address after each start";
+  "weft ui rejected the connection. It allows up to four open tabs, and its URL changes on every restart";
 
 /** Subscribes to the live map data, re-rendering on each update. */
 export function useFabric(): Fabric {
@@ -16,7 +16,7 @@ export function useFabric(): Fabric {
   const isWatched = useIsWatched();
   useEffect(() => {
     const change = (fields: Partial<Fabric>) => setFabric((before) => ({ ...before, ...fields }));
-    if (!isWatched) return change({ outage: "the page was hidden, and is catching up" });
+    if (!isWatched) return change({ outage: "reconnecting after the tab was inactive" });
     const source = new EventSource("fabric"); // reconnects automatically
     source.onmessage = ({ data }) => change(JSON.parse(data));
     source.onerror = () =>

@@ -44,7 +44,7 @@ export function Table<T>({ header, items, keyOf, cellsOf, whenEmpty }: TableProp
       {items.length > rows && (
         <p>
           <button type="button" onClick={() => setRows(rows + pageSize)}>
-            Show more of {items.length}
+            Show more ({items.length} total)
           </button>
         </p>
       )}

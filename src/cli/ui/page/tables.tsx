@@ -84,7 +84,7 @@ function Flows({ fabric, selected, matches, onChoose }: TablesProps) {
       whenEmpty={
         wanted === undefined
           ? "No flows yet. They appear when containers open connections."
-          : "What you have chosen has no flows."
+          : "No flows match the current selection."
       }
     />
   );
@@ -107,7 +107,7 @@ function NodePairs({ fabric }: TablesProps) {
           </span>
         ),
       ]}
-      whenEmpty="No pairs: the nodes of a cluster probe each other."
+      whenEmpty="No probe results. They appear when a cluster has two or more nodes."
     />
   );
 }
@@ -126,7 +126,7 @@ function Events({ fabric }: TablesProps) {
           .map(([key, value]) => `${key}=${value}`)
           .join(", "),
       ]}
-      whenEmpty="Nothing has happened in the last ten minutes."
+      whenEmpty="No events in the last 10 minutes."
     />
   );
 }

@@ -42,7 +42,7 @@ export function Toolbar({ fabric, settings, isTracing, onChange, onTrace }: Tool
       </span>
       <button
         type="button"
-        title="Fold everything, and give it new places"
+        title="Collapse everything and reset the layout"
         onClick={() => onChange({ arrangement: settings.arrangement + 1, unfolded: new Set() })}
       >
         Tidy up

@@ -41,8 +41,8 @@ export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
       <div role="status">
         <Progress tracer={tracer} />
       </div>
-      <Hops title="The probe" hops={hops.filter(({ Direction }) => Direction === "forward")} />
-      <Hops title="The answer" hops={hops.filter(({ Direction }) => Direction === "return")} />
+      <Hops title="Forward path" hops={hops.filter(({ Direction }) => Direction === "forward")} />
+      <Hops title="Return path" hops={hops.filter(({ Direction }) => Direction === "return")} />
     </section>
   );
 }
@@ -50,13 +50,13 @@ export function TracePanel({ tracer }: { readonly tracer: Tracer }) {
 function Progress({ tracer: { form, answer, result } }: { readonly tracer: Tracer }) {
   if (result !== undefined) return <Verdict trace={result} />;
   if (answer?.state === "failed") return <p class="finding warning">{answer.reason}</p>;
-  if (answer !== undefined) return <p>The probe is on its way…</p>;
-  if (form.from === "") return <p>Choose the start on the map.</p>;
+  if (answer !== undefined) return <p>Tracing…</p>;
+  if (form.from === "") return <p>Select a source on the map.</p>;
   return (
     <p>
       {awaitsTarget(form)
-        ? "Now choose the target. It gets a real connection."
-        : "Send the probe. Without a port, it is a ping."}
+        ? "Now select a destination. The trace opens a real connection to it."
+        : "Ready to send. Leave the port empty to send a ping."}
     </p>
   );
 }

@@ -53,8 +53,7 @@ export function useTracer(fabric: Fabric): Tracer {
     setState((now) => (now.answer === waiting ? { ...now, answer } : now)); // ignore stale responses
   };
   const chooseStart = ({ id, name, traceFrom: from }: Item) => {
-    if (from === undefined)
-      return fail(`No probe can start at ${name}. Choose a container, a service or a node.`);
+    if (from === undefined) return fail(`Cannot trace from ${name}. Select a container, service or node.`);
     setState({
       isOpen: true,
       isPortTyped,

@@ -42,12 +42,14 @@ export const rejectCrossSite: MiddlewareHandler = async (context, next) => {
     "sec-fetch-dest": destination,
   } = context.req.header();
   if (!loopbackHost.test(host))
-    return context.text("weft ui answers only as localhost, 127.0.0.1 or [::1]", 403);
+    return context.text("weft ui must be accessed via localhost, 127.0.0.1 or [::1]", 403);
   // Allow top-level navigation from any site, such as a link in a web-based terminal.
   const isLink = context.req.method === "GET" && destination === "document";
   const isSameSite = site === "none" || site === "same-origin" || isLink;
   const isSameOrigin = origin === undefined ? context.req.method === "GET" : origin === `http://${host}`;
-  return isSameSite && isSameOrigin ? next() : context.text("weft ui answers only its own page", 403);
+  return isSameSite && isSameOrigin
+    ? next()
+    : context.text("weft ui does not allow cross-origin requests", 403);
 };
 
 /** Compares a value with a secret in constant time. */

@@ -35,7 +35,7 @@ export function servePage(deps: UiDeps): PageServer {
       const [, given = ""] = context.req.path.split("/");
       if (secretEquals(given, token)) return next();
       if (isTicketUsed || !secretEquals(given, ticket) || !isFromSameUser(context.env.incoming.socket))
-        return context.text("this address lacks the token: open the address that weft ui has printed", 403);
+        return context.text("missing or invalid access token. Open the URL printed by weft ui", 403);
       isTicketUsed = true;
       return context.redirect(`/${token}/`);
     })
@@ -50,10 +50,13 @@ export function servePage(deps: UiDeps): PageServer {
     )
     .post(
       "/:token/trace",
-      bodyLimit({ maxSize: 4096, onError: (context) => context.text("the names are too long", 413) }),
+      bodyLimit({
+        maxSize: 4096,
+        onError: (context) => context.text("source or destination name is too long", 413),
+      }),
       async (context) => {
         const { data } = TraceForm.safeParse(await context.req.json().catch(() => undefined)); // fails validation
-        if (data === undefined) return context.text("a trace needs a start and a target", 400);
+        if (data === undefined) return context.text("a trace requires a source and a destination", 400);
         return relay(deps, context, (client) => client.trace(data));
       },
     )
@@ -99,8 +102,8 @@ function fabricStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
   return (context) => {
     const { socket, method } = context.env.incoming;
     if (method !== "GET" || socket.destroyed || pages.has(socket))
-      return context.text("a connection can GET one stream", 400);
-    if (pages.size >= maxPages) return context.text("too many pages are open", 429);
+      return context.text("streams require GET and are limited to one per connection", 400);
+    if (pages.size >= maxPages) return context.text("weft ui is open in too many tabs", 429);
     const closed = new AbortController();
     pages.add(socket);
     socket.once("close", () => {

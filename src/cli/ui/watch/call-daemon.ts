@@ -26,7 +26,7 @@ export async function callDaemon<T extends object>(
     if (result !== undefined) return result;
     throw new WeftError(
       "RESPONSE_LOST",
-      `the daemon has not answered for ${timeoutMs / 1000} s: see its log`,
+      `the daemon did not respond within ${timeoutMs / 1000}s. Check the daemon logs`,
     );
   } finally {
     signal.removeEventListener("abort", abort);

@@ -50,7 +50,7 @@ export class ClusterFlows {
   /** Returns a message for each node whose flows are incomplete. */
   gaps(): readonly string[] {
     return [...this.#nodes].flatMap(([name, { gap }]) =>
-      gap === undefined ? [] : `flows of ${name} are missing: ${gap.text}`,
+      gap === undefined ? [] : `flow data from ${name} is incomplete: ${gap.text}`,
     );
   }
 
@@ -59,9 +59,9 @@ export class ClusterFlows {
     const at = this.#clock.monotonic();
     this.#nodes.set(report.Node, node);
     if (report.Type === "missing") node.gap = { text: report.Reason, at };
-    if (report.Type === "lost") node.gap = { text: `${report.Source} has too many`, at };
+    if (report.Type === "lost") node.gap = { text: `too many flows from ${report.Source}`, at };
     if (report.Type === "flow" && !node.table.add(report, mode))
-      node.gap = { text: "they are too many for the map", at };
+      node.gap = { text: "too many flows to display", at };
     return node;
   }
 }

@@ -156,7 +156,7 @@ function containerItem({ container, node, task, isStale }: PlacedContainer, netw
   return {
     ...plainItem("container", Name, node),
     ...(service !== undefined && { name: shortTaskName(Name), service: itemId("service", service) }),
-    state: isStale ? "its node is silent" : state,
+    state: isStale ? "node unreachable" : state,
     engine: Engine ?? "weft",
     isWaiting: state !== "running" && state !== "created",
     networks: networksOf(container).map((name) => networkIdOf(name, node)),

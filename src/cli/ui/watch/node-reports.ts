@@ -102,14 +102,14 @@ export class NodeReports {
   gaps(): readonly string[] {
     const failures = (what: string, lists: readonly NodeList<unknown>[]) =>
       lists.flatMap(({ Node, Failure }) =>
-        Failure === undefined ? [] : `${Node} has not told its ${what}: ${Failure}`,
+        Failure === undefined ? [] : `cannot load ${what} from ${Node}: ${Failure}`,
       );
     return [
       ...(this.records.scope === "node"
-        ? ["this is one node's view: a manager with a quorum shows the whole cluster"]
+        ? ["showing this node only. To see the whole cluster, use a manager that has quorum"]
         : []),
-      ...Array.from(this.#pending, ({ name }) => `the ${name} have not arrived yet`),
-      ...this.#jobs.failing().map(({ name, error }) => `cannot read the ${name}: ${messageOf(error)}`),
+      ...Array.from(this.#pending, ({ name }) => `still loading ${name}`),
+      ...this.#jobs.failing().map(({ name, error }) => `cannot load ${name}: ${messageOf(error)}`),
       ...failures("containers", this.#latest.containers),
       ...failures("checks", this.#latest.checks),
       ...this.#latest.flows.gaps(),

@@ -68,8 +68,8 @@ function unhealthyContainers({ Node, Items, Failure }: NodeList<ContainerSummary
   ).map(({ Name, State }) => ({
     ...checkOf("container", Name),
     Level: "problem",
-    Found: State === "restarting" ? "it has ended, and waits for its restart" : "its health check fails",
-    Advice: `on ${Node}, see its output by weft logs, and its state by weft inspect`,
+    Found: State === "restarting" ? "exited and is waiting to restart" : "health check is failing",
+    Advice: `run weft logs and weft inspect on ${Node} to check the container's output and state`,
     about: [itemId("container", Name, Node)],
   }));
 }
@@ -89,7 +89,7 @@ function lossesIn(
     // Report a fully unreachable node once, not per pair. A node marked down that others still reach
     // indicates a partition.
     return RoundTripMs === undefined && reached.has(To)
-      ? [`${To} does not answer ${From}, although it answers other nodes`]
+      ? [`${To} is unreachable from ${From} but reachable from other nodes`]
       : [];
   };
   const pairs = groupBy(
@@ -114,7 +114,7 @@ function lossesIn(
 }
 
 const partitionAdvice =
-  "see whether the two hosts reach each other, and whether their firewalls let the cluster's ports through; a trace between two of their containers says where the packets end";
+  "check that the two hosts can reach each other and that their firewalls allow the cluster ports. To find where packets are dropped, run a trace between containers on the two hosts";
 
 function isIssue({ Level }: Finding): boolean {
   return Level === "problem" || Level === "warning";

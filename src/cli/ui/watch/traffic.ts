@@ -42,7 +42,7 @@ export function trafficOf(
       reporter: flow.Node,
       from: from.id,
       to: to.id,
-      fromName: from === clientsItem ? `outside, last ${flow.From.Name}` : nameOf(from),
+      fromName: from === clientsItem ? `external (latest: ${flow.From.Name})` : nameOf(from),
       toName: nameOf(to),
       port,
       verdict: flow.Verdict,
@@ -64,10 +64,10 @@ export function trafficOf(
     gaps: [
       ...(noisy.size > 0
         ? [
-            `there are over ${maxRows} flows, so those of many tasks are summed up by service, and have lines only by network`,
+            `there are over ${maxRows} flows, so many task flows are grouped by service and drawn only in the "By network" view`,
           ]
         : []),
-      ...(sums.length > maxRows ? ["the flows with the least traffic are left out: see weft flows"] : []),
+      ...(sums.length > maxRows ? ["low-traffic flows are hidden. Run weft flows to see them"] : []),
     ],
   };
 }
@@ -96,9 +96,14 @@ function topRows(rows: readonly Row[]): readonly Traffic[] {
 }
 
 const clientsItem: Item = {
-  ...plainItem("external", "outside clients"),
+  ...plainItem("external", "external clients"),
   id: outsideClients,
-  details: [["Addresses", "The table of flows names the last client of each port. weft flows lists all."]],
+  details: [
+    [
+      "Addresses",
+      "The Flows table shows the most recent client on each port. Run weft flows to list all clients.",
+    ],
+  ],
 };
 
 /** Disambiguates same-named containers, which can even share an IP on different nodes' local networks. */

@@ -34,7 +34,7 @@ export function parseImageName(text: string): ImageName {
   if (!isValid)
     throw new WeftError(
       "INVALID_NAME",
-      `invalid image name ${JSON.stringify(text)}: it should be like nginx:1.27 or example.org/team/app:2, in small letters`,
+      `invalid image name ${JSON.stringify(text)}: expected a lowercase name such as nginx:1.27 or example.org/team/app:2`,
       { details: { image: text } },
     );
   const registry = hasRegistry ? registryOf(first) : hub;

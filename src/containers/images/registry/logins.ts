@@ -79,7 +79,7 @@ function readLogins(file: string): Map<string, string> {
     // Omit the parser's message, which could leak credentials from the file.
     throw new WeftError(
       "INVALID_CONFIG",
-      `${file} is not valid JSON: mend it, or remove it and log in again`,
+      `${file} is not valid JSON. Fix the file, or remove it and log in again`,
     );
   }
   const membersOf = (value: unknown): ReadonlyMap<string, unknown> =>

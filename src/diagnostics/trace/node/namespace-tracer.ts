@@ -61,7 +61,7 @@ export class NamespaceTracer {
     for (const message of this.#events.drain()) {
       const event = nftables.decodeTraceEvent(message);
       if (event !== undefined && events.push(event) > maxEvents)
-        throw new Error("the kernel traces too many other packets there");
+        throw new Error("too many unrelated packets are being traced in this namespace");
     }
     return traceEventsOf(events, {
       table: this.#table,
@@ -122,9 +122,9 @@ export class NamespaceTracer {
       const rules = this.#chains.get(key) ?? nftables.listRules(this.#socket, name, chain);
       this.#chains.set(key, rules);
       const rule = rules.find((one) => Number(one.handle) === handle);
-      return rule === undefined ? "a rule that is gone now" : nftables.ruleText(rule, elementsOf);
+      return rule === undefined ? "(deleted rule)" : nftables.ruleText(rule, elementsOf);
     } catch {
-      return "a rule that weft cannot read"; // table, chain and handle still identify it
+      return "(unreadable rule)"; // table, chain and handle still identify it
     }
   }
 }

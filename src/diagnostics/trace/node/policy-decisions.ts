@@ -49,7 +49,7 @@ export function decisionsOf(
           ? decisionText(direction, decision[direction])
           : undefined;
       if (text === undefined || decision[direction].ruling !== "denied") return text ?? [];
-      return verdict === "audited" ? `${text}, but only in the mode audit` : [];
+      return verdict === "audited" ? `${text} (audit mode, not enforced)` : [];
     });
     const denial =
       verdict === "denied" ? denialOf(controller.policies, evaluation, round.protocol) : undefined;
@@ -99,10 +99,10 @@ function denialOf(
         : [];
     const [policy] = denying.toSorted((a, b) => specificity(b) - specificity(a));
     if (policy === undefined)
-      return `Its engine has not told the labels of ${nameOf(own)}: \`weft doctor\` on its node says what to do.`;
+      return `The container engine has not reported labels for ${nameOf(own)}. Run \`weft doctor\` on its node for a fix.`;
     const rule = `{ ${direction === "egress" ? "to" : "from"}: [${peerText(peerFor(other, own))}]${ports} }`;
     if (specificity(policy) > 0)
-      return `To allow it, add this to the ${direction} of policy ${policy.name}: - ${rule}`;
+      return `To allow it, add this ${direction} rule to policy ${policy.name}: - ${rule}`;
     const select = peerFor(own.kind === "container" ? { ...own, isPeer: true } : own, own);
     return `To allow it, apply this policy: { name: ${select.service ?? nameOf(own)}-${direction}, network: ${policy.network}, select: ${peerText(select)}, ${direction}: [${rule}] }`;
   };

@@ -38,7 +38,7 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
   ]);
   questions.answer(watchRpc, (round) => {
     if (watches.size >= maxWatches)
-      throw new WeftError("QUOTA_EXCEEDED", `it takes part in ${maxWatches} traces already`);
+      throw new WeftError("QUOTA_EXCEEDED", `too many concurrent traces (limit ${maxWatches})`);
     const ended = new AbortController();
     watches.set(round.id, { watch: new NodeTracer(deps, round), ended });
     clock.sleep(watchMs, ended.signal).then(
@@ -52,7 +52,8 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
   );
   questions.answer(reportRpc, async (request) => {
     const watch = watches.get(request.id)?.watch;
-    if (watch === undefined) throw new WeftError("ABORTED", "its watch has ended too early");
+    if (watch === undefined)
+      throw new WeftError("ABORTED", "the trace session expired before its results were collected");
     try {
       return [await watch.report(request)];
     } finally {

@@ -57,7 +57,7 @@ function policyDrop(
   if (denial !== undefined && rule.chain.startsWith("refuse"))
     return {
       cause: "policy",
-      verdict: `${denial.client} may not reach ${denial.server}: ${denial.reason}.`,
+      verdict: `${denial.client} is not allowed to connect to ${denial.server}: ${denial.reason}.`,
       advice: denial.advice.join("\n"),
       detail: `by a policy: ${denial.reason}`,
     };
@@ -70,8 +70,8 @@ function policyDrop(
     };
   return {
     cause: "policy",
-    verdict: `The network has policies, and on ${ns.name} their rule "${rule.text}" drops ${packetText(step)}.`,
-    advice: `Run \`weft doctor\` on ${ns.name}. docs/internals/policy.md says what each chain is for.`,
+    verdict: `Network policy rule "${rule.text}" on ${ns.name} drops ${packetText(step)}.`,
+    advice: `Run \`weft doctor\` on ${ns.name}. See docs/internals/policy.md for a description of each chain.`,
     detail,
   };
 }
@@ -84,13 +84,13 @@ export function firewallDrop(
   rule: RuleMatch,
 ): TraceFailure {
   const [from, to] = [packet.source, packet.destination].map((address) => nameAt(ctx, ns, address));
-  const detail = `by ${isOwnRule(rule) ? "a user's rule" : "another firewall"}: ${ruleLine(rule)}`;
+  const detail = `by ${isOwnRule(rule) ? "a user-defined rule" : "another firewall"}: ${ruleLine(rule)}`;
   const where = `${ns.container === "" ? "on" : "in"} ${ns.name}`;
   const culprit =
     rule.handle === undefined
-      ? `the policy of ${rule.table} ${rule.chain}`
-      : `the rule "${rule.text}" of ${rule.table} ${rule.chain}`;
-  const list = `\`nft -a list chain ${rule.table} ${rule.chain}\` ${where} shows the chain.`;
+      ? `the default policy of ${rule.table} ${rule.chain}`
+      : `the rule "${rule.text}" in ${rule.table} ${rule.chain}`;
+  const list = `To view the chain, run \`nft -a list chain ${rule.table} ${rule.chain}\` ${where}.`;
   const failure = (verdict: string, advice: string): TraceFailure => ({
     cause: "firewall",
     verdict,
@@ -99,28 +99,28 @@ export function firewallDrop(
   });
   if (rule.verdict === "queue")
     return failure(
-      `${capitalized(where)}, ${culprit} hands ${packetText(packet)} to a program, which does not pass it on.`,
-      "Let that program accept it.",
+      `${capitalized(where)}, ${culprit} queues ${packetText(packet)} to a userspace process that does not accept it.`,
+      "Configure that process to accept this traffic.",
     );
   if (packet.layer === "neighbor")
     return failure(
-      `${capitalized(where)}, ${culprit} drops ARP or neighbor discovery, so nobody finds a MAC address.`,
-      "Let these packets pass.",
+      `${capitalized(where)}, ${culprit} drops ARP or neighbor discovery packets, so MAC addresses cannot be resolved.`,
+      "Allow these packets in the firewall.",
     );
   if (packet.layer === "inner")
     return failure(
       `${capitalized(where)}, ${culprit} drops ${packetText(packet)}.`,
       rule.handle === undefined
         ? "Add a rule that accepts this traffic."
-        : "Remove the rule, or accept this traffic before it.",
+        : "Remove the rule, or insert an accept rule before it.",
     );
   const traffic = packet.layer === "esp" ? "ESP" : `UDP port ${packet.destinationPort}`;
   const isLeaving = packet.hook === "output" || packet.hook === "postrouting";
   return failure(
     isLeaving
-      ? `${ns.name} does not let ${traffic} out to ${to}: ${culprit} drops it.`
-      : `${ns.name} does not accept ${traffic} from ${from}: ${culprit} drops it.`,
-    "Open it between all nodes.",
+      ? `${ns.name} blocks outbound ${traffic} to ${to}: ${culprit} drops it.`
+      : `${ns.name} blocks inbound ${traffic} from ${from}: ${culprit} drops it.`,
+    "Allow this traffic between all nodes.",
   );
 }
 
@@ -148,20 +148,20 @@ function weftDrop(
   if (table === overlayTableName && chain === "receiving")
     return {
       cause: "unknown-peer",
-      verdict: `${ns.name} takes no tunnel from ${step.source}, because it knows no node there that shares a network with it.`,
-      advice: `Run \`weft doctor\` on ${ns.name}: it has to hear the other node by gossip, and no router may change the tunnel's addresses or ports.`,
+      verdict: `${ns.name} rejects tunnel traffic from ${step.source}, which is not a known peer on any of its networks.`,
+      advice: `Run \`weft doctor\` on ${ns.name}. Gossip must work between the nodes, and routers must not rewrite tunnel addresses or ports.`,
     };
   if (table === overlayTableName && chain === "fragments" && linkOf(ns, step.in)?.vni !== undefined)
     return {
       cause: "tunnel-down",
-      verdict: `On ${ns.name}, the tunnel ${step.in} is no port of its bridge.`,
+      verdict: `Tunnel ${step.in} on ${ns.name} is not attached to its bridge.`,
       ...repairAdvice(ns),
     };
   if (table === overlayTableName && chain === "to-control")
     return {
       cause: "isolated",
-      verdict: `${ns.name} keeps containers away from the cluster's manager, etcd and gossip ports.`,
-      advice: "To query the cluster from a container, mount the discovery socket.",
+      verdict: `${ns.name} blocks container access to the cluster's manager, etcd and gossip ports.`,
+      advice: "To query the cluster from a container, mount weft's Docker API socket.",
     };
   if (table === overlayTableName && chain === "input")
     return {
@@ -175,8 +175,8 @@ function weftDrop(
   return (
     separated ?? {
       cause: "isolated",
-      verdict: `On ${ns.name}, weft's rule "${rule.text}" of ${rule.table} ${chain} drops ${packetText(step)}.`,
-      advice: "docs/internals/packet-path.md says what each of weft's chains keeps apart.",
+      verdict: `On ${ns.name}, weft rule "${rule.text}" in ${rule.table} ${chain} drops ${packetText(step)}.`,
+      advice: "See docs/internals/packet-path.md for the traffic that each weft chain blocks.",
     }
   );
 }
@@ -190,13 +190,13 @@ function noTask({ ns, destination }: PathStep): TraceFailure {
   if (isDrift)
     return {
       cause: "missing-vip",
-      verdict: `${ns.name} has lost its list of the tasks of service ${name}.`,
+      verdict: `${ns.name} is missing the load balancer backends for service ${name}.`,
       ...repairAdvice(ns),
     };
   return {
     cause: "no-task",
-    verdict: `Service ${name} has no task that takes connections, as far as ${ns.node.name} knows.`,
-    advice: `\`weft service ps ${name}\` says why. If tasks run there, \`weft status\` says whether the nodes hear each other.`,
+    verdict: `Service ${name} has no tasks ready to accept connections, according to ${ns.node.name}.`,
+    advice: `Run \`weft service ps ${name}\` to see why. If tasks are running, check node connectivity with \`weft status\`.`,
   };
 }
 
@@ -204,7 +204,7 @@ export function missingIpsec(ctx: TraceContext, { ns, source, destination, hook 
   const peer = nameAt(ctx, ns, hook === "output" || hook === "postrouting" ? destination : source);
   return {
     cause: "missing-ipsec",
-    verdict: `The network is encrypted, and ${ns.name} lacks the IPsec state or policy for ${peer}.`,
+    verdict: `The network is encrypted, but ${ns.name} is missing the IPsec state or policy for ${peer}.`,
     ...repairAdvice(ns),
   };
 }
@@ -222,15 +222,15 @@ export function spoofedSource(
     return undefined;
   return {
     cause: "foreign-source",
-    verdict: `${sent.ns.name} sends from ${sent.source}, but its address on network ${endpoint.network} is ${endpoint.addresses.join(" or ")}.`,
-    advice: `Remove the address, the route or the NAT rule in ${sent.ns.name} that chooses ${sent.source}.`,
+    verdict: `${sent.ns.name} uses source address ${sent.source}, but its address on network ${endpoint.network} is ${endpoint.addresses.join(" or ")}.`,
+    advice: `Remove the address, route or NAT rule in ${sent.ns.name} that sets the source to ${sent.source}.`,
   };
 }
 
 export function closedNetwork(network = ""): TraceFailure {
   return {
     cause: "isolated",
-    verdict: `Network ${network} keeps its containers apart: it has the option enable_icc=false.`,
+    verdict: `Inter-container communication is disabled on network ${network} (enable_icc=false).`,
     advice: "Connect both containers to a network without this option, or use a published port.",
   };
 }
@@ -252,7 +252,7 @@ function notForwarded(
   if (direction === "back" && entry?.node.meshService !== undefined && entry !== ns)
     return {
       cause: "missing-mesh-rules",
-      verdict: `The probe came by the routing mesh of ${entry.name}, but the task answers by ${ns.name}: it has lost its rules for the mesh.`,
+      verdict: `The probe entered the routing mesh on ${entry.name}, but the reply leaves via ${ns.name} because the task's routing mesh rules are missing.`,
       ...repairAdvice(ns),
     };
   if (direction === "back") return undefined;
@@ -261,20 +261,20 @@ function notForwarded(
   if (to === undefined && receiver?.node === ns.node && receiver.container !== "")
     return {
       cause: "no-route",
-      verdict: `${ns.name} routes the packets for ${target} to ${step.out}, and not to the bridge of its network.`,
-      advice: `A rule or a route of another program takes them, such as a VPN's. \`weft doctor\` on ${ns.name} says how to mend that.`,
+      verdict: `${ns.name} routes traffic for ${target} to ${step.out} instead of the network's bridge.`,
+      advice: `A route or routing rule from other software, such as a VPN, takes precedence. Run \`weft doctor\` on ${ns.name} for a fix.`,
     };
   if (from !== undefined && from === to) return closedNetwork(from);
   if (from !== undefined && to !== undefined)
     return {
       cause: "no-shared-network",
-      verdict: `The probe comes from network ${from}, and ${target} is on network ${to}. weft keeps networks apart.`,
-      advice: `Connect both to one network, as by \`weft network connect ${to} ${ctx.container}\`, or publish the port.`,
+      verdict: `The source is on network ${from}, but ${target} is on network ${to}. Networks are isolated from each other.`,
+      advice: `Connect both to the same network (\`weft network connect ${to} ${ctx.container}\`), or publish the port.`,
     };
   if (to !== undefined)
     return {
       cause: "unpublished-port",
-      verdict: `${target} is on network ${to}, and other machines reach only its published ports.`,
+      verdict: `${target} is on network ${to}, so other hosts can reach only its published ports.`,
       advice: `Publish the port, and use the address of ${ns.name}.`,
     };
   return undefined;

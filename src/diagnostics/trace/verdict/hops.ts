@@ -80,7 +80,7 @@ function describeStep(
       ...translations,
       [
         "sent",
-        `${sourceText(step)} -> ${destinationText(step)} by ${step.out}, ${step.length} bytes${wireguardText(step)}`,
+        `${sourceText(step)} -> ${destinationText(step)} via ${step.out}, ${step.length} bytes${wireguardText(step)}`,
       ],
     ];
   if (level !== "bridge" || !(isExit(step) || hook === "input")) return translations;
@@ -98,7 +98,7 @@ function describeStep(
     (one) => one.level === "bridge" && (one.hook === "prerouting" || one.hook === "output"),
   );
   const network = linkOf(ns, linkOf(ns, step.out ?? step.in)?.bridge)?.network;
-  const to = hook === "input" ? ns.name : isFlooded(visit) ? "all its ports" : portText(ns, step.out);
+  const to = hook === "input" ? ns.name : isFlooded(visit) ? "all ports" : portText(ns, step.out);
   const from = entry?.hook === "prerouting" ? portText(ns, entry.in) : ns.name;
   return [["bridge", `${network === undefined ? "" : `network ${network}: `}${from} -> ${to}`]];
 }
@@ -153,6 +153,6 @@ function portText(ns: NetnsView, name: string | undefined): string {
   if (link?.vni !== undefined) return "the tunnel";
   return (
     containerAt(ns, name)?.name ??
-    (link?.network === undefined ? (name ?? "a link that is gone now") : `network ${link.network}`)
+    (link?.network === undefined ? (name ?? "a deleted interface") : `network ${link.network}`)
   );
 }

@@ -105,9 +105,9 @@ function linkText({ ns, link }: PathLink): string {
   if (ns.container !== "") return `${link.name} in ${ns.name}`;
   const container = containerAt(ns, link.name);
   const role = container
-    ? `the host's end of ${container.name}'s interface`
-    : link.network && `the ${link.vni ? "tunnel" : "bridge"} of network ${link.network}`;
-  return `${link.name} on ${ns.name}${role ? `, ${role},` : ""}`;
+    ? `the host-side veth for ${container.name}`
+    : link.network && `the ${link.vni ? "tunnel" : "bridge"} for network ${link.network}`;
+  return `${link.name} on ${ns.name}${role ? ` (${role})` : ""}`;
 }
 
 function untranslatedVip({ sender: { ns, destination } }: Frame): TraceFailure | undefined {
@@ -120,13 +120,13 @@ function untranslatedVip({ sender: { ns, destination } }: Frame): TraceFailure |
     )
       return {
         cause: "missing-vip",
-        verdict: `${ns.name} lacks the rule that leads the VIP ${destination} to a task of service ${owner.name}.`,
+        verdict: `${ns.name} is missing the load balancing rule for VIP ${destination} of service ${owner.name}.`,
         ...repairAdvice(ns),
       };
   return {
     cause: "no-shared-network",
-    verdict: `${destination} is a VIP of service ${owner.name}, and only the containers on its network reach it.`,
-    advice: "Start from such a container, or publish the service's port.",
+    verdict: `${destination} is a VIP of service ${owner.name} and is reachable only from containers on the same network.`,
+    advice: "Trace from a container on that network, or publish the service's port.",
   };
 }
 
@@ -136,7 +136,7 @@ function brokenLink(
 ): TraceFailure | undefined {
   const failure = (hop: PathLink, what: string, advice = repairAdvice(hop.ns)): TraceFailure => ({
     cause: hop.link.vni === undefined ? "link-down" : "tunnel-down",
-    verdict: `The link ${linkText(hop)} ${what}.`,
+    verdict: `Interface ${linkText(hop)} ${what}.`,
     ...advice,
   });
   const down = links.find(({ link }) => !link.isUp);
@@ -146,10 +146,10 @@ function brokenLink(
   const detached = links.find(
     (one) => one.ns.container === "" && isPort(one) && one.link.bridge === undefined,
   );
-  if (detached !== undefined) return failure(detached, "is no port of a bridge");
+  if (detached !== undefined) return failure(detached, "is not attached to a bridge");
   const unplugged = links.find(({ link }) => !link.hasCarrier && link.network === undefined);
   if (unplugged !== undefined)
-    return failure(unplugged, "has no carrier", { advice: "See whether its other end is up." });
+    return failure(unplugged, "has no carrier", { advice: "Check that the other end of the link is up." });
   if (
     receiver === undefined ||
     receiver.container === "" ||
@@ -161,7 +161,7 @@ function brokenLink(
   if (iface === undefined)
     return {
       cause: "link-down",
-      verdict: `${receiver.name} has lost its interface with the address ${nextHop}.`,
+      verdict: `The interface with address ${nextHop} is missing from ${receiver.name}.`,
       ...repairAdvice(receiver),
     };
   return iface.addresses.includes(nextHop) ? undefined : missingAddress(receiver, nextHop);
@@ -170,7 +170,7 @@ function brokenLink(
 export function missingAddress(ns: NetnsView, address: IpAddress): TraceFailure {
   return {
     cause: "missing-address",
-    verdict: `${ns.name} has lost its address ${address}.`,
+    verdict: `${ns.name} is missing its assigned address ${address}.`,
     ...repairAdvice(ns),
   };
 }
@@ -182,8 +182,8 @@ function divertedTunnel({ sender }: Frame): TraceFailure | undefined {
   if (layer !== "tunnel" || !isExit(sender) || usual === undefined || usual === out) return undefined;
   return {
     cause: "not-seen",
-    verdict: `${capitalized(packetText(sender))} has left ${ns.name} by ${out}, although the usual route to ${destination} leads by ${usual}. It was not seen again.`,
-    advice: `A rule of the routing has chosen that link: see \`ip rule\` on ${ns.name}.`,
+    verdict: `${capitalized(packetText(sender))} left ${ns.name} via ${out} and was not seen again. The normal route to ${destination} is via ${usual}.`,
+    advice: `A routing rule selected that interface. Check \`ip rule\` on ${ns.name}.`,
   };
 }
 
@@ -198,8 +198,8 @@ function staleMac(
   const { ns, out } = sender;
   return {
     cause: "stale-mac",
-    verdict: `${ns.name} sends the packets for ${nextHop} to the MAC address ${known}, but ${receiver?.name ?? remote?.name} has ${real}.`,
-    advice: `Run \`ip neighbor delete ${nextHop} dev ${out}\` ${ns.container === "" ? "on" : "in"} ${ns.name}. If the entry returns, something else has this address too.`,
+    verdict: `${ns.name} sends traffic for ${nextHop} to MAC address ${known}, but ${receiver?.name ?? remote?.name} is at ${real}.`,
+    advice: `Run \`ip neighbor delete ${nextHop} dev ${out}\` ${ns.container === "" ? "on" : "in"} ${ns.name}. If the entry comes back, another device is using the same IP address.`,
   };
 }
 
@@ -213,9 +213,9 @@ function missingEntry({ last, remote, receiver, nextHop, isUnresolved }: Frame):
       ? undefined
       : {
           cause: "missing-entry",
-          verdict: `${receiver.name} runs on ${receiver.node.name}, but ${host.name} has not heard of it.`,
+          verdict: `${receiver.name} is running on ${receiver.node.name}, but ${host.name} has not discovered it.`,
           advice:
-            "`weft status` says whether gossip passes between the two nodes, and `weft network inspect -v` what each has heard.",
+            "Run `weft status` to check gossip between the two nodes, and `weft network inspect -v` to see what each has discovered.",
         };
   const tunnel = host.links.find(({ vni, network }) => vni !== undefined && network === remote.network);
   if (tunnel === undefined)
@@ -255,9 +255,9 @@ function isolatedPorts(links: readonly PathLink[], { last }: Frame): TraceFailur
     return closedNetwork(linkOf(host, one.bridge)?.network);
   return {
     cause: "isolated",
-    verdict: `On ${name}, the bridge's ports ${one.name} and ${other.name} are isolated.`,
+    verdict: `Bridge ports ${one.name} and ${other.name} on ${name} are isolated.`,
     ...(drift === undefined
-      ? { advice: "See whether their network has the option enable_icc=false." }
+      ? { advice: "Check whether the network was created with enable_icc=false." }
       : repairAdvice(last.ns)),
   };
 }
@@ -276,8 +276,8 @@ function tooLarge(
   if (!isLarge || bottleneck === undefined) return undefined;
   return {
     cause: "mtu",
-    verdict: `The link ${linkText(bottleneck)} has an MTU of ${bottleneck.link.mtu}, and ${packetText(last)} has ${last.length} bytes. Small packets pass.`,
-    advice: `Give all links of the network the same MTU. For weft's own links, \`weft drift --repair\` on ${bottleneck.ns.node.name} does so.`,
+    verdict: `Interface ${linkText(bottleneck)} has an MTU of ${bottleneck.link.mtu}, but ${packetText(last)} is ${last.length} bytes. Small packets get through.`,
+    advice: `Use the same MTU on all interfaces in the network. To reset interfaces managed by weft, run \`weft drift --repair\` on ${bottleneck.ns.node.name}.`,
     repairNode: bottleneck.ns.node.id,
   };
 }
@@ -292,13 +292,13 @@ function busyQdisc({ last, isUnresolved }: Frame, links: readonly PathLink[]): T
   if (packets > maxProbePackets)
     return {
       cause: "not-seen",
-      verdict: `${capitalized(packetText(last))} was not seen beyond ${linkText(busy)} whose qdisc ${kind} has dropped or held back ${packets} packets of all its traffic meanwhile.`,
-      advice: `Try again when the link is less busy. \`tc -s qdisc show dev ${busy.link.name}\` shows the qdisc.`,
+      verdict: `${capitalized(packetText(last))} was not seen past ${linkText(busy)}, where the ${kind} qdisc dropped or delayed ${packets} packets in total during the trace.`,
+      advice: `Try again when the link is less busy. Inspect the qdisc with \`tc -s qdisc show dev ${busy.link.name}\`.`,
     };
   return {
     cause: "qdisc",
-    verdict: `The qdisc ${kind} of ${linkText(busy)} has dropped or held back ${packets} packets while ${isUnresolved ? "the question for the MAC address" : packetText(last)} got lost there.`,
-    advice: `\`tc -s qdisc show dev ${busy.link.name}\` shows it. Remove it or its filters, or raise its limits.`,
+    verdict: `The ${kind} qdisc on ${linkText(busy)} dropped or delayed ${packets} packets, and ${isUnresolved ? "the ARP or neighbor discovery request" : packetText(last)} was lost there.`,
+    advice: `Inspect the qdisc with \`tc -s qdisc show dev ${busy.link.name}\`. Remove it or its filters, or raise its limits.`,
   };
 }
 
@@ -317,8 +317,8 @@ function unresolved(ctx: TraceContext, { sender, nextHop, receiver }: Frame): Tr
   if (name === nextHop)
     return {
       cause: "unused-address",
-      verdict: `Nobody has the address ${nextHop}: ${ns.name} gets no answer to ${protocol} on ${sender.out}.`,
-      advice: "Use a name instead: a container's address changes when it is started anew.",
+      verdict: `Address ${nextHop} is not in use: ${ns.name} received no ${protocol} reply on ${sender.out}.`,
+      advice: "Use a name instead. Container IP addresses can change on restart.",
     };
   const container = [ns, receiver].find((one) =>
     one?.endpoints.some(
@@ -328,7 +328,7 @@ function unresolved(ctx: TraceContext, { sender, nextHop, receiver }: Frame): Tr
   if (container && receiver?.node === ns.node && [ns, receiver].some((one) => one.container === ""))
     return {
       cause: "isolated",
-      verdict: `${container.name} is on a macvlan or ipvlan network, and Linux passes nothing between such a container and its own host.`,
+      verdict: `${container.name} is on a macvlan or ipvlan network, where Linux blocks traffic between a container and its host.`,
       advice: `Connect ${container.name} to a bridge network too.`,
     };
   const isHost =
@@ -338,12 +338,12 @@ function unresolved(ctx: TraceContext, { sender, nextHop, receiver }: Frame): Tr
   return isHost
     ? {
         cause: "underlay",
-        verdict: `${name} does not answer ${protocol} from ${ns.name} for ${nextHop}.`,
-        advice: `See whether ${name} runs, and whether the network between the two works.`,
+        verdict: `${name} is not responding to ${protocol} requests for ${nextHop} from ${ns.name}.`,
+        advice: `Check that ${name} is up and that the network between the hosts is working.`,
       }
     : {
         cause: "not-seen",
-        verdict: `${name} has the address ${nextHop}, but ${ns.name} gets no answer to ${protocol}.`,
-        advice: `Look for rules of arptables or ebtables, and at the sysctl arp_ignore in ${name}.`,
+        verdict: `${name} has address ${nextHop}, but ${ns.name} received no ${protocol} reply.`,
+        advice: `Check for arptables or ebtables rules, and check the arp_ignore sysctl in ${name}.`,
       };
 }

@@ -27,9 +27,10 @@ export function nameHops(
   const hop = { Node: node, Namespace: name, Direction: "forward", Rules: [] as string[] } as const;
   if (result === "address") return [];
   if (addresses.length === 0)
-    return [{ ...hop, Step: "lost", Text: `${to} has no address, by ${queried.join(", ") || "/etc/hosts"}` }];
+    return [{ ...hop, Step: "lost", Text: `cannot resolve ${to} via ${queried.join(", ") || "/etc/hosts"}` }];
   const what = result === "node" ? "a node, " : service?.isVip ? "a service, " : "";
-  const by = result === "node" ? `; ${name} itself does not know this name` : `, by ${queried.join(", ")}`;
+  const by =
+    result === "node" ? `; ${name} itself cannot resolve this name` : `, resolved by ${queried.join(", ")}`;
   return [{ ...hop, Step: "name", Text: `${to} is ${what}${addresses.join(", ")}${by}` }];
 }
 
@@ -45,49 +46,49 @@ export function explainUnresolved(
   if (result === "other family")
     return {
       cause: "unknown-name",
-      verdict: `${to} has no IPv6 address for ${name}.`,
-      advice: "Leave out -6, or create the network with --ipv6.",
+      verdict: `${name} cannot resolve ${to} to an IPv6 address.`,
+      advice: "Omit -6, or create the network with --ipv6.",
     };
   if (!origin.isHost && networks.every((network) => network === "none"))
     return {
       cause: "no-shared-network",
-      verdict: `${name} is on no network, so it knows no names.`,
-      advice: "Start it anew with --network.",
+      verdict: `${name} is not connected to a network, so it cannot resolve names.`,
+      advice: "Recreate the container with --network.",
     };
   if (upstream === undefined && result === "silent" && !(origin.isHost && owner))
     return queried.length === 0
       ? {
           cause: "dead-name-server",
-          verdict: `The /etc/resolv.conf of ${name} has no name server.`,
-          advice: "Add one.",
+          verdict: `${name} has no DNS servers in /etc/resolv.conf.`,
+          advice: "Add a nameserver entry.",
         }
       : {
           cause: "dead-name-server",
-          verdict: `${name} gets no answer from its name server ${queried.join(" or ")}.`,
-          advice: `\`weft trace ${name} ${queried[0]?.includes(":") ? `[${queried[0]}]` : queried[0]}:53/udp\` says why.`,
+          verdict: `${name} received no response from DNS server ${queried.join(" or ")}.`,
+          advice: `Run \`weft trace ${name} ${queried[0]?.includes(":") ? `[${queried[0]}]` : queried[0]}:53/udp\` to find out why.`,
         };
   if (owner !== undefined) return notShared(origin, to, networks, owner, upstream !== undefined);
   // A single-label name is unlikely to be external.
   if (denial !== undefined && to.includes("."))
     return {
       cause: "policy",
-      verdict: `${name} may not look up ${to}: ${denial.reason}.`,
+      verdict: `${name} is not allowed to resolve ${to}: ${denial.reason}.`,
       advice: denial.advice.join("\n"),
     };
   if (result === "none" || upstream?.length === 0)
     return {
       cause: "unknown-name",
-      verdict: `No container or service is called ${to}, and the name servers of ${name} do not know it either.`,
+      verdict: `No container or service is named ${to}, and the DNS servers for ${name} cannot resolve it either.`,
       advice:
-        "A container has its name only while it runs. See `weft ps -a --all-nodes` and `weft service ls`.",
+        "Container names resolve only while the container is running. Check `weft ps -a --all-nodes` and `weft service ls`.",
     };
   const [server = ""] = upstream ?? queried;
   return {
     cause: "dead-name-server",
     verdict: upstream
-      ? `No container or service is called ${to}, and weft's resolver gets no answer about it from ${upstream.join(" or ")}.`
-      : `The name server ${queried.join(" or ")} fails to look up ${to}.`,
-    advice: `If it is a name of the outside, \`weft trace ${upstream ? node : name} ${server.includes(":") ? `[${server}]` : server}:53/udp\` says whether that server can be reached.`,
+      ? `No container or service is named ${to}, and upstream DNS server ${upstream.join(" or ")} did not answer the query.`
+      : `DNS server ${queried.join(" or ")} failed to resolve ${to}.`,
+    advice: `If this is an external name, run \`weft trace ${upstream ? node : name} ${server.includes(":") ? `[${server}]` : server}:53/udp\` to check that the DNS server is reachable.`,
   };
 }
 
@@ -106,15 +107,16 @@ function notShared(
   if (isHost)
     return {
       cause,
-      verdict: `Only containers know the name of ${text}, and ${name} is a host.`,
-      advice: "Use a published port, or start from a container on its network.",
+      verdict: `${name} is a host, and only containers can resolve ${text} by name.`,
+      advice: "Use a published port, or trace from a container on the same network.",
     };
   const mode = theirs.find((network) => network === "host" || network === "none");
   if (mode !== undefined)
     return {
       cause,
-      verdict: `The ${text} runs with --network ${mode}, so no other container knows its name.`,
-      advice: mode === "host" ? "Use the address of its node." : `Start it anew on a network of ${name}.`,
+      verdict: `The ${text} runs with --network ${mode}, so other containers cannot resolve its name.`,
+      advice:
+        mode === "host" ? "Use the address of its node." : `Recreate it on the same network as ${name}.`,
     };
   const shared = networks.find(
     (network) => network.isReachable && own.includes(network.name) && !withoutDns.includes(network.name),
@@ -122,14 +124,14 @@ function notShared(
   if (shared !== undefined && !hasResolver)
     return {
       cause: "unknown-name",
-      verdict: `${name} shares network ${shared.name} with ${text}, but does not ask weft's resolver.`,
-      advice: "Its /etc/resolv.conf has to name 127.0.0.11. Give it other servers by --dns.",
+      verdict: `${name} shares network ${shared.name} with ${text}, but does not use the embedded DNS server.`,
+      advice: "The container's /etc/resolv.conf must list 127.0.0.11. Use --dns to add other servers.",
     };
   if (shared !== undefined)
     return {
       cause: "unknown-name",
-      verdict: `${name} shares network ${shared.name} with ${text}, but ${node} knows no address of ${to} there.`,
-      advice: "See whether it runs and is healthy. `weft status` says whether the nodes hear each other.",
+      verdict: `${name} shares network ${shared.name} with ${text}, but ${node} has no DNS record for ${to} on that network.`,
+      advice: "Check that the target is running and healthy. Run `weft status` to check node connectivity.",
     };
   const list = (names: readonly string[]) =>
     names.length === 0 ? "no network" : `network ${names.join(", ")}`;
@@ -139,9 +141,9 @@ function notShared(
     : `weft network connect ${open} ${name}`;
   return {
     cause,
-    verdict: `${name} is on ${list(own)}, and ${text} is on ${list(theirs)}. They share no network with names.`,
+    verdict: `${name} is on ${list(own)}, and ${text} is on ${list(theirs)}. They do not share a network with DNS service discovery.`,
     advice: open
-      ? `Connect them, as by \`${connect}\`.`
-      : "Create a network with `weft network create -d overlay NAME`, or on one host without -d, and connect both to it.",
+      ? `To connect them, run \`${connect}\`.`
+      : "Create a network with `weft network create -d overlay NAME` (omit -d on a single host), and connect both to it.",
   };
 }

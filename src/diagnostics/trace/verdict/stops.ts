@@ -43,15 +43,15 @@ function withinHook(ctx: TraceContext, last: PathStep): TraceFailure | undefined
     return {
       cause: "conntrack-full",
       verdict: `The conntrack table of ${ns.name} is full, so the kernel drops new connections.`,
-      advice: `Raise the sysctl net.netfilter.nf_conntrack_max on ${ns.node.name}. \`conntrack -L\` shows who fills the table.`,
+      advice: `Raise the net.netfilter.nf_conntrack_max sysctl on ${ns.node.name}. Run \`conntrack -L\` to see what is filling the table.`,
     };
   if (layer === "tunnel" && ns.counters.includes("no IPsec state")) return missingIpsec(ctx, last);
   if (!ns.usesLegacyIptables) return undefined;
   const binary = last.destination.includes(":") ? "ip6tables-legacy" : "iptables-legacy";
   return {
     cause: "legacy-firewall",
-    verdict: `${capitalized(packetText(last))} ends in the hook ${hook} of ${ns.name}. No rule of nftables has dropped it, and ${binary} has tables there.`,
-    advice: `weft cannot read these. Look at the chains ${hook.toUpperCase()} in \`${binary}-save\`.`,
+    verdict: `${capitalized(packetText(last))} was lost in the ${hook} hook on ${ns.name}. No nftables rule dropped it, but ${binary} is also in use.`,
+    advice: `weft cannot read legacy rules. Check the ${hook.toUpperCase()} chains in the output of \`${binary}-save\`.`,
   };
 }
 
@@ -63,8 +63,8 @@ function notRouted(ctx: TraceContext, last: PathStep): TraceFailure | undefined 
   if (ns.counters.includes("reverse path") && back?.link !== link?.name)
     return {
       cause: "reverse-path",
-      verdict: `${ns.name} drops ${packetText(last)} by rp_filter: it has come by ${link?.name}, and ${back ? `the route to ${source} leads by ${back.link}` : `no route leads to ${source}`}.`,
-      advice: `Give ${ns.name} a route to ${source} by ${link?.name}, or set its sysctl rp_filter to 2.`,
+      verdict: `Reverse path filtering (rp_filter) on ${ns.name} drops ${packetText(last)}: it arrived on ${link?.name}, but ${back ? `the route to ${source} is via ${back.link}` : `there is no route to ${source}`}.`,
+      advice: `On ${ns.name}, add a route to ${source} via ${link?.name}, or set the rp_filter sysctl to 2.`,
     };
   if (onward?.isLocal === true) return undefined;
   if (ns.endpoints.some(({ addresses }) => addresses.includes(destination)))
@@ -72,18 +72,19 @@ function notRouted(ctx: TraceContext, last: PathStep): TraceFailure | undefined 
   if (link?.forwards === false)
     return {
       cause: "forwarding-off",
-      verdict: `${destination} is no address of ${ns.name}, and ${ns.name} does not forward what comes by ${link.name}.`,
+      verdict: `${destination} is not a local address on ${ns.name}, and ${ns.name} has IP forwarding disabled on ${link.name}.`,
       ...(ns.container === ""
-        ? { advice: `Turn the sysctl forwarding on. ${repairAdvice(ns).advice}`, repairNode: ns.node.id }
-        : { advice: "See why the packet was sent to this container." }),
+        ? { advice: `Enable the forwarding sysctl. ${repairAdvice(ns).advice}`, repairNode: ns.node.id }
+        : { advice: "Check why the packet was routed to this container." }),
     };
   if (onward === undefined) return noRoute(ctx, last, destination);
   const out = linkOf(ns, onward.link);
   if (!ctx.isLarge || out === undefined || out.mtu >= length) return undefined;
   return {
     cause: "mtu",
-    verdict: `${out.name} on ${ns.name} has an MTU of ${out.mtu}, and ${packetText(last)} has ${length} bytes. Small packets pass.`,
-    advice: "Let the ICMP errors about this reach the sender, or give its network this MTU.",
+    verdict: `${out.name} on ${ns.name} has an MTU of ${out.mtu}, but ${packetText(last)} is ${length} bytes. Small packets get through.`,
+    advice:
+      "Allow ICMP path MTU errors to reach the sender, or lower the MTU of the sender's network to match.",
   };
 }
 
@@ -99,7 +100,7 @@ export function noRoute(
   if (down !== undefined)
     return {
       cause: "link-down",
-      verdict: `The link ${down.name} in ${ns.name} is down.`,
+      verdict: `Interface ${down.name} in ${ns.name} is down.`,
       ...repairAdvice(ns),
     };
   const name = nameAt(ctx, ns, address);
@@ -113,11 +114,11 @@ export function noRoute(
       : networks.length === 0
         ? `Connect ${ns.name} to a network.`
         : hasFamily
-          ? `\`ip route get ${address}\` in ${ns.name} shows this. An internal network has no way out, and \`weft drift\` on ${ns.node.name} lists routes that are missing.`
-          : `None of its networks (${networks.join(", ")}) has IPv${address.includes(":") ? "6: create one with --ipv6" : "4"}.`;
+          ? `Confirm with \`ip route get ${address}\` in ${ns.name}. Internal networks have no default route. To list missing routes, run \`weft drift\` on ${ns.node.name}.`
+          : `None of its networks (${networks.join(", ")}) has IPv${address.includes(":") ? "6. Create one with --ipv6" : "4"}.`;
   return {
     cause: "no-route",
-    verdict: `${ns.name} has no route to ${address}${name === address ? "" : `, which is ${name}`}.`,
+    verdict: `${ns.name} has no route to ${address}${name === address ? "" : ` (${name})`}.`,
     advice,
   };
 }
@@ -129,8 +130,8 @@ function notDecapsulated(last: PathStep): TraceFailure | undefined {
     return {
       cause: "tunnel-down",
       verdict: tunnel
-        ? `The tunnel ${tunnel.name} of network ${tunnel.network} on ${ns.name} is down.`
-        : `${ns.name} has no tunnel with the VNI ${vni}.`,
+        ? `Tunnel ${tunnel.name} for network ${tunnel.network} on ${ns.name} is down.`
+        : `${ns.name} has no tunnel with VNI ${vni}.`,
       ...repairAdvice(ns),
     };
   const bridge = linkOf(ns, tunnel.bridge);
@@ -138,15 +139,15 @@ function notDecapsulated(last: PathStep): TraceFailure | undefined {
     return {
       cause: bridge ? "link-down" : "tunnel-down",
       verdict: bridge
-        ? `The link ${bridge.name} on ${ns.name}, the bridge of network ${tunnel.network}, is down.`
-        : `The tunnel ${tunnel.name} of network ${tunnel.network} on ${ns.name} is no port of a bridge.`,
+        ? `Interface ${bridge.name} on ${ns.name} (the bridge for network ${tunnel.network}) is down.`
+        : `Tunnel ${tunnel.name} for network ${tunnel.network} on ${ns.name} is not attached to a bridge.`,
       ...repairAdvice(ns),
     };
   if (tunnel.qdisc !== undefined)
     return {
       cause: "qdisc",
-      verdict: `The qdisc ${tunnel.qdisc.kind} of the tunnel ${tunnel.name} on ${ns.name} has dropped ${tunnel.qdisc.packets} packets while ${packetText({ ...last, layer: "inner" })} got lost there.`,
-      advice: `\`tc -s qdisc show dev ${tunnel.name}\` shows it. Remove it or its filters.`,
+      verdict: `The ${tunnel.qdisc.kind} qdisc on tunnel ${tunnel.name} on ${ns.name} dropped ${tunnel.qdisc.packets} packets, and ${packetText({ ...last, layer: "inner" })} was lost there.`,
+      advice: `Inspect the qdisc with \`tc -s qdisc show dev ${tunnel.name}\`. Remove it or its filters.`,
     };
   return badChecksum(last);
 }
@@ -155,9 +156,9 @@ export function badChecksum(last: PathStep): TraceFailure | undefined {
   if (!last.ns.counters.includes("checksum")) return undefined;
   return {
     cause: "underlay",
-    verdict: `${capitalized(packetText(last))} reaches ${last.ns.name}, and the kernel there counts wrong checksums.`,
+    verdict: `${capitalized(packetText(last))} reached ${last.ns.name}, but the kernel reports checksum errors.`,
     advice:
-      "Some virtual network cards write them: try `ethtool -K LINK tx-checksum-ip-generic off` on the sender's host.",
+      "Some virtual NICs compute bad checksums. Try `ethtool -K LINK tx-checksum-ip-generic off` on the sending host.",
   };
 }
 
@@ -171,7 +172,7 @@ function wrongVtep(ctx: TraceContext, steps: readonly PathStep[]): TraceFailure 
   if (outer === undefined || owner?.vtep === undefined || owner.vtep === outer.destination) return undefined;
   return {
     cause: "missing-entry",
-    verdict: `The tunnel of ${outer.ns.name} leads ${owner.name} to ${nameAt(ctx, outer.ns, outer.destination)}, but it is on ${owner.node}.`,
+    verdict: `The tunnel on ${outer.ns.name} sends traffic for ${owner.name} to ${nameAt(ctx, outer.ns, outer.destination)}, but the container is on ${owner.node}.`,
     ...repairAdvice(outer.ns),
   };
 }
@@ -182,8 +183,8 @@ function lostTag(steps: readonly PathStep[]): TraceFailure | undefined {
   if (last?.direction !== "there" || last.sourcePort === first?.sourcePort) return undefined;
   return {
     cause: "not-seen",
-    verdict: `NAT on ${last.ns.name} has changed the probe's port, so its further way was not seen.`,
-    advice: `Go on with \`weft trace ${last.ns.name} ${last.destination}:${last.destinationPort}\`.`,
+    verdict: `NAT on ${last.ns.name} changed the probe's source port, so it could not be traced further.`,
+    advice: `Continue with \`weft trace ${last.ns.name} ${last.destination}:${last.destinationPort}\`.`,
     detail: "after NAT",
   };
 }
@@ -191,22 +192,22 @@ function lostTag(steps: readonly PathStep[]): TraceFailure | undefined {
 function unexplained({ isLarge, namespaces }: TraceContext, last: PathStep): TraceFailure {
   const untraced = namespaces.find(({ failure, node }) => failure !== undefined && node === last.ns.node);
   const also = untraced
-    ? ` ${untraced.name} could not be watched: ${untraced.failure}.`
+    ? ` Tracing failed on ${untraced.name}: ${untraced.failure}.`
     : isLarge
-      ? " Small packets pass."
+      ? " Small packets get through."
       : "";
   return {
     cause: "not-seen",
-    verdict: `${capitalized(packetText(last))} was last seen ${last.ns.container === "" ? "on" : "in"} ${last.ns.name}, ${positionText(last)}. No rule of nftables has dropped it.${also}`,
+    verdict: `${capitalized(packetText(last))} was last seen ${last.ns.container === "" ? "on" : "in"} ${last.ns.name}, ${positionText(last)}. No nftables rule dropped it.${also}`,
     advice:
-      "`weft trace -v` lists the rules that it has met. Look there for eBPF programs, filters of tc, and ebtables.",
+      "Run `weft trace -v` to list the matched rules. Check for eBPF programs, tc filters and ebtables rules at that point.",
   };
 }
 
 /** Describes a step's position within its namespace. */
 export function positionText({ level, hook, edge, out, ...step }: PathStep): string {
   if (hook === "postrouting" && edge === "end" && !step.isBridged)
-    return `after it has left by ${out ?? "a link that is gone now"}`;
+    return `after leaving via ${out ?? "a deleted interface"}`;
   if (level === "bridge" || step.isBridged) return "in the bridge";
-  return `${edge === "start" ? "in" : "after"} the hook ${hook}`;
+  return `${edge === "start" ? "in" : "after"} the ${hook} hook`;
 }

@@ -155,13 +155,13 @@ export function destinationText({ destination, destinationPort }: TraceEvent): s
 
 /** Returns the phrase that a verdict uses for a step's packet. */
 export function packetText({ direction: path, layer }: TraceEvent): string {
-  const packet = path === "there" ? "the probe" : "the answer";
-  return layer === "inner" ? packet : `the tunnel's packet with ${packet}`;
+  const packet = path === "there" ? "the probe" : "the reply";
+  return layer === "inner" ? packet : `the tunnel packet carrying ${packet}`;
 }
 
 /** Returns the advice for weft-managed state that other software has modified. */
 export function repairAdvice({ node }: NetnsView): Pick<TraceFailure, "advice" | "repairNode"> {
-  const advice = `Run \`weft drift --repair\` on ${node.name}, and stop the program that changes this.`;
+  const advice = `Run \`weft drift --repair\` on ${node.name}, and stop the process that changed the configuration.`;
   return { advice, repairNode: node.id };
 }
 
@@ -169,7 +169,7 @@ export function repairAdvice({ node }: NetnsView): Pick<TraceFailure, "advice" |
 export function wireguardText({ ns, destination }: PathStep): string {
   const path = ownerOf(ns, destination)?.wireguard;
   if (path === undefined || ns.container !== "") return "";
-  return path.relay === undefined ? ", directly by WireGuard" : `, by WireGuard and the relay ${path.relay}`;
+  return path.relay === undefined ? ", over WireGuard (direct)" : `, over WireGuard via relay ${path.relay}`;
 }
 
 /** Capitalizes a phrase that starts a sentence. Not for names, which must keep their case. */

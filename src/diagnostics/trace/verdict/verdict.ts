@@ -62,8 +62,8 @@ export function packetSent(evidence: Evidence): PathStep | undefined {
 
 const stalled: TraceFailure = {
   cause: "not-seen",
-  verdict: "The server answers the handshake, but not the packet after it.",
-  advice: "Look for a firewall on the way that does not accept established connections.",
+  verdict: "The TCP handshake succeeded, but the next packet got no response.",
+  advice: "Check for a firewall along the path that blocks established connections.",
   detail: "the packet after the handshake",
 };
 
@@ -103,7 +103,7 @@ function neverSent(ctx: TraceContext): TraceFailure {
   if (source === undefined || reason !== undefined)
     return {
       cause: "not-seen",
-      verdict: `The probe got no answer, and ${container || nodes[0]?.name} could not be watched: ${reason}.`,
+      verdict: `The probe got no reply, and tracing failed on ${container || nodes[0]?.name}: ${reason}.`,
       quotedError: reason,
       advice: "Try again.",
     };
@@ -119,8 +119,8 @@ function neverSent(ctx: TraceContext): TraceFailure {
   if (routeOf(source, address) === undefined || outcome.errno === "EADDRNOTAVAIL") return failure;
   return {
     cause: "not-seen",
-    verdict: `The probe has reached no hook of ${source.name}${outcome.errno === undefined ? "" : `: the kernel says ${outcome.errno}`}.`,
-    advice: "Look there for IPsec policies and rules of the routing, by `ip xfrm policy` and `ip rule`.",
+    verdict: `The probe did not reach any netfilter hook in ${source.name}${outcome.errno === undefined ? "" : `: the kernel returned ${outcome.errno}`}.`,
+    advice: "Check the source's IPsec policies (`ip xfrm policy`) and routing rules (`ip rule`).",
   };
 }
 
@@ -138,16 +138,16 @@ function notListening(arrival: PathStep): TraceFailure | undefined {
   const isOtherAddress = ns.listeners?.some(
     ({ address, port }) => port === destinationPort && address !== resolverAddress,
   );
-  const onHost = `Publish the port, or start a server on ${ns.name}. ${ns.name} has no port ${destinationPort} of a container or a service at this address.`;
+  const onHost = `Publish the port, or start a server on ${ns.name}. No container or service on ${ns.name} publishes port ${destinationPort} at this address.`;
   return {
     cause: "no-listener",
     verdict: `${ns.name} ${why}.`,
     advice: isOtherAddress
-      ? `Let the server listen on all addresses: ${destination.includes(":") ? "::" : "0.0.0.0"}.${ns.container === "" ? " If it is a published port, leave the address out of -p." : ""}`
+      ? `Configure the server to listen on all addresses (${destination.includes(":") ? "::" : "0.0.0.0"}).${ns.container === "" ? " For a published port, omit the address from -p." : ""}`
       : ns.container === ""
         ? onHost
-        : "Use the port on which its server listens, or see why the server does not run.",
-    detail: `nobody listens on ${destinationText(arrival)}`,
+        : "Use the port the server is listening on, or check why the server is not running.",
+    detail: `nothing is listening on ${destinationText(arrival)}`,
   };
 }
 
@@ -160,31 +160,31 @@ function notAnswered(ctx: TraceContext, arrival: PathStep): TraceFailure | undef
   )
     return {
       cause: "full-queue",
-      verdict: `The server in ${ns.name} does not take what comes to ${destinationText(arrival)}, so its queue is full.`,
-      advice: "It hangs, or it is overloaded. Look at its log.",
+      verdict: `The server in ${ns.name} is not accepting traffic on ${destinationText(arrival)}, and its socket queue is full.`,
+      advice: "The server is hung or overloaded. Check its logs.",
       detail: "the listener's queue is full",
     };
   if (routeOf(ns, source) === undefined) {
     const failure = noRoute(ctx, arrival, source);
-    const lead = failure.cause === "link-down" ? "The probe arrives." : "The probe arrives, but";
-    return { ...failure, verdict: `${lead} ${failure.verdict}`, detail: "no route back" };
+    const lead = failure.cause === "link-down" ? "The probe arrived." : "The probe arrived, but";
+    return { ...failure, verdict: `${lead} ${failure.verdict}`, detail: "no return route" };
   }
   if (errno === "ECONNREFUSED")
     return {
       cause: "refused",
-      verdict: `${ns.name} refuses the probe to ${destinationText(arrival)}.`,
-      advice: "See whether its server listens there, and on all interfaces.",
+      verdict: `${ns.name} refused the connection to ${destinationText(arrival)}.`,
+      advice: "Check that the server is listening on that port on all interfaces.",
     };
   const garbled = badChecksum(arrival);
   const isUsual = ctx.protocol === "udp" && result === "silent" && !ns.counters.includes("IPsec policy");
   if (garbled !== undefined || isUsual) return garbled;
   return {
     cause: "not-seen",
-    verdict: `The probe arrives in ${ns.name}, which sends no answer.`,
+    verdict: `The probe reached ${ns.name}, but no reply was sent.`,
     advice:
       ctx.protocol === "icmp"
-        ? "It may ignore pings, by a sysctl. Try a port."
-        : "Look there for filters on the socket, IPsec policies, and rules of the routing.",
+        ? "Ping replies may be disabled by a sysctl. Try tracing to a port instead."
+        : "Check the destination for socket filters, IPsec policies and routing rules.",
   };
 }
 
@@ -194,32 +194,32 @@ function replyIgnored(forward: readonly PathStep[], reply: PathStep): TraceFailu
     return (
       badChecksum(reply) ?? {
         cause: "not-seen",
-        verdict: `The answer arrives in ${reply.ns.name}, whose kernel does not take it.`,
+        verdict: `The reply reached ${reply.ns.name}, but the kernel did not accept it.`,
         advice: "Try again.",
       }
     );
   return {
     cause: "foreign-source",
-    verdict: `The answer comes from ${sourceText(reply)}, but the probe went to ${destinationText(sent)}. So ${reply.ns.name} ignores it.`,
+    verdict: `The probe was sent to ${destinationText(sent)}, but the reply came from ${sourceText(reply)}, so ${reply.ns.name} ignored it.`,
     advice:
-      "The server has to answer from the address that was asked, and the answer has to pass the same NAT as the probe.",
+      "The server must reply from the address the probe was sent to, and the reply must go through the same NAT.",
   };
 }
 
 function success(ctx: TraceContext, last: PathStep | undefined): Pick<Trace, "Verdict" | "Advice"> {
   const { container, nodes, address, port, protocol, outcome, isLarge } = ctx;
   const target =
-    port === undefined ? `${address}, by ping` : `${formatSocketAddress(address, port)}/${protocol}`;
+    port === undefined ? `${address} (ping)` : `${formatSocketAddress(address, port)}/${protocol}`;
   const name = last && hasArrived(last) ? `${last.ns.name} at ` : "";
-  const reaches = `${container || nodes[0]?.name} reaches ${name}${target}${isLarge && last ? `, also with ${last.length} bytes` : ""}.`;
+  const reaches = `${container || nodes[0]?.name} can reach ${name}${target}${isLarge && last ? `, including with ${last.length}-byte packets` : ""}.`;
   if (outcome.result === "closed")
     return {
-      Verdict: `${reaches} The server has closed the connection at once.`,
-      Advice: "A proxy does so if it does not reach its own server.",
+      Verdict: `${reaches} The server closed the connection immediately.`,
+      Advice: "This can happen when a proxy cannot reach its backend.",
     };
   if (outcome.result === "answered") return { Verdict: reaches, Advice: "" };
   return {
-    Verdict: `${reaches} The server has not answered, as many UDP servers do not, so the way back was not seen.`,
+    Verdict: `${reaches} The server did not reply, which is common with UDP, so the return path was not verified.`,
     Advice: "",
   };
 }
@@ -249,7 +249,7 @@ function lastHop({ nodes, container }: TraceContext, { last, failure }: Stop, is
       Text: "before it was sent",
       Rules: [],
     };
-  const Text = failure.detail ?? (hasArrived(last) ? "after it has arrived" : positionText(last));
+  const Text = failure.detail ?? (hasArrived(last) ? "after arrival" : positionText(last));
   return { ...locationOf(last), Step: PathStep, Text, Rules: isVerbose ? last.rules.map(ruleLine) : [] };
 }
 
@@ -266,17 +266,17 @@ function driftOf({ namespaces }: TraceContext, { repairNode }: TraceFailure): re
     .filter(({ id }) => id !== repairNode)
     .flatMap(({ name, drift }) => {
       if (drift === undefined)
-        return `${name} may differ from weft's plan: the comparison has failed or taken too long. \`weft drift\` there shows it.`;
+        return `The drift check on ${name} failed or timed out. Run \`weft drift\` on that node.`;
       const listed = drift.slice(0, maxDrift).map((one) => `${one.identity} is ${one.drift}`);
       const more = drift.length > maxDrift ? ", and more" : "";
       return drift.length === 0
         ? []
-        : `${name} differs from weft's plan: ${listed.join("; ")}${more}. \`weft drift\` there lists it.`;
+        : `${name} has drifted from the desired state: ${listed.join("; ")}${more}. Run \`weft drift\` on that node for details.`;
     });
 }
 
 function untracedNodes({ nodes }: TraceContext, quotedError?: string): readonly string[] {
   return nodes.flatMap(({ name, failure }) =>
-    failure === undefined || failure === quotedError ? [] : `${name} was not seen: ${failure}.`,
+    failure === undefined || failure === quotedError ? [] : `No trace data from ${name}: ${failure}.`,
   );
 }

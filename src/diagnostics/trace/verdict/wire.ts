@@ -32,8 +32,8 @@ export function beyondHost(ctx: TraceContext, { last, remote }: Frame): TraceFai
   if (receiver !== undefined || owner?.kind === "container")
     return {
       cause: "no-shared-network",
-      verdict: `${receiver?.name ?? owner?.name} is on an overlay network that ${ctx.container || ns.name} is not on, so ${packetText(last)} has left by ${last.out}.`,
-      advice: "Connect both to one overlay network, or publish the port.",
+      verdict: `${receiver?.name ?? owner?.name} is on an overlay network that ${ctx.container || ns.name} is not connected to, so ${packetText(last)} left via ${last.out}.`,
+      advice: "Connect both to the same overlay network, or publish the port.",
     };
   if (owner?.kind === "node") return untracedNode(ctx, last, owner.name);
   return outside(ctx, last);
@@ -50,14 +50,14 @@ function notEncapsulated(
   if (routeOf(ns, vtep) !== undefined)
     return {
       cause: "not-seen",
-      verdict: `${capitalized(packetText(last))} has entered the tunnel ${last.out} on ${ns.name}, and no packet for ${node} came out.`,
-      advice: `Look at \`ip rule\` and \`ip xfrm policy\` there. \`ip -s link show ${last.out}\` counts the errors.`,
+      verdict: `${capitalized(packetText(last))} entered tunnel ${last.out} on ${ns.name}, but no encapsulated packet was sent to ${node}.`,
+      advice: `Check \`ip rule\` and \`ip xfrm policy\` on the sending node. Run \`ip -s link show ${last.out}\` to see error counters.`,
       detail: "in the tunnel",
     };
   return {
     cause: "no-route",
-    verdict: `${ns.name} has no route to ${vtep}, where the tunnel to ${node} ends.`,
-    advice: `\`ip route get ${vtep}\` on ${ns.name} shows this. Add a route, or remove the one that refuses the packets.`,
+    verdict: `${ns.name} has no route to ${vtep}, the tunnel endpoint for ${node}.`,
+    advice: `Confirm with \`ip route get ${vtep}\` on ${ns.name}. Add a route, or remove the route that rejects this traffic.`,
   };
 }
 
@@ -80,7 +80,7 @@ function betweenHosts(ctx: TraceContext, last: PathStep, receiver: NetnsView): T
   if (isEncrypted && isEsp(receiver).length > 0)
     return {
       cause: "not-seen",
-      verdict: `ESP from ${ns.name} arrives at ${receiver.name}, but ${packetText(last)} was not among it.`,
+      verdict: `ESP traffic from ${ns.name} is reaching ${receiver.name}, but ${packetText(last)} was not seen.`,
       advice: "Try again.",
     };
 
@@ -91,16 +91,16 @@ function betweenHosts(ctx: TraceContext, last: PathStep, receiver: NetnsView): T
   if (filtered?.hasFilters)
     return {
       cause: "not-seen",
-      verdict: `${capitalized(packetText(last))} has passed all rules of ${ns.name}, and no rule of ${receiver.name} has seen it. ${filtered.name} on ${host.name} has filters of tc, which weft cannot follow.`,
-      advice: `See \`tc filter show dev ${filtered.name} ${host === ns ? "egress" : "ingress"}\` there. If they pass it, look between the two nodes.`,
+      verdict: `${capitalized(packetText(last))} passed the firewall on ${ns.name} but was not seen on ${receiver.name}. ${filtered.name} on ${host.name} has tc filters, which weft cannot trace.`,
+      advice: `Run \`tc filter show dev ${filtered.name} ${host === ns ? "egress" : "ingress"}\` on that node. If the filters allow this traffic, check the network between the nodes.`,
     };
 
   const between = `between ${ns.name} and ${receiver.name}`;
   if (ctx.isLarge)
     return {
       cause: "mtu",
-      verdict: `The network ${between} loses packets of ${length} bytes. Small packets pass.`,
-      advice: `Give the nodes' links the MTU of the narrowest part of that network. \`weft doctor\` on ${ns.name} measures it.`,
+      verdict: `The network ${between} drops ${length}-byte packets. Small packets get through.`,
+      advice: `Set the nodes' interface MTU to the path MTU. Run \`weft doctor\` on ${ns.name} to measure it.`,
     };
   const path = ownerOf(ns, destination)?.wireguard;
   if (path !== undefined) return inWireguard(last, receiver, path);
@@ -108,8 +108,8 @@ function betweenHosts(ctx: TraceContext, last: PathStep, receiver: NetnsView): T
   const traffic = isEncrypted ? "ESP" : last.destinationPort === undefined ? "ICMP" : port;
   return {
     cause: "underlay",
-    verdict: `${traffic} from ${ns.name} does not reach ${receiver.name}: ${packetText(last)} has passed all rules of the one, and no rule of the other has seen it.`,
-    advice: `Open it in what lies ${between}, such as a provider's firewall, a security group, or an XDP program on ${receiver.name}.`,
+    verdict: `${traffic} traffic from ${ns.name} does not reach ${receiver.name}: ${packetText(last)} passed the sender's firewall but was not seen on the receiver.`,
+    advice: `Allow this traffic ${between}. Check provider firewalls, security groups and any XDP program on ${receiver.name}.`,
     detail: between,
   };
 }
@@ -122,31 +122,31 @@ function inWireguard(
   const ends = `${last.ns.name} and ${name}`;
   const lost = {
     cause: "underlay",
-    verdict: `WireGuard does not carry ${packetText(last)} from ${last.ns.name} to ${name}${relay === undefined ? "" : ` by the relay ${relay}`}. The nodes' own probes ${isUp ? "pass" : "find no way either"}.`,
+    verdict: `WireGuard did not deliver ${packetText(last)} from ${last.ns.name} to ${name}${relay === undefined ? "" : ` via relay ${relay}`}. Health probes between the nodes are ${isUp ? "succeeding" : "also failing"}.`,
     detail: `between ${ends}`,
   } as const;
   if (!isUp)
     return {
       ...lost,
-      advice: `${ends} have to reach each other, or the same relay, on WireGuard's UDP port. \`weft doctor\` on ${last.ns.name} names the addresses that it tries.`,
+      advice: `${ends} must be able to reach each other, or a shared relay, on the WireGuard UDP port. Run \`weft doctor\` on ${last.ns.name} to see which addresses it tries.`,
     };
   const firewall =
-    relay === undefined ? "" : ` If it stays so, look at the rules for forwarded packets on ${relay}.`;
-  return { ...lost, advice: `Try again: the way may have changed a moment ago.${firewall}` };
+    relay === undefined ? "" : ` If the problem persists, check the firewall's forwarding rules on ${relay}.`;
+  return { ...lost, advice: `The path may have just changed. Try again.${firewall}` };
 }
 
 /** Reports that the packet went to a node that returned no trace report. */
 function untracedNode({ nodes, outcome }: TraceContext, last: PathStep, name: string): TraceFailure {
-  const { failure: reason = "it was not asked", needsManager } =
+  const { failure: reason = "the node was not queried", needsManager } =
     nodes.find((node) => node.name === name) ?? {};
   return {
     cause: "not-seen",
-    verdict: `${last.ns.name} has sent ${packetText(last)} to ${name}, and what became of it there was not seen: ${reason}.${outcome.errno === "ECONNREFUSED" ? " A refusal came back, so probably nobody listens on that port." : ""}`,
+    verdict: `${last.ns.name} sent ${packetText(last)} to ${name}, where it could not be traced: ${reason}.${outcome.errno === "ECONNREFUSED" ? " The connection was refused, which usually means nothing is listening on that port." : ""}`,
     quotedError: reason,
     advice: needsManager
-      ? "Run the same trace on a manager: it follows the probe over all nodes."
-      : `\`weft status\` says how ${name} is.`,
-    detail: `what ${name} does with it`,
+      ? "Run the same trace on a manager to follow the probe across all nodes."
+      : `Run \`weft status\` to check the health of ${name}.`,
+    detail: `no trace data from ${name}`,
   };
 }
 
@@ -159,8 +159,8 @@ function outside(ctx: TraceContext, last: PathStep): TraceFailure {
   if (last.direction === "back")
     return {
       cause: "no-route",
-      verdict: `${ns.name} sends the answer for ${last.destination} out by ${out}, and not back the way that the probe came.`,
-      advice: `See \`ip route get ${last.destination}\` there.`,
+      verdict: `${ns.name} routes the reply to ${last.destination} via ${out} instead of back along the probe's path.`,
+      advice: `Check \`ip route get ${last.destination}\` there.`,
     };
   if (
     isUntranslated &&
@@ -168,30 +168,34 @@ function outside(ctx: TraceContext, last: PathStep): TraceFailure {
   )
     return {
       cause: "no-masquerade",
-      verdict: `${ns.name} has lost its masquerading, so the probe has left with the address of ${sender.name}, ${source}.`,
+      verdict: `${ns.name} is missing its masquerade rules, so the probe left with ${sender.name}'s source address, ${source}.`,
       ...repairAdvice(ns),
     };
   const target = destinationText(last);
   if (errno === "ECONNREFUSED")
     return {
       cause: "refused",
-      verdict: `${target} refuses the probe, or a firewall on the way does.`,
-      advice: "See whether a server listens there.",
+      verdict: `The connection was refused by ${target} or by a firewall along the path.`,
+      advice: "Check that a server is listening on that port.",
       detail: `beyond ${out}`,
     };
   const result =
-    errno === undefined ? "no answer came" : `a router has said that it cannot be delivered (${errno})`;
+    errno === undefined
+      ? "no reply was received"
+      : `a router reported the destination as unreachable (${errno})`;
   const hints = [
-    ...(isUntranslated ? [`It was not masqueraded, so the routers need a route to ${source}.`] : []),
-    ...(ctx.isLarge ? ["Small packets pass, so the way may have a smaller MTU."] : []),
+    ...(isUntranslated
+      ? [`The probe was not masqueraded, so upstream routers need a route to ${source}.`]
+      : []),
+    ...(ctx.isLarge ? ["Small packets get through, so the path MTU may be too low."] : []),
     ...(ctx.protocol === "udp" && errno === undefined
-      ? ["Many UDP servers do not answer what they do not understand."]
+      ? ["Many UDP servers ignore unrecognized requests."]
       : []),
   ];
   return {
     cause: "not-seen",
-    verdict: `The probe has left ${ns.name} by ${out}, and ${result}. What happens beyond was not seen.`,
-    advice: [...hints, `Look at ${target} and at the firewalls before it.`].join(" "),
+    verdict: `The probe left ${ns.name} via ${out}, but ${result}. It cannot be traced beyond that point.`,
+    advice: [...hints, `Check ${target} and any firewalls in front of it.`].join(" "),
     detail: `beyond ${out}`,
   };
 }

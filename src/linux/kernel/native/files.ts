@@ -49,7 +49,7 @@ export function writeSysctl({ key, value }: SysctlObject): void {
     const failure = asKernelError(error, "write", `sysctl ${key}`);
     if (!isKernelError(failure, "EROFS")) throw failure;
     if (readSysctl(key) === value) return;
-    const words = `/proc/sys is read-only here: make it writable, or set ${key.replaceAll("/", ".")}=${value} from outside`;
+    const words = `/proc/sys is read-only. Make it writable, or set ${key.replaceAll("/", ".")}=${value} externally`;
     throw new KernelError({ errno: failure.errno, call: "write", object: `sysctl ${key}`, words });
   }
 }

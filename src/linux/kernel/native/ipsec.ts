@@ -66,12 +66,12 @@ function reasonOf(
   switch (errnoName) {
     case "EEXIST":
       return kind === "ipsec-state"
-        ? "this host already has a state with this SPI: choose another one"
-        : "another program has an IPsec policy for the same packets: ip xfrm policy shows it";
+        ? "an IPsec state with this SPI already exists on this host. Choose a different SPI"
+        : "another process has an IPsec policy for the same traffic. Run ip xfrm policy to see it";
     case "EPROTONOSUPPORT":
-      return `the kernel has no ESP: load the module esp${familyOf(destination)}`;
+      return `ESP is not available in the kernel. Load the esp${familyOf(destination)} module`;
     case "ENOSYS":
-      return "the kernel has no AES-GCM: load the module gcm";
+      return "AES-GCM is not available in the kernel. Load the gcm module";
     default:
       return undefined;
   }

@@ -128,7 +128,7 @@ function walkAttributes(buffer: Buffer, visit: (number: number, start: number, e
     const length = readU16(buffer, at);
     if (length < headerSize || at + length > buffer.length) {
       throw new RangeError(
-        `a netlink attribute at offset ${at} has the invalid length ${length}: the buffer has ${buffer.length} bytes`,
+        `netlink attribute at offset ${at} has invalid length ${length} (buffer is ${buffer.length} bytes)`,
       );
     }
     visit(readU16(buffer, at + 2) & NLA_TYPE_MASK, at + headerSize, at + length);

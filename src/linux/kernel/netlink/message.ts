@@ -73,7 +73,7 @@ export function* readMessages(datagram: Buffer): Generator<NetlinkMessage> {
     const length = readU32(datagram, at);
     if (length < headerSize || at + length > datagram.length) {
       throw new RangeError(
-        `a netlink message at offset ${at} has the invalid length ${length}: the datagram has ${datagram.length} bytes`,
+        `netlink message at offset ${at} has invalid length ${length} (datagram is ${datagram.length} bytes)`,
       );
     }
     yield {

@@ -81,7 +81,7 @@ class MonitorThread {
     sys.close(this.#wake.write);
     // Fail any callers that are still waiting for a reply.
     for (const [id, listener] of this.#listeners)
-      listener({ kind: "failed", id, error: "the monitor thread ended" });
+      listener({ kind: "failed", id, error: "the monitor thread exited" });
   }
 }
 

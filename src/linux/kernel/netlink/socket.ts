@@ -330,12 +330,12 @@ export class NetlinkSocket {
       try {
         const length = sys.recv(this.#fd, receiveBuffer, sys.MSG_TRUNC, `${call} ${object}`);
         if (length <= receiveBuffer.length) return readMessages(receiveBuffer.subarray(0, length));
-        throw new KernelError({ errno: EMSGSIZE, call, object: `${object}: answer of ${length} bytes` });
+        throw new KernelError({ errno: EMSGSIZE, call, object: `${object}: ${length}-byte response` });
       } catch (error) {
         // Retry manually, since the kernel doesn't restart interrupted reads on sockets with a timeout.
         if (isKernelError(error, "EINTR")) continue;
         if (isKernelError(error, "EAGAIN"))
-          throw new KernelError({ errno: ETIMEDOUT, call, object: `${object}: no answer` });
+          throw new KernelError({ errno: ETIMEDOUT, call, object: `${object}: no response` });
         throw error;
       }
     }

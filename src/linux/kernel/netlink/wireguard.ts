@@ -78,7 +78,7 @@ const allowedIp: Codec<Prefix> = {
   read(buffer) {
     const { address, length } = allowedIpAttributes.read(buffer);
     if (address === undefined || length === undefined)
-      throw new RangeError("an allowed IP lacks its address");
+      throw new RangeError("allowed IP entry has no address");
     return prefixOf(address, length);
   },
 };

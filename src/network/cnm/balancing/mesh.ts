@@ -163,7 +163,10 @@ function conflictFor(
   );
   if (conflict === undefined) return undefined;
   const where = formatHostPort({ ...port, hostAddress });
-  return new WeftError("PORT_IN_USE", `service ${conflict.name} has the port ${where}: choose another port`);
+  return new WeftError(
+    "PORT_IN_USE",
+    `port ${where} is already in use by service ${conflict.name}. Choose a different port`,
+  );
 }
 
 /** Returns the sockets the mesh has actually reserved for `ports`. */
@@ -195,7 +198,7 @@ function reserve(
 function takenError({ binding, reason }: TakenPort): WeftError {
   return new WeftError(
     "PORT_IN_USE",
-    `another program has taken ${formatHostPort(binding)}: it gets no clients, but those that need weft's proxy are refused until it ends`,
+    `another process is bound to ${formatHostPort(binding)}. It receives no traffic, but connections that need weft's proxy will fail until it exits`,
     { cause: reason },
   );
 }

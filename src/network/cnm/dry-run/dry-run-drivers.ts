@@ -58,7 +58,7 @@ function unplannable(target: string): () => Promise<never> {
   return async () => {
     throw new WeftError(
       "FEATURE_MISSING",
-      `a dry run cannot call ${target}, because the call could change something outside weft`,
+      `cannot call ${target} in a dry run because it could have side effects outside weft`,
     );
   };
 }

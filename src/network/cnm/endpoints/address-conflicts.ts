@@ -75,7 +75,7 @@ export async function assertHostAddressesFree(
   const { address, mac } = held;
   throw new WeftError(
     "ADDRESS_CONFLICT",
-    `address ${address}, which this host would have as gateway of network ${network.name}, is held by ${mac} on ${link}: choose a free one with --gateway, or, if a machine there answers for unused addresses, add -o ${conflictProbeOption}=false`,
+    `gateway address ${address} for network ${network.name} is already in use by ${mac} on ${link}. Choose a free one with --gateway, or add -o ${conflictProbeOption}=false if that device replies to probes for unused addresses`,
     { details: { address, mac, link } },
   );
 }
@@ -276,7 +276,7 @@ class Search {
     const last = held.at(-1);
     return new WeftError(
       "ADDRESS_CONFLICT",
-      `all ${held.length} IPv${family} addresses that were tried for network ${this.#network.name} are held by other machines on ${this.#link}, the last one (${last?.address}) by ${last?.mac}: give the network an unused range with --ip-range`,
+      `all ${held.length} IPv${family} addresses tried for network ${this.#network.name} are in use by other machines on ${this.#link} (last tried ${last?.address}, used by ${last?.mac}). Specify an unused range with --ip-range`,
       { details: { link: this.#link, held } },
     );
   }
@@ -306,7 +306,7 @@ function linkLocalOf({ linkLocal = [] }: EndpointRecord): readonly IpAddress[] {
 function conflict(link: string, { address, mac }: HeldAddress): WeftError {
   return new WeftError(
     "ADDRESS_CONFLICT",
-    `address ${address} is held by ${mac} on ${link}: choose another, or, if a machine there answers for unused addresses, create the network with -o ${conflictProbeOption}=false`,
+    `address ${address} is already in use by ${mac} on ${link}. Choose a different one, or create the network with -o ${conflictProbeOption}=false if that device replies to probes for unused addresses`,
     { details: { address, mac, link } },
   );
 }

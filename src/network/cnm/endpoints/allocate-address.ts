@@ -177,7 +177,7 @@ export function inUse(
     ...Object.entries(auxAddresses).map(([name, one]) => [`is auxiliary address ${name}`, one] as const),
   ]);
   const use =
-    (sandbox && `belongs to sandbox ${sandbox.containerId}`) ??
+    (sandbox && `belongs to container ${sandbox.containerId}`) ??
     (endpoint && `belongs to endpoint ${endpoint.name}`) ??
     reserved.find(([, one]) => one !== undefined && addressPart(one) === address)?.[0];
   // A cluster's manager knows the holders on other hosts.

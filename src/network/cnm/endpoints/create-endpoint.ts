@@ -159,7 +159,7 @@ async function checkEndpointLimit(
   if (names.length < limit) return;
   throw new WeftError(
     "NETWORK_FULL",
-    `network ${network.name} has reached its maximum number of endpoints, ${limit}: ${names.join(", ")}`,
+    `network ${network.name} has reached its endpoint limit of ${limit} (in use by ${names.join(", ")})`,
   );
 }
 
@@ -172,7 +172,7 @@ function mergeAddresses(
   const fail = (what: string, given: unknown, returned: unknown) => {
     throw new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `driver ${driver.name} modified interface ${what}: ${String(given)} became ${String(returned)}`,
+      `driver ${driver.name} modified interface ${what} from ${String(given)} to ${String(returned)}`,
     );
   };
   if (

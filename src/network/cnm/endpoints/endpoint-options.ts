@@ -111,7 +111,7 @@ function wantedAddresses(network: NetworkRecord, options: EndpointOptions) {
   const invalid = (family: Family, address: string) => {
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
-      `invalid address ${address}: network ${network.name} has no IPv${family}`,
+      `invalid address ${address}: IPv${family} is not enabled on network ${network.name}`,
     );
   };
   const { ipv4Address, ipv6Address } = options;
@@ -137,7 +137,7 @@ function checkEndpointOptions(
   if (unknown !== undefined && !capabilities.imperative) {
     throw new WeftError(
       "UNKNOWN_OPTION",
-      `unknown option ${JSON.stringify(unknown)} for an endpoint of driver ${name}: it knows ${known.join(", ")}`,
+      `unknown endpoint option ${JSON.stringify(unknown)} for driver ${name}. Valid options: ${known.join(", ")}`,
     );
   }
   const { [endpointOption.ifname]: ifname, [endpointOption.sysctls]: sysctls } = options;
@@ -146,7 +146,7 @@ function checkEndpointOptions(
     const option = ifname === undefined ? endpointOption.sysctls : endpointOption.ifname;
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid option ${option}: an endpoint of driver ${name} has no interface of its own`,
+      `invalid option ${option}: the ${name} driver does not create an interface`,
     );
   }
   if (ifname !== undefined) checkInterfaceName(ifname);
@@ -180,13 +180,13 @@ export function linkLocalAddresses(
 function linkLocal(text: string, network: NetworkRecord): InterfaceAddress {
   const invalid = (why: string) =>
     new WeftError("INVALID_OPTION", `invalid link local IP address ${JSON.stringify(text)}: ${why}`);
-  const hint = "it should be of 169.254.0.0/16 or fe80::/64";
+  const hint = "must be in 169.254.0.0/16 or fe80::/64";
   try {
     const address = parseAddress(text);
     const family = familyOf(address);
     if (!isLinkLocal(address)) throw invalid(hint);
     if (family === 6 ? !network.ipv6 : !network.ipv4 && !network.ipv6)
-      throw invalid(`network ${network.name} has no IPv${family}`);
+      throw invalid(`IPv${family} is not enabled on network ${network.name}`);
     return interfaceAddress(address, linkLocalLength[family]);
   } catch (error) {
     if (isWeftError(error, "INVALID_ADDRESS")) throw invalid(hint);
@@ -234,14 +234,14 @@ export function checkJoin(
   if (others.some((other) => other.network.id === network.id)) {
     throw new WeftError(
       "ENDPOINT_JOINED",
-      `sandbox ${sandbox.containerId} is already attached to network ${network.name}`,
+      `container ${sandbox.containerId} is already attached to network ${network.name}`,
     );
   }
   if ((sandbox.handover === true) !== (handover !== undefined)) {
     const message =
       handover === undefined
-        ? `sandbox ${sandbox.containerId} gets its interfaces from Docker: use docker network connect`
-        : `sandbox ${sandbox.containerId} has no engine that could take a link`;
+        ? `Docker manages the interfaces of container ${sandbox.containerId}. Use docker network connect`
+        : `cannot hand over an interface: sandbox ${sandbox.containerId} is not managed by a container engine`;
     throw new WeftError("INVALID_OPTION", message);
   }
   if (capabilities.hostNetns !== sandbox.hostNetns) {
@@ -260,17 +260,14 @@ export function checkJoin(
     );
   }
   if (!Number.isSafeInteger(priority)) {
-    throw new WeftError(
-      "INVALID_OPTION",
-      `invalid gateway priority ${priority}: it should be a whole number`,
-    );
+    throw new WeftError("INVALID_OPTION", `invalid gateway priority ${priority}: must be an integer`);
   }
   if (wanted === undefined || !capabilities.needsAddresses) return;
   checkInterfaceName(wanted);
   if (wanted === "lo" || others.some(({ ifname }) => ifname === wanted)) {
     throw new WeftError(
       "INTERFACE_NAME_IN_USE",
-      `interface name ${wanted} is taken in sandbox ${sandbox.containerId}`,
+      `interface name ${wanted} is already in use in container ${sandbox.containerId}`,
     );
   }
 }

@@ -190,7 +190,7 @@ async function finishEndpoint(context: CnmContext, id: Id): Promise<void> {
   if (record.join !== undefined) {
     throw new WeftError(
       "ENDPOINT_JOINED",
-      `endpoint ${record.name} keeps its addresses: its interface was not removed`,
+      `cannot release the addresses of endpoint ${record.name}: its interface was not removed`,
     );
   }
   const driver = driverOf(context, network.driver);
@@ -244,7 +244,7 @@ export async function releaseAddresses(
 ): Promise<void> {
   const ipam = ipamDriverOf(context, network.ipamDriver);
   await runAll(
-    "release of addresses",
+    "release addresses",
     addresses
       .filter(({ poolId }) => poolId !== "")
       .map(

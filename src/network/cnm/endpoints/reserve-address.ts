@@ -50,7 +50,7 @@ export async function reserveAddress(
   if (allocated === undefined)
     throw new WeftError(
       "INVALID_IPAM_CONFIG",
-      `the IPAM driver of network ${network.name} gives no addresses`,
+      `the IPAM driver for network ${network.name} does not allocate addresses`,
     );
   const reserved =
     requested === undefined ? await unusedOnLink(context, network, family, allocated, macAddress) : allocated;

@@ -121,7 +121,7 @@ function assertSameSubnets(
       continue;
     throw new WeftError(
       "NETWORK_CONFIG",
-      `configuration network ${name} has ${same ? `gateway ${gateway}` : `subnet ${subnet}`}, and the cluster's network has not: create it again with only its options`,
+      `configuration network ${name} has ${same ? `gateway ${gateway}` : `subnet ${subnet}`}, which does not match the cluster network. Recreate it with driver options only`,
     );
   }
 }

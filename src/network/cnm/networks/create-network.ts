@@ -72,7 +72,7 @@ export async function makeNetwork(
   if (isIsolated && options.pools !== undefined)
     throw new WeftError(
       "INVALID_OPTION",
-      `network ${name} would not reach the other nodes: give it, or its configuration network, the option parent=INTERFACE`,
+      `network ${name} needs a parent interface to reach other nodes. Set the parent=INTERFACE option on it or on its configuration network`,
     );
   const internal = isIsolated || draft.internal;
   context.tables.claimNetworkName(name, draft.id);
@@ -97,7 +97,7 @@ function rejectPredefined({ tables }: CnmContext, name: string, { options = {} }
   if (options[bridgeOption.defaultBridge] === undefined) return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid option ${bridgeOption.defaultBridge}: only the predefined network bridge can have it`,
+    `invalid option ${bridgeOption.defaultBridge}: reserved for the default bridge network`,
   );
 }
 

@@ -87,7 +87,7 @@ export function defaultBridgeOptions(bridge: DefaultBridge): NetworkOptions {
   if (ipv6Subnet !== undefined && !ipv6)
     throw new WeftError(
       "INVALID_OPTION",
-      "invalid ipv6 false: bip6, fixed-cidr-v6 and default-gateway-v6 need it",
+      "bip6, fixed-cidr-v6 and default-gateway-v6 require ipv6 to be true",
     );
   return { options, ipv6, ipam: { subnets: [ipv4Subnet, ipv6Subnet].filter((one) => one !== undefined) } };
 }
@@ -140,6 +140,6 @@ function read<T extends string>(
   }
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${name} ${JSON.stringify(text)}: it should be IPv${family}, such as ${example}`,
+    `invalid ${name} ${JSON.stringify(text)}: must be IPv${family}, such as ${example}`,
   );
 }

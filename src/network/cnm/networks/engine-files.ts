@@ -59,7 +59,7 @@ export const engineFileHandler: HeldHandler = {
     if (await isForeign(path))
       throw new WeftError(
         "FILE_EXISTS",
-        `${path} describes a network of another driver: choose another name, or remove that network first`,
+        `${path} already defines a network with a different driver. Choose another name, or remove that network first`,
       );
     await mkdir(join(path, ".."), { recursive: true });
     // Write atomically: engines may scan the directory at any time, but only read .conflist and .json.

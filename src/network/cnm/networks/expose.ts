@@ -80,24 +80,24 @@ function assertReachable(context: CnmContext, network: NetworkRecord): void {
 }
 
 function whyUnreachable(context: CnmContext, network: NetworkRecord): string | undefined {
-  if (network.configOnly) return "it has only settings: expose a network that is made from it";
+  if (network.configOnly) return "it is a config-only network. Expose a network created from it instead";
   const { bridging, cluster } = driverOf(context, network.driver);
   if (bridging === undefined)
-    return `its driver is ${network.driver}, and weft cannot lead the host into it: connect the containers to a bridge or overlay network too, and expose that`;
+    return `the ${network.driver} driver does not support access from the host. Also connect the containers to a bridge or overlay network, and expose that one`;
   if (cluster !== undefined) return undefined;
   const bridge = bridging.bridgeOf(driverNetwork(network)).name;
   const own = context.facts.addressesOn(bridge).map(addressPart);
   const families = own.filter((address) => inNetwork(network, address)).map(familyOf);
   const missing = network.pools.map(({ pool }) => familyOf(pool)).find((one) => !families.includes(one));
   if (missing === undefined) return undefined;
-  return `the host has no IPv${missing} address on its bridge ${bridge}: create it without the gateway mode isolated and without inhibit_ipv4`;
+  return `the host has no IPv${missing} address on bridge ${bridge}. Recreate the network without the isolated gateway mode or inhibit_ipv4`;
 }
 
 function checkDnsName({ name }: NetworkRecord): void {
   if (nameKey(`${name}.${weftDomain}`) !== undefined) return;
   throw new WeftError(
     "INVALID_NAME",
-    `cannot expose network ${name}: in DNS, each part of a name has 1 to 63 characters: create it with another name`,
+    `cannot expose network ${name}: each DNS label must be 1 to 63 characters. Recreate the network with a different name`,
   );
 }
 
@@ -105,7 +105,7 @@ function portTaken(cause: unknown): WeftError {
   const { address, port } = hostResolver;
   return new WeftError(
     "PORT_IN_USE",
-    `cannot answer names at ${address}:${port}: a program or a published port has the port ${port}, and \`ss -ltunp\` names it`,
+    `cannot serve DNS on ${address}:${port}: port ${port} is already published or used by another process. Run \`ss -ltunp\` to find it`,
     { cause },
   );
 }

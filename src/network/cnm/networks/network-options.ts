@@ -52,14 +52,14 @@ export function scopeOf(
     case "global":
       throw new WeftError(
         "NETWORK_SCOPE",
-        `cannot upgrade network scope for ${name} networks: they live on one host`,
+        `cannot upgrade network scope for ${name} networks: they are limited to a single host`,
       );
     case "swarm":
       throw new WeftError("NETWORK_SCOPE", "cannot create a swarm scoped network when swarm is not active");
     default:
       throw new WeftError(
         "INVALID_OPTION",
-        `invalid network scope ${JSON.stringify(wanted)}: it should be ${capabilities.scope}`,
+        `invalid network scope ${JSON.stringify(wanted)}: must be ${capabilities.scope}`,
       );
   }
 }

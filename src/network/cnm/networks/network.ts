@@ -225,7 +225,7 @@ function assertUnused(context: CnmContext, network: NetworkRecord): void {
   if (network.meshAddresses !== undefined && (network.exposed !== true || isMeshed(context, network.id)))
     throw new WeftError(
       "NETWORK_HAS_ENDPOINTS",
-      `network ${network.name} is in use by the ports of a service`,
+      `network ${network.name} is in use by a service's published ports`,
     );
   const endpoints = [...context.tables.endpointsOf(network.id)];
   if (endpoints.length === 0) return;

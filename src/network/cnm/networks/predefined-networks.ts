@@ -80,7 +80,7 @@ function findExisting({ tables }: CnmContext, name: string, driver: string): Net
   if (previous === undefined || previous.driver === driver) return previous;
   throw new WeftError(
     "NETWORK_EXISTS",
-    `network ${name} already exists with driver ${previous.driver}, but the predefined network ${name} needs driver ${driver}: remove the existing network first`,
+    `network ${name} already exists with driver ${previous.driver}, but the predefined ${name} network requires driver ${driver}. Remove the existing network first`,
   );
 }
 
@@ -95,7 +95,7 @@ function assertUnused({ tables }: CnmContext, network: NetworkRecord, changed: r
     names.length > 10 ? `${names.slice(0, 10).join(", ")} and ${names.length - 10} more` : names.join(", ");
   throw new WeftError(
     "NETWORK_HAS_ENDPOINTS",
-    `the settings of network bridge cannot change while it is in use: changed are ${changed.join(", ")}, and it is used by ${list}; remove those sandboxes first, or restore the settings`,
+    `cannot change ${changed.join(", ")} on the default bridge network while it is in use by ${list}. Remove those containers first, or revert the settings`,
     { details: { changed, sandboxes: names } },
   );
 }

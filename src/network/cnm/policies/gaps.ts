@@ -39,7 +39,7 @@ export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
 export function optionBlockerOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
   if (network.driver !== "overlay" || !isLan(network)) return undefined;
   return {
-    text: "a network with the option lan takes no policy, because its containers can choose their addresses",
+    text: "policies are not supported on networks with the lan option, because containers can choose their own addresses",
     advice: "use an overlay network without this option",
   };
 }
@@ -53,13 +53,13 @@ function blockerOf(context: CnmContext, network: NetworkRecord): Finding | undef
 export function driverBlockerOf(context: CnmContext, driver: string): Finding | undefined {
   if (context.drivers.get(driver)?.bridging === undefined)
     return {
-      text: `the frames of a network with the driver ${driver} pass no rules of the host`,
+      text: `traffic on ${driver} networks bypasses the host firewall`,
       advice: "use a bridge or an overlay network",
     };
   if (hasBridgeNetfilter(context)) return undefined;
   return {
-    text: "the kernel has not loaded br_netfilter, which shows the frames of a bridge to the rules",
-    advice: "run modprobe br_netfilter, and name the module in /etc/modules-load.d/weft.conf",
+    text: "the br_netfilter kernel module, which is required to filter bridge traffic, is not loaded",
+    advice: "run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
   };
 }
 
@@ -69,7 +69,7 @@ export function assertEnforceable(context: CnmContext, network: NetworkRecord): 
   if (blocker)
     throw new WeftError(
       "FEATURE_MISSING",
-      `network ${network.name} has policies, but ${blocker.text}: ${blocker.advice}, or remove the policies`,
+      `cannot enforce the policies on network ${network.name}: ${blocker.text}. Remove the policies, or ${blocker.advice}`,
     );
 }
 
@@ -99,17 +99,15 @@ function previousPolicies(context: CnmContext, network: NetworkRecord): readonly
     scope: network.scope === "local" ? "global" : "local",
   });
   if (previous === undefined) return [];
-  const text = `network ${network.name} is open: policy ${previous.name} is for a former network of this name, which had another scope`;
-  return [
-    { network: network.name, level: "warning", text, advice: "apply its policies again, or remove them" },
-  ];
+  const text = `network ${network.name} is unprotected because policy ${previous.name} belongs to a previous network with the same name but a different scope`;
+  return [{ network: network.name, level: "warning", text, advice: "reapply or remove its policies" }];
 }
 
 function bridgeGaps(context: CnmContext, network: NetworkRecord): readonly Finding[] {
   const underlay = driverOf(context, network.driver).underlay?.of(driverNetwork(network));
   if (underlay === undefined) return [];
-  const text = `the other machines on ${underlay.port ?? underlay.link} can send under a container's address`;
-  return [{ text, advice: "use a network without a parent if you do not trust them" }];
+  const text = `other machines on ${underlay.port ?? underlay.link} can spoof container addresses`;
+  return [{ text, advice: "if you do not trust them, use a network without a parent interface" }];
 }
 
 function memberGaps(
@@ -126,8 +124,8 @@ function memberGaps(
   if (sandbox.labels === undefined)
     return [
       {
-        text: `${name} is closed, because its engine has not told its labels`,
-        advice: "see weft engine ls; Podman needs systemctl enable --now podman.socket",
+        text: `${name} is isolated because its container engine has not reported its labels`,
+        advice: "check weft engine ls. For Podman, run systemctl enable --now podman.socket",
       },
     ];
   const closed = directions.filter((direction) => isolationOf(policies, member, direction) !== undefined);
@@ -139,19 +137,19 @@ function memberGaps(
     );
     if (open.length > 0)
       findings.push({
-        text: `${name} is also on network ${other.name}, where its ${open.join(" and ")} ${open.length > 1 ? "are" : "is"} open`,
-        advice: "give that network a policy too",
+        text: `${name} is also on network ${other.name}, where its ${open.join(" and ")} ${open.length > 1 ? "are" : "is"} unrestricted`,
+        advice: "apply a policy to that network too",
       });
   }
   for (const other of closed.length > 0 ? (sandbox.engineNetworks ?? []) : [])
     findings.push({
-      text: `${name} is also on its engine's network ${other}, where no policy holds`,
-      advice: "disconnect it from there",
+      text: `${name} is also on the container engine's network ${other}, where policies are not enforced`,
+      advice: "disconnect it from that network",
     });
   if (sandbox.handover === true && nameRulesOf(context, sandbox, policiesOf).others === "refuse")
     findings.push({
-      text: `${name} can look up any name by Docker's own resolver, which asks from the host`,
-      advice: "if not even a name may leave, let weft or Podman run it",
+      text: `${name} can resolve any name through Docker's embedded DNS server, which sends queries from the host`,
+      advice: "to restrict DNS queries too, run the container with weft or Podman",
     });
   return findings;
 }
@@ -161,8 +159,8 @@ function imageLabelGaps({ name, local }: LocalMember, policies: readonly Policy[
   return Object.entries(ofImage)
     .filter(([key, value]) => labelsIn(policies).has(`${key}=${value}`))
     .map(([key, value]) => ({
-      text: `${name} has the label ${key}=${value} from its image, so the label allows nothing`,
-      advice: "give the container a label that its image lacks",
+      text: `${name} inherits the label ${key}=${value} from its image, and image labels do not grant access`,
+      advice: "use a container label that the image does not set",
     }));
 }
 
@@ -182,8 +180,8 @@ function addressGaps(
   } catch (error) {
     return [
       {
-        text: `${name} can use only its own addresses: ${messageOf(error)}`,
-        advice: "create it anew with subnets and commas between them",
+        text: `${name} is limited to its assigned addresses (${messageOf(error)})`,
+        advice: "recreate it with the label set to a comma-separated list of subnets",
       },
     ];
   }
@@ -193,8 +191,8 @@ function addressGaps(
   if (!isClosed || outside.length === 0) return [];
   return [
     {
-      text: `${name} may use ${outside.join(", ")} by its label ${allowedAddressesLabel}, and its own rules do not hold for these addresses`,
-      advice: "name them by cidr in the rules of its peers",
+      text: `${name} can use ${outside.join(", ")} through its ${allowedAddressesLabel} label, but its policy rules do not cover those addresses`,
+      advice: "match them with cidr in the rules for its peers",
     },
   ];
 }

@@ -55,7 +55,7 @@ async function replacePolicies(
     await reopenAddresses(context);
   } finally {
     await runAll(
-      "change of the policies",
+      "update policies",
       watched.map((network) => () => stopWatch(context, network)),
     );
   }
@@ -82,7 +82,7 @@ function recordsFor({ tables }: CnmContext, scope: Scope, all: readonly Policy[]
       if (taken.size < taken.add(number).size) return number;
     throw new WeftError(
       "QUOTA_EXCEEDED",
-      `at most ${maxNetworks} networks can have policies: remove some first`,
+      `at most ${maxNetworks} networks can have policies. Remove the policies from another network first`,
     );
   };
   return [...byNetwork(all)].map(([network, policies]) => {

@@ -24,7 +24,7 @@ export class AppRecords implements StoreReader {
     if (!/^[a-z0-9][a-z0-9-]{0,62}$/.test(name)) {
       throw new WeftError(
         "INVALID_NAME",
-        `invalid name of records ${JSON.stringify(name)}: it should be 1 to 63 lower-case letters, digits and hyphens`,
+        `invalid record collection name ${JSON.stringify(name)}: must be 1 to 63 lowercase letters, digits and hyphens`,
       );
     }
     this.#records = new DirStore(store, `own/${name}/`);

@@ -92,10 +92,7 @@ export class LazyStore implements Store {
   async backup(file: string): Promise<void> {
     await this.flush().catch(() => {}); // a backup to another disk must also work when this disk is full
     if (this.#store.backup === undefined)
-      throw new WeftError(
-        "FEATURE_MISSING",
-        "this controller's store is in memory: there is nothing to back up",
-      );
+      throw new WeftError("FEATURE_MISSING", "cannot back up an in-memory store");
     await this.#store.backup(file);
   }
 
@@ -152,5 +149,5 @@ function writeAll(transaction: Transaction, writes: readonly Write[], failed: Ma
       failed.set(write, error);
     }
   }
-  if (failed.size > 0) throw new WeftError("INTERNAL", "a deferred write has failed");
+  if (failed.size > 0) throw new WeftError("INTERNAL", "a deferred write failed");
 }

@@ -96,7 +96,7 @@ function lockRoot(paths: RootPaths): number {
     const holder = readFileSync(paths.lock, "utf8").trim();
     throw new WeftError(
       "CONTROLLER_RUNNING",
-      `another controller (pid ${holder}) uses the root folder ${paths.root}`,
+      `root directory ${paths.root} is in use by another controller (pid ${holder})`,
       { cause: error },
     );
   }
@@ -110,7 +110,7 @@ function lockNamespace(netnsPath: string): number {
     const holder = netnsLockHolder(netnsPath) ?? "unknown";
     throw new WeftError(
       "CONTROLLER_RUNNING",
-      `another controller (pid ${holder}) runs in the host namespace`,
+      `another controller (pid ${holder}) is already running in the host namespace`,
       { cause: error },
     );
   }
@@ -133,7 +133,7 @@ export function hasRecords(root: string): boolean {
 
 /**
  * Restores a root directory's records from a backup. The next controller to open it reconciles the host with
- * them. The old database is kept as `store/data.mdb.former`. Throws CONTROLLER_RUNNING, STORE, SCHEMA_NEWER
+ * them. The old database is kept as `store/data.mdb.previous`. Throws CONTROLLER_RUNNING, STORE, SCHEMA_NEWER
  * or DISK_FULL without changing anything.
  */
 export async function restoreRecords(backup: string, root: string): Promise<CheckedStore> {

@@ -210,7 +210,7 @@ export class Tables {
     const record = id === undefined ? other : this.networks.get(id);
     if (record === undefined || record.state === "deleting") {
       // `bridge` is the default, so the user may not have asked for it explicitly.
-      const advice = nameOrId === "bridge" ? ": name another network, or see weft doctor" : "";
+      const advice = nameOrId === "bridge" ? ". Specify another network, or run weft doctor" : "";
       throw new WeftError("NETWORK_NOT_FOUND", `network ${nameOrId} not found${advice}`);
     }
     return record;
@@ -278,5 +278,5 @@ function assertNameFree(
   message: string,
 ): void {
   const taken = sameName(names.keys(), name);
-  if (taken !== undefined) throw new WeftError(code, taken === name ? message : `${message}, as ${taken}`);
+  if (taken !== undefined) throw new WeftError(code, taken === name ? message : `${message} (as ${taken})`);
 }

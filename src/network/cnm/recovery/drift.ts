@@ -84,7 +84,7 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
   const texts = drifts.flatMap((one) => {
     const object = one.drift === "left over" ? one.found : one.wanted;
     if (parentsOf(object).some((container) => missing.has(container))) return [];
-    const change = one.drift !== "missing" ? one.drift : object.kind === "up" ? "set down" : "deleted";
+    const change = one.drift !== "missing" ? one.drift : object.kind === "up" ? "brought down" : "deleted";
     return [`${describeObject(context, one.identity, object)} ${change}`];
   });
   return [...new Set(texts)];

@@ -38,7 +38,7 @@ async function replayNetwork(
     if (lease.poolId !== poolId)
       throw new WeftError(
         "INVALID_DRIVER_RESPONSE",
-        `IPAM driver ${driver.name} calls pool ${pool} ${lease.poolId} now, and called it ${poolId}`,
+        `IPAM driver ${driver.name} changed the ID of pool ${pool} from ${poolId} to ${lease.poolId}`,
       );
     for (const { address, kind } of [...leasesOf(store, driver.name, poolId)]) {
       const options = kind === "gateway" ? { [requestAddressTypeOption]: gatewayOption } : ipamOptions;

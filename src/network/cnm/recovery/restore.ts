@@ -41,9 +41,7 @@ export async function restore(context: CnmContext, allocator: BuiltinAllocator):
   reservePorts(context);
   for (const service of context.tables.services.all()) reserveMeshPorts(context, service, { onlyOpen: true });
   tryDetectFirewalls(context);
-  await recordChangedFacts(context).catch((error: unknown) =>
-    reportFailure(context, "facts about the host", error),
-  );
+  await recordChangedFacts(context).catch((error: unknown) => reportFailure(context, "host facts", error));
   const creating = stageAll(context);
   const { failures } = await resume(context, { repeatEffectsOf: creating });
   const failed = new Set<string>();
@@ -80,7 +78,7 @@ function requireDrivers(context: CnmContext): void {
     if (missing.length === 0) continue;
     throw new WeftError(
       "DRIVER_NOT_FOUND",
-      `network ${name} needs ${missing.join(" and ")}: open the controller with it, or delete the network first`,
+      `network ${name} requires ${missing.join(" and ")}. Open the controller with the required drivers, or delete the network first`,
     );
   }
 }
@@ -150,7 +148,7 @@ function tryDetectFirewalls(context: CnmContext): void {
   try {
     detectFirewalls(context);
   } catch (error) {
-    reportFailure(context, "other firewalls", error);
+    reportFailure(context, "firewall detection", error);
   }
 }
 

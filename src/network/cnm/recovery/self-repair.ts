@@ -124,7 +124,7 @@ export class SelfRepair {
       case "ended":
         this.#context.events.emit({
           event: "follow-failed",
-          what: "changes of the host",
+          what: "host changes",
           error: change.error,
         });
     }
@@ -253,7 +253,7 @@ class RepairLoop {
     } catch (error) {
       // The controller was closed. The next one repairs the host.
       if (this.#stopped.aborted || isWeftError(error, "CONTROLLER_CLOSED")) return;
-      events.emit({ event: "follow-failed", what: "changes of the host", error });
+      events.emit({ event: "follow-failed", what: "host changes", error });
       this.#scheduled = true; // try again after the error
       this.#increaseDelay();
     }

@@ -156,7 +156,7 @@ function draftSandbox(context: CnmContext, containerId: string, options: Sandbox
   if (existing !== undefined && existing.state !== "deleting")
     throw new WeftError(
       "SANDBOX_EXISTS",
-      `sandbox ${id} already exists, for container ${existing.containerId}`,
+      `sandbox ${id} already exists for container ${existing.containerId}`,
     );
   checkHostname("hostname", hostname);
   checkHostname("domain name", domainName);
@@ -195,17 +195,20 @@ function checkNamespaces({
   handover,
 }: SandboxOptions): void {
   if (handover === true && netnsPath === undefined)
-    throw new WeftError("INVALID_OPTION", "a handover needs the path of the engine's network namespace");
+    throw new WeftError(
+      "INVALID_OPTION",
+      "the handover option requires the path to the engine's network namespace",
+    );
   if (hostNetns && netnsPath !== undefined) {
     throw new WeftError(
       "INVALID_OPTION",
-      "a sandbox can use the host's network namespace or one given by path, not both",
+      "a sandbox cannot use both the host network namespace and a namespace path",
     );
   }
   if (userNamespace && (hostNetns || netnsPath !== undefined)) {
     throw new WeftError(
       "INVALID_OPTION",
-      "a sandbox in an existing network namespace cannot have a user namespace of its own",
+      "a sandbox in an existing network namespace cannot have its own user namespace",
     );
   }
 }
@@ -237,7 +240,7 @@ function hostAddresses({ tables, hostGatewayAddresses }: CnmContext): readonly I
   if (gateways.length > 0) return gateways;
   throw new WeftError(
     "INVALID_OPTION",
-    "unable to derive the IP value for host-gateway: there is no network bridge, and no host-gateway-ips are configured",
+    "unable to derive the IP value for host-gateway: there is no default bridge network and host-gateway-ips is not set",
   );
 }
 
@@ -287,13 +290,13 @@ function explainSysctlError(
   const [name, value] = found;
   switch (errnoName) {
     case "ENOENT":
-      return `sysctl ${JSON.stringify(name)} is not allowed: network namespaces of this kernel do not have it`;
+      return `sysctl ${JSON.stringify(name)} is not allowed: this kernel does not provide it in network namespaces`;
     case "EACCES":
     case "EPERM":
-      return `sysctl ${JSON.stringify(name)} is not allowed: it cannot be written`;
+      return `sysctl ${JSON.stringify(name)} is not allowed: it is not writable`;
     case "EINVAL":
     case "ERANGE":
-      return `invalid value of sysctl ${name}: the kernel refuses ${JSON.stringify(value)}`;
+      return `invalid value for sysctl ${name}: the kernel rejected ${JSON.stringify(value)}`;
     default:
       return undefined;
   }
@@ -309,5 +312,5 @@ function explainNetnsError(
   if (object === path && reason !== undefined) return `${invalid}: it is ${reason}`;
   if (call === "setns" && errnoName === "EINVAL") return `${invalid}: it is not a network namespace`;
   if (call !== "open" || object !== path) return undefined;
-  return `${invalid}: ${errnoName === "ENOENT" ? "there is no such file" : `it cannot be opened: ${errnoName}`}`;
+  return `${invalid}: ${errnoName === "ENOENT" ? "no such file" : `cannot open the file (${errnoName})`}`;
 }

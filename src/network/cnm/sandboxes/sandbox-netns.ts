@@ -43,7 +43,7 @@ export async function waitForPreviousSandboxes(
     if (tables.sandboxes.get(sandbox.id) === undefined) continue;
     throw new WeftError(
       "SANDBOX_EXISTS",
-      `the deleted sandbox ${sandbox.containerId} could not be removed from the host: call repair() to try again`,
+      `deleted sandbox ${sandbox.containerId} could not be removed from the host. Call repair() to retry`,
     );
   }
 }
@@ -93,7 +93,7 @@ function unusedNetns(context: CnmContext, path: string): string {
   if (user !== undefined) {
     throw new WeftError(
       "SANDBOX_EXISTS",
-      `sandbox ${user.containerId} already uses the namespace at ${path}: a namespace can have only one sandbox`,
+      `network namespace ${path} is already in use by sandbox ${user.containerId} and cannot be shared`,
     );
   }
   return identity;

@@ -19,13 +19,13 @@ export function sandboxSysctls(
     const parts = name.split(".");
     const [first, , group, link] = parts;
     if (first !== "net" || parts.length < 3 || !parts.every((one) => part.test(one)))
-      throw invalid(`sysctl ${quoted(name)} is not allowed: it should begin with net.`);
+      throw invalid(`sysctl ${quoted(name)} is not allowed: only net.* sysctls are supported`);
     if (hostNetns) throw invalid(`sysctl ${quoted(name)} not allowed in host network namespace`);
     if (foreign) throw invalid(`sysctl ${quoted(name)} not allowed in an existing network namespace`);
     const isPerLink = parts.length === 5 && (group === "conf" || group === "neigh");
     if (isPerLink && !["all", "default", "lo"].includes(link ?? "")) {
       throw invalid(
-        `sysctl ${quoted(name)} is not allowed: set the sysctls of an interface by the option ${endpointOption.sysctls} of its endpoint`,
+        `sysctl ${quoted(name)} is not allowed. Set per-interface sysctls with the ${endpointOption.sysctls} endpoint option`,
       );
     }
     return [parts.join("/"), normalizeValue(name, value)] as const;
@@ -83,7 +83,7 @@ export function interfaceSysctls(text: string): readonly InterfaceSysctl[] {
 function normalizeValue(name: string, value: string): string {
   const normalized = value.trim().replace(/\s+/g, "\t");
   if (/^[\x21-\x7e\t]{1,255}$/.test(normalized)) return normalized;
-  throw invalid(`invalid value of sysctl ${name}: ${quoted(value)} should be 1 to 255 printable characters`);
+  throw invalid(`invalid value for sysctl ${name}: ${quoted(value)} must be 1 to 255 printable characters`);
 }
 
 function quoted(text: string): string {

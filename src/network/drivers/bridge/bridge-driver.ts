@@ -211,14 +211,14 @@ export class BridgeDriver extends NativeDriver {
       if (conflict === undefined || link === bridge) continue;
       const isDefault = network.options[bridgeOption.defaultBridge] === "true";
       const remedy = isDefault
-        ? `give "bip" or "bip6" in weft's configuration another subnet, and restart weft`
-        : `choose another subnet, or accept this with -o ${bridgeOption.allowOverlap}=true`;
+        ? `Set "bip" or "bip6" to another subnet in the daemon configuration and restart weft`
+        : `Choose another subnet, or allow the overlap with -o ${bridgeOption.allowOverlap}=true`;
       const mayMeanLan = !isDefault && !network.internal && conflict === subnet && !isOverlay;
       const lanHint = mayMeanLan ? lanAdvice(network, link, this.#facts) : undefined;
       const advice = lanHint === undefined ? remedy : `${remedy}. ${lanHint}`;
       throw new WeftError(
         "POOL_OVERLAP",
-        `cannot create network ${network.name} (${conflict}): the host has ${subnet} on its link ${link} and could no longer reach it: ${advice}`,
+        `cannot create network ${network.name} (${conflict}): it overlaps with ${subnet} on host interface ${link}, which would become unreachable. ${advice}`,
       );
     }
   }
@@ -242,7 +242,7 @@ export class BridgeDriver extends NativeDriver {
     if (named && kind === "bridge") return true;
     throw new WeftError(
       "INVALID_OPTION",
-      `the host already has an interface ${bridge}, which cannot be the network's bridge: its kind is ${kind}`,
+      `cannot use ${bridge} as the network's bridge: the host already has an interface of type ${kind} with that name`,
     );
   }
 }
@@ -308,7 +308,7 @@ function checkLinkLocalGateway(network: Pick<DriverNetwork, "pools">, options: B
   if (address === undefined) return;
   throw new WeftError(
     "INVALID_IPAM_CONFIG",
-    `invalid gateway ${address}: the bridge itself has this address, so it should be in the subnet: name another router with --aux-address ${defaultGatewayName[6]}=${address}`,
+    `invalid gateway ${address}: the gateway is assigned to the bridge and must be in the subnet. To use an external router, pass --aux-address ${defaultGatewayName[6]}=${address}`,
   );
 }
 

@@ -45,7 +45,7 @@ export function findBridgeParent(
   const lanHint = lanAdvice({ name, pools }, parent, facts);
   checkNoAddresses(
     parent,
-    `let the host have an address as the network's gateway${lanHint === undefined ? "" : `. ${lanHint}`}`,
+    `use the network's gateway as the host's address${lanHint === undefined ? "" : `. ${lanHint}`}`,
     facts.parents,
   );
   checkParentMtu({ ipv6 }, { mtu }, answer);
@@ -89,17 +89,17 @@ function checkNotBridged(parent: string, bridge: string, { parents }: Pick<Bridg
   if (link?.kind === "bridge" && !link.ours) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid ${bridgeOption.parent} ${parent}: it is a bridge: use it as the network's bridge with ${bridgeOption.name}`,
+      `invalid ${bridgeOption.parent} ${parent}: it is a bridge. To use it as the network's bridge, set ${bridgeOption.name} instead`,
     );
   }
   const master = link?.master === undefined ? undefined : parents.link(link.master);
   if (master?.kind !== "bridge" || master.ours) return;
   const advice =
     master.name === bridge
-      ? `omit ${bridgeOption.parent}`
-      : `use that bridge for the network with ${bridgeOption.name}, or remove the port first (ip link set ${parent} nomaster)`;
+      ? `Omit the ${bridgeOption.parent} option`
+      : `Set ${bridgeOption.name} to use that bridge, or detach the interface first (ip link set ${parent} nomaster)`;
   throw new WeftError(
     "PARENT_IN_USE",
-    `parent interface ${parent} is already a port of bridge ${master.name}: ${advice}`,
+    `parent interface ${parent} is already attached to bridge ${master.name}. ${advice}`,
   );
 }

@@ -47,11 +47,11 @@ export function lanAdvice(
       `--gateway ${addressPart(address)}`,
       ...(router === undefined ? [] : [`--aux-address DefaultGatewayIPv${familyOf(router)}=${router}`]),
     ]);
-  const range = "Add an --ip-range that no DHCP server uses";
+  const range = "Add an --ip-range outside any DHCP range";
 
   if (link.kind === "bridge") {
     const hasUplink = facts.underlayPorts(name).some((port) => facts.parents.link(port)?.kind !== "veth");
-    return hasUplink ? `For containers on that LAN, run \`${onBridge(name)}\`. ${range}` : undefined;
+    return hasUplink ? `To put containers on that LAN, run \`${onBridge(name)}\`. ${range}` : undefined;
   }
   const macvlan = createCommand(network, lans, [`-d macvlan -o parent=${name}`], ({ router }) =>
     router === undefined ? [] : [`--gateway ${router}`],
@@ -65,10 +65,10 @@ export function lanAdvice(
     ...routers.map((router) => `ip route replace default via ${router} dev ${newBridge}`),
   ];
   return [
-    `For containers on that LAN, run \`${macvlan}\`, on Wi-Fi with -d ipvlan`,
-    `If this host has to reach them too, move its addresses to a bridge until the next boot with \`${move.join(" && ")}\`, and run \`${onBridge(newBridge)}\``,
-    `These commands do not move other routes of ${name}, nor a DHCP client or network manager: set those up for ${newBridge} yourself`,
-    `Containers on networks with NAT have no way out through ${newBridge}`,
+    `To put containers on that LAN, run \`${macvlan}\` (use -d ipvlan on Wi-Fi)`,
+    `If this host also needs to reach them, move its addresses to a bridge (until the next reboot) with \`${move.join(" && ")}\`, then run \`${onBridge(newBridge)}\``,
+    `Any other routes, DHCP client or network manager on ${name} must be moved to ${newBridge} manually`,
+    `Containers on NAT networks have no outbound access through ${newBridge}`,
     range,
   ].join(". ");
 }

@@ -101,7 +101,7 @@ function parentOption(options: DriverOptions, internal: boolean): string | undef
   if (parent === undefined || !internal) return parent;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${bridgeOption.parent} ${JSON.stringify(parent)}: an internal network cannot have a parent, because a parent leads outside`,
+    `invalid ${bridgeOption.parent} ${JSON.stringify(parent)}: a parent interface would give an internal network external access`,
   );
 }
 
@@ -119,7 +119,7 @@ function gatewayModeOption(options: DriverOptions, name: string, internal: boole
   if (mode === undefined) {
     throw new WeftError(
       "INVALID_OPTION",
-      `unknown gateway mode ${text}: ${name} should be one of ${gatewayModes.join(", ")}`,
+      `unknown gateway mode ${text}: ${name} must be one of ${gatewayModes.join(", ")}`,
     );
   }
   if (mode === "isolated" && !internal)

@@ -40,6 +40,6 @@ function choice<const Values extends readonly string[]>(
   if (value !== undefined) return value;
   throw new WeftError(
     "INVALID_OPTION",
-    `requested ipvlan ${what} '${text}' is not valid, '${fallback}' ${what} is the ipvlan driver default: there are ${values.join(", ")}`,
+    `requested ipvlan ${what} '${text}' is not valid, '${fallback}' ${what} is the ipvlan driver default. Valid values: ${values.join(", ")}`,
   );
 }

@@ -31,6 +31,6 @@ function modeOf(text: string): Mode {
   if (mode !== undefined) return mode;
   throw new WeftError(
     "INVALID_OPTION",
-    `requested macvlan mode '${text}' is not valid, 'bridge' mode is the macvlan driver default: there are ${modes.join(", ")}`,
+    `requested macvlan mode '${text}' is not valid, 'bridge' mode is the macvlan driver default. Valid values: ${modes.join(", ")}`,
   );
 }

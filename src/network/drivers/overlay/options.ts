@@ -42,7 +42,7 @@ export function checkOverlayOptions(
   if (isolated && floods)
     throw new WeftError(
       "INVALID_OPTION",
-      `conflicting options: with ${overlayOption.icc}=false, no frame reaches another container, so ${overlayOption.lan} has no effect: leave one of them out`,
+      `conflicting options: ${overlayOption.icc}=false blocks all traffic between containers, so ${overlayOption.lan} has no effect. Remove one of them`,
     );
   parseBridgeOptions({ ...network, options: asBridgeOptions(network, node) });
 }
@@ -72,7 +72,7 @@ export function vniOf(options: DriverOptions): number {
   if (vni > 0 && vni < probeVni) return vni;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: it should be one number from 1 to ${probeVni - 1}`,
+    `invalid ${overlayOption.vni} ${JSON.stringify(text)}: must be a single number from 1 to ${probeVni - 1}`,
   );
 }
 
@@ -107,9 +107,9 @@ export function mtuProblem(
 ): string | undefined {
   const { underlay, available, min } = sizesOf(network, node);
   if (available >= min) return undefined;
-  const needs = `needs an MTU of at least ${underlay + min - available} between the hosts, not ${underlay}`;
+  const needs = `requires an MTU of at least ${underlay + min - available} between hosts (currently ${underlay})`;
   return network.ipv6
-    ? `an overlay network with IPv6 ${needs}: raise the MTU, or use a network without IPv6`
+    ? `an overlay network with IPv6 ${needs}. Increase the MTU, or use a network without IPv6`
     : `an overlay network ${needs}`;
 }
 

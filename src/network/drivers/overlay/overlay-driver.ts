@@ -249,7 +249,7 @@ function rejectReservedMac(mac: MacAddress, { pools }: DriverNetwork, own: IpAdd
   if (!isNodeMac(mac) && !isDerived) return;
   throw new WeftError(
     "INVALID_MAC",
-    `invalid MAC address ${mac}: this overlay network keeps it for ${isDerived ? `the container with the address ${origin}` : "a node"}: choose another one`,
+    `invalid MAC address ${mac}: reserved for ${isDerived ? `the container with IP ${origin}` : "a node"} on this overlay network. Choose another one`,
   );
 }
 

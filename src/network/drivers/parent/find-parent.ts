@@ -84,7 +84,7 @@ export function requireFeature(
   if (module === undefined) return;
   throw new WeftError(
     "FEATURE_MISSING",
-    `this kernel lacks ${feature}, which ${neededBy} needs: load the module ${module}, or use a kernel that has it`,
+    `${neededBy} requires kernel support for ${feature}. Load the ${module} module, or use a kernel that includes it`,
   );
 }
 
@@ -103,8 +103,8 @@ function checkNotAdopted(name: string, facts: ParentFacts): void {
   const networks = waiting.map(({ network }) => network).join(", ");
   throw new WeftError(
     "PARENT_MISSING",
-    `parent interface ${name}, which weft did not create, is gone, and network ${networks} still needs it: ` +
-      "create the interface again, or remove that network, and weft creates the interface itself",
+    `externally managed parent interface ${name} no longer exists, but network ${networks} still depends on it. ` +
+      "Recreate the interface, or remove that network so that weft can create the interface",
   );
 }
 
@@ -114,7 +114,7 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
   if (lower === undefined) {
     throw new WeftError(
       "PARENT_MISSING",
-      `parent interface ${name} cannot be created: the host has no interface ${vlan.parent}`,
+      `cannot create parent interface ${name}: the host has no interface ${vlan.parent}`,
     );
   }
   rejectLoopback(lower, driver);
@@ -122,7 +122,7 @@ function newVlan({ driver, parent: name }: ParentRequest, vlan: VlanName, facts:
   if (!lower.up) {
     throw new WeftError(
       "PARENT_DOWN",
-      `interface ${lower.name} is down, so its VLAN sub-interface ${name} cannot be up: bring it up first (ip link set ${lower.name} up)`,
+      `cannot bring up VLAN sub-interface ${name}: interface ${lower.name} is down. Bring it up first (ip link set ${lower.name} up)`,
     );
   }
   // Use the link's primary name. The user may have given an altname, which host facts don't use.
@@ -145,7 +145,7 @@ function rejectDuplicateVlan(name: string, { parent, id }: VlanName, facts: Pare
   if (other === undefined) return;
   throw new WeftError(
     "PARENT_IN_USE",
-    `VLAN ${id} of ${parent} already exists as interface ${other}: use ${other} as parent`,
+    `VLAN ${id} on ${parent} already exists as interface ${other}. Use ${other} as the parent`,
   );
 }
 
@@ -160,14 +160,14 @@ function checkUsable(link: HostLink, use: ParentUse): void {
   if (link.mac === undefined && use !== "ipvlan")
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid ${optionLabel} ${link.name}: it is not an Ethernet link: its kind is ${link.kind}`,
+      `invalid ${optionLabel} ${link.name}: not an Ethernet interface (type ${link.kind})`,
     );
   // Linux would attach the new link to this link's own parent instead. An ipvlan link also accepts only one
   // MAC.
   if (!["macvlan", "macvtap", "ipvlan", "ipvtap"].includes(link.kind) || use === "bridge port") return;
   throw new WeftError(
     "INVALID_OPTION",
-    `invalid ${optionLabel} ${link.name}: its kind is ${link.kind}: use the link that it is built on`,
+    `invalid ${optionLabel} ${link.name}: ${link.kind} interfaces cannot be parents. Use the underlying interface instead`,
   );
 }
 
@@ -195,6 +195,6 @@ export function parseVlanName(name: string): VlanName | undefined {
 function ownLinkError({ name, kind }: HostLink): WeftError {
   return new WeftError(
     "INVALID_OPTION",
-    `invalid ${optionLabel} ${name}: weft created it (${kind}) and will remove it again: use another link of the host`,
+    `invalid ${optionLabel} ${name}: this ${kind} interface is managed by weft and may be removed. Use a different host interface`,
   );
 }

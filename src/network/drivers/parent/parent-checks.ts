@@ -39,10 +39,10 @@ function canShareParent(existing: ParentUse, requested: ParentUse): boolean {
 }
 
 function conflictReason({ use }: ParentUser, requested: ParentUse): string {
-  if (use === requested) return `: an interface can serve only one ${requested} network`;
-  if (requested === "macvlan passthru") return ": mode passthru needs the interface for itself";
-  if (use === "macvlan passthru") return " in mode passthru, which excludes other networks";
-  return ` (${use}): it cannot serve ${requested} at the same time`;
+  if (use === requested) return `. An interface supports only one ${requested} network`;
+  if (requested === "macvlan passthru") return ". Passthru mode requires exclusive use of the interface";
+  if (use === "macvlan passthru") return " in passthru mode, which requires exclusive use";
+  return ` (${use}). The interface cannot also be used for ${requested}`;
 }
 
 /** Throws PARENT_IN_USE on a conflict with a non-weft link. Only checks the host namespace. */
@@ -57,8 +57,8 @@ export function checkForeignUse(
   if (link.master !== undefined && (master?.kind !== "vrf" || use === "bridge port")) {
     const reason =
       master?.kind === "vrf"
-        ? `is a member of VRF ${link.master}, which it would leave: remove it from the VRF first`
-        : `is a port of ${link.master}, which gets its frames: use ${link.master} as parent, or remove the port first`;
+        ? `is a member of VRF ${link.master} and cannot also join a bridge. Remove it from the VRF first`
+        : `is attached to ${link.master}, which receives all its traffic. Use ${link.master} as the parent, or detach the interface first`;
     throw new WeftError("PARENT_IN_USE", `parent interface ${link.name} ${reason}`);
   }
   for (const other of facts.linksOn(link.name)) {
@@ -66,7 +66,7 @@ export function checkForeignUse(
     if (conflict !== undefined)
       throw new WeftError(
         "PARENT_IN_USE",
-        `parent interface ${link.name} has ${other.name} on it, ${conflict}`,
+        `parent interface ${link.name} is in use by ${other.name} ${conflict}`,
       );
   }
 }
@@ -79,15 +79,15 @@ function conflictWith(
 ): string | undefined {
   const family = familyOfKind[kind];
   if (family === undefined) return undefined;
-  if (family !== use) return `of kind ${kind}: it cannot serve ${use} at the same time`;
+  if (family !== use) return `(${kind}) and cannot also be used for ${use}`;
   if (family === "macvlan" && onParent?.mode === "passthru")
-    return "in mode passthru, which excludes other networks";
+    return "in passthru mode, which requires exclusive use";
   if (spec?.type !== "ipvlan" || (onParent?.mode === spec.mode && onParent.flag === spec.flag))
     return undefined;
   const { mode = "unknown", flag = "unknown" } = onParent ?? {};
   return (
-    `of kind ${kind}, mode ${mode} and flag ${flag}: all ipvlans of a parent have one mode and flag, ` +
-    `so it would be changed to ${spec.mode} and ${spec.flag}`
+    `(${kind}, mode ${mode}, flag ${flag}). All ipvlan interfaces on a parent share these settings, ` +
+    `so this network would change them to ${spec.mode} and ${spec.flag}`
   );
 }
 
@@ -104,8 +104,8 @@ export function checkNoAddresses(
   if (addresses.length === 0) return;
   throw new WeftError(
     "PARENT_HAS_ADDRESSES",
-    `parent interface ${parent} has addresses of its own, which the host would lose: ${addresses.join(", ")}: ` +
-      `remove them first and ${alternative}`,
+    `parent interface ${parent} has host IP addresses that would become unreachable (${addresses.join(", ")}). ` +
+      `Remove them first and ${alternative}`,
   );
 }
 
@@ -119,7 +119,7 @@ export function checkParentMtu(
   if (mtu !== undefined && mtu > max) {
     throw new WeftError(
       "INVALID_OPTION",
-      `invalid MTU number: ${mtu}: parent interface ${link} has ${max}, and a link on it cannot have more`,
+      `invalid MTU number: ${mtu} exceeds the MTU of parent interface ${link} (${max})`,
     );
   }
   checkIpv6Mtu(network, parent);
@@ -139,5 +139,8 @@ export function checkIpv6Mtu(
 
 /** Builds the INVALID_OPTION error for an MTU too small for IPv6. `link` is e.g. "bridge br0". */
 export function ipv6MtuError(link: string, mtu: number): WeftError {
-  return new WeftError("INVALID_OPTION", `${link} has an MTU of ${mtu}: IPv6 needs at least ${minMtu.ipv6}`);
+  return new WeftError(
+    "INVALID_OPTION",
+    `${link} has an MTU of ${mtu}, but IPv6 requires at least ${minMtu.ipv6}`,
+  );
 }

@@ -93,7 +93,7 @@ export abstract class ParentDriver extends NativeDriver {
     const options = this.#options(network);
     const { use, spec } = this.endpointKind(network);
     checkIpv6Support(network, facts.ipv6Available());
-    requireFeature(this.feature, `a network of driver ${this.name}`, facts);
+    requireFeature(this.feature, `the ${this.name} driver`, facts);
     const { parent: requested, mtu } = options;
     const parent =
       requested === undefined
@@ -140,7 +140,7 @@ export abstract class ParentDriver extends NativeDriver {
   override async createEndpoint(network: DriverNetwork, endpoint: DriverEndpoint): Promise<EndpointResult> {
     const { use, ownMac } = this.endpointKind(network);
     if (ownMac || endpoint.macAddress === undefined) return {};
-    const who = use === "ipvlan" ? "ipvlan interfaces do" : "macvlan interfaces in mode passthru do";
+    const who = use === "ipvlan" ? "ipvlan interfaces do" : "macvlan interfaces in passthru mode do";
     throw new WeftError("INVALID_OPTION", `${who} not support custom mac address assignment`);
   }
 
@@ -152,7 +152,10 @@ export abstract class ParentDriver extends NativeDriver {
     const { parent } = stateOf(network);
     const { link } = parent;
     if (this.#facts.link(link) === undefined) {
-      throw new WeftError("PARENT_MISSING", `parent interface ${link} of network ${network.name} is gone`);
+      throw new WeftError(
+        "PARENT_MISSING",
+        `parent interface ${link} of network ${network.name} no longer exists`,
+      );
     }
     if (parent.origin === "created") checkIfReplaced(parent, this.#parentRequest(network), this.#facts);
     const { interfacePrefix } = this.#options(network);
@@ -221,7 +224,11 @@ export abstract class ParentDriver extends NativeDriver {
    */
   #checkPassthruParent(use: ParentUse, { origin, link }: ParentState): void {
     if (use !== "macvlan passthru" || origin !== "adopted") return;
-    checkNoAddresses(link, "reach the host by another interface, or use another macvlan_mode", this.#facts);
+    checkNoAddresses(
+      link,
+      "access the host through another interface, or use a different macvlan_mode",
+      this.#facts,
+    );
   }
 
   /** Returns the network's MTU, capped at the parent's as Linux does for child links. */

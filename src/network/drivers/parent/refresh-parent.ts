@@ -80,12 +80,12 @@ function checkReplacement(
   if (vlan?.parent !== parent || vlan.id !== id || vlan.protocol !== "802.1Q")
     throw new WeftError(
       "PARENT_MISSING",
-      `parent interface ${name} is gone: another program's interface has its name, and is not VLAN ${id} of ` +
-        `${parent}: remove or rename that interface, and weft creates its own again`,
+      `parent interface ${name} was replaced by an interface with the same name that is not VLAN ${id} on ` +
+        `${parent}. Remove or rename it so that weft can recreate the original`,
     );
   checkForeignUse(link, request, facts);
   if (request.use !== "bridge port" && request.use !== "macvlan passthru") return;
   const alternative =
-    "weft uses the interface as it is, or remove the interface, and weft creates its own again";
+    "weft will use the existing interface, or delete the interface so that weft can recreate it";
   checkNoAddresses(link.name, alternative, facts);
 }

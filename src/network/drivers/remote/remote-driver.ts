@@ -185,7 +185,7 @@ export class RemoteDriver extends ImperativeDriver {
   explainError(_network: DriverNetwork, endpoint: DriverEndpoint, cause: KernelError): WeftError {
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `cannot connect ${endpoint.name} as plugin ${this.name} answered to NetworkDriver.Join: ${cause.message}`,
+      `cannot connect ${endpoint.name} using the NetworkDriver.Join response from plugin ${this.name}: ${cause.message}`,
       { cause },
     );
   }

@@ -94,7 +94,7 @@ function parseAddressPool({ base, size }: AddressPoolConfig, index: number): Add
   }
   const bits = bitsOf(familyOf(prefix));
   if (!Number.isInteger(size) || size < 1 || size > bits) {
-    throw invalid(`has the size ${size}: it should be a prefix length of 1 to ${bits}`);
+    throw invalid(`has invalid size ${size}: must be a prefix length between 1 and ${bits}`);
   }
   if (lengthOf(prefix) > size) {
     throw invalid(`has a smaller prefix (/${lengthOf(prefix)}) than the target size of that pool (/${size})`);

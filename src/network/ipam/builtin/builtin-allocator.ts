@@ -277,7 +277,7 @@ function parsePoolRequest(request: PoolRequest): WantedPool {
     return { kind: "any", size: undefined };
   }
   const pool = read(poolText, "invalid address pool");
-  if (familyOf(pool) !== family) throw parseError(`the pool should be an IPv${family} block`);
+  if (familyOf(pool) !== family) throw parseError(`the pool must be an IPv${family} block`);
   if (lengthOf(pool) > 0 && isUnspecified(pool)) {
     if (subPoolText !== "") throw parseError("invalid address subpool");
     return { kind: "any", size: lengthOf(pool) };

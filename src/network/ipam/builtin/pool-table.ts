@@ -85,7 +85,7 @@ export class PoolTable {
     if (size !== undefined && pools.length === 0)
       throw new WeftError(
         "INVALID_POOL",
-        `invalid address pool: no default pool has room for a /${size}: ask for a smaller subnet, or name one`,
+        `invalid address pool: no default pool is large enough for a /${size}. Request a smaller subnet or specify one explicitly`,
       );
     const [excluded, avoided] = [this.#bitsOf(exclude), this.#bitsOf(avoid)];
     const lengths = new Set([0, ...avoided.map(({ length }) => length).sort((a, b) => a - b)]);
@@ -98,10 +98,10 @@ export class PoolTable {
       }
     const bases = pools.map(({ base }) => prefixFromBits(base));
     const blocking = [...exclude, ...avoid].filter((prefix) => bases.some((base) => overlaps(base, prefix)));
-    const cause = blocking.length === 0 ? "" : `, because the host uses ${listOf(blocking)} already`;
+    const cause = blocking.length === 0 ? "" : ` (the host already uses ${listOf(blocking)})`;
     throw new WeftError(
       "POOLS_EXHAUSTED",
-      `all predefined address pools have been fully subnetted${cause}: choose a subnet, or add others to default-address-pools`,
+      `all predefined address pools have been fully subnetted${cause}. Specify a subnet or add pools to default-address-pools`,
       { details: { pools: bases, excluded: blocking } },
     );
   }

@@ -124,7 +124,7 @@ export class RemoteIpamDriver implements IpamDriver {
     try {
       return parse(String(value ?? ""));
     } catch (error) {
-      throw this.#badResponse(method, value, `an address with its prefix length: ${messageOf(error)}`);
+      throw this.#badResponse(method, value, `an address in CIDR notation (${messageOf(error)})`);
     }
   }
 
@@ -132,7 +132,7 @@ export class RemoteIpamDriver implements IpamDriver {
     const text = JSON.stringify(response) ?? "nothing";
     return new WeftError(
       "INVALID_DRIVER_RESPONSE",
-      `plugin ${this.name} answered ${text.slice(0, 300)} to IpamDriver.${method} where it should be ${expected}`,
+      `plugin ${this.name} returned ${text.slice(0, 300)} for IpamDriver.${method}, expected ${expected}`,
     );
   }
 }

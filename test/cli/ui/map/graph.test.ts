@@ -57,7 +57,7 @@ test("the node view flags a service only on the node where its task is failing",
     node1: "node1 shop_app shop_cache! shop_proxy shop_report",
     node2: "node2 shop_cache shop_db shop_proxy",
     node3: "node3! shop_app shop_db shop_report",
-    "on no known node": "idle",
+    "unknown node": "idle",
   });
   assert.deepEqual(
     graph.cards.filter(({ title }) => title === "shop_cache").map(({ subtitle }) => subtitle),
@@ -78,15 +78,15 @@ test("creates groups for external hosts and for empty networks other than the bu
     plainItem("network", "bridge", "a"),
     plainItem("network", "new", "a"),
     plainItem("container", "alone", "a"),
-    plainItem("external", "outside clients"),
+    plainItem("external", "external clients"),
     plainItem("external", "example.org"),
   ];
   assert.deepEqual(groupsOf(draw({}, { ...fabric, items })), {
     "this host": "a",
     new: "",
-    "on no network": "alone",
-    "from outside": "outside clients",
-    "to outside": "example.org",
+    "no network": "alone",
+    inbound: "external clients",
+    outbound: "example.org",
   });
   assert.equal(groupsOf(draw({}, { ...fabric, items: [...items, plainItem("node", "b")] }))["new on a"], "");
 });
@@ -157,10 +157,7 @@ test("a collapsed map puts all networks after the first 100 in one group", () =>
     ...plainItem("container", `${at}`),
     networks: [`network:${at}`],
   }));
-  assert.equal(
-    groupsOf(draw({ fold: (cards) => cards }, { ...fabric, items }))["on further networks"],
-    "100 101",
-  );
+  assert.equal(groupsOf(draw({ fold: (cards) => cards }, { ...fabric, items }))["other networks"], "100 101");
   assert.equal(draw({}, { ...fabric, items }).groups.length, 102);
 });
 
@@ -170,7 +167,7 @@ test("collapses external servers into their own group regardless of the network 
     plainItem("external", `s${at}`),
   ]).flat();
   const fold: View["fold"] = (cards) => foldCards(cards, () => false);
-  assert.equal(groupsOf(draw({ fold }, { ...fabric, items }))["to outside"], "s0 s1 s2 97 more");
+  assert.equal(groupsOf(draw({ fold }, { ...fabric, items })).outbound, "s0 s1 s2 97 more");
 });
 
 test("shows a local task count for a service that a worker knows only through its tasks", () => {

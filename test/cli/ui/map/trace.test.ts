@@ -14,12 +14,12 @@ test("converts the trace form to a request or returns a validation error", () =>
     { From: "a", To: "b", Protocol: "udp", Port: 65_535 },
   ]);
   for (const port of ["0", "65536", "http", "80/sctp", "-1", "1e3"])
-    assert.match(String(withPort(port)), /should look like/);
+    assert.match(String(withPort(port)), /Enter a port such as/);
   for (const ends of [
     { from: "", to: "b" },
     { from: "a", to: " " },
   ])
-    assert.match(String(traceRequestOf({ ...ends, port: "" })), /needs a start and a target/);
+    assert.match(String(traceRequestOf({ ...ends, port: "" })), /Enter a source and a destination/);
 });
 
 test("suggests a port the client has used, falling back to one allowed for other clients", () => {
@@ -88,16 +88,16 @@ test("resolves the selected card to a probe target or explains why there is none
     ["node1", "node2", /^192.0.2.2$/],
     ["node1", "shop_db", /^10.0.0.2$/],
     ["agent@node1", "local@node1", /^10.9.9.1$/],
-    ["node1", "local@node2", /only on local networks of node2/],
-    ["node1", "both@node2", /no fitting address/],
+    ["node1", "local@node2", /only connected to local networks on node2/],
+    ["node1", "both@node2", /No suitable address/],
     ["client@node1", "local@node1", /^local$/],
-    ["client@node1", "local@node2", /only on local networks of node2/],
+    ["client@node1", "local@node2", /only connected to local networks on node2/],
     ["shop_app", "twin@node3", /^10.9.9.3$/],
-    ["shop_app", "both@node2", /no fitting address/],
+    ["shop_app", "both@node2", /No suitable address/],
     ["shop_app", "agent@node2", /^192.0.2.2$/],
     ["node1", "agent@node2", /^192.0.2.2$/],
     ["node2", "agent@node2", /^127.0.0.1$/],
-    ["shop_app", "loc@node2", /no fitting address/],
+    ["shop_app", "loc@node2", /No suitable address/],
   ] as const)
     assert.match(
       Object.values(targetOf(fabric, item(client), item(server) ?? assert.fail())).join(),

@@ -57,7 +57,7 @@ async function timed(what: string, waiting: Promise<unknown>): Promise<void> {
 }
 
 async function showsTheShop(map: MapPage): Promise<void> {
-  await map.line("allowed", "outside clients", "shop_proxy").waitFor(attached);
+  await map.line("allowed", "external clients", "shop_proxy").waitFor(attached);
   await map.line("allowed", "shop_proxy", "shop_app").waitFor(attached);
   await map
     .line("allowed", "shop_app", "shop_db")
@@ -122,7 +122,7 @@ async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterFixture)
       ),
     );
   await map.button("Send a probe").click();
-  await map.panel.getByRole("status").getByText("thief reaches").waitFor();
+  await map.panel.getByRole("status").getByText("thief can reach").waitFor();
   assert.deepEqual(await marks(), ["1", "2", "3", "4 · reachable"]);
 
   await two.exec(
@@ -130,7 +130,7 @@ async function tracesToTheRule(map: MapPage, { nodes: [, two] }: ClusterFixture)
     "table inet mine { chain input { type filter hook input priority 0; ip saddr 198.18.0.3 udp dport 4789 drop; }; }",
   );
   await map.button("Send a probe").click();
-  await map.panel.getByRole("status").getByText("of inet mine input").first().waitFor();
+  await map.panel.getByRole("status").getByText("in inet mine input").first().waitFor();
   assert.deepEqual(await marks(), ["1", "2", "3 · ends here", ""]);
   assert.match((await map.panel.getByRole("listitem").last().textContent()) ?? "", /^node2: dropped/);
   await two.exec("nft", "delete table inet mine");
@@ -142,7 +142,7 @@ async function showsFailingTask(map: MapPage, { nodes: [one] }: ClusterFixture):
   await map.card("broken", ".problem").waitFor();
   await map.panel
     .getByRole("article")
-    .filter({ hasText: /does not run.*3.*weft service logs broken/ })
+    .filter({ hasText: /is not running.*3.*weft service logs broken/ })
     .waitFor();
   await one.ok("service", "rm", "broken");
   await map.card("broken").waitFor(detached);
@@ -178,7 +178,7 @@ async function rejectsOtherSites({ page }: MapPage): Promise<void> {
     await other.goto(`http://127.0.0.1:${addressOf(site).port}/`);
     await assert.rejects(other.evaluate(`fetch("${url}fabric")`), /Failed to fetch/);
     await other.getByRole("button").click();
-    await other.getByText("weft ui answers only its own page").waitFor();
+    await other.getByText("weft ui does not allow cross-origin requests").waitFor();
   } finally {
     await other.close();
     site.close();
@@ -198,7 +198,7 @@ async function showsPartition(map: MapPage, { lab }: ClusterFixture): Promise<vo
   await timed("partition shown", loss.waitFor(attached));
   await map.panel
     .getByRole("article")
-    .filter({ hasText: /connection of node2 and node3.*What to do/s })
+    .filter({ hasText: /connectivity: node2 and node3.*Suggested fix/s })
     .waitFor();
   await lab.ok("heal");
   await loss.waitFor(detached);

@@ -23,7 +23,7 @@ function withMapOf(daemon: Partial<AllOperations>, work: (map: MapPage) => Promi
   return withServer(fakeService(daemon).service, async ({ socketPath }) => {
     const ui = await startUi(["ui", "--no-open"], { WEFT_HOST: socketPath });
     await withMap(ui.url, async (map) => {
-      await map.panel.getByText("have not arrived").first().waitFor({ state: "detached" });
+      await map.panel.getByText("still loading").first().waitFor({ state: "detached" });
       await work(map);
     }).finally(ui.stop);
   });
@@ -93,7 +93,7 @@ test("collapses 1000 standalone containers but still finds them by search", () =
     await map.page.getByLabel("Search").fill("JOB-777");
     assert.deepEqual(Object.keys(await map.positions()), ["job-777"]);
     await map.page.getByLabel("Search").fill("nobody");
-    await map.page.getByText("Nothing matches").waitFor();
+    await map.page.getByText("No matches").waitFor();
     await map.page.getByLabel("Search").fill("");
     assert.deepEqual(await map.positions(), positions);
     await map.card("881 more").click();
@@ -194,7 +194,7 @@ test("expands a service's tasks without moving other cards, and filters them fro
   withMapOf(daemonOf(sampleCluster), async (map) => {
     const positions = await map.positions();
     await map.card("shop_db").click();
-    await map.button("Unfold the tasks").click();
+    await map.button("Expand tasks").click();
     const { "shop_db.1": task, ...others } = await map.positions();
     assert.deepEqual([typeof task, others], ["string", positions]);
     await map.button("Close").click();

@@ -15,7 +15,7 @@ test("a node that floods or never completes its response affects only its own fl
   );
   assert.deepEqual(
     [flows.list().length, flows.gaps()],
-    [1001, ["flows of west are missing: they are too many for the map"]],
+    [1001, ["flow data from west is incomplete: too many flows to display"]],
   );
   async function* interrupted(): AsyncGenerator<FlowReport> {
     yield { Type: "complete", Node: sampleFlow.Node };

@@ -70,7 +70,7 @@ test("makes only read-only calls and refreshes immediately on an event", () =>
     });
     await shows("traffic", none);
     await shows("policies", /^\[{"network":"app","names":\["true"\]}\]$/);
-    await shows("events", /policy.*sandbox/);
+    await shows("events", /policy.*container/);
     assert.equal(
       [...new Set(calls.map(([name]) => name))].sort().join(" "),
       "clusterDoctor clusterContainers clusterTasks events flows info networks nodes pingNodes policies services",
@@ -89,16 +89,16 @@ test("a hung node does not delay service updates, and the map reports the missin
   withWatch({ clusterContainers: never }, async ({ change, shows }) => {
     change("service", sampleCluster({ replicas: 2 }));
     await shows("items", /shop_db\.2/);
-    await shows("gaps", /^\["the containers have not arrived yet"\]$/);
-    await shows("gaps", /^\["cannot read the containers: the daemon has not answered for 45 s/, 45_000);
+    await shows("gaps", /^\["still loading containers"\]$/);
+    await shows("gaps", /^\["cannot load containers: the daemon did not respond within 45s/, 45_000);
   }));
 
 test("keeps showing the containers of an unresponsive node", () =>
   withWatch({}, async ({ watch, change, shows }) => {
     await watch.untilComplete();
     change("node", { containers: [{ Node: "node2", Items: [], Failure: "it is away" }] });
-    await shows("gaps", /node2 has not told its containers: it is away/);
-    await shows("items", /"state":"its node is silent"/);
+    await shows("gaps", /cannot load containers from node2: it is away/);
+    await shows("items", /"state":"node unreachable"/);
   }));
 
 test("keeps the last map during an outage and reopens streams after a daemon restart", () => {
@@ -129,9 +129,9 @@ test("keeps the last map during an outage and reopens streams after a daemon res
 
 for (const [code, gaps, pings] of [
   ["NOT_IN_CLUSTER", none, 0],
-  ["NOT_A_MANAGER", /one node's view/, 2],
-  ["NODE_CLONED", /one node's view/, 2],
-  ["NO_QUORUM", /one node's view/, 2],
+  ["NOT_A_MANAGER", /showing this node only/, 2],
+  ["NODE_CLONED", /showing this node only/, 2],
+  ["NO_QUORUM", /showing this node only/, 2],
 ] as const)
   test(`falls back to the local host's view when the daemon returns ${code}`, () =>
     withWatch({ nodes: () => Promise.reject(new WeftError(code, "no")) }, async ({ watch, shows, calls }) => {
@@ -154,7 +154,10 @@ test("reports missing flows until they recover, and excludes historical bytes fr
   const flows: AllOperations["flows"] = ({ follow, signal }) =>
     follow ? openStream([sampleFlow], signal) : openStream(reports, AbortSignal.abort());
   return withWatch({ flows }, async ({ shows }) => {
-    await shows("gaps", /flows of node2 are missing: it is down.*node1 are missing: scanner has too many/);
+    await shows(
+      "gaps",
+      /flow data from node2 is incomplete: it is down.*node1 is incomplete: too many flows from scanner/,
+    );
     await shows("traffic", /"bytesPerSecond":0/);
     reports = [];
     await shows("gaps", none, 30_000);
@@ -209,7 +212,7 @@ test("reports a restarting container, missing checks and flow aggregation on the
         flows: sampleCluster({ replicas: 23 }).flows,
       });
       await shows("problems", /container:db@node2/);
-      await shows("gaps", /node2 has not told its checks: it is away.*summed up by service/);
+      await shows("gaps", /cannot load checks from node2: it is away.*grouped by service/);
     },
   ));
 

@@ -7,7 +7,7 @@ import { sampleFlow } from "../../../api/fake-service.ts";
 function newTable() {
   const time = { ms: 0 };
   const table = new FlowTable({ monotonic: () => time.ms });
-  const add = (fields: Partial<Flow> = {}, kind: "delta" | "total" = "kind") =>
+  const add = (fields: Partial<Flow> = {}, kind: "delta" | "total" = "delta") =>
     table.add({ ...sampleFlow, Count: 1, Bytes: 1000, ...fields }, kind);
   const rows = () =>
     table.list().map(({ flow, count, bytesPerSecond }) => `${flow.Verdict} ${count} ${bytesPerSecond}`);

@@ -26,7 +26,7 @@ const cases: readonly (readonly [
   failure: string | undefined,
   shown: string,
 ])[] = [
-  ["a task that its node lists", {}, taskSummary, undefined, "web.1 running weft"],
+  ["a task reported by its node", {}, taskSummary, undefined, "web.1 running weft"],
   [
     "a task that is not healthy yet",
     { State: "starting" },
@@ -38,7 +38,7 @@ const cases: readonly (readonly [
   ["a failed task", { State: "failed" }, taskSummary, undefined, "web.1 failed waiting"],
   ["a completed task", { State: "complete" }, undefined, undefined, ""],
   [
-    "a stopped task that its node still lists",
+    "a stopped task still reported by its node",
     { State: "shutdown", DesiredState: "shutdown" },
     taskSummary,
     undefined,
@@ -50,10 +50,10 @@ const cases: readonly (readonly [
     undefined,
     { ...taskSummary, Name: "miner" },
     "it is down",
-    "miner its node is silent weft",
+    "miner node unreachable weft",
   ],
   ["a deleted task on a down node", undefined, taskSummary, "it is down", ""],
-  ["a container on a down node", undefined, sampleSummary, "it is down", "db its node is silent weft"],
+  ["a container on a down node", undefined, sampleSummary, "it is down", "db node unreachable weft"],
   [
     "a Docker container",
     undefined,
@@ -62,7 +62,7 @@ const cases: readonly (readonly [
     "db running docker",
   ],
   [
-    "a sandbox without a command",
+    "a container without a process",
     undefined,
     { ...sampleSummary, State: "created" },
     undefined,

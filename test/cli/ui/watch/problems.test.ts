@@ -24,7 +24,7 @@ test("explains a disconnected node and a failing service before the doctor check
   const [node = "", service = ""] = problemsOf(faulty, [], []).map(
     ({ about, Found, Advice }) => `${about} ${Found} ${Advice}`,
   );
-  assert.match(node, /^node:node3 it is disconnected.*no manager hears it see whether/);
+  assert.match(node, /^node:node3 node is disconnected.*no manager hears it check that/);
   assert.match(service, /^service:shop_cache task .* does not run.*weft service logs shop_cache$/);
 });
 
@@ -38,7 +38,7 @@ for (const [what, pings, lost] of [
     ["node:node1,node:node2 4789/udp is lost"],
   ],
   [
-    "a ready node that does not answer",
+    "a ready but unresponsive node",
     [failed(1, 2, { Code: "no-response", Message: "node2 does not answer" })],
     ["node:node1,node:node2 node2 does not answer"],
   ],
@@ -55,7 +55,7 @@ for (const [what, pings, lost] of [
   [
     "a node that only the manager cannot reach",
     [failed(1, 3), answered(2, 3)],
-    ["node:node1,node:node3 node3 does not answer node1, although it answers other nodes"],
+    ["node:node1,node:node3 node3 is unreachable from node1 but reachable from other nodes"],
   ],
   [
     "a blocked manager port",
@@ -84,7 +84,7 @@ test("uses the doctor's advice for a connectivity loss once it is available", ()
     )
       .map(({ Advice }) => Advice)
       .join();
-  assert.match(adviceWith(), /^see whether the two hosts/);
+  assert.match(adviceWith(), /^check that the two hosts/);
   assert.equal(adviceWith(finding("cluster-probes", "ESP")), "mend it");
 });
 
@@ -138,8 +138,8 @@ test("reports restarting and unhealthy containers, and lists quorum loss first",
     problems.map(({ about, Found }) => `${about} ${Found}`),
     [
       "node:node1 bad",
-      "container:loop@node2 it has ended, and waits for its restart",
-      "container:sick@node2 its health check fails",
+      "container:loop@node2 exited and is waiting to restart",
+      "container:sick@node2 health check is failing",
     ],
   );
 });

@@ -35,7 +35,7 @@ for (const [what, scope, To, id, exists] of [
   ],
   ["an exited container", "cluster", container("gone", "shop_back", "10.0.0.9"), "container:gone", false],
   [
-    "another node's container, on a worker",
+    "a remote container seen from a worker",
     "node",
     container("far", "shop_back", "10.0.0.9"),
     "container:far",
@@ -56,7 +56,7 @@ for (const [what, scope, To, id, exists] of [
     false,
   ],
   [
-    "a task that its node has not listed yet",
+    "a task not yet reported by its node",
     "cluster",
     container("shop_db.1.0123456789ab", "shop_back", "10.0.0.9"),
     "container:shop_db.1.0123456789ab@node3",
@@ -81,7 +81,7 @@ for (const [what, scope, To, id, exists] of [
     const { traffic, items } = fabricOf({ ...cluster, scope, flows: [flow] });
     assert.deepEqual(
       traffic.map(({ from, to }) => [from, to]),
-      [["external:outside clients", id]],
+      [["external:external clients", id]],
     );
     assert.equal(items.filter((item) => item.id === id).length, Number(exists));
   });
@@ -100,7 +100,7 @@ test("aggregates flows by service when there are many tasks, and shows a notice"
       "shop_app shop_cache 1250 900",
     ],
   );
-  assert.match(gaps.join(), /summed up by service/);
+  assert.match(gaps.join(), /grouped by service/);
   assert.deepEqual(fabricOf(cluster).gaps, []);
 });
 
@@ -118,7 +118,7 @@ test("drops the lowest-traffic flows and their servers when over the limit, and 
     [traffic.at(-1)?.toName, items.filter(({ kind }) => kind === "external").length],
     ["server1", 2000],
   );
-  assert.match(gaps.join(), /left out/);
+  assert.match(gaps.join(), /flows are hidden/);
 });
 
 test("a malicious node cannot evict another node's flow or claim it for its own container", () => {
@@ -147,7 +147,7 @@ test("lists one row per port and verdict, with external client IPs and node-qual
     traffic.map(({ port, verdict }) => `${port} ${verdict}`),
     ["5432/tcp denied", "5432/tcp allowed", "80/tcp allowed"],
   );
-  assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["outside, last 192.0.2.9", "db@node2"]);
+  assert.deepEqual([traffic[0]?.fromName, traffic[0]?.toName], ["external (latest: 192.0.2.9)", "db@node2"]);
 });
 
 test("a flood from one node does not cause other nodes' flows to be aggregated", () => {

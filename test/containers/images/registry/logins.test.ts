@@ -48,5 +48,8 @@ test("prefers weft's credentials, then Docker's, then Podman's", (t) => {
   );
 
   write(".config/weft/auth.json", '{"auths": secret');
-  assert.throws(user, /^WeftError: \S+auth.json is not valid JSON: mend it, or remove it and log in again$/);
+  assert.throws(
+    user,
+    /^WeftError: \S+auth.json is not valid JSON\. Fix the file, or remove it and log in again$/,
+  );
 });

@@ -162,7 +162,10 @@ export function runDatabaseScenario(
       assert.equal((await current()).id, task.id);
       await client.verify("a daemon crash");
 
-      assert.equal(/app_db is stranded/.test(await setAvailability(task.node, "drain")), !sharedDirectory);
+      assert.equal(
+        /app_db cannot move off/.test(await setAvailability(task.node, "drain")),
+        !sharedDirectory,
+      );
       await (sharedDirectory ? current(task.id) : untilWaiting(task.node, "set to drain"));
       await setAvailability(task.node, "active");
       task = await current(task.id);

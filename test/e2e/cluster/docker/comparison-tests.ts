@@ -6,7 +6,7 @@ import { repositoryDir } from "../../../support/fixture-file.ts";
 import { DockerApi } from "../../../support/peers/docker-api.ts";
 import { type DockerFixture, type DockerTests, serve } from "./docker-fixture.ts";
 
-/** Fields that are expected to differ, each with a phrase from its note in docs/guides/docker.md. */
+/** Fields that are expected to differ, each with a phrase from its note in docs/reference/engines.md. */
 const knownDifferences: readonly (readonly [RegExp, string])[] = [
   [/^network\.(Driver|IPAM\.Driver)$/, "driver: weft"],
   [
@@ -89,8 +89,8 @@ export const comparisonTests: DockerTests = {
       .map((field) => `${field}: ${native.get(field)} on Docker's bridge, ${onWeft.get(field)} on weft's`);
     assert.deepEqual(unknown, []);
     assert.match(onWeft.get("published.inspected.Ports.80/tcp.0.HostPort") ?? "", /8080/);
-    const page = readFileSync(path.join(repositoryDir(), "docs/guides/docker.md"), "utf8");
+    const page = readFileSync(path.join(repositoryDir(), "docs/reference/engines.md"), "utf8");
     for (const [, phrase] of knownDifferences)
-      assert.ok(page.includes(phrase), `docs/guides/docker.md doesn't mention: ${phrase}`);
+      assert.ok(page.includes(phrase), `docs/reference/engines.md doesn't mention: ${phrase}`);
   },
 };

@@ -71,7 +71,7 @@ export const networkTests: DockerTests = {
     await assert.rejects(sh(`${create} -o color=red again`), /unknown option "color"/);
     await assert.rejects(
       sh(`docker run --rm --network mine --ip 10.66.0.9 box true`),
-      /belongs to sandbox web/,
+      /belongs to container web/,
     );
     await sh("docker rm --force web client third; docker network rm mine inner foreign");
     assert.deepEqual((await one.client.networks()).map(({ Name }) => Name).sort(), [
@@ -93,11 +93,11 @@ export const networkTests: DockerTests = {
     await one.ok("network", "create", "--ipv4=false", "--ipv6", "only6");
     await createNetwork("app", "-d", "overlay");
     const { stderr } = await one.weft("engine", "add", "docker");
-    assert.match(stderr, /Docker refuses the network alike: .*already exists/);
+    assert.match(stderr, /cannot create network alike in Docker: .*already exists/);
     assert.equal(/only6: .*needs Docker 28/.test(stderr), major < 28, stderr);
     assert.match(
       (await one.weft("doctor")).stdout,
-      /Docker refuses the network alike[\s\S]*with which weft is tested/,
+      /cannot create network alike in Docker[\s\S]*\(tested with weft\)/,
     );
     assert.match(await one.ok("engine", "ls"), new RegExp(`^docker +${major}\\.\\S+ +yes `, "m"));
     if (major >= 28)
@@ -113,7 +113,7 @@ export const networkTests: DockerTests = {
     ];
     await one.ok(...service, "--name", "good", "--network", "app", "box", "sleep", "100000");
     await one.ok(...service, "--detach", "--name", "bad", "--network", "alike", "box", "sleep", "100000");
-    await eventually("weft service ps --no-trunc bad", /Docker refuses the network alike/);
+    await eventually("weft service ps --no-trunc bad", /cannot create network alike in Docker/);
     await sh("docker network rm alike");
     await eventually("weft service ls", /bad .* 1\/1/);
     await one.ok("service", "rm", "good", "bad");
@@ -133,7 +133,7 @@ export const networkTests: DockerTests = {
     await resolves("back", "shop", /10\.68\.0\.9/);
     await sh("docker network disconnect back web; docker stats --no-stream web");
     assert.deepEqual(Object.keys((await one.client.container("web")).Networks), ["front"]);
-    assert.match(await one.fails("network", "connect", "back", "web"), /use docker network connect/);
+    assert.match(await one.fails("network", "connect", "back", "web"), /Use docker network connect/);
 
     const networkId = () =>
       sh("docker inspect --format '{{range .NetworkSettings.Networks}}id {{.NetworkID}}{{end}}' web");
@@ -186,7 +186,7 @@ export const networkTests: DockerTests = {
     await createNetwork("private", "-o", "com.docker.network.bridge.host_binding_ipv4=127.0.0.1");
     await assert.rejects(
       sh("docker run --rm --network private -p 9300:80 box true"),
-      /use -p 127.0.0.1:9300:80/,
+      /Use -p 127.0.0.1:9300:80/,
     );
     await createNetwork("listed", "--label", "weft.docker.list-exposed-ports=true");
     await sh(`docker run -d --name shown --network listed --expose 80 ${wait}`);

@@ -27,12 +27,12 @@ export const traceTests: DockerTests = {
       "client far:7777 -6",
       "node2 node1:8080",
     ])
-      assert.match(await verdict(args), /^true: \S+ reaches (web|far) at /, args);
+      assert.match(await verdict(args), /^true: \S+ can reach (web|far) at /, args);
     assert.equal(await verdict("far web:81"), "false: web listens on 80, not on 81.");
     await sh("nsenter -n -t $(docker inspect -f '{{.State.Pid}}' web) iptables -A INPUT -p tcp -j DROP");
     assert.match(
       await verdict("node2 node1:8080"),
-      /^false: In web, the rule .* of ip filter INPUT drops the probe/,
+      /^false: In web, the rule .* in ip filter INPUT drops the probe/,
     );
     assert.match(await one.ok("stats", "web"), /\nweb +[\d.]+% +[\d.]+\w+ /);
     await sh("docker rm -f web client");

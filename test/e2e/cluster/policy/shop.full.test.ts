@@ -46,14 +46,14 @@ clusterTest(
         writeFileSync(join(dir, "policies.yaml"), files.join("\n---\n"));
         assert.match(
           await weft(["policy", "apply", "--dry-run", "-f", "policies.yaml"]),
-          /No open connection would be cut/,
+          /No open connections would be dropped/,
         );
         assert.doesNotMatch(await weft(["policy", "apply", "-f", "policies.yaml"]), /warning/);
         const denied = await trace("shop_proxy");
         assert.equal(denied.Cause, "policy");
         assert.match(
           denied.Advice,
-          /ingress of policy shop_back-\w+: - \{ from: \[\{ service: shop_proxy \}\], ports: \[5432\] \}/,
+          /ingress rule to policy shop_back-\w+: - \{ from: \[\{ service: shop_proxy \}\], ports: \[5432\] \}/,
         );
         const allowed = (await trace("shop_app")).Hops.filter(({ Step }) => Step === "policy").map(
           ({ Text }) => Text,

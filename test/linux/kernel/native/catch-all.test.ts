@@ -39,7 +39,7 @@ const rows: readonly (readonly [string, string, string | undefined])[] = [
     "FORWARD: -m comment",
   ],
   [
-    "a return to the policy",
+    "a RETURN that falls through to the policy",
     iptables("DROP", "FORWARD -j RETURN", "FORWARD -j ACCEPT"),
     "FORWARD: -j RETURN",
   ],
@@ -62,12 +62,12 @@ const rows: readonly (readonly [string, string, string | undefined])[] = [
   ],
   ["DOCKER-USER", iptables("DROP", "FORWARD -j DOCKER-USER", "DOCKER-USER -j DROP"), "FORWARD: end"],
   [
-    "logs before the policy",
+    "log rules before the policy",
     iptables("DROP", `FORWARD ${some} -j LOG`, "FORWARD -m limit -j LOG", "FORWARD -j NFLOG"),
     "FORWARD: -m limit",
   ],
   [
-    "a chain that specific rules use to drop",
+    "a drop chain shared with specific rules",
     iptables("ACCEPT", `FORWARD ${some} -j A`, "FORWARD -j A", "A -j LOG", "A -j DROP"),
     "FORWARD: -j A",
   ],

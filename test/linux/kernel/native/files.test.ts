@@ -25,6 +25,6 @@ test("with a read-only /proc/sys, a sysctl write fails only if it would change t
     assert.deepEqual(output.trim().split("\n"), [
       "done",
       "done",
-      "write sysctl net/ipv4/conf/lo/forwarding: EROFS (/proc/sys is read-only here: make it writable, or set net.ipv4.conf.lo.forwarding=1 from outside)",
+      "write sysctl net/ipv4/conf/lo/forwarding: EROFS (/proc/sys is read-only. Make it writable, or set net.ipv4.conf.lo.forwarding=1 externally)",
     ]);
   }));

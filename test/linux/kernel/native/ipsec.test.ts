@@ -20,6 +20,6 @@ test("ignores third-party IPsec states and reports an SPI conflict with one", ()
     const [error] = await kernel.apply([{ op: "create", object: ipsecState(0x1000) }]);
     assert.match(
       String(error),
-      /state to 192\.0\.2\.2 spi 0x1000: EEXIST \(this host already has a state with this SPI/,
+      /state to 192\.0\.2\.2 spi 0x1000: EEXIST \(an IPsec state with this SPI already exists on this host/,
     );
   }));

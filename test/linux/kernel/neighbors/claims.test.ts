@@ -64,7 +64,7 @@ test("ignores malformed ARP and NDP frames", () => {
   const answer = "answers a DAD solicitation";
   const broken: Readonly<Record<string, Buffer>> = {
     "another EtherType": patched(arp, 12, "0800"),
-    "ARP for another kind of link": patched(arp, 14, "0006"),
+    "ARP with a different hardware type": patched(arp, 14, "0006"),
     "ARP for another protocol": patched(arp, 16, "86dd"),
     "ARP with other sizes": patched(arp, 18, "0804"),
     RARP: patched(arp, 20, "0003"),
@@ -73,16 +73,16 @@ test("ignores malformed ARP and NDP frames", () => {
     "an ARP reply from 0.0.0.0": patched("answers an ARP probe", 28, "00000000"),
     "truncated ARP": frame(arp).subarray(0, 41),
     "another IP version": patched(answer, 14, "40"),
-    "a hop limit that routers have lowered": patched(answer, 21, "fe"),
+    "a decremented hop limit": patched(answer, 21, "fe"),
     "another next header": patched(answer, 20, "11"),
     "a nonzero ICMP code": patched(answer, 55, "01"),
     "a wrong checksum": patched(answer, 56, "f919"),
-    "a length beyond the frame": patched(answer, 18, "0028"),
-    "a length below the message's": patched(answer, 18, "0010"),
-    "an option without a length": patched(answer, 79, "00"),
-    "an option beyond the message": patched(answer, 79, "02"),
+    "a payload length that exceeds the frame": patched(answer, 18, "0028"),
+    "a payload length shorter than the message": patched(answer, 18, "0010"),
+    "a zero-length option": patched(answer, 79, "00"),
+    "an option that overruns the message": patched(answer, 79, "02"),
     "truncated NDP": frame(answer).subarray(0, 77),
-    "no frame at all": Buffer.alloc(0),
+    "an empty frame": Buffer.alloc(0),
     "half an Ethernet header": frame(arp).subarray(0, 13),
   };
   for (const [what, bytes] of Object.entries(broken)) assert.equal(readClaim(bytes), undefined, what);

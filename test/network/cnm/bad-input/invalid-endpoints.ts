@@ -6,12 +6,12 @@ const box = (controller: Controller) => controller.sandbox("c1");
 
 export const invalidEndpoints: readonly InvalidCase[] = [
   [
-    "an endpoint without a name",
+    "an empty endpoint name",
     (c) => there(c).createEndpoint(""),
     "INVALID_NAME",
     /^invalid endpoint name: name is empty$/,
   ],
-  ["a 300-byte name", (c) => there(c).createEndpoint(longName), "INVALID_NAME", /of 300 characters/],
+  ["a 300-byte name", (c) => there(c).createEndpoint(longName), "INVALID_NAME", /characters, got 300/],
   [
     "an alias with a space",
     (c) => there(c).createEndpoint("e", { aliases: ["a b"] }),
@@ -52,13 +52,13 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     "an IPv6 address without IPv6",
     (c) => there(c).createEndpoint("e", { ipv6Address: "fd00::5" }),
     "INVALID_IPAM_CONFIG",
-    /^invalid address fd00::5: network there has no IPv6$/,
+    /^invalid address fd00::5: IPv6 is not enabled on network there$/,
   ],
   [
     "an unknown option",
     (c) => there(c).createEndpoint("e", { options: { "com.example": "1" } }),
     "UNKNOWN_OPTION",
-    /^unknown option "com\.example" for an endpoint of driver bridge: it knows com\.docker\.network\.endpoint\.ifname, /,
+    /^unknown endpoint option "com\.example" for driver bridge\. Valid options: com\.docker\.network\.endpoint\.ifname, /,
   ],
   ...["", "a/b", "sixteen-bytes-xx"].map(
     (name): InvalidCase => [
@@ -72,7 +72,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     "an ifname option that is already in use",
     (c) => box(c).connect(c.network("other"), { options: { [endpointOption.ifname]: "eth0" } }),
     "INTERFACE_NAME_IN_USE",
-    /^interface name eth0 is taken in sandbox c1$/,
+    /^interface name eth0 is already in use in container c1$/,
   ],
   ...[
     "net.ipv4.conf.eth0.log_martians=1",
@@ -91,27 +91,27 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     ],
   ),
   [
-    "a sysctl without a value",
+    "an empty sysctl value",
     (c) =>
       there(c).createEndpoint("e", {
         options: { [endpointOption.sysctls]: "net.ipv4.conf.IFNAME.log_martians=" },
       }),
     "INVALID_OPTION",
-    /^invalid value of sysctl net\.ipv4\.conf\.IFNAME\.log_martians/,
+    /^invalid value for sysctl net\.ipv4\.conf\.IFNAME\.log_martians/,
   ],
   ...["10.0.0.1", "fd00::1", "nonsense"].map(
     (address): InvalidCase => [
       `the link-local address ${address}`,
       (c) => there(c).createEndpoint("e", { linkLocalAddresses: [address] }),
       "INVALID_OPTION",
-      /^invalid link local IP address ".*": it should be of 169\.254\.0\.0\/16 or fe80::\/64$/,
+      /^invalid link local IP address ".*": must be in 169\.254\.0\.0\/16 or fe80::\/64$/,
     ],
   ),
   [
     "an IPv6 link-local address without IPv6",
     (c) => there(c).createEndpoint("e", { linkLocalAddresses: ["fe80::9"] }),
     "INVALID_OPTION",
-    /^invalid link local IP address "fe80::9": network there has no IPv6$/,
+    /^invalid link local IP address "fe80::9": IPv6 is not enabled on network there$/,
   ],
   [
     "a link-local address twice",
@@ -141,7 +141,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     "joining a network twice",
     (c) => there(c).endpoint("e2").join(box(c)),
     "ENDPOINT_JOINED",
-    /^sandbox c1 is already attached to network there$/,
+    /^container c1 is already attached to network there$/,
   ],
   [
     "connecting to a network twice",
@@ -150,10 +150,10 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     /already attached/,
   ],
   [
-    "a taken interface name",
+    "a duplicate interface name",
     (c) => box(c).connect(c.network("other"), { interfaceName: "eth0" }),
     "INTERFACE_NAME_IN_USE",
-    /^interface name eth0 is taken in sandbox c1$/,
+    /^interface name eth0 is already in use in container c1$/,
   ],
   [
     "the loopback interface name",
@@ -185,7 +185,7 @@ export const invalidEndpoints: readonly InvalidCase[] = [
     /not found$/,
   ],
   [
-    "leaving without having joined",
+    "leaving before joining",
     (c) => there(c).endpoint("e2").leave(),
     "ENDPOINT_NOT_JOINED",
     /is not connected to a sandbox$/,

@@ -15,52 +15,52 @@ export const invalidNetworks: readonly InvalidCase[] = [
     "a name of 300 bytes",
     bridge(longName),
     "INVALID_NAME",
-    /^invalid network name of 300 characters: .* 128$/,
+    /^invalid network name: must be at most 128 characters, got 300$/,
   ],
   ["a duplicate network name", bridge("there"), "NETWORK_EXISTS", /^network with name there already exists$/],
   [
     "an unknown driver",
     (controller) => controller.createNetwork("overlap", "n"),
     "DRIVER_NOT_FOUND",
-    /^could not find driver "overlap": there are bridge, host, ipvlan, macvlan, null$/,
+    /^could not find driver "overlap" \(available: bridge, host, ipvlan, macvlan, null\)$/,
   ],
   [
     "an unknown IPAM driver",
     bridge("n", { ipam: { driver: "dhcp" } }),
     "DRIVER_NOT_FOUND",
-    /^could not find IPAM driver "dhcp": there are default, null$/,
+    /^could not find IPAM driver "dhcp" \(available: default, null\)$/,
   ],
   [
     "an unknown option",
     bridge("n", options("com.example", "1")),
     "UNKNOWN_OPTION",
-    /"com\.example".*it knows .*mtu/,
+    /"com\.example".*Valid options: .*mtu/,
   ],
   [
-    "an unknown option of the host driver",
+    "an unknown host driver option",
     (controller) => controller.createNetwork("host", "n", options("a", "b")),
     "UNKNOWN_OPTION",
-    /^unknown option "a" for driver host: it has none$/,
+    /^unknown option "a" for driver host\. This driver has no options$/,
   ],
   [
     "a malformed boolean",
     bridge("n", options("com.docker.network.bridge.enable_icc", "maybe")),
     "INVALID_OPTION",
-    /enable_icc value: "maybe" should be true or false/,
+    /enable_icc value: "maybe" \(must be true or false\)/,
   ],
   ...["-1", "12x", "67", "65536"].map(
     (mtu): InvalidCase => [
       `an MTU of ${mtu}`,
       bridge("n", options("com.docker.network.driver.mtu", mtu)),
       "INVALID_OPTION",
-      new RegExp(`^invalid MTU number: ${mtu}: it should be from 68 to 65535$`),
+      new RegExp(`^invalid MTU number: ${mtu} \\(must be between 68 and 65535\\)$`),
     ],
   ),
   [
     "an MTU too small for IPv6",
     bridge("n", { ...options("com.docker.network.driver.mtu", "1279"), ipv6: true }),
     "INVALID_OPTION",
-    /from 1280/,
+    /between 1280/,
   ],
   ...["", "a/b", "sixteen-bytes-xx", "lo", "..", "a b"].map(
     (name): InvalidCase => [
@@ -71,7 +71,7 @@ export const invalidNetworks: readonly InvalidCase[] = [
     ],
   ),
   [
-    "the bridge of another network",
+    "a bridge used by another network",
     bridge("n", options(bridgeName, "br-there")),
     "BRIDGE_NAME_IN_USE",
     /networks have same bridge name$/,
@@ -103,7 +103,7 @@ export const invalidNetworks: readonly InvalidCase[] = [
     /^bridge driver doesn't support multiple subnets$/,
   ],
   [
-    "subnets that overlap each other",
+    "overlapping subnets",
     bridge("n", subnets({ subnet: "10.201.0.0/16" }, { subnet: "10.201.2.0/24" })),
     "INVALID_IPAM_CONFIG",
     /multiple overlapping subnet/,
@@ -121,7 +121,7 @@ export const invalidNetworks: readonly InvalidCase[] = [
     /auxiliary address router.*doesn't contain/,
   ],
   [
-    "an auxiliary address that is the gateway",
+    "an auxiliary address that conflicts with the gateway",
     bridge(
       "n",
       subnets({ subnet: "10.201.0.0/24", gateway: "10.201.0.1", auxAddresses: { a: "10.201.0.1" } }),

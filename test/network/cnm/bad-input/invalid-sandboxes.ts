@@ -1,7 +1,7 @@
 import type { InvalidCase } from "./invalid-case.ts";
 
 export const invalidSandboxes: readonly InvalidCase[] = [
-  ["a sandbox without a name", (c) => c.createSandbox(""), "INVALID_NAME", /^invalid container name/],
+  ["an empty sandbox name", (c) => c.createSandbox(""), "INVALID_NAME", /^invalid container name/],
   [
     "a second sandbox for a container",
     (c) => c.createSandbox("c1"),
@@ -12,7 +12,7 @@ export const invalidSandboxes: readonly InvalidCase[] = [
     "a duplicate sandbox ID",
     (c) => c.createSandbox("c", { id: c.sandbox("c1").id }),
     "SANDBOX_EXISTS",
-    /^sandbox [0-9a-f]{64} already exists, for container c1$/,
+    /^sandbox [0-9a-f]{64} already exists for container c1$/,
   ],
   [
     "a bad hostname",
@@ -39,13 +39,13 @@ export const invalidSandboxes: readonly InvalidCase[] = [
     /^invalid extra host "a b"/,
   ],
   [
-    "a host without a name",
+    "an extra host with an empty name",
     (c) => c.createSandbox("c", { extraHosts: { "": "10.0.0.1" } }),
     "INVALID_NAME",
     /^invalid extra host: name is empty$/,
   ],
   [
-    "a host without an address",
+    "an extra host with an invalid address",
     (c) => c.createSandbox("c", { extraHosts: { a: "nowhere" } }),
     "INVALID_ADDRESS",
     /"nowhere"/,
@@ -68,14 +68,14 @@ export const invalidSandboxes: readonly InvalidCase[] = [
       `the sysctl ${name}`,
       (c) => c.createSandbox("c", { sysctls: { [name]: "1" } }),
       "INVALID_OPTION",
-      /^sysctl ".*" is not allowed: it should begin with net\.$/,
+      /^sysctl ".*" is not allowed: only net\.\* sysctls are supported$/,
     ],
   ),
   [
     "a per-interface sysctl",
     (c) => c.createSandbox("c", { sysctls: { "net.ipv4.conf.eth0.log_martians": "1" } }),
     "INVALID_OPTION",
-    /^sysctl "net\.ipv4\.conf\.eth0\.log_martians" is not allowed: set the sysctls of an interface by the option com\.docker/,
+    /^sysctl "net\.ipv4\.conf\.eth0\.log_martians" is not allowed\. Set per-interface sysctls with the com\.docker/,
   ],
   [
     "a sysctl in the host namespace",
@@ -90,10 +90,10 @@ export const invalidSandboxes: readonly InvalidCase[] = [
     /^sysctl "net\.ipv4\.ip_forward" not allowed in an existing network namespace$/,
   ],
   [
-    "a sysctl without a value",
+    "an empty sysctl value",
     (c) => c.createSandbox("c", { sysctls: { "net.ipv4.ip_forward": "" } }),
     "INVALID_OPTION",
-    /^invalid value of sysctl net\.ipv4\.ip_forward/,
+    /^invalid value for sysctl net\.ipv4\.ip_forward/,
   ],
   [
     "a nameserver that is not an IP address",
@@ -117,7 +117,7 @@ export const invalidSandboxes: readonly InvalidCase[] = [
     "both hostNetns and netnsPath",
     (c) => c.createSandbox("c", { hostNetns: true, netnsPath: "/proc/self/ns/net" }),
     "INVALID_OPTION",
-    /, not both$/,
+    /cannot use both the host network namespace and a namespace path$/,
   ],
   ["a nonexistent sandbox", async (c) => c.sandbox("c7"), "SANDBOX_NOT_FOUND", /^sandbox c7 not found$/],
   [

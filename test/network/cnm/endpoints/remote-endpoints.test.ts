@@ -102,7 +102,7 @@ onBoth(
 
 const badFields: Readonly<Record<string, Partial<RemoteRecord>>> = {
   "a VTEP in the wrong address family": { vtep: parseAddress("fd18::3") },
-  "an IPv6 address in a network without IPv6": { addresses: [parseAddress("fd07::6")] },
+  "an IPv6 address on an IPv4-only network": { addresses: [parseAddress("fd07::6")] },
   "an ID too long for the store": { id: "f".repeat(600) as Id }, // malicious input
 };
 

@@ -48,7 +48,7 @@ test("an automatic subnet never shadows an entire host route", () =>
     async ({ controller, bare: { facts } }) => {
       assert.ok(facts instanceof FakeHostFacts);
       facts.routes = [{ destination: parsePrefix("10.7.0.0/24"), table: 254, link: "tun0", gateways: [] }];
-      await assert.rejects(controller.createNetwork("bridge", "n1"), /the host uses 10\.7\.0\.0\/24/);
+      await assert.rejects(controller.createNetwork("bridge", "n1"), /the host already uses 10\.7\.0\.0\/24/);
     },
     { pools: [{ base: "10.7.0.0/24", size: 24 }] },
   ));

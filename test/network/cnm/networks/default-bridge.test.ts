@@ -57,7 +57,7 @@ onBoth("adopts existing networks with predefined names, unless the driver differ
   await controller.network("none").delete();
   await assert.rejects(controller.ensurePredefined({ bridge: {} }), {
     code: "NETWORK_HAS_ENDPOINTS",
-    message: /it is used by e;/,
+    message: /it is in use by e\. /,
   });
   await controller.network("bridge").endpoint("e").delete();
   await controller.ensurePredefined({ bridge: {} });

@@ -23,7 +23,10 @@ test("writes CNI and netavark config files without touching those of other drive
     assert.deepEqual(readdirSync(dirs.cni), []);
     const [, again] = files;
     assert.ok(again !== undefined);
-    await assert.rejects(engineFileHandler.acquire(again), /app\.json describes a network of another driver/);
+    await assert.rejects(
+      engineFileHandler.acquire(again),
+      /app\.json already defines a network with a different driver/,
+    );
     assert.equal(readFileSync(join(dirs.netavark, "app.json"), "utf8"), foreign);
   } finally {
     rmSync(parent, { recursive: true });

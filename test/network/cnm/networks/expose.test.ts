@@ -90,7 +90,7 @@ test("the host stays attached to an overlay while it is exposed or has published
     await controller.setServices([]);
     assert.ok(await isOnHost());
     await controller.setServices(published);
-    await assert.rejects(network.delete(), /in use by the ports of a service/);
+    await assert.rejects(network.delete(), /in use by a service's published ports/);
     await network.unexpose();
     assert.ok(await isOnHost());
     await controller.setServices([]);
@@ -120,15 +120,9 @@ test("rejects exposing a network that the host cannot reach or whose name is inv
       options: { "com.docker.network.bridge.gateway_mode_ipv6": "isolated" },
     };
     for (const [driver, name, settings, code, message] of [
-      ["null", "nothing", {}, "NETWORK_UNREACHABLE", /its driver is null/],
-      ["bridge", "settings", { configOnly: true }, "NETWORK_UNREACHABLE", /only settings/],
-      [
-        "bridge",
-        "isolated",
-        { internal: true, options },
-        "NETWORK_UNREACHABLE",
-        /no IPv4 address on its bridge/,
-      ],
+      ["null", "nothing", {}, "NETWORK_UNREACHABLE", /the null driver does not support access from the host/],
+      ["bridge", "settings", { configOnly: true }, "NETWORK_UNREACHABLE", /config-only network/],
+      ["bridge", "isolated", { internal: true, options }, "NETWORK_UNREACHABLE", /no IPv4 address on bridge/],
       [
         "bridge",
         "six",
@@ -151,7 +145,7 @@ test("expose fails without side effects when the resolver port is in use", () =>
     const before = await linesWith(world, /./);
     const sockets = openUdpAndTcp(world.hostNetnsPath, parseIpv4("0.0.0.0"), 153);
     try {
-      await assert.rejects(network.expose(), { code: "PORT_IN_USE", message: /at 127\.0\.0\.77:153/ });
+      await assert.rejects(network.expose(), { code: "PORT_IN_USE", message: /on 127\.0\.0\.77:153/ });
     } finally {
       for (const fd of Object.values(sockets)) sys.close(fd);
     }

@@ -63,7 +63,8 @@ test("does not recreate a deleted, externally managed VLAN link that a network s
     for (const driver of ["macvlan", "ipvlan"])
       await assert.rejects(
         () => controller.createNetwork(driver, "n2", { options }),
-        (error) => isWeftError(error, "PARENT_MISSING") && /network n1 still needs it: /.test(error.message),
+        (error) =>
+          isWeftError(error, "PARENT_MISSING") && /network n1 still depends on it\. /.test(error.message),
       );
     // No settle() needed: createNetwork() waits for conflicting deletions.
     await first.delete();
@@ -97,7 +98,7 @@ onBoth("the only endpoint of a passthru network can be replaced without an expli
     await box.connect(network, { name: "only" });
     await assert.rejects(
       () => network.createEndpoint("second"),
-      (error) => isWeftError(error, "NETWORK_FULL") && error.message.endsWith("endpoints, 1: only"),
+      (error) => isWeftError(error, "NETWORK_FULL") && error.message.endsWith("limit of 1 (in use by only)"),
     );
     assert.equal((await network.endpoint("only").info()).macAddress, undefined);
     await network.endpoint("only").delete({ force: true });
@@ -179,7 +180,7 @@ test("rejects and releases an address that another host claims between the probe
     facts.claimed.set(parseAddress("192.168.57.1"), parseMac("02:00:00:00:00:99"));
     const isExpected = (error: unknown) =>
       isWeftError(error, "ADDRESS_CONFLICT") &&
-      error.message.startsWith("address 192.168.57.1 is held by 02:00:00:00:00:99 on eth0");
+      error.message.startsWith("address 192.168.57.1 is already in use by 02:00:00:00:00:99 on eth0");
     await assert.rejects(() => box.connect(network), isExpected);
     assert.deepEqual(await dumpState(world), before);
     const endpoint = await network.createEndpoint("e1", { ipv4Address: parseAddress("192.168.57.9") });

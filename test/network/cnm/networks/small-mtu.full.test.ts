@@ -176,7 +176,7 @@ for (const [driver, options] of [
       hand.setMtu("eth0", 1000);
       const isExpected = (error: unknown) =>
         isWeftError(error, "INVALID_OPTION") &&
-        error.message === "parent interface eth0 has an MTU of 1000: IPv6 needs at least 1280";
+        error.message === "parent interface eth0 has an MTU of 1000, but IPv6 requires at least 1280";
       await assert.rejects(() => endpoint.join(box), isExpected);
       await assert.rejects(() => box.connect(network), isExpected);
       await assert.rejects(() => controller.createNetwork(driver, "n2", { ipv6: true, options }));
@@ -194,7 +194,7 @@ onBoth("rejects an IPv6 network on an existing bridge with an MTU below 1280", a
     () => world.controller.createNetwork("bridge", "n1", { ipv6: true, options: { [bridge]: "br0" } }),
     (error) =>
       isWeftError(error, "INVALID_OPTION") &&
-      error.message === "bridge br0 has an MTU of 1000: IPv6 needs at least 1280",
+      error.message === "bridge br0 has an MTU of 1000, but IPv6 requires at least 1280",
   );
   const isolated = { [bridge]: "br0", "com.docker.network.bridge.gateway_mode_ipv6": "isolated" };
   const network = await world.controller.createNetwork("bridge", "n1", {

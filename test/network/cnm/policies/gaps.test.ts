@@ -15,15 +15,20 @@ test("reports policy enforcement gaps, except on a network that is being deleted
     { app: "10.1.0.4" },
     { labels: { given: { "weft.allowed-addresses": "192.168.0.1" }, ofImage: {} } },
   );
-  const gaps = () => listGaps(fixture.context, fixture.policiesOf).map(({ text }) => text.split(",")[0]);
+  const gaps = () =>
+    listGaps(fixture.context, fixture.policiesOf).map(
+      ({ text }) => text.split(/, (?:where|which sends|but) /)[0],
+    );
   assert.deepEqual(gaps(), [
-    "the other machines on eth1 can send under a container's address",
+    "other machines on eth1 can spoof container addresses",
     "db is also on network open",
-    "web can look up any name by Docker's own resolver",
-    "vpn may use 192.168.0.1/32 by its label weft.allowed-addresses",
+    "web can resolve any name through Docker's embedded DNS server",
+    "vpn can use 192.168.0.1/32 through its weft.allowed-addresses label",
   ]);
   fixture.facts.sysctls.clear();
-  assert.deepEqual(gaps(), ["the kernel has not loaded br_netfilter"]);
+  assert.deepEqual(gaps(), [
+    "the br_netfilter kernel module, which is required to filter bridge traffic, is not loaded",
+  ]);
   fixture.tables.networks.set({ ...fixture.tables.findNetwork("app"), state: "deleting" });
   assert.deepEqual(gaps(), []);
 });

@@ -206,10 +206,10 @@ policyTest("reports containers where a policy does not apply as intended", async
   assert.deepEqual(
     world.controller.policies.gaps().map(({ text }) => text),
     [
-      "docked is also on its engine's network own, where no policy holds",
-      "waiting is closed, because its engine has not told its labels",
-      "poser has the label role=api from its image, so the label allows nothing",
-      "vpn may use 192.168.7.0/24 by its label weft.allowed-addresses, and its own rules do not hold for these addresses",
+      "docked is also on the container engine's network own, where policies are not enforced",
+      "waiting is isolated because its container engine has not reported its labels",
+      "poser inherits the label role=api from its image, and image labels do not grant access",
+      "vpn can use 192.168.7.0/24 through its weft.allowed-addresses label, but its policy rules do not cover those addresses",
     ],
   );
 });

@@ -52,7 +52,7 @@ onBoth("application records reject invalid names, and writes after the controlle
   for (const name of ["", "A", "a/b", "-", "x".repeat(64)])
     assert.throws(() => controller.own(name), {
       code: "INVALID_NAME",
-      message: /^invalid name of records/,
+      message: /^invalid record collection name/,
     });
   const own = controller.own("mine");
   await controller.close();

@@ -11,7 +11,7 @@ test("rejects a corrupt record and reports its key and field", async () => {
   await store.transact((transaction) => transaction.put(`networks/${corrupt.id}`, corrupt));
   assert.throws(() => new Tables().load(store), {
     code: "STORE",
-    message: new RegExp(`networks/${corrupt.id}, because its field pools is invalid`),
+    message: new RegExp(`networks/${corrupt.id} because field pools is invalid`),
   });
 });
 

@@ -88,7 +88,7 @@ test("restoring a backup restores both the records and the host's network state"
 });
 
 function isFull(error: unknown): boolean {
-  return isWeftError(error, "DISK_FULL") && /make room and try again/.test(error.message);
+  return isWeftError(error, "DISK_FULL") && /Free up space and try again/.test(error.message);
 }
 
 function fillDisk(disk: string): void {

@@ -88,11 +88,11 @@ test("rejects names that differ only in case, since DNS is case-insensitive", as
   const network = networkRecord("Net");
   assert.throws(
     () => tables.claimNetworkName("net", idOf("x")),
-    /^WeftError: network .* net already exists, as Net$/,
+    /^WeftError: network .* net already exists \(as Net\)$/,
   );
   assert.throws(
     () => tables.claimContainer("foo", idOf("x")),
-    /^WeftError: .* container foo already exists, as FOO$/,
+    /^WeftError: .* container foo already exists \(as FOO\)$/,
   );
   assert.throws(() => tables.claimEndpointName(network, "e1", idOf("x")), hasCode("ENDPOINT_EXISTS"));
   assert.throws(() => tables.findSandbox("foo"), hasCode("SANDBOX_NOT_FOUND"));

@@ -195,7 +195,7 @@ test("accepts an interface altname in a VLAN parent", () =>
       await controller.createNetwork("macvlan", "n2", { options });
       await assert.rejects(() => controller.createNetwork("macvlan", "n3", { options: vlan }), {
         code: "PARENT_IN_USE",
-        message: "VLAN 10 of eth0 already exists as interface enp0s8.10: use enp0s8.10 as parent",
+        message: "VLAN 10 on eth0 already exists as interface enp0s8.10. Use enp0s8.10 as the parent",
       });
       await removeAll(world);
       await controller.createNetwork("macvlan", "n3", { options: vlan });
@@ -274,8 +274,8 @@ test("reports a replacement link with the wrong VLAN ID and recreates weft's lin
     const rejection = {
       code: "PARENT_MISSING",
       message:
-        "parent interface eth0.10 is gone: another program's interface has its name, and is not VLAN 10 of eth0: " +
-        "remove or rename that interface, and weft creates its own again",
+        "parent interface eth0.10 was replaced by an interface with the same name that is not VLAN 10 on eth0. " +
+        "Remove or rename it so that weft can recreate the original",
     };
     const box = await world.controller.createSandbox("c2");
     await assert.rejects(() => box.connect(world.controller.network("n1")), rejection);

@@ -17,7 +17,7 @@ const actions: readonly Action[] = [
     expectedErrors: [],
   },
   {
-    name: "changing the settings of the default bridge",
+    name: "reconfiguring the default bridge",
     setUp: ({ controller }) => controller.ensurePredefined({ bridge: { bip: "10.5.0.1/24" } }),
     action: ({ controller }) => controller.ensurePredefined({ bridge: { bip: "10.5.0.1/24", icc: false } }),
     expectedErrors: [],

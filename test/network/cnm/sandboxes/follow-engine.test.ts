@@ -206,8 +206,11 @@ test("rejects mixing engine-managed and weft-managed links in one sandbox", () =
   withFakeHost(async ({ controller }) => {
     const network = await controller.createNetwork("bridge", "app");
     const engineOwned = await controller.createSandbox("web", { netnsPath: "/run/later", handover: true });
-    await assert.rejects(engineOwned.connect(network), /use docker network connect/);
+    await assert.rejects(engineOwned.connect(network), /Use docker network connect/);
     const own = await controller.createSandbox("own");
-    await assert.rejects(own.connect(network, { handover: { ipv6Route: false } }), /has no engine/);
-    await assert.rejects(controller.createSandbox("other", { handover: true }), /needs the path/);
+    await assert.rejects(
+      own.connect(network, { handover: { ipv6Route: false } }),
+      /is not managed by a container engine/,
+    );
+    await assert.rejects(controller.createSandbox("other", { handover: true }), /requires the path/);
   }));

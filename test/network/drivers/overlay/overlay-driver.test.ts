@@ -173,7 +173,7 @@ const plans: readonly (readonly [string, Overrides, Partial<OverlayNode>, readon
     ],
   ],
   [
-    "a network on another host, over IPv6 and another port",
+    "a network on a second host, with an IPv6 underlay and a custom port",
     {},
     { vtep: parseAddress("2001:db8::2"), port: 4790, number: 2 },
     withMtu(1430).map((one) =>
@@ -195,15 +195,15 @@ const plans: readonly (readonly [string, Overrides, Partial<OverlayNode>, readon
       "encrypted vx-net",
     ],
   ],
-  ["a network between hosts with a large MTU", {}, { mtu: 9000 }, withMtu(8950)],
-  ["a network with an MTU", { options: { [overlayOption.mtu]: "1400" } }, {}, withMtu(1350)],
+  ["a network with a large underlay MTU", {}, { mtu: 9000 }, withMtu(8950)],
+  ["a network with a custom MTU", { options: { [overlayOption.mtu]: "1400" } }, {}, withMtu(1350)],
   [
-    "a network between hosts whose MTU has become too small",
+    "a network whose underlay MTU has dropped too low",
     {},
     { mtu: 100 },
     withMtu(68).filter((one) => !one.includes("disable_ipv6")),
   ],
-  ["a network with an MTU that is too large", { options: { [overlayOption.mtu]: "9000" } }, {}, plain],
+  ["a network with an oversized MTU", { options: { [overlayOption.mtu]: "9000" } }, {}, plain],
 ];
 
 for (const [what, more, node, expected] of plans)
@@ -281,8 +281,8 @@ test("derives an endpoint's MAC address from its IP unless the user specifies on
   assert.match(String((await answer("fd88::3/64")).macAddress), /^06:/);
   assert.deepEqual(await driver.createEndpoint(network, endpoint), {});
   const choose = (mac: string) => driver.createEndpoint(network, { ...endpoint, macAddress: parseMac(mac) });
-  await assert.rejects(choose("02:57:00:00:00:77"), /keeps it for a node/);
-  await assert.rejects(choose("02:42:0a:58:00:04"), /keeps it for the container with the address 10.88.0.4/);
+  await assert.rejects(choose("02:57:00:00:00:77"), /reserved for a node/);
+  await assert.rejects(choose("02:42:0a:58:00:04"), /reserved for the container with IP 10.88.0.4/);
   for (const mac of ["02:57:00:01:00:77", "02:42:ac:11:00:02"]) assert.deepEqual(await choose(mac), {});
   assert.equal(nodeMac(258), "02:57:00:00:01:02");
 });
@@ -335,37 +335,37 @@ test("rejects the first endpoint if the network would shadow a host subnet", asy
     };
     return new OverlayDriver(host, overlayFacts()).join(network, endpoint);
   };
-  await assert.rejects(first({}), /the host has 10\.88\.0\.0\/16 on its link eth0/);
+  await assert.rejects(first({}), /overlaps with 10\.88\.0\.0\/16 on host interface eth0/);
   await first({ options: { [overlayOption.allowOverlap]: "true" } });
   await first({}, "bridge");
 });
 
 const rejections: readonly (readonly [string, Overrides, Partial<OverlayNode>, RegExp])[] = [
-  ["no VNI", { options: { [overlayOption.vni]: "" } }, {}, /vxlanid_list "": it should be one number from/],
+  ["no VNI", { options: { [overlayOption.vni]: "" } }, {}, /vxlanid_list "": must be a single number from/],
   [
     "two VNIs",
     { options: { [overlayOption.vni]: "1,2" } },
     {},
-    /it should be one number from 1 to 16777214$/,
+    /must be a single number from 1 to 16777214$/,
   ],
   [
     "a VNI of 25 bits",
     { options: { [overlayOption.vni]: "16777216" } },
     {},
-    /one number from 1 to 16777214$/,
+    /a single number from 1 to 16777214$/,
   ],
-  ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /one number from 1 to 16777214$/],
+  ["the VNI 0", { options: { [overlayOption.vni]: "0" } }, {}, /a single number from 1 to 16777214$/],
   [
     "a non-boolean icc value",
     { options: { [bridgeOption.icc]: "maybe" } },
     {},
-    /"maybe" should be true or false$/,
+    /"maybe" \(must be true or false\)$/,
   ],
   [
     "the host_ipv4 option",
     { options: { [bridgeOption.hostIpv4]: "192.0.2.1" } },
     {},
-    /^unknown option "com.docker.network.host_ipv4" for driver overlay: it knows /,
+    /^unknown option "com.docker.network.host_ipv4" for driver overlay\. Valid options: /,
   ],
   ["two subnets", { pools: [v4, v4] }, {}, /^overlay driver doesn't support multiple subnets$/],
 ];
@@ -386,7 +386,7 @@ test("rejects an overlay network if the kernel has no VXLAN support", () =>
       { ...plainHost, parents: parentFacts({ missing: ["vxlan"] }) },
       overlayFacts(),
     ).createNetwork(request(), []),
-    /^WeftError: this kernel lacks vxlan, which an overlay network needs: load the module/,
+    /^WeftError: an overlay network requires kernel support for vxlan\. Load the \S+ module/,
   ));
 
 test("requires kernel ESP support only for encrypted networks", async () => {
@@ -397,7 +397,7 @@ test("requires kernel ESP support only for encrypted networks", async () => {
   await driver.createNetwork(request(), []);
   await assert.rejects(
     driver.createNetwork(request({ options: { [overlayOption.encrypted]: "" } }), []),
-    /^WeftError: this kernel lacks ESP, which an encrypted network needs: load the module/,
+    /^WeftError: an encrypted network requires kernel support for ESP\. Load the \S+ module/,
   );
 });
 

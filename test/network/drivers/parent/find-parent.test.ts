@@ -55,7 +55,7 @@ const found: readonly (readonly [what: string, parent: string, answer: unknown])
     "eth2",
     { origin: "adopted", link: "eth2", mtu: 1500 },
   ],
-  ["a member of a VRF", "eth4", { origin: "adopted", link: "eth4", mtu: 1500 }],
+  ["a VRF member", "eth4", { origin: "adopted", link: "eth4", mtu: 1500 }],
   [
     "a VLAN sub-interface that weft did not create",
     "eth0.10",
@@ -127,27 +127,47 @@ const rejected: readonly (readonly [parent: string, use: ParentUse, refusal: Reg
   [
     "eth9.10",
     "macvlan",
-    /^PARENT_MISSING: parent interface eth9.10 cannot be created: the host has no interface eth9$/,
+    /^PARENT_MISSING: cannot create parent interface eth9.10: the host has no interface eth9$/,
   ],
   ["eth0.0", "macvlan", /^INVALID_OPTION: vlan id must be between 1-4094, received: 0$/],
   ["eth0.4095", "ipvlan", /^INVALID_OPTION: vlan id must be between 1-4094, received: 4095$/],
-  ["eth2.10", "macvlan", /^PARENT_DOWN: interface eth2 is down, .*ip link set eth2 up/],
+  [
+    "eth2.10",
+    "macvlan",
+    /^PARENT_DOWN: cannot bring up VLAN sub-interface eth2.10: interface eth2 is down\. .*ip link set eth2 up/,
+  ],
   [
     "eth0.20",
     "macvlan",
-    /^PARENT_IN_USE: VLAN 20 of eth0 already exists as interface voice: use voice as parent$/,
+    /^PARENT_IN_USE: VLAN 20 on eth0 already exists as interface voice\. Use voice as the parent$/,
   ],
-  ["eth1.7.9", "macvlan", /^INVALID_OPTION: invalid parent interface eth1.7: weft created it/],
-  ["br-abc", "macvlan", /^INVALID_OPTION: invalid parent interface br-abc: weft created it \(bridge\)/],
-  ["wg0", "macvlan", /^INVALID_OPTION: invalid parent interface wg0: it is not an Ethernet link/],
-  ["mv0", "macvlan", /^INVALID_OPTION: invalid parent interface mv0: its kind is macvlan: use the link/],
-  ["eth3", "macvlan", /^PARENT_IN_USE: parent interface eth3 is a port of br0, which gets its frames/],
+  [
+    "eth1.7.9",
+    "macvlan",
+    /^INVALID_OPTION: invalid parent interface eth1.7: this \w+ interface is managed by weft/,
+  ],
+  [
+    "br-abc",
+    "macvlan",
+    /^INVALID_OPTION: invalid parent interface br-abc: this bridge interface is managed by weft/,
+  ],
+  ["wg0", "macvlan", /^INVALID_OPTION: invalid parent interface wg0: not an Ethernet interface/],
+  [
+    "mv0",
+    "macvlan",
+    /^INVALID_OPTION: invalid parent interface mv0: macvlan interfaces cannot be parents\. Use the underlying interface/,
+  ],
+  [
+    "eth3",
+    "macvlan",
+    /^PARENT_IN_USE: parent interface eth3 is attached to br0, which receives all its traffic/,
+  ],
   [
     "eth4",
     "bridge port",
-    /^PARENT_IN_USE: parent interface eth4 is a member of VRF vrf0, which it would leave: remove it from the VRF first$/,
+    /^PARENT_IN_USE: parent interface eth4 is a member of VRF vrf0 and cannot also join a bridge\. Remove it from the VRF first$/,
   ],
-  ["eth3", "bridge port", /^PARENT_IN_USE: parent interface eth3 is a port of br0/],
+  ["eth3", "bridge port", /^PARENT_IN_USE: parent interface eth3 is attached to br0/],
   [
     "a-very-long-name.10",
     "macvlan",
@@ -184,10 +204,16 @@ for (const existing of uses)
 test("explains why a parent cannot be shared with another network", () => {
   const reason = (existing: ParentUse, requested: ParentUse) =>
     String(find("eth0", requested, parentFacts({ ...host, users: [user(existing)] }))).replace(/.* eth0/, "");
-  assert.equal(reason("ipvlan", "ipvlan"), ": an interface can serve only one ipvlan network");
-  assert.equal(reason("macvlan", "macvlan passthru"), ": mode passthru needs the interface for itself");
-  assert.equal(reason("macvlan passthru", "macvlan"), " in mode passthru, which excludes other networks");
-  assert.equal(reason("bridge port", "macvlan"), " (bridge port): it cannot serve macvlan at the same time");
+  assert.equal(reason("ipvlan", "ipvlan"), ". An interface supports only one ipvlan network");
+  assert.equal(
+    reason("macvlan", "macvlan passthru"),
+    ". Passthru mode requires exclusive use of the interface",
+  );
+  assert.equal(reason("macvlan passthru", "macvlan"), " in passthru mode, which requires exclusive use");
+  assert.equal(
+    reason("bridge port", "macvlan"),
+    " (bridge port). The interface cannot also be used for macvlan",
+  );
 });
 
 test("rejects a parent that has conflicting third-party child links", () => {
@@ -198,8 +224,14 @@ test("rejects a parent that has conflicting third-party child links", () => {
         hostLink("other", { kind, vlan: { parent: "eth0", id: 0, protocol: "802.1Q" } }),
       ],
     });
-  assert.match(String(find("eth0", "ipvlan", child("macvlan"))), /^PARENT_IN_USE: .* eth0 has other on it/);
-  assert.match(String(find("eth0", "macvlan", child("ipvtap"))), /of kind ipvtap: it cannot serve macvlan/);
+  assert.match(
+    String(find("eth0", "ipvlan", child("macvlan"))),
+    /^PARENT_IN_USE: .* eth0 is in use by other /,
+  );
+  assert.match(
+    String(find("eth0", "macvlan", child("ipvtap"))),
+    /\(ipvtap\) and cannot also be used for macvlan/,
+  );
   assert.match(String(find("eth0", "macvlan passthru", child("macvtap"))), /^PARENT_IN_USE/);
   assert.match(String(find("eth0", "bridge port", child("ipvlan"))), /^PARENT_IN_USE/);
   assert.doesNotMatch(String(find("eth0", "macvlan", child("macvtap"))), /:/);
@@ -223,7 +255,7 @@ test("checks the mode and flag of third-party child links for conflicts", () => 
   assert.equal(outcome("macvlan", "macvlan", { mode: "vepa" }), "adopted");
   assert.equal(
     outcome("macvlan", "macvlan", { mode: "passthru" }),
-    "parent interface eth0 has other on it, in mode passthru, which excludes other networks",
+    "parent interface eth0 is in use by other in passthru mode, which requires exclusive use",
   );
   assert.equal(
     outcome("ipvlan", "ipvlan", { mode: "l2", flag: "private" }, ipvlan("l2", "private")),
@@ -231,10 +263,10 @@ test("checks the mode and flag of third-party child links for conflicts", () => 
   );
   assert.match(
     outcome("ipvlan", "ipvlan", { mode: "l2", flag: "bridge" }, ipvlan("l3")),
-    /has other on it, of kind ipvlan, mode l2 and flag bridge: .* changed to l3 and bridge$/,
+    /is in use by other \(ipvlan, mode l2, flag bridge\)\. .* change them to l3 and bridge$/,
   );
   assert.match(outcome("ipvlan", "ipvlan", { mode: "l2", flag: "vepa" }, ipvlan("l2")), /flag vepa/);
-  assert.match(outcome("ipvlan", "ipvtap", undefined, ipvlan("l2")), /mode unknown and flag unknown/);
+  assert.match(outcome("ipvlan", "ipvtap", undefined, ipvlan("l2")), /mode unknown, flag unknown/);
 });
 
 test("networks share a weft-created VLAN subinterface and its recorded settings", () => {
@@ -259,7 +291,7 @@ test("finds an existing VLAN under any altname of its parent link", () => {
     ({ origin: "created", link, mtu: 9000, vlan: { parent: "eth1", id: 9 }, ipv6Available: true }) as const;
   assert.deepEqual(find("enp0s8.9", "macvlan", parentFacts({ ...host, altnames })), made("enp0s8.9"));
   const rejection = (id: number, parent: string, name: string) =>
-    `PARENT_IN_USE: VLAN ${id} of ${parent} already exists as interface ${name}: use ${name} as parent`;
+    `PARENT_IN_USE: VLAN ${id} on ${parent} already exists as interface ${name}. Use ${name} as the parent`;
   assert.equal(
     find("enp0s9.20", "macvlan", parentFacts({ ...host, altnames })),
     rejection(20, "eth0", "voice"),
@@ -294,14 +326,14 @@ test("does not recreate a missing VLAN subinterface that was created externally"
   for (const use of ["macvlan", "ipvlan", "bridge port"] as const)
     assert.equal(
       find("eth1.9", use, parentFacts({ ...host, users })),
-      "PARENT_MISSING: parent interface eth1.9, which weft did not create, is gone, and network n1, n2 still needs it: " +
-        "create the interface again, or remove that network, and weft creates the interface itself",
+      "PARENT_MISSING: externally managed parent interface eth1.9 no longer exists, but network n1, n2 still depends on it. " +
+        "Recreate the interface, or remove that network so that weft can create the interface",
     );
 });
 
 test("reports which module provides a missing kernel feature", () => {
   const noModules = parentFacts({ ...host, missing: ["802.1Q", "dummy"] });
-  assert.match(String(find("eth0.30", "macvlan", noModules)), /^FEATURE_MISSING: .*802.1Q.*module of 802.1Q/);
+  assert.match(String(find("eth0.30", "macvlan", noModules)), /^FEATURE_MISSING: .*802.1Q.*mod-802.1Q/);
   assert.throws(
     () => dummyParent("dm", idOf("net"), undefined, noModules),
     (error) => isWeftError(error, "FEATURE_MISSING"),

@@ -119,7 +119,7 @@ const plans: readonly (readonly [string, Overrides, readonly string[]])[] = [
     [own, ...ignoreRa, ...dual, `up, announce ${mac}`],
   ],
   [
-    "a macvlan endpoint of an internal network ignores router advertisements",
+    "a macvlan endpoint on an internal network ignores router advertisements",
     { ...both, internal: true },
     [own, ...ignoreRa, ...dual, `up, announce ${mac}`],
   ],
@@ -139,12 +139,12 @@ const plans: readonly (readonly [string, Overrides, readonly string[]])[] = [
     [`eth0: macvlan eth0 bridge, mtu 1279, ${mac}`, "192.0.2.7/24", `up, announce ${mac}`],
   ],
   [
-    "a macvlan endpoint in mode passthru has its parent's MAC address",
+    "a macvlan endpoint in passthru mode inherits its parent's MAC address",
     { options: { macvlan_mode: "passthru" } },
     ["eth0: macvlan eth0 passthru, mtu 1500", "disable_ipv6 = 1", "192.0.2.7/24", "up, announce its own"],
   ],
   [
-    "a macvlan endpoint has its parent's MTU",
+    "a macvlan endpoint inherits its parent's MTU",
     { options: { parent: "eth1" } },
     [
       `eth0: macvlan eth1 bridge, mtu 9000, ${mac}`,
@@ -154,12 +154,12 @@ const plans: readonly (readonly [string, Overrides, readonly string[]])[] = [
     ],
   ],
   [
-    "an ipvlan endpoint in mode l2 announces its parent's MAC address",
+    "an ipvlan endpoint in l2 mode announces its parent's MAC address",
     ipvlan("l2", both),
     ["eth0: ipvlan eth0 l2 bridge, mtu 1500", ...advertised, ...dual, "up, announce its own"],
   ],
   [
-    "an ipvlan endpoint in mode l3 ignores router advertisements and announces nothing",
+    "an ipvlan endpoint in l3 mode ignores router advertisements and sends no announcements",
     ipvlan("l3", { ...both, options: { ipvlan_flag: "vepa" } }),
     ["eth0: ipvlan eth0 l3 vepa, mtu 1500", ...ignoreRa, ...dual, "up"],
   ],
@@ -231,8 +231,8 @@ test("rejects passthru mode on a parent that has host addresses", async () => {
   const rejection = {
     code: "PARENT_HAS_ADDRESSES",
     message:
-      "parent interface eth0 has addresses of its own, which the host would lose: 192.0.2.5/24: " +
-      "remove them first and reach the host by another interface, or use another macvlan_mode",
+      "parent interface eth0 has host IP addresses that would become unreachable (192.0.2.5/24). " +
+      "Remove them first and access the host through another interface, or use a different macvlan_mode",
   };
   await assert.rejects(() => create(request, given), rejection);
   await assert.rejects(() => driver.join(network, endpointOf(network, false)), rejection);
@@ -307,7 +307,10 @@ test("an IPv6 join fails only when the parent MTU drops below 1280", async () =>
     await joinWith(1280);
     const small = joinWith(1279);
     if (ipv6)
-      await assert.rejects(() => small, /parent interface eth0 has an MTU of 1279: IPv6 needs at least 1280/);
+      await assert.rejects(
+        () => small,
+        /parent interface eth0 has an MTU of 1279, but IPv6 requires at least 1280/,
+      );
     else await small;
     links[0] = hostLink("eth0");
   }
@@ -318,6 +321,6 @@ test("reports which module provides a missing kernel feature", async () => {
   for (const driver of ["macvlan", "ipvlan"] as const)
     await assert.rejects(
       () => create({ driver }, parentFacts({ links, missing: [driver] })),
-      (error) => isWeftError(error, "FEATURE_MISSING") && error.message.includes(`module of ${driver}`),
+      (error) => isWeftError(error, "FEATURE_MISSING") && error.message.includes(`mod-${driver}`),
     );
 });

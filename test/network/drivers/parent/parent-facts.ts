@@ -42,7 +42,7 @@ export function parentFacts({
     link: (name) => links.find((link) => link.name === (altnames[name] ?? name)),
     linksOn: (name) => links.filter(({ vlan }) => vlan?.parent === name),
     addressesOn: (name) => (addresses[name] ?? []).map(parseInterfaceAddress),
-    missingModule: (feature) => (missing.includes(feature) ? `module of ${feature}` : undefined),
+    missingModule: (feature) => (missing.includes(feature) ? `mod-${feature}` : undefined),
     ipv6Available: () => ipv6,
     hasRaMetric: () => ranks,
     users: () => users,

@@ -33,7 +33,7 @@ const foreign = { kind: "link", netns: "host", name: "eth0", spec: { type: "adop
 const plans: readonly (readonly [string, ParentState, readonly unknown[]])[] = [
   ["an adopted link is referenced but not created", adopted, [foreign]],
   [
-    "a VLAN sub-interface is created and brought up, without IPv6 for the host itself",
+    "a VLAN sub-interface is created and brought up with host IPv6 disabled",
     created,
     [
       {
@@ -129,7 +129,13 @@ const replacements: readonly (readonly [
   addresses?: readonly string[],
 ])[] = [
   ["the same VLAN", adoptedVlan, [foreignVlan()], request],
-  ["the same VLAN with host addresses, which stay", adoptedVlan, [foreignVlan()], request, ["192.0.2.5/24"]],
+  [
+    "the same VLAN with host addresses, which are preserved",
+    adoptedVlan,
+    [foreignVlan()],
+    request,
+    ["192.0.2.5/24"],
+  ],
   [
     "the same VLAN without addresses, for passthru",
     adoptedVlan,
@@ -143,37 +149,37 @@ const replacements: readonly (readonly [
     { use: "macvlan passthru" },
     ["192.0.2.5/24"],
   ],
-  ["the same VLAN without addresses, as bridge port", adoptedVlan, [foreignVlan()], { use: "bridge port" }],
+  ["the same VLAN without addresses, as a bridge port", adoptedVlan, [foreignVlan()], { use: "bridge port" }],
   [
-    "the same VLAN with host addresses, as bridge port",
+    "the same VLAN with host addresses, as a bridge port",
     created,
     [foreignVlan()],
     { use: "bridge port" },
     ["192.0.2.5/24"],
   ],
-  ["the same VLAN, which is a bridge port already", created, [foreignVlan({ master: "br0" })], request],
+  ["the same VLAN, already attached to a bridge", created, [foreignVlan({ master: "br0" })], request],
   ["the same VLAN with an ipvlan on it, for macvlan", created, [foreignVlan(), foreignIpvlan("l2")], request],
   [
-    "the same VLAN with ipvlans of the same mode",
+    "the same VLAN with ipvlans in the same mode",
     adoptedVlan,
     [foreignVlan(), foreignIpvlan("l2")],
     { use: "ipvlan", spec: ipvlan },
   ],
   [
-    "the same VLAN with ipvlans of another mode",
+    "the same VLAN with ipvlans in a different mode",
     created,
     [foreignVlan(), foreignIpvlan("l3")],
     { use: "ipvlan", spec: ipvlan },
   ],
-  ["another VLAN of the same link", created, [foreignVlan({ vlan: { ...vlan, id: 20 } })], request],
+  ["a different VLAN on the same link", created, [foreignVlan({ vlan: { ...vlan, id: 20 } })], request],
   [
-    "the same VLAN id on another link",
+    "the same VLAN ID on another link",
     created,
     [foreignVlan({ vlan: { ...vlan, parent: "eth1" } })],
     request,
   ],
   [
-    "the same VLAN id with tags of another protocol",
+    "the same VLAN ID with a different tagging protocol",
     created,
     [foreignVlan({ vlan: { ...vlan, protocol: "802.1ad" } })],
     request,

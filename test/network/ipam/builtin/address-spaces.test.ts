@@ -44,15 +44,15 @@ describe("parseAddressPools", () => {
     ],
     [
       { base: "ten", size: 16 },
-      'network at index 1 (ten) is not a subnet: invalid CIDR "ten": it should be ADDRESS/LENGTH',
+      'network at index 1 (ten) is not a subnet: invalid CIDR "ten": expected ADDRESS/LENGTH',
     ],
     [
       { base: "10.0.0.0/8", size: 33 },
-      "network at index 1 (10.0.0.0/8) has the size 33: it should be a prefix length of 1 to 32",
+      "network at index 1 (10.0.0.0/8) has invalid size 33: must be a prefix length between 1 and 32",
     ],
     [
       { base: "fd00::/48", size: 0 },
-      "network at index 1 (fd00::/48) has the size 0: it should be a prefix length of 1 to 128",
+      "network at index 1 (fd00::/48) has invalid size 0: must be a prefix length between 1 and 128",
     ],
   ] as const;
   for (const [entry, message] of invalid) {

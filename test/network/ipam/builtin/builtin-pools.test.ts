@@ -19,7 +19,7 @@ describe("built-in allocator: automatic pool selection", () => {
       () => allocator.requestPool(request()),
       errorWith(
         "POOLS_EXHAUSTED",
-        "all predefined address pools have been fully subnetted: choose a subnet, or add others to default-address-pools",
+        "all predefined address pools have been fully subnetted. Specify a subnet or add pools to default-address-pools",
       ),
     );
     allocator.releasePool("LocalDefault/172.20.0.0/16");
@@ -52,7 +52,7 @@ describe("built-in allocator: automatic pool selection", () => {
       () => builtin().requestPool(request({ exclude })),
       errorWith(
         "POOLS_EXHAUSTED",
-        "all predefined address pools have been fully subnetted, because the host uses 172.16.0.0/12, 192.168.0.0/16 already: choose a subnet, or add others to default-address-pools",
+        "all predefined address pools have been fully subnetted (the host already uses 172.16.0.0/12, 192.168.0.0/16). Specify a subnet or add pools to default-address-pools",
       ),
     );
   });
@@ -119,11 +119,11 @@ describe("invalid pool requests", () => {
     ],
     [
       { pool: "10.0.0.0/8", family: 6 },
-      parse("LocalDefault", "10.0.0.0/8", "", "the pool should be an IPv6 block"),
+      parse("LocalDefault", "10.0.0.0/8", "", "the pool must be an IPv6 block"),
     ],
     [
       { pool: "0.0.0.0/8" },
-      "invalid address pool: no default pool has room for a /8: ask for a smaller subnet, or name one",
+      "invalid address pool: no default pool is large enough for a /8. Request a smaller subnet or specify one explicitly",
     ],
   ];
   for (const [init, message] of cases) {

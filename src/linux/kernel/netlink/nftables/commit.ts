@@ -73,7 +73,7 @@ export function tryCommit(
   const [head] = changes;
   if (head === undefined) return undefined;
   const { generation } = options;
-  const all = `${changes.length} changes from ${head.object} on`;
+  const all = `${changes.length} changes starting with ${head.object}`;
   const object = generation === undefined ? all : `${all}, for generation ${generation}`;
   const [begin, ...outcomes] = socket.batch([
     batchMarker("begin", object, batchAttributes, compact({ generation })),

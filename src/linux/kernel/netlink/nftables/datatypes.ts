@@ -95,7 +95,7 @@ function integer(base: Codec<number>, size: number, names: Readonly<Record<strin
     write(writer, value) {
       const number = typeof value === "string" ? byName.get(value) : value;
       if (number === undefined || !Number.isInteger(number) || number < 0 || number >= limit)
-        throw new RangeError(`${JSON.stringify(value)} is not an integer of ${size * 8} bits`);
+        throw new RangeError(`${JSON.stringify(value)} is not a valid ${size * 8}-bit integer`);
       base.write(writer, number);
     },
     read: (bytes) => {
@@ -110,7 +110,7 @@ function textual(size: number, toBytes: (text: string) => Uint8Array, fromBytes:
   return {
     write(writer, value) {
       const bytes = toBytes(String(value));
-      if (bytes.length !== size) throw new RangeError(`${value} has ${bytes.length} bytes, not ${size}`);
+      if (bytes.length !== size) throw new RangeError(`${value} is ${bytes.length} bytes, expected ${size}`);
       writer.bytes(bytes);
     },
     read: fromBytes,
@@ -124,7 +124,7 @@ function nameBytes(name: string): Uint8Array {
   const bytes = Buffer.alloc(ifnameSize);
   const length = Buffer.byteLength(name);
   if (length === 0 || length >= ifnameSize)
-    throw new RangeError(`${JSON.stringify(name)} is not an interface name: it should have 1 to 15 bytes`);
+    throw new RangeError(`invalid interface name ${JSON.stringify(name)}: must be 1 to 15 bytes long`);
   bytes.write(name);
   return bytes;
 }

@@ -59,7 +59,7 @@ function rawCodec(size: number): Codec<FieldValue> {
   return {
     write(writer, value) {
       const bytes = Buffer.from(String(value), "hex");
-      if (bytes.length !== size) throw new RangeError(`${value} has ${bytes.length} bytes, not ${size}`);
+      if (bytes.length !== size) throw new RangeError(`${value} is ${bytes.length} bytes, expected ${size}`);
       writer.bytes(bytes);
     },
     read: (bytes) => bytes.toString("hex"),
@@ -71,7 +71,7 @@ function integerCodec(size: number, order: "network" | "host"): Codec<FieldValue
   return {
     write(writer, value) {
       if (typeof value !== "number" || !Number.isInteger(value) || value < 0 || value >= 2 ** (size * 8))
-        throw new RangeError(`${JSON.stringify(value)} is not an integer of ${size * 8} bits`);
+        throw new RangeError(`${JSON.stringify(value)} is not a valid ${size * 8}-bit integer`);
       const bytes = Buffer.alloc(size);
       if (little) bytes.writeUIntLE(value, 0, size);
       else bytes.writeUIntBE(value, 0, size);
@@ -154,9 +154,7 @@ export function writeFields(
   values: readonly FieldValue[],
 ): void {
   if (fields.length !== values.length)
-    throw new RangeError(
-      `there are ${values.length} values for ${fields.length} fields: ${values.join(" . ")}`,
-    );
+    throw new RangeError(`got ${values.length} values for ${fields.length} fields: ${values.join(" . ")}`);
   for (let i = 0; i < fields.length; i++) {
     const field = fields[i];
     const value = values[i];
@@ -186,7 +184,8 @@ export function splitFields(fields: readonly FieldType[], bytes: Uint8Array) {
   let at = 0;
   return fields.map((field) => {
     const { size } = fieldDatatype(field);
-    if (at + size > buffer.length) throw new RangeError(`${buffer.length} bytes are too few for the fields`);
+    if (at + size > buffer.length)
+      throw new RangeError(`${buffer.length}-byte buffer is too short for the fields`);
     const part = { field, bytes: buffer.subarray(at, at + size) };
     at += partSize(fields, field);
     return part;

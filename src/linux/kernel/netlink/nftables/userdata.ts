@@ -22,12 +22,12 @@ export function writeUserdata(entries: readonly UserdataEntry[]): Uint8Array | u
   if (entries.length === 0) return undefined;
   const parts = entries.flatMap(({ type, value }) => {
     if (value.length > maxEntryBytes)
-      throw new RangeError(`the userdata has ${value.length} bytes, at most ${maxEntryBytes} are allowed`);
+      throw new RangeError(`userdata is too long: ${value.length} bytes (max ${maxEntryBytes})`);
     return [Buffer.from([type, value.length]), value];
   });
   const whole = Buffer.concat(parts);
   if (whole.length > maxUserdataBytes)
-    throw new RangeError(`the userdata has ${whole.length} bytes, at most ${maxUserdataBytes} are allowed`);
+    throw new RangeError(`userdata is too long: ${whole.length} bytes (max ${maxUserdataBytes})`);
   return whole;
 }
 

@@ -171,7 +171,7 @@ export function changeLink(link: LinkRef, change: LinkChange): NetlinkRequest {
   const { up, kind, port, addrGenMode: mode, ...rest } = change;
   const target = named(link);
   if (typeof link === "string" && rest.name !== undefined) {
-    throw new TypeError(`link ${link} cannot be renamed by name: give its index`);
+    throw new TypeError(`cannot rename link ${link} by name. Use its index instead`);
   }
   // RTM_SETLINK ignores IFLA_LINKINFO, so use RTM_NEWLINK, which only updates without NLM_F_CREATE.
   const hasInfo = kind !== undefined || port !== undefined;

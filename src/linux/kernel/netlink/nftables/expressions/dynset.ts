@@ -50,7 +50,7 @@ export const dynsetCodec = expressionCodec(
   (e: Dynset) => ({ sreg: e.from, op: e.op, set: e.set, inner: e.inner }),
   (wire): Dynset => {
     if (wire.timeout || wire.flags)
-      throw new RangeError("a timeout or a flag of the rule's own is not modelled");
+      throw new RangeError("per-rule dynset timeouts and flags are not supported");
     return {
       kind: "dynset",
       set: required(wire.set, "NFTA_DYNSET_SET_NAME"),

@@ -141,13 +141,13 @@ function bits(
   const value = names.reduce<number>((sum, name) => (sum | bitOf(datatype.bits, name)) >>> 0, 0);
   const mask = encodeWith(datatype.size === 1 ? u8 : u32, value);
   if (mask.length !== datatype.size)
-    throw new RangeError(`"${op}" works with values of 1 or 4 bytes, not ${datatype.size}`);
+    throw new RangeError(`"${op}" requires a 1-byte or 4-byte value, got ${datatype.size} bytes`);
   const none = Buffer.alloc(mask.length);
   return [...load(left), maskStep(mask), cmp(op === "has" ? "!=" : "==", none)];
 }
 
 function bitOf(table: Readonly<Record<string, number>> | undefined, name: unknown): number {
   const bit = typeof name === "string" ? table?.[name] : name;
-  if (typeof bit !== "number") throw new RangeError(`${JSON.stringify(name)} is not the name of a bit`);
+  if (typeof bit !== "number") throw new RangeError(`unknown flag name ${JSON.stringify(name)}`);
   return bit;
 }

@@ -185,7 +185,7 @@ class KnownProtocols {
     if (known === wanted) return [];
     if (known !== undefined)
       throw new RangeError(
-        `a rule for ${known} in a table of family ${this.#family} cannot read a field of ${wanted}`,
+        `cannot read ${wanted} fields in a rule that matches ${known} (table family ${this.#family})`,
       );
     this.#known.set(layer, wanted);
     return this.#check(layer, wanted);

@@ -30,7 +30,7 @@ function slotsOfTerm(term: Term): number {
 export function load(term: Term): readonly Expression[] {
   const width = term.term === "map" ? keySlots(term) : slotsOfTerm(term);
   if (width > slotCount)
-    throw new RangeError(`the key is too long: it needs ${width} register slots, and there are ${slotCount}`);
+    throw new RangeError(`key is too long: requires ${width} register slots (max ${slotCount})`);
   return loadInto(term, { into: 0, free: Math.max(alignment, aligned(width)) });
 }
 

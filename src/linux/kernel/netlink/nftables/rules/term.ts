@@ -146,7 +146,7 @@ export function fieldsOfTerm(term: Term): readonly FieldType[] {
       return term.parts.flatMap(fieldsOfTerm);
     case "map":
       if (term.data === undefined)
-        throw new RangeError(`the type of the data of map ${term.map} is missing: pass it to map()`);
+        throw new RangeError(`missing data type for map ${term.map}. Pass it to map()`);
       return term.data;
   }
 }

@@ -1,22 +1,22 @@
-name: Report a fault
-description: Something does not work as the documentation says.
+name: Bug report
+description: Something does not work as documented.
 body:
   - type: markdown
     attributes:
       value: |
-        Report a security fault privately, as SECURITY.md says. Remove join tokens and keys from everything that you paste here.
+        Report vulnerabilities privately, as described in SECURITY.md. Remove join tokens and keys from anything you paste here.
   - type: textarea
     id: steps
     attributes:
       label: What did you do, and what happened?
-      description: Show the commands with their output, and say what you expected.
+      description: Include the commands you ran, their output, and what you expected.
     validations:
       required: true
   - type: textarea
     id: doctor
     attributes:
       label: The output of `weft doctor`
-      description: Run it as root, on each host that takes part.
+      description: Run it as root on each affected host.
       render: text
     validations:
       required: true
