@@ -1,5 +1,6 @@
 // Runs the compiled tests:
-//  npm test                  the quick suite (a few minutes), with line coverage per directory
+//  npm test                  the quick suite (a few minutes)
+//  npm run test:coverage     the quick suite, with line coverage per directory
 //  npm run test:full         all tests
 //  npm run test:full -- --group cluster,host   only these groups from test/ci-groups.ts
 //  npm test -- dns ipam      only files whose path contains one of these strings
@@ -30,7 +31,11 @@ import {
   usesPeer,
 } from "../dist/test/support/vm/index.js";
 
-const testOptions = ["--test", "--enable-source-maps", "--test-reporter=spec"];
+const verboseOptions = ["--enable-source-maps", "--test-reporter=spec"];
+/** Source maps slow down module loading, so this reporter reads them only for failures. */
+const quietOptions = [`--test-reporter=${new URL("./progress-reporter.mjs", import.meta.url)}`];
+/** The simulated clusters allocate heavily. A larger young generation saves about a fifth of their CPU time. */
+const gcOptions = ["--min-semi-space-size=32", "--max-semi-space-size=32", "--single-threaded-gc"];
 /** Files to run in parallel. Most tests just wait on the kernel; the long ones run whole clusters. */
 const concurrency = { quick: 3, long: 2 };
 /** How many files share a process in `npm test`. */
@@ -56,6 +61,7 @@ function parseOptions() {
       allowPositionals: true,
       options: {
         full: { type: "boolean", default: false },
+        coverage: { type: "boolean", default: false },
         group: { type: "string" },
         vm: { type: "boolean", default: false },
         all: { type: "boolean", default: false },
@@ -83,29 +89,35 @@ function help() {
 
 async function main() {
   if (options.help) return help();
-  const { host, guest, isMeasured } = chosenFiles();
-  if (isMeasured) return runWithCoverage(host);
-  const inHost = host.length === 0 ? undefined : runOnHost(host);
+  const { host, guest, isQuickSuite } = chosenFiles();
+  if (options.coverage) return runWithCoverage(host);
+  if (isQuickSuite) return runOnHost(inBatches(host), [...quietOptions, ...gcOptions]);
+  const inHost = host.length === 0 ? undefined : runOnHost(host, verboseOptions);
   const inGuest = guest.length === 0 ? undefined : await runInGuests(guest);
   if (inHost !== undefined && inGuest !== undefined)
-    console.log(`${summary("here", host, inHost)}; ${summary("in the guest", guest, inGuest)}`);
+    console.log(`${summary("on the host", host, inHost)}; ${summary("in the VM", guest, inGuest)}`);
   return inHost || inGuest || 0;
 }
 
 function chosenFiles() {
   const files = findTestFiles(process.cwd(), filters);
   const unknown = filters.filter((filter) => !files.some(({ source }) => source.includes(filter)));
-  if (unknown.length > 0) throw new Error(`no test file has ${unknown.join(" or ")} in its path`);
+  if (unknown.length > 0) throw new Error(`no test files match ${unknown.join(" or ")}`);
   if (options.group !== undefined) return groupFiles(files, options.group.split(","));
   if (!options.vm) {
     if (options.full || filters.length > 0) return divide(files, missingFeatures(files));
     const host = quick(files);
-    console.log(`${fileCount(host)}; npm run test:full runs the other ${files.length - host.length} too`);
-    return { host, guest: [], isMeasured: true };
+    console.log(
+      `Running ${fileCount(host)}. Use npm run test:full to include the other ${files.length - host.length}`,
+    );
+    return { host, guest: [], isQuickSuite: true };
   }
-  if (options.update) throw new Error("nothing that a guest writes outlives it: --update is for npm test");
+  if (options.update)
+    throw new Error(
+      "cannot use --update in a VM because file changes are discarded. Use it with npm test instead",
+    );
   const guest = guestFiles(files);
-  if (guest.length === 0) throw new Error("none of these files has to do with a kernel");
+  if (guest.length === 0) throw new Error("none of the selected test files depend on the kernel");
   return { host: [], guest };
 }
 
@@ -118,7 +130,7 @@ function quick(files) {
 function groupFiles(files, groups) {
   const sources = groups.flatMap((group) => {
     if (Object.hasOwn(ciGroups, group)) return ciGroups[group];
-    throw new Error(`there is no group "${group}": use ${Object.keys(ciGroups).join(", ")}`);
+    throw new Error(`unknown group "${group}": must be one of ${Object.keys(ciGroups).join(", ")}`);
   });
   const chosen = files.filter(({ source }) => sources.includes(source));
   return divide(chosen, missingFeatures(chosen));
@@ -141,14 +153,13 @@ function runWithCoverage(files) {
   const records = resolve("dist/coverage");
   rmSync(records, { recursive: true, force: true });
   mkdirSync(records);
-  const status = runOnHost(inBatches(files), ["--import", resolve("dist/test/support/coverage/record.js")], {
-    WEFT_COVERAGE: records,
-  });
+  const recorder = ["--import", resolve("dist/test/support/coverage/record.js")];
+  const status = runOnHost(inBatches(files), [...quietOptions, ...recorder], { WEFT_COVERAGE: records });
   const coverage = readCoverage(records, resolve("dist/src"));
   rmSync(records, { recursive: true });
   writeFileSync("dist/coverage.json", JSON.stringify(coverage));
   const { text, passed } = reportCoverage(coverage);
-  console.log(`\nLines that the tests have run in their own processes:\n${text}`);
+  console.log(`\nLine coverage (excluding subprocesses):\n${text}`);
   return status || (passed ? 0 : 1);
 }
 
@@ -169,7 +180,7 @@ function inBatches(files) {
   return [...batches, ...files.filter((file) => !sharing.includes(file))];
 }
 
-function runOnHost(files, nodeOptions = [], variables = {}) {
+function runOnHost(files, nodeOptions, variables = {}) {
   // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates on each of our thousands of spawns.
   const { NODE_EXTRA_CA_CERTS, ...env } = { ...process.env, ...variables };
   if (NODE_EXTRA_CA_CERTS !== undefined) env.WEFT_EXTRA_CA_CERTS = NODE_EXTRA_CA_CERTS; // see test/support/npm-environment.ts
@@ -177,12 +188,12 @@ function runOnHost(files, nodeOptions = [], variables = {}) {
   const jobs = options.full ? concurrency.long : concurrency.quick;
   const args = [
     ...nodeOptions,
-    ...testOptions,
+    "--test",
     `--test-concurrency=${jobs}`,
     ...files.map(({ compiled }) => compiled),
   ];
   const { status, signal } = spawnSync(process.execPath, args, { stdio: "inherit", env });
-  if (signal !== null) throw new Error(`the tests were ended by ${signal}`);
+  if (signal !== null) throw new Error(`the test run was killed by ${signal}`);
   return status;
 }
 
@@ -193,7 +204,8 @@ function runOnHost(files, nodeOptions = [], variables = {}) {
 async function runInGuests(files) {
   const clusters = files.filter(
     ({ source }) =>
-      /^test\/(e2e\/)?cluster\//.test(source) || readFileSync(source, "utf8").includes("clusterTests("),
+      /^test\/(e2e\/)?cluster\//.test(source) ||
+      /clusterTests\(|"cluster", "init"/.test(readFileSync(source, "utf8")),
   );
   const others = files.filter((file) => !clusters.includes(file));
   const statuses = others.length === 0 ? [] : [await runInVm(others, { countsInstructions: false })];
@@ -210,10 +222,11 @@ async function runInVm(files, { countsInstructions }) {
   const uses = (peer) => usesPeer(process.cwd(), files, peer);
   if (uses("docker-releases.ts")) for (const release of dockerReleases) release.dirs();
   if (uses("debian-system.ts")) debianSystemWithDeps();
-  console.log(`\n== ${fileCount(files)} of tests in a guest with Linux ${kernel.version}`);
+  console.log(`\n== Running ${fileCount(files)} in a Linux ${kernel.version} VM`);
   const minutes =
     options.limit === undefined ? limitMinutes[options.all ? "all" : "chosen"] : Number(options.limit);
-  if (!(minutes > 0)) throw new Error(`--limit takes minutes, not "${options.limit}"`);
+  if (!(minutes > 0))
+    throw new Error(`invalid --limit "${options.limit}": must be a positive number of minutes`);
   const interrupt = new AbortController();
   const signals = ["SIGINT", "SIGTERM", "SIGHUP"];
   const abort = () => interrupt.abort();
@@ -222,7 +235,8 @@ async function runInVm(files, { countsInstructions }) {
     return await runInGuest(kernel, {
       command: [
         process.execPath,
-        ...testOptions,
+        "--test",
+        ...verboseOptions,
         `--test-concurrency=${concurrency.long}`,
         ...files.map(({ compiled }) => compiled),
       ],
@@ -251,7 +265,7 @@ function guestEnv() {
 }
 
 function summary(where, files, status) {
-  return `${fileCount(files)} ${where}: ${status === 0 ? "passed" : `failed, status ${status}`}`;
+  return `${fileCount(files)} ${where}: ${status === 0 ? "passed" : `failed with exit code ${status}`}`;
 }
 
 function fileCount(files) {

@@ -17,7 +17,7 @@ jobs:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
     timeout-minutes: 60
     runs-on: ubuntu-24.04
-    # The tests install their programs from Debian 12, and make namespaces and mounts.
+    # The tests install Debian 12 packages and need privileges to create namespaces and mounts.
     container:
       image: node:20-bookworm
       options: --privileged --init --volume /lib/modules:/lib/modules:ro
@@ -37,14 +37,14 @@ jobs:
       matrix:
         node: [oldest, packaged]
     runs-on: ubuntu-24.04
-    # The tests install their programs from Debian 12, and make namespaces and mounts.
+    # The tests install Debian 12 packages and need privileges to create namespaces and mounts.
     container:
       image: node:20-bookworm
       options: --privileged --init --volume /lib/modules:/lib/modules:ro
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the test of upgrades builds an older commit
+          fetch-depth: 0 # the upgrade test builds an older commit
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -56,6 +56,7 @@ jobs:
         run: |
           npm run package -- --fast --output /opt/weft amd64
           echo /opt/weft/amd64/usr/lib/weft/node/bin >> "$GITHUB_PATH"
+      - run: npm run test:coverage
       - run: npm run test:full
 
   packages:
