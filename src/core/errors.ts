@@ -89,7 +89,10 @@ export function withErrorContext<T>(kind: string, name: string, work: () => T): 
     return work();
   } catch (cause) {
     throw isWeftError(cause)
-      ? new WeftError(cause.code, `${kind} ${name}: ${cause.message}`, { cause, details: cause.details })
+      ? new WeftError(cause.code, `${kind} ${name}: ${cause.message}`, {
+          cause,
+          details: { ...cause.details, part: `${kind} ${name}` },
+        })
       : cause;
   }
 }

@@ -94,11 +94,12 @@ export function checkPolicySupport(
 export function throwOnIssues(issues: readonly PolicyIssue[]): void {
   const problems = issues.map(formatIssue);
   const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : "";
+  const parts = issues.map(({ policy, path }) => `policy ${policy}: ${path}`);
   if (problems.length > 0)
-    throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems } });
+    throw new WeftError("POLICY_REJECTED", `${problems[0]}${more}`, { details: { problems, parts } });
 }
 
-/** The CLI parses this format to locate the offending line in the policy file. */
+/** Warnings have no details, so the CLI locates them in the policy file by this prefix. */
 function formatIssue({ policy, path, text }: PolicyIssue): string {
   return `policy ${policy}: ${path}: ${text}`;
 }

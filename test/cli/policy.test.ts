@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { Flow, FlowEnd, FlowReport } from "../../src/api/index.ts";
 import { readPolicyFiles } from "../../src/cli/compose/index.ts";
 import { suggestPolicies } from "../../src/cli/text/suggestion.ts";
-import { WeftError } from "../../src/core/index.ts";
+import { WeftError, withErrorContext } from "../../src/core/index.ts";
 import { sampleFlow, sampleNetwork, toAsync } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
@@ -16,9 +16,10 @@ test("policy apply rejects an invalid file and maps daemon errors to line number
     [invalid.status, invalid.calls, invalid.stderr.match(/stdin:\d+/g)],
     [1, [], ["stdin:7", "stdin:8"]],
   );
-  const problems = ["policy db: tests.0: the test fails", "policy other: tests.0: this too"];
+  const problems = ["the test fails", "this too"];
+  const parts = ["policy db: tests.0", "policy other: tests.0"];
   const applyPolicies = () =>
-    Promise.reject(new WeftError("POLICY_REJECTED", "refused", { details: { problems } }));
+    Promise.reject(new WeftError("POLICY_REJECTED", "refused", { details: { problems, parts } }));
   const { status, stderr } = await weft(apply, { input, service: { applyPolicies } });
   assert.deepEqual([status, stderr], [1, `weft: stdin:6: ${problems[0]}\nweft: ${problems[1]}\n`]);
 });
@@ -144,4 +145,14 @@ test("policy suggest rejects a network that doesn't support policies", async () 
     [status, stdout, stderr],
     [1, "", "weft: cannot suggest policies for network ha: it is a lan\n"],
   );
+});
+
+test("locates an error by the context in its details, not by its message", async () => {
+  const fail = (): never => {
+    throw new WeftError("INVALID_REQUEST", "policy db: select: invalid");
+  };
+  const stderrOf = async (work: () => never) =>
+    (await weft(apply, { input, service: { applyPolicies: async () => work() } })).stderr;
+  assert.doesNotMatch(await stderrOf(fail), /stdin:/);
+  assert.match(await stderrOf(() => withErrorContext("policy", "db: tests.0", fail)), /stdin:6:/);
 });

@@ -73,7 +73,10 @@ test("rejects a change that breaks a policy test, lists every failure and applie
   const failure = "tests.0: test failed: web would be able to reach db on port 5432";
   await assert.rejects(apply([open]), {
     code: "POLICY_REJECTED",
-    details: { problems: [`policy guard: ${failure}`, `policy db: ${failure}`] },
+    details: {
+      problems: [`policy guard: ${failure}`, `policy db: ${failure}`],
+      parts: ["policy guard: tests.0", "policy db: tests.0"],
+    },
   });
   await assert.rejects(during(policies.removePolicies(["closed"])), { message: `policy guard: ${failure}` });
   await assert.rejects(apply([dbPolicy, dbPolicy]), /policy db: name: duplicate policy name/);

@@ -9,7 +9,10 @@ import { dbPolicy } from "./policy-fixture.ts";
 const reason =
   "policies are not supported on networks with the lan option, because containers can choose their own addresses";
 const withAdvice = `${reason}: use an overlay network without this option`;
-const rejection = { code: "POLICY_REJECTED", details: { problems: [`policy db: network: ${withAdvice}`] } };
+const rejection = {
+  code: "POLICY_REJECTED",
+  details: { problems: [`policy db: network: ${withAdvice}`], parts: ["policy db: network"] },
+};
 
 test("apply and stack deploy reject a policy on a lan network, and matrix and inspect explain why", async () => {
   const fixture = await ServiceFixture.create(1);

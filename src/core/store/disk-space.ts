@@ -45,7 +45,7 @@ export function checkDiskSpace(
     added > smallGrowth
       ? free < added + diskFullBytes
       : free < diskFullBytes && unusedPages(root, [data, meta]) < pages;
-  if (isFull) throw storeError(path, "be written", new Error("No space left on device"));
+  if (isFull) throw storeError(path, "be written", Object.assign(new Error("disk full"), { code: "ENOSPC" }));
   return Math.max(added, 0);
 }
 

@@ -55,7 +55,8 @@ export const diskFullBytes = 64 * 1024;
 function isDiskFull(path: string, cause: unknown): boolean {
   const code = cause instanceof Error && "code" in cause ? cause.code : undefined;
   if (code === ENOSPC || code === EDQUOT || code === "ENOSPC" || code === "EDQUOT") return true;
-  if (messageOf(cause).includes("No space left on device")) return true;
+  // lmdb's backup() fails with libc's strerror() text and no code.
+  if (code === undefined && messageOf(cause).includes("No space left on device")) return true;
   // A nearly full disk causes a short write, which LMDB reports as EIO.
   return code === EIO && freeBytes(path) < diskFullBytes;
 }
