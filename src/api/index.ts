@@ -50,4 +50,4 @@ export {
 } from "./listing-filters.ts";
 export type { NewEvent } from "./new-event.ts";
 export * from "./schema/index.ts";
-export { checkOf, listenAdvice, nodeFinding, serviceFindings } from "./status/index.ts";
+export { defineFindings, findingOf, listenAdvice, nodeFinding, serviceFindings } from "./status/index.ts";

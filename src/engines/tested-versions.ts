@@ -1,4 +1,18 @@
-import { checkOf, type Engine, type EngineName, type Finding } from "../api/index.ts";
+import { defineFindings, type Engine, type EngineName, type Finding } from "../api/index.ts";
+
+const finding = defineFindings({
+  "engine/unmet-requirement": (a: { engine: string; message: string }) => [
+    "problem",
+    a.message,
+    `see docs/guides/${a.engine}.md for the requirements`,
+  ],
+  "engine/tested": (a: { version: string }) => ["ok", `version ${a.version} (tested with weft)`],
+  "engine/untested": (a: { engine: EngineName; version: string }) => [
+    "warning",
+    `version ${a.version} (not tested with weft)`,
+    `it may still work. Tested major versions: ${testedVersions[a.engine].join(", ")}`,
+  ],
+});
 
 /** Engine major versions covered by the test suite. Running it on an unlisted version fails a test. */
 const testedVersions: Readonly<Record<EngineName, readonly number[]>> = {
@@ -13,23 +27,12 @@ export function isTested(engine: EngineName, version: string): boolean {
 
 /** Returns the `weft doctor` findings for an engine. */
 export function engineFindings({ Name, Version, Tested, Problems }: Engine): readonly Finding[] {
-  const check = checkOf("engine", Name);
-  const problems = Problems.map(
-    (Found): Finding => ({
-      ...check,
-      Level: "problem",
-      Found,
-      Advice: `see docs/guides/${Name}.md for the requirements`,
-    }),
+  const problems = Problems.map((message) =>
+    finding("engine/unmet-requirement", Name, { engine: Name, message }),
   );
   if (Version === "") return problems;
   const version: Finding = Tested
-    ? { ...check, Level: "ok", Found: `version ${Version} (tested with weft)`, Advice: "" }
-    : {
-        ...check,
-        Level: "warning",
-        Found: `version ${Version} (not tested with weft)`,
-        Advice: `it may still work. Tested major versions: ${testedVersions[Name].join(", ")}`,
-      };
+    ? finding("engine/tested", Name, { version: Version })
+    : finding("engine/untested", Name, { engine: Name, version: Version });
   return [version, ...problems];
 }

@@ -394,6 +394,8 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     doctor: async () => [
       {
         Code: "kernel-feature",
+        Reason: "kernel-feature/test",
+        Args: {},
         Subject: "nftables",
         Check: "nftables",
         Level: "ok",
@@ -412,6 +414,8 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     clusterDoctor: async () =>
       onTwoNodes({
         Code: "drift",
+        Reason: "drift/test",
+        Args: {},
         Subject: "",
         Check: "drift",
         Level: "ok",

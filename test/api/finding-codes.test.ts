@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { listenAdvice, nodeFinding, serviceFindings } from "../../src/api/index.ts";
+import { defineFindings, Finding, listenAdvice, nodeFinding, serviceFindings } from "../../src/api/index.ts";
 
 for (const [Code, level, isListener] of [
   ["no-udp-listener", "warning", true],
@@ -25,4 +25,36 @@ for (const [Code, level, isListener] of [
 test("uses different codes for a node warning and a node outage", () => {
   assert.equal(nodeFinding("node3", "ready", "").Code, "cluster-node-warning");
   assert.equal(nodeFinding("node3", "down", "").Code, "cluster-node-state");
+});
+
+test("outcomes of one check have distinct reasons and expose their values", () => {
+  const findings = serviceFindings({
+    Spec: { Name: "web" },
+    Problems: ["a", "b"],
+    ClosedPorts: [],
+    CrowdedNode: "east",
+  });
+  assert.deepEqual(
+    findings.map(({ Code, Reason, Args }) => [Code, Reason, Args]),
+    [
+      ["service", "service/tasks-missing", { service: "web", message: "a", more: 1 }],
+      ["service", "service/unbalanced", { service: "web", node: "east" }],
+    ],
+  );
+});
+
+test("truncates arguments to fit the schema, but renders the text in full", () => {
+  const finding = defineFindings({
+    "disk/test": (a: { text: string; list: readonly string[]; unset: undefined }) => [
+      "note",
+      `${a.text.length} ${a.list.length}`,
+    ],
+  });
+  const [text, short] = ["x".repeat(1000), "x".repeat(256)];
+  const found = finding("disk/test", "", { text, list: Array(100).fill(text), unset: undefined });
+  assert.equal(found.Found, "1000 100");
+  assert.deepEqual(found.Args, { text: short, list: Array(32).fill(short) });
+  assert.deepEqual(Finding.parse(JSON.parse(JSON.stringify(found))), found);
+  // @ts-expect-error: the arguments are required
+  assert.throws(() => finding("disk/test", ""));
 });

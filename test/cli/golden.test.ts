@@ -70,6 +70,8 @@ const service: Partial<AllOperations> = {
   doctor: async () => [
     {
       Code: "kernel-feature",
+      Reason: "kernel-feature/test",
+      Args: {},
       Subject: "nftables",
       Check: "nftables",
       Level: "ok",
@@ -78,6 +80,8 @@ const service: Partial<AllOperations> = {
     },
     {
       Code: "kernel-feature",
+      Reason: "kernel-feature/test",
+      Args: {},
       Subject: "vxlan",
       Check: "vxlan",
       Level: "warning",

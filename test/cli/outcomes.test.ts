@@ -214,6 +214,8 @@ test("doctor exits 1 if it finds a problem", async () => {
   const doctor = async () => [
     {
       Code: "kernel-feature" as const,
+      Reason: "kernel-feature/test",
+      Args: {},
       Subject: "vxlan",
       Check: "vxlan",
       Level: "problem" as const,

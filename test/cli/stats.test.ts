@@ -23,7 +23,16 @@ test("computes rates from two samples on the same node, and omits them after a c
 
 test("merges identical findings across nodes and reports an unchecked node as a problem", () => {
   const finding = (Found: string) =>
-    ({ Code: "disk", Subject: "", Check: "disk", Level: "ok", Found, Advice: "" }) as const;
+    ({
+      Code: "disk",
+      Reason: "disk/test",
+      Args: {},
+      Subject: "",
+      Check: "disk",
+      Level: "ok",
+      Found,
+      Advice: "",
+    }) as const;
   const findings = clusterFindings([
     { Node: "a", Items: [finding("same"), finding("two")] },
     { Node: "b", Items: [finding("same"), finding("two")] },

@@ -11,7 +11,7 @@ const finding = (
   Advice = "",
   Code: Finding["Code"] = "disk",
 ): Finding => ({
-  ...{ Code, Subject: "", Check, Level, Advice },
+  ...{ Code, Reason: `${Code}/test`, Args: {}, Subject: "", Check, Level, Advice },
   Found: "found",
 });
 const statusWith = (Items: Finding[]) =>

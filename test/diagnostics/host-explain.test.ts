@@ -14,7 +14,18 @@ async function threeHosts() {
   const losses: Loss[] = [];
   const explainOn = ({ node, controller, name }: MemoryHost) => {
     const host = {
-      doctor: async () => [{ Code: "disk", Subject: "", Check: name, Level: "ok", Found: "", Advice: "" }],
+      doctor: async () => [
+        {
+          Code: "disk",
+          Reason: "disk/test",
+          Args: {},
+          Subject: "",
+          Check: name,
+          Level: "ok",
+          Found: "",
+          Advice: "",
+        },
+      ],
     };
     const init: unknown = {
       node,

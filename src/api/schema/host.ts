@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { checkNames, type FindingCode } from "../status/checks.ts";
+import { argLimits, checkNames, type FindingCode } from "../status/checks.ts";
 import { NodeRole } from "./cluster.ts";
 import { Time } from "./fields.ts";
 
@@ -61,10 +61,16 @@ export const RepairReport = z
   .meta({ id: "RepairReport" });
 export type RepairReport = z.infer<typeof RepairReport>;
 
+const ArgText = z.string().max(argLimits.characters);
+
 /** The result of one `weft doctor` check. */
 export const Finding = z
   .strictObject({
     Code: z.enum(Object.keys(checkNames) as FindingCode[]), // Object.keys() widens the keys to string
+    Reason: z.string().max(100).meta({ description: "Stable outcome code, such as `egress/no-carrier`." }),
+    Args: z
+      .record(ArgText, z.union([ArgText, z.number(), z.boolean(), z.array(ArgText).max(argLimits.items)]))
+      .meta({ description: "The values behind Found and Advice. Long strings and lists are truncated." }),
     Subject: z.string().meta({ description: "What was checked, such as a network name. May be empty." }),
     Check: z.string(),
     Level: z.enum(["ok", "note", "warning", "problem"]),

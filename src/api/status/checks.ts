@@ -51,10 +51,8 @@ export const checkNames = {
 
 export type FindingCode = keyof typeof checkNames;
 
-/** Returns the fields that identify a finding. Logic must use `Code` and `Subject`; `Check` is for display only. */
-export function checkOf(Code: FindingCode, Subject = "") {
-  return { Code, Subject, Check: checkNames[Code](Subject) };
-}
+/** Limits on each argument, since findings are sent between nodes. */
+export const argLimits = { characters: 256, items: 32 } as const;
 
 /** Whether a check covers the cluster rather than a single host. */
 export function isClusterCheck(code: FindingCode): boolean {

@@ -2,9 +2,39 @@
 // same way. Clients import this file directly, because src/api/index.ts would load the schemas.
 
 import type { Finding, NodeState, PortProblem, Service, Task } from "../schema/index.ts";
-import { checkOf } from "./checks.ts";
+import { defineFindings } from "./findings.ts";
 
-export { checkOf, isClusterCheck } from "./checks.ts";
+export { isClusterCheck } from "./checks.ts";
+export { defineFindings, findingOf } from "./findings.ts";
+
+const finding = defineFindings({
+  "cluster-node-warning/reported": (a: { message: string }) => ["problem", a.message, nodeAdvice.ready],
+  "cluster-node-state/not-ready": (a: { state: NodeState; message: string }) => [
+    a.state === "away" ? "warning" : "problem",
+    `node is ${a.state} and not accepting tasks: ${a.message}`,
+    nodeAdvice[a.state],
+  ],
+  "service/update-paused": (a: { service: string; message: string }) => [
+    "problem",
+    `update paused: ${a.message}`,
+    `fix the problem and retry the update, or run weft service rollback ${a.service}`,
+  ],
+  "service/tasks-missing": (a: { service: string; message: string; more: number }) => [
+    "problem",
+    andMore(a.message, a.more),
+    `see weft service ps ${a.service} and weft service logs ${a.service}`,
+  ],
+  "service/port-closed": (a: { code: PortProblem["Code"]; message: string; more: number }) => [
+    a.code === "no-udp-listener" ? "warning" : "problem", // many servers leave a UDP port closed
+    andMore(a.message, a.more),
+    portAdvice[a.code],
+  ],
+  "service/unbalanced": (a: { service: string; node: string }) => [
+    "warning",
+    `all replicas are on node ${a.node} even though other nodes are eligible`,
+    `rebalance the replicas with weft service update --force ${a.service}`,
+  ],
+});
 
 /** Whether the task is in a terminal state. */
 export function hasEnded({ State }: Task): boolean {
@@ -29,12 +59,8 @@ const nodeAdvice: Readonly<Record<NodeState, string>> = {
 
 /** Builds a doctor finding for a node that is not ready, or is ready but reports a problem. */
 export function nodeFinding(hostname: string, state: NodeState, reason: string): Finding {
-  return {
-    ...checkOf(state === "ready" ? "cluster-node-warning" : "cluster-node-state", hostname),
-    Level: state === "away" ? "warning" : "problem",
-    Found: state === "ready" ? reason : `node is ${state} and not accepting tasks: ${reason}`,
-    Advice: nodeAdvice[state],
-  };
+  if (state === "ready") return finding("cluster-node-warning/reported", hostname, { message: reason });
+  return finding("cluster-node-state/not-ready", hostname, { state, message: reason });
 }
 
 /** Hint for a server that isn't listening on the target of its published port. */
@@ -55,35 +81,23 @@ export function serviceFindings({
   readonly ClosedPorts: readonly PortProblem[];
   readonly UpdateStatus?: Pick<NonNullable<Service["UpdateStatus"]>, "State" | "Message"> | undefined;
 }): readonly Finding[] {
-  const problem = (all: readonly string[], Advice: string, Level: Finding["Level"] = "problem"): Finding[] =>
-    all.slice(0, 1).map((first) => ({
-      ...checkOf("service", Name),
-      Level,
-      Found: all.length > 1 ? `${first} (and ${all.length - 1} more)` : first,
-      Advice,
-    }));
-  const crowding: Finding = {
-    ...checkOf("service", Name),
-    Level: "warning",
-    Found: `all replicas are on node ${CrowdedNode} even though other nodes are eligible`,
-    Advice: `rebalance the replicas with weft service update --force ${Name}`,
-  };
   return [
-    ...problem(
-      UpdateStatus?.State === "paused" ? [`update paused: ${UpdateStatus.Message}`] : [],
-      `fix the problem and retry the update, or run weft service rollback ${Name}`,
+    ...(UpdateStatus?.State === "paused"
+      ? [finding("service/update-paused", Name, { service: Name, message: UpdateStatus.Message })]
+      : []),
+    ...Problems.slice(0, 1).map((message) =>
+      finding("service/tasks-missing", Name, { service: Name, message, more: Problems.length - 1 }),
     ),
-    ...problem(Problems, `see weft service ps ${Name} and weft service logs ${Name}`),
-    ...ClosedPorts.slice(0, 1).flatMap(({ Code }) =>
-      problem(
-        ClosedPorts.map(({ Message }) => Message),
-        portAdvice[Code],
-        Code === "no-udp-listener" ? "warning" : "problem", // many servers leave a UDP port closed
-      ),
+    ...ClosedPorts.slice(0, 1).map(({ Code, Message }) =>
+      finding("service/port-closed", Name, { code: Code, message: Message, more: ClosedPorts.length - 1 }),
     ),
-    ...(CrowdedNode === undefined ? [] : [crowding]),
+    ...(CrowdedNode === undefined
+      ? []
+      : [finding("service/unbalanced", Name, { service: Name, node: CrowdedNode })]),
   ];
 }
+
+const andMore = (first: string, more: number) => (more > 0 ? `${first} (and ${more} more)` : first);
 
 const portAdvice: Readonly<Record<PortProblem["Code"], string>> = {
   "port-unavailable": "free the port on that node",

@@ -1,6 +1,6 @@
 import type { Command } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
-import { checkOf } from "../../api/status/index.ts";
+import { defineFindings } from "../../api/status/index.ts";
 import { isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../context.ts";
 import { ExitError } from "../failures.ts";
@@ -8,6 +8,14 @@ import type { OutputLine } from "../text/color.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
+
+const finding = defineFindings({
+  "node-unchecked/no-response": (a: { node: string; error: string }) => [
+    "problem",
+    `${a.node} was not checked: ${a.error}`,
+    "see weft node ls, and run weft doctor on that node",
+  ],
+});
 
 const listing: Listing<Finding> = {
   columns: [
@@ -70,20 +78,11 @@ export function worstFirst<Item extends Finding>(findings: readonly Item[]): rea
 
 /** Merges the findings of all nodes, combining duplicates into one row. */
 export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<Finding>[] {
-  const Advice = "see weft node ls, and run weft doctor on that node";
   const all = lists.map(({ Node, Items, Failure }): NodeList<Finding> => {
     if (Failure === undefined) return { Node, Items };
     return {
       Node,
-      Items: [
-        {
-          ...checkOf("node-unchecked"),
-          Level: "problem",
-          Found: `${Node} was not checked: ${Failure}`,
-          Advice,
-        },
-        ...Items,
-      ],
+      Items: [finding("node-unchecked/no-response", "", { node: Node, error: Failure }), ...Items],
     };
   });
   const groups = new Map<string, { readonly finding: Finding; readonly nodes: Set<string> }>();

@@ -1,9 +1,25 @@
 import { lookup } from "node:dns/promises";
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { addressPart, type Clock, hostResolver, type Jobs, messageOf, weftDomain } from "../../core/index.ts";
 import type { Controller, NetworkRecord } from "../../network/cnm/index.ts";
 import { enforced } from "../../network/policy-rules/index.ts";
 import { type Resolved, registerDomain, systemResolved } from "./resolved.ts";
+
+const finding = defineFindings({
+  "host-dns/ok": () => ["ok", `the host can resolve names under ${weftDomain}`],
+  "host-dns/failing": (a: { hasResolved: boolean }) => [
+    "problem",
+    `the host cannot resolve names under ${weftDomain}`,
+    a.hasResolved
+      ? "systemd-resolved is running. To use it, symlink /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf"
+      : `start systemd-resolved, or point /etc/resolv.conf at dnsmasq and configure dnsmasq with server=/${weftDomain}/${hostResolver.address}#${hostResolver.port}`,
+  ],
+  "exposed-network/policies-apply": (a: { network: string; addresses: readonly string[] }) => [
+    "note",
+    `policies on network ${a.network} apply to connections from this host to containers on other nodes`,
+    `to allow them, add a cidr rule for this host's address (${a.addresses.join(" and ")})`,
+  ],
+});
 
 /** Dependencies of {@link HostDns}. The optional fields are for tests. */
 export interface HostDnsInit {
@@ -77,19 +93,9 @@ export class HostDns {
 
   /** Tests DNS through the system resolver, so the check works with any name server configuration. */
   async #lookUpFinding(): Promise<Finding> {
-    const { address, port, name } = hostResolver;
-    const check = checkOf("host-dns");
-    if ((await this.#addressOf(`${name}.`)) === address)
-      return { ...check, Level: "ok", Found: `the host can resolve names under ${weftDomain}`, Advice: "" };
-    const Advice = this.#init.resolved.isRunning()
-      ? "systemd-resolved is running. To use it, symlink /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf"
-      : `start systemd-resolved, or point /etc/resolv.conf at dnsmasq and configure dnsmasq with server=/${weftDomain}/${address}#${port}`;
-    return {
-      ...check,
-      Level: "problem",
-      Found: `the host cannot resolve names under ${weftDomain}`,
-      Advice,
-    };
+    const { address, name } = hostResolver;
+    if ((await this.#addressOf(`${name}.`)) === address) return finding("host-dns/ok");
+    return finding("host-dns/failing", "", { hasResolved: this.#init.resolved.isRunning() });
   }
 
   async #addressOf(name: string): Promise<string | undefined> {
@@ -116,12 +122,10 @@ export class HostDns {
     )
       return [];
     return [
-      {
-        ...checkOf("exposed-network", name),
-        Level: "note",
-        Found: `policies on network ${name} apply to connections from this host to containers on other nodes`,
-        Advice: `to allow them, add a cidr rule for this host's address (${meshAddresses.map(addressPart).join(" and ")})`,
-      },
+      finding("exposed-network/policies-apply", name, {
+        network: name,
+        addresses: meshAddresses.map(addressPart),
+      }),
     ];
   }
 }

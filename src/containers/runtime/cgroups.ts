@@ -3,23 +3,16 @@ import { basename, join } from "node:path";
 import type { RuntimeBinaries } from "./binaries.ts";
 
 const cgroupDir = "/sys/fs/cgroup";
-const advice =
-  "mount cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft in an environment with writable cgroups";
 
 /** Diagnoses cgroup problems that would stop the OCI runtime from starting containers, if any. */
-export function cgroupProblem({
-  runtime,
-}: RuntimeBinaries): { readonly Found: string; readonly Advice: string } | undefined {
+export function cgroupProblem({ runtime }: RuntimeBinaries) {
   const isUnified = existsSync(join(cgroupDir, "cgroup.controllers"));
   const hierarchies = isUnified ? [cgroupDir] : hierarchiesIn(cgroupDir);
-  if (hierarchies.length === 0) return { Found: "not mounted", Advice: advice };
+  if (hierarchies.length === 0) return { kind: "not-mounted" } as const;
   const readOnly = hierarchies.find((dir) => !isWritable(dir));
-  if (readOnly !== undefined) return { Found: `${readOnly} is not writable`, Advice: advice };
+  if (readOnly !== undefined) return { kind: "read-only", path: readOnly } as const;
   if (basename(runtime) !== "crun" || isUnified) return undefined;
-  return {
-    Found: "version 1, which some releases of crun do not support",
-    Advice: "install runc, which weft prefers to crun",
-  };
+  return { kind: "crun-v1" } as const;
 }
 
 /** Returns the cgroup v1 hierarchies mounted in `dir`. */

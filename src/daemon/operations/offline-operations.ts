@@ -10,7 +10,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { removeTree } from "../../containers/runtime/index.ts";
 import { type Dirs, howToStart, isWeftError, WeftError } from "../../core/index.ts";
 import { diagnose } from "../../diagnostics/index.ts";
@@ -18,6 +18,10 @@ import { LinuxFacts } from "../../linux/facts/index.ts";
 import { isMountPoint } from "../../linux/kernel/index.ts";
 import { checkRecords, restoreRecords } from "../../network/cnm/index.ts";
 import { readConfig } from "../config.ts";
+
+const finding = defineFindings({
+  "daemon/not-running": (a: { socket: string }) => ["note", "not running", howToStart(a.socket)],
+});
 
 /** The result of a store integrity check. */
 export interface StoreReport {
@@ -83,10 +87,7 @@ export async function checkConfig(file: string): Promise<void> {
 export async function examineHost(socket: string): Promise<readonly Finding[]> {
   const facts = new LinuxFacts("/proc/self/ns/net");
   try {
-    return [
-      ...(await diagnose(facts)),
-      { ...checkOf("daemon"), Level: "note", Found: "not running", Advice: howToStart(socket) },
-    ];
+    return [...(await diagnose(facts)), finding("daemon/not-running", "", { socket })];
   } finally {
     facts.close();
   }

@@ -1,8 +1,26 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { addressPart, isWeftError } from "../../core/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Controller, Network } from "../../network/cnm/index.ts";
 import { probesForConflicts } from "../../network/drivers/index.ts";
+
+const finding = defineFindings({
+  "addresses/pool-full": (a: { pool: string }) => [
+    "note",
+    `no free addresses in ${a.pool}, so no more containers can connect`,
+    "remove unused containers, or use a network with a larger --subnet or --ip-range",
+  ],
+  "addresses/conflict": (a: { address: string; mac: string; link: string }) => [
+    "problem",
+    `${a.address} is also in use by another host (${a.mac}) on ${a.link}`,
+    "change one of the conflicting addresses. Use --ip-range to keep containers out of your DHCP range",
+  ],
+  "address-pools/exhausted": () => [
+    "note",
+    "no subnets are available for new networks",
+    'remove unused networks (`weft network prune`), specify --subnet, or add pools to "default-address-pools" in the weft configuration',
+  ],
+});
 
 /** Checks for exhausted address pools and address conflicts. */
 export async function addressFindings(
@@ -19,12 +37,7 @@ export async function addressFindings(
 
 function fullPoolFindings(network: Network): readonly Finding[] {
   const full = network.status().pools.filter(({ available }) => available === 0n);
-  return full.map(({ pool }) => ({
-    ...checkOf("addresses", network.name),
-    Level: "note",
-    Found: `no free addresses in ${pool}, so no more containers can connect`,
-    Advice: "remove unused containers, or use a network with a larger --subnet or --ip-range",
-  }));
+  return full.map(({ pool }) => finding("addresses/pool-full", network.name, { pool }));
 }
 
 /** How long to wait for replies to conflict probes. */
@@ -49,13 +62,9 @@ async function conflictFindings(
     ),
     windowMs,
   });
-  return held.map(({ address, mac }) => ({
-    ...checkOf("addresses", network.name),
-    Level: "problem",
-    Found: `${address} is also in use by another host (${mac}) on ${underlay.link}`,
-    Advice:
-      "change one of the conflicting addresses. Use --ip-range to keep containers out of your DHCP range",
-  }));
+  return held.map(({ address, mac }) =>
+    finding("addresses/conflict", network.name, { address, mac, link: underlay.link }),
+  );
 }
 
 /** Uses a dry run to check that a subnet is still available for a new network. */
@@ -66,15 +75,7 @@ async function newNetworkFindings(controller: Pick<Controller, "dryRun">): Promi
     return [];
   } catch (error) {
     if (!isWeftError(error, "POOLS_EXHAUSTED")) return [];
-    return [
-      {
-        ...checkOf("address-pools"),
-        Level: "note",
-        Found: "no subnets are available for new networks",
-        Advice:
-          'remove unused networks (`weft network prune`), specify --subnet, or add pools to "default-address-pools" in the weft configuration',
-      },
-    ];
+    return [finding("address-pools/exhausted")];
   } finally {
     await dryRun.close();
   }

@@ -1,7 +1,25 @@
-import { checkOf, type Finding } from "../../api/index.ts";
-import { addressPart, contains, familyOf } from "../../core/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
+import { addressPart, contains, familyOf, type Prefix } from "../../core/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { RoutedSubnet } from "./overlap-findings.ts";
+
+const finding = defineFindings({
+  "network-route/not-via-bridge": (a: {
+    address: string;
+    link: string | undefined;
+    subnet: Prefix;
+    bridge: string;
+  }) => [
+    "problem",
+    `the host ${a.link === undefined ? `has no route to ${a.address}` : `routes traffic for ${a.address} via ${a.link}`}, which breaks published ports and container connections`,
+    `if the route is missing, run ip -${familyOf(a.subnet)} route add ${a.subnet} dev ${a.bridge}; if a VPN rule takes precedence, run ip -${familyOf(a.subnet)} rule add to ${a.subnet} lookup main priority 100`,
+  ],
+  "gateway-arp/ignored": (a: { bridge: string; settings: readonly string[] }) => [
+    "problem",
+    `the host ignores ARP requests on ${a.bridge}, so containers cannot reach their gateway and published ports do not work`,
+    `run sysctl -w ${a.settings.join(" ")}, and set arp_ignore only on interfaces that need it`,
+  ],
+});
 
 /**
  * Checks that the host still routes to each network's containers via its bridge. The kernel creates that
@@ -24,15 +42,7 @@ export function bridgeRouteFindings(
       return [];
     const link = facts.linkTo(address);
     if (link === bridge) return [];
-    const ip = `ip -${familyOf(subnet)}`;
-    const symptom =
-      link === undefined ? `has no route to ${address}` : `routes traffic for ${address} via ${link}`;
-    return {
-      ...checkOf("network-route", network.name),
-      Level: "problem",
-      Found: `the host ${symptom}, which breaks published ports and container connections`,
-      Advice: `if the route is missing, run ${ip} route add ${subnet} dev ${bridge}; if a VPN rule takes precedence, run ${ip} rule add to ${subnet} lookup main priority 100`,
-    };
+    return finding("network-route/not-via-bridge", network.name, { address, link, subnet, bridge });
   });
 }
 
@@ -59,11 +69,6 @@ export function arpFindings(
     const links = ["all", bridge];
     if (Math.max(...links.map(levelOf)) !== arpIgnoreAll) return [];
     const settings = links.filter((link) => levelOf(link) === arpIgnoreAll).map((link) => `${keyOf(link)}=0`);
-    return {
-      ...checkOf("gateway-arp", name),
-      Level: "problem",
-      Found: `the host ignores ARP requests on ${bridge}, so containers cannot reach their gateway and published ports do not work`,
-      Advice: `run sysctl -w ${settings.join(" ")}, and set arp_ignore only on interfaces that need it`,
-    };
+    return finding("gateway-arp/ignored", name, { bridge, settings });
   });
 }

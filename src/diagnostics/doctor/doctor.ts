@@ -1,4 +1,4 @@
-import { checkOf, type Engine, type Finding } from "../../api/index.ts";
+import { defineFindings, type Engine, type Finding, findingOf } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import {
   appArmorState,
@@ -25,6 +25,97 @@ import { shadowedNameFindings } from "./name-findings.ts";
 import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
+
+const finding = defineFindings({
+  "connection-limit/blocked": (a: { name: string }) => [
+    "warning",
+    `new connections from ${a.name} were blocked in the last ${offenseMinutes} minutes because the conntrack table was nearly full`,
+    "check its traffic with weft flows; if it is legitimate, raise net.netfilter.nf_conntrack_max",
+  ],
+  "cluster-job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
+  "job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
+  "kernel-feature/available": () => ["ok", "available"],
+  "kernel-feature/missing": (a: { module: string; neededFor: string }) => [
+    "note",
+    `missing; needed for ${a.neededFor}`,
+    `load the ${a.module} module, or use a kernel that includes it`,
+  ],
+  "runtime/missing": (a: { error: string }) => [
+    "warning",
+    "containers cannot run, but networking for existing namespaces still works",
+    a.error,
+  ],
+  "runtime/ok": (a: { runtime: string; monitor: string }) => ["ok", `${a.runtime}, ${a.monitor}`],
+  "cgroups/ok": () => ["ok", "writable"],
+  "cgroups/not-mounted": () => ["problem", "not mounted", cgroupAdvice],
+  "cgroups/crun-v1": () => [
+    "problem",
+    "version 1, which some releases of crun do not support",
+    "install runc, which weft prefers to crun",
+  ],
+  "cgroups/read-only": (a: { path: string }) => ["problem", `${a.path} is not writable`, cgroupAdvice],
+  "apparmor/parser-missing": () => [
+    "warning",
+    "apparmor_parser is missing, so containers run without an AppArmor profile",
+    "install the apparmor package",
+  ],
+  "images/ok": (a: { path: string }) => ["ok", a.path],
+  "images/skopeo-missing": () => [
+    "note",
+    "skopeo is missing, so only Docker or Podman can run images here",
+    "install skopeo (on Debian: `apt-get install skopeo`)",
+  ],
+  "forwarding/on": () => ["ok", "on"],
+  "forwarding/not-needed": () => ["ok", "off"],
+  "forwarding/disabled": () => [
+    "problem",
+    "off",
+    "another process disabled forwarding. Run `weft drift --repair` to re-enable it",
+  ],
+  "forwarding/advertised-route": (a: { links: readonly string[] }) => [
+    "note",
+    `the default route on ${a.links.join(", ")} comes from router advertisements`,
+    "enabling forwarding removes these routes unless accept_ra is 2, so weft sets accept_ra first",
+  ],
+  "firewall/accepts": () => ["ok", "accepts forwarded packets by default"],
+  "firewall/drops": (a: { chain: string }) => [
+    "note",
+    "drops forwarded packets by default",
+    `weft adds a rule to the ${a.chain} chain that accepts weft traffic unless another rule explicitly drops it`,
+  ],
+  "firewall/legacy-iptables": () => [
+    "warning",
+    "iptables-legacy is in use, and weft cannot read its rules",
+    "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
+  ],
+  "bridge-netfilter/off": () => ["ok", "off"],
+  "bridge-netfilter/not-loaded": () => ["ok", "not loaded"],
+  "bridge-netfilter/on": () => [
+    "note",
+    "on: traffic between containers on the same network goes through the host firewall",
+    "this reduces throughput, so weft disables it unless other software needs it",
+  ],
+  "disk/low-space": (a: { path: string; freeMb: number }) => [
+    "problem",
+    `only ${a.freeMb} MB free in ${a.path}. Creating resources will fail once the disk is full`,
+    "free up disk space",
+  ],
+  "port-conflict/port-taken": (a: { usedBy: readonly string[] }) => [
+    "problem",
+    `another process is bound to the port published by ${a.usedBy.join(", ")}. It receives no traffic, but connections that need the weft proxy are refused`,
+    "find the process with `ss -ltunp` and stop it, and weft will reclaim the port",
+  ],
+  "drift/none": () => ["ok", "the host matches the desired state"],
+  "drift/detected": (a: { count: number }) => [
+    "problem",
+    `${a.count} objects differ from the desired state`,
+    "run `weft drift` to list them, or `weft drift --repair` to repair them",
+  ],
+});
+
+const jobAdvice = "fix the reported error, and weft will retry automatically";
+const cgroupAdvice =
+  "mount cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft in an environment with writable cgroups";
 
 /** The daemon state that {@link diagnose} checks. */
 export interface DaemonState {
@@ -84,63 +175,46 @@ async function daemonFindings(
     ...shadowedNameFindings(controller),
     ...names,
     ...floodFindings(facts, controller),
-    ...controller.connectionLimit.offenders().map(offenderFinding),
-    ...controller.policies.gaps().map(({ network, level, text, advice }) => ({
-      ...checkOf("policies", network),
-      Level: level,
-      Found: text,
-      Advice: advice,
-    })),
+    ...controller.connectionLimit
+      .offenders()
+      .map((name) => finding("connection-limit/blocked", "", { name })),
+    ...controller.policies
+      .gaps()
+      .map(({ network, reason, args, level, text, advice }) =>
+        findingOf(`policies/${reason}`, network, args, [level, text, advice]),
+      ),
     ...portFindings(facts, controller.sandboxes()),
     ...underlayFindings(facts, underlayNetworksOf(controller)),
     ...driftFindings(await controller.drift()),
   ];
 }
 
-function offenderFinding(name: string): Finding {
-  return {
-    ...checkOf("connection-limit"),
-    Level: "warning",
-    Found: `new connections from ${name} were blocked in the last ${offenseMinutes} minutes because the conntrack table was nearly full`,
-    Advice: "check its traffic with weft flows; if it is legitimate, raise net.netfilter.nf_conntrack_max",
-  };
-}
-
 function jobFinding({ component, name, error }: FailingJob): Finding {
-  const Advice = "fix the reported error, and weft will retry automatically";
-  const check =
-    component === "cluster" ? checkOf("cluster-job", name) : checkOf("job", `${component}: ${name}`);
-  return { ...check, Level: "problem", Found: messageOf(error), Advice };
+  return component === "cluster"
+    ? finding("cluster-job/failing", name, { error: messageOf(error) })
+    : finding("job/failing", `${component}: ${name}`, { error: messageOf(error) });
 }
 
 function featureFinding({ name, available, module, neededFor }: Feature): Finding {
-  const check = checkOf("kernel-feature", name);
-  if (available) return { ...check, Level: "ok", Found: "available", Advice: "" };
-  return {
-    ...check,
-    Level: "note",
-    Found: `missing; needed for ${neededFor}`,
-    Advice: `load the ${module} module, or use a kernel that includes it`,
-  };
+  if (available) return finding("kernel-feature/available", name);
+  return finding("kernel-feature/missing", name, { module, neededFor });
 }
 
 /** Checks for the binaries that `weft run` needs. External namespaces work without them. */
 function runtimeFindings(): readonly Finding[] {
-  const check = checkOf("runtime");
   let programs: RuntimeBinaries;
   try {
     programs = findBinaries();
   } catch (error) {
     if (!isWeftError(error, "RUNTIME_MISSING")) throw error;
-    const Found = "containers cannot run, but networking for existing namespaces still works";
-    return [{ ...check, Level: "warning", Found, Advice: messageOf(error) }];
+    return [finding("runtime/missing", "", { error: messageOf(error) })];
   }
   const problem = cgroupProblem(programs);
   return [
-    { ...check, Level: "ok", Found: `${programs.runtime}, ${programs.monitor}`, Advice: "" },
-    problem === undefined
-      ? { ...checkOf("cgroups"), Level: "ok", Found: "writable", Advice: "" }
-      : { ...checkOf("cgroups"), Level: "problem", ...problem },
+    finding("runtime/ok", "", { runtime: programs.runtime, monitor: programs.monitor }),
+    problem?.kind === "read-only"
+      ? finding("cgroups/read-only", "", { path: problem.path })
+      : finding(`cgroups/${problem?.kind ?? "ok"}`),
     ...appArmorFindings(),
   ];
 }
@@ -148,19 +222,13 @@ function runtimeFindings(): readonly Finding[] {
 function appArmorFindings(): readonly Finding[] {
   const { isEnabled, parser } = appArmorState();
   if (!isEnabled || parser !== undefined) return [];
-  const Found = "apparmor_parser is missing, so containers run without an AppArmor profile";
-  return [{ ...checkOf("apparmor"), Level: "warning", Found, Advice: "install the apparmor package" }];
+  return [finding("apparmor/parser-missing")];
 }
 
 function imageFinding(): Finding {
-  const Found = findBinary("skopeo");
-  if (Found !== undefined) return { ...checkOf("images"), Level: "ok", Found, Advice: "" };
-  return {
-    ...checkOf("images"),
-    Level: "note",
-    Found: "skopeo is missing, so only Docker or Podman can run images here",
-    Advice: "install skopeo (on Debian: `apt-get install skopeo`)",
-  };
+  const path = findBinary("skopeo");
+  if (path !== undefined) return finding("images/ok", "", { path });
+  return finding("images/skopeo-missing");
 }
 
 function forwardingFindings(
@@ -170,24 +238,10 @@ function forwardingFindings(
   const isOn = (key: string) => (facts.sysctl(key) ?? "0") !== "0";
   const ipv4 = isOn("net/ipv4/ip_forward");
   const routes = facts.linksWithAdvertisedRoute();
-  const findings: Finding[] = [
-    {
-      ...checkOf("forwarding", "IPv4"),
-      Level: ipv4 || !forwards ? "ok" : "problem",
-      Found: ipv4 ? "on" : "off",
-      Advice:
-        ipv4 || !forwards
-          ? ""
-          : "another process disabled forwarding. Run `weft drift --repair` to re-enable it",
-    },
-  ];
+  const off = forwards ? "forwarding/disabled" : "forwarding/not-needed";
+  const findings = [finding(ipv4 ? "forwarding/on" : off, "IPv4")];
   if (routes.length === 0) return findings;
-  findings.push({
-    ...checkOf("forwarding", "IPv6"),
-    Level: "note",
-    Found: `the default route on ${routes.join(", ")} comes from router advertisements`,
-    Advice: "enabling forwarding removes these routes unless accept_ra is 2, so weft sets accept_ra first",
-  });
+  findings.push(finding("forwarding/advertised-route", "IPv6", { links: routes }));
   return findings;
 }
 
@@ -195,45 +249,19 @@ function firewallFindings(
   facts: Pick<HostFacts, "foreignForwardChains" | "usesLegacyIptables">,
 ): readonly Finding[] {
   const findings = facts.foreignForwardChains().map(({ family, table, chain, acceptIn }): Finding => {
-    const check = checkOf("firewall", `${family} ${table} ${chain}`);
-    if (acceptIn === undefined)
-      return {
-        ...check,
-        Level: "ok",
-        Found: "accepts forwarded packets by default",
-        Advice: "",
-      };
-    return {
-      ...check,
-      Level: "note",
-      Found: "drops forwarded packets by default",
-      Advice: `weft adds a rule to the ${acceptIn} chain that accepts weft traffic unless another rule explicitly drops it`,
-    };
+    const subject = `${family} ${table} ${chain}`;
+    if (acceptIn === undefined) return finding("firewall/accepts", subject);
+    return finding("firewall/drops", subject, { chain: acceptIn });
   });
   if (!facts.usesLegacyIptables()) return findings;
-  return [
-    ...findings,
-    {
-      ...checkOf("firewall", "iptables-legacy"),
-      Level: "warning",
-      Found: "iptables-legacy is in use, and weft cannot read its rules",
-      Advice:
-        "switch to iptables-nft (update-alternatives --set iptables /usr/sbin/iptables-nft), or accept the mark 0x1000000/0x1000000 at the end of FORWARD",
-    },
-  ];
+  return [...findings, finding("firewall/legacy-iptables", "iptables-legacy")];
 }
 
 function bridgeNetfilterFinding(facts: Pick<HostFacts, "sysctl">): Finding {
-  const check = checkOf("bridge-netfilter");
   const value = facts.sysctl("net/bridge/bridge-nf-call-iptables");
-  if (value !== "1")
-    return { ...check, Level: "ok", Found: value === undefined ? "not loaded" : "off", Advice: "" };
-  return {
-    ...check,
-    Level: "note",
-    Found: "on: traffic between containers on the same network goes through the host firewall",
-    Advice: "this reduces throughput, so weft disables it unless other software needs it",
-  };
+  if (value === undefined) return finding("bridge-netfilter/not-loaded");
+  if (value !== "1") return finding("bridge-netfilter/off");
+  return finding("bridge-netfilter/on");
 }
 
 /** Free disk space below which weft may soon start rejecting changes. */
@@ -242,35 +270,14 @@ const minFreeBytes = 64 * 1024 * 1024;
 function diskFindings(root: string): readonly Finding[] {
   const free = freeBytes(root);
   if (free >= minFreeBytes) return [];
-  return [
-    {
-      ...checkOf("disk"),
-      Level: "problem",
-      Found: `only ${Math.floor(Math.max(0, free) / 1024 / 1024)} MB free in ${root}. Creating resources will fail once the disk is full`,
-      Advice: "free up disk space",
-    },
-  ];
+  return [finding("disk/low-space", "", { path: root, freeMb: Math.floor(Math.max(0, free) / 1024 / 1024) })];
 }
 
 function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
   const taken = drifts.filter(({ drift }) => drift === "port taken");
   const others = drifts.length - taken.length;
   return [
-    ...taken.map(
-      ({ identity, usedBy }): Finding => ({
-        ...checkOf("port-conflict", identity),
-        Level: "problem",
-        Found: `another process is bound to the port published by ${usedBy.join(", ")}. It receives no traffic, but connections that need the weft proxy are refused`,
-        Advice: "find the process with `ss -ltunp` and stop it, and weft will reclaim the port",
-      }),
-    ),
-    others === 0
-      ? { ...checkOf("drift"), Level: "ok", Found: "the host matches the desired state", Advice: "" }
-      : {
-          ...checkOf("drift"),
-          Level: "problem",
-          Found: `${others} objects differ from the desired state`,
-          Advice: "run `weft drift` to list them, or `weft drift --repair` to repair them",
-        },
+    ...taken.map(({ identity, usedBy }) => finding("port-conflict/port-taken", identity, { usedBy })),
+    others === 0 ? finding("drift/none") : finding("drift/detected", "", { count: others }),
   ];
 }

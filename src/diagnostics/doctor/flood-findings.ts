@@ -1,4 +1,4 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import {
@@ -9,9 +9,21 @@ import {
   tunnelName,
 } from "../../network/drivers/index.ts";
 
-const containerAdvice = `keep broadcast, multicast and unknown unicast traffic within ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB per second, or use a macvlan network`;
-const hostAdvice =
-  "look for a host process that is flooding the network, or a container that triggers host replies to a MAC address not assigned by weft";
+const finding = defineFindings({
+  "floods/from-host": (a: { frames: number }) => [
+    "warning",
+    droppedText(a.frames, "this host"),
+    "look for a host process that is flooding the network, or a container that triggers host replies to a MAC address not assigned by weft",
+  ],
+  "floods/from-container": (a: { frames: number; container: string }) => [
+    "warning",
+    droppedText(a.frames, a.container),
+    `keep broadcast, multicast and unknown unicast traffic within ${floodLimit.frames} frames and ${floodLimit.bytes / 1e6} MB per second, or use a macvlan network`,
+  ],
+});
+
+const droppedText = (frames: number, name: string) =>
+  `${frames} frames from ${name} were dropped before reaching other nodes, most recently within the last ${floodTtlMinutes} minutes`;
 
 /** Reports containers, and this host, that exceeded the flood rate limit on a `lan` network. */
 export function floodFindings(
@@ -24,22 +36,14 @@ export function floodFindings(
   if (dropped.size === 0) return [];
   return controller.networks().flatMap((network) => {
     const senders = [
-      ...network
-        .endpoints()
-        .map(({ id, name }) => ({ name, port: hostLinkName(id), advice: containerAdvice })),
-      { name: "this host", port: tunnelName(network.id), advice: hostAdvice },
+      ...network.endpoints().map(({ id, name }) => ({ name, port: hostLinkName(id) })),
+      { name: undefined, port: tunnelName(network.id) },
     ];
-    return senders.flatMap(({ name, port, advice }): Finding[] => {
+    return senders.flatMap(({ name, port }): Finding[] => {
       const frames = dropped.get(port);
       if (frames === undefined) return [];
-      return [
-        {
-          ...checkOf("floods", network.name),
-          Level: "warning",
-          Found: `${frames} frames from ${name} were dropped before reaching other nodes, most recently within the last ${floodTtlMinutes} minutes`,
-          Advice: advice,
-        },
-      ];
+      if (name === undefined) return [finding("floods/from-host", network.name, { frames })];
+      return [finding("floods/from-container", network.name, { frames, container: name })];
     });
   });
 }

@@ -1,5 +1,13 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { type Controller, sameName } from "../../network/cnm/index.ts";
+
+const finding = defineFindings({
+  "name-collision/shadowed-by-service": (a: { network: string; service: string; container: string }) => [
+    "warning",
+    `on network ${a.network}, this name resolves to service ${a.service} instead of container ${a.container}`,
+    "use a different name or alias for the container or the service",
+  ],
+});
 
 /**
  * Reports local containers whose name or alias is shadowed by a service on the same network. The service wins
@@ -21,12 +29,11 @@ export function shadowedNameFindings(
         );
         if (owner === undefined) return [];
         return [
-          {
-            ...checkOf("name-collision", name),
-            Level: "warning",
-            Found: `on network ${controller.network(network).name}, this name resolves to service ${owner.name} instead of container ${sandbox.containerId}`,
-            Advice: "use a different name or alias for the container or the service",
-          },
+          finding("name-collision/shadowed-by-service", name, {
+            network: controller.network(network).name,
+            service: owner.name,
+            container: sandbox.containerId,
+          }),
         ];
       });
     }),

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { contains, containsPrefix, lengthOf, overlaps, type Prefix, parseAddress } from "../../core/index.ts";
 import {
@@ -12,6 +12,34 @@ import {
 } from "../../linux/facts/index.ts";
 import type { Network } from "../../network/cnm/index.ts";
 import { bridgeOption } from "../../network/drivers/index.ts";
+
+const finding = defineFindings({
+  "addresses/dns-shadowed": (a: SubnetArgs & { server: string }) => [
+    "problem",
+    `DNS server ${a.server} is unreachable because its address falls within this network's subnet, ${a.subnet}`,
+    adviceToMove(a),
+  ],
+  "addresses/dns-overlap": (a: SubnetArgs & { server: string }) => [
+    "warning",
+    `subnet ${a.subnet} will make DNS server ${a.server} unreachable once this host uses the network`,
+    adviceToMove(a),
+  ],
+  "addresses/route-conflict": (a: SubnetArgs & RouteArgs) => [
+    "warning",
+    `the subnet conflicts with ${describe(a)}, so the host can reach only one of them`,
+    adviceToMove(a),
+  ],
+  "addresses/route-overridden": (a: SubnetArgs & RouteArgs) => [
+    "note",
+    `subnet ${a.subnet} overrides part of ${describe(a)}. This matters only if hosts on that route use the overlapping addresses`,
+    adviceToMove(a),
+  ],
+  "addresses/node-overlap": (a: SubnetArgs & { hostname: string; prefix: string; more: number }) => [
+    "warning",
+    `${a.subnet} overlaps ${a.prefix} on node ${a.hostname}${a.more === 0 ? "" : ` and addresses on ${a.more} other ${a.more === 1 ? "node" : "nodes"}`}. Run weft doctor there for details`,
+    adviceToMove(a),
+  ],
+});
 
 /** A network subnet that the host has a route to, or will once a container joins. */
 export interface RoutedSubnet {
@@ -35,18 +63,14 @@ export function shadowedDnsFindings(
   return subnets.flatMap((routed) =>
     unresponsive
       .filter((server) => isIP(server) !== 0 && contains(routed.subnet, parseAddress(server)))
-      .map((server) => ({
-        ...checkOf("addresses", routed.network.name),
-        Level: "problem",
-        Found: `DNS server ${server} is unreachable because its address falls within this network's subnet, ${routed.subnet}`,
-        Advice: adviceToMove(routed),
-      })),
+      .map((server) =>
+        finding("addresses/dns-shadowed", routed.network.name, { ...subnetArgs(routed), server }),
+      ),
   );
 }
 
 /** Returns advice on moving a network to a different subnet. */
-function adviceToMove({ network, subnet }: RoutedSubnet): string {
-  const { name, driver } = network;
+function adviceToMove({ network: name, driver, subnet }: SubnetArgs): string {
   if (name === "bridge")
     return `set "bip" or "bip6" in weft's configuration to an address outside of ${subnet}, and restart weft`;
   if (driver === "overlay")
@@ -75,22 +99,13 @@ export function overlapFindings(
     // If the route already exists, the name server may be a container on the network. Only a query can tell.
     const isOnHost = addresses.some(({ address }) => contains(subnet, address));
     const server = isOnHost ? undefined : nameservers.find((address) => contains(subnet, address));
-    const found = [
+    return [
       ...(server === undefined
         ? []
-        : [
-            warning(
-              `subnet ${subnet} will make DNS server ${server} unreachable once this host uses the network`,
-            ),
-          ]),
+        : [finding("addresses/dns-overlap", network.name, { ...subnetArgs(routed), server })]),
       ...routeOverlaps(routed, routes),
-      ...(network.driver === "overlay" ? nodeOverlaps(subnet, others) : []),
+      ...(network.driver === "overlay" ? nodeOverlaps(routed, others) : []),
     ];
-    return found.map((one) => ({
-      ...checkOf("addresses", network.name),
-      ...one,
-      Advice: adviceToMove(routed),
-    }));
   });
 }
 
@@ -112,14 +127,25 @@ export function overlapWarnings(
     .map(({ Found }) => `network ${network.name}: ${Found}`);
 }
 
-type Overlap = Pick<Finding, "Level" | "Found">;
+type SubnetArgs = { network: string; driver: string; subnet: string };
+type RouteArgs = {
+  destination: string;
+  table: number;
+  link: string | undefined;
+  gateway: string | undefined;
+};
 
-function warning(Found: string): Overlap {
-  return { Level: "warning", Found };
+function subnetArgs({ network, subnet }: RoutedSubnet): SubnetArgs {
+  return { network: network.name, driver: network.driver, subnet };
+}
+
+function routeArgs({ destination, table, link, gateways }: HostRoute): RouteArgs {
+  return { destination, table, link, gateway: gateways[0] };
 }
 
 /** Returns the most severe overlap between a subnet and the host's routes, if any. */
-function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRoute[]): readonly Overlap[] {
+function routeOverlaps(routed: RoutedSubnet, all: readonly HostRoute[]): readonly Finding[] {
+  const { network, subnet } = routed;
   const bridge = network.info().options[bridgeOption.name];
   // An adopted bridge isn't a weft link, so the network's own route has to be filtered out here.
   const routes = all.filter(({ link }) => link === undefined || link !== bridge);
@@ -132,37 +158,31 @@ function routeOverlaps({ network, subnet }: RoutedSubnet, all: readonly HostRout
   );
   if (conflict !== undefined)
     return [
-      warning(`the subnet conflicts with ${describe(conflict)}, so the host can reach only one of them`),
+      finding("addresses/route-conflict", network.name, { ...subnetArgs(routed), ...routeArgs(conflict) }),
     ];
   const [broader] = overlapping.toSorted((a, b) => lengthOf(b.destination) - lengthOf(a.destination));
   if (broader === undefined) return [];
   return [
-    {
-      Level: "note",
-      Found: `subnet ${subnet} overrides part of ${describe(broader)}. This matters only if hosts on that route use the overlapping addresses`,
-    },
+    finding("addresses/route-overridden", network.name, { ...subnetArgs(routed), ...routeArgs(broader) }),
   ];
 }
 
-function describe({ destination, table, link, gateways }: HostRoute): string {
+function describe({ destination, table, link, gateway }: RouteArgs): string {
   if (table === localTable) return `the address ${destination} on ${link}`;
-  const via = gateways[0] ?? link;
+  const via = gateway ?? link;
   return `the route to ${destination}${via === undefined ? "" : ` via ${via}`}${table === mainTable ? "" : ` in table ${table}`}`;
 }
 
 /** Summarizes overlaps on other nodes in one finding, since a thousand may share a name server. */
-function nodeOverlaps(subnet: Prefix, nodes: NodeHealth["usedByOthers"]): readonly Overlap[] {
-  const [first, ...more] = nodes.flatMap(({ hostname, taken, routed }) => {
+function nodeOverlaps(routed: RoutedSubnet, nodes: NodeHealth["usedByOthers"]): readonly Finding[] {
+  const { network, subnet } = routed;
+  const [first, ...more] = nodes.flatMap(({ hostname, taken, routed: routes }) => {
     const prefix =
-      taken.find((one) => overlaps(subnet, one)) ?? routed.find((one) => containsPrefix(subnet, one));
+      taken.find((one) => overlaps(subnet, one)) ?? routes.find((one) => containsPrefix(subnet, one));
     return prefix === undefined ? [] : [{ hostname, prefix }];
   });
   if (first === undefined) return [];
-  const suffix =
-    more.length === 0 ? "" : ` and addresses on ${more.length} other ${more.length === 1 ? "node" : "nodes"}`;
   return [
-    warning(
-      `${subnet} overlaps ${first.prefix} on node ${first.hostname}${suffix}. Run weft doctor there for details`,
-    ),
+    finding("addresses/node-overlap", network.name, { ...subnetArgs(routed), ...first, more: more.length }),
   ];
 }

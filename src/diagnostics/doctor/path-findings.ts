@@ -1,5 +1,18 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import type { NodePath } from "../../cluster/index.ts";
+
+const finding = defineFindings({
+  "path-mtu/unknown": () => [
+    "note",
+    "cannot measure the path MTU because a firewall drops large ICMP echo requests",
+    "allow large ICMP echo requests between all nodes. Until then, weft uses the interface MTU",
+  ],
+  "path-mtu/low": (a: { mtu: number; linkMtu: number }) => [
+    "warning",
+    `packets larger than ${a.mtu} bytes are dropped, although the local interface MTU is ${a.linkMtu}`,
+    `overlay networks lower their MTU automatically (within IPv6 limits), but other applications may hang. Set the interface or route MTU to ${a.mtu}, or allow ICMP errors from routers`,
+  ],
+});
 
 /** Reports paths to other nodes that drop large packets, or whose MTU can't be measured. */
 export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
@@ -9,24 +22,8 @@ export function pathFindings(paths: readonly NodePath[]): readonly Finding[] {
     const [path] = same;
     if (path === undefined) return [];
     const nodes = same.map(({ node }) => node.hostname).join(", ");
-    return mtu === undefined ? unknownMtu(nodes) : lowMtu(nodes, mtu, path.linkMtu);
+    return mtu === undefined
+      ? finding("path-mtu/unknown", nodes)
+      : finding("path-mtu/low", nodes, { mtu, linkMtu: path.linkMtu });
   });
-}
-
-function unknownMtu(nodes: string): Finding {
-  return {
-    ...checkOf("path-mtu", nodes),
-    Level: "note",
-    Found: "cannot measure the path MTU because a firewall drops large ICMP echo requests",
-    Advice: "allow large ICMP echo requests between all nodes. Until then, weft uses the interface MTU",
-  };
-}
-
-function lowMtu(nodes: string, mtu: number, linkMtu: number): Finding {
-  return {
-    ...checkOf("path-mtu", nodes),
-    Level: "warning",
-    Found: `packets larger than ${mtu} bytes are dropped, although the local interface MTU is ${linkMtu}`,
-    Advice: `overlay networks lower their MTU automatically (within IPv6 limits), but other applications may hang. Set the interface or route MTU to ${mtu}, or allow ICMP errors from routers`,
-  };
 }

@@ -1,8 +1,26 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { familyOf, type IpAddress, isLoopback } from "../../core/index.ts";
 import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Sandbox } from "../../network/cnm/index.ts";
 import { isUnspecified } from "../../network/ports/index.ts";
+
+const finding = defineFindings({
+  "published-ports/none-open": () => [
+    "warning",
+    "no published ports are open because the container's default route uses a network that does not publish ports",
+    "connect the container to a non-internal bridge network with the highest gw-priority",
+  ],
+  "published-ports/address-missing": (a: { containers: readonly string[] }) => [
+    "warning",
+    `this address is not assigned to the host, but is used for ports published by ${a.containers.join(", ")}`,
+    "add the address to an interface, and the ports will open immediately",
+  ],
+  "published-ports/policy-routed": (a: { table: number | undefined }) => [
+    "warning",
+    `a routing rule selects table ${a.table} for packets from this address, but replies from containers bypass it`,
+    `mark incoming connections on this uplink. See "Multiple uplinks" in docs/reference/daemon.md`,
+  ],
+});
 
 /** Checks that containers' published ports are reachable. */
 export function portFindings(
@@ -16,10 +34,7 @@ export function portFindings(
 function closedFindings(sandbox: Pick<Sandbox, "info" | "ports">): readonly Finding[] {
   const { containerId, ports, bindings, hostNetns } = sandbox.info();
   if (hostNetns || ports.length === 0 || bindings.length + sandbox.ports().length > 0) return [];
-  const Found =
-    "no published ports are open because the container's default route uses a network that does not publish ports";
-  const Advice = "connect the container to a non-internal bridge network with the highest gw-priority";
-  return [warning(containerId, Found, Advice)];
+  return [finding("published-ports/none-open", containerId)];
 }
 
 /** Checks the host addresses that published ports are bound to. */
@@ -41,24 +56,10 @@ function addressFindings(
     ...[...publishers]
       .filter(([address]) => isMissing(address))
       .map(([address, names]) =>
-        warning(
-          address,
-          `this address is not assigned to the host, but is used for ports published by ${[...names].join(", ")}`,
-          "add the address to an interface, and the ports will open immediately",
-        ),
+        finding("published-ports/address-missing", address, { containers: [...names] }),
       ),
     ...own
       .filter(({ address, table }) => table !== undefined && isPublished(address))
-      .map(({ address, table }) =>
-        warning(
-          address,
-          `a routing rule selects table ${table} for packets from this address, but replies from containers bypass it`,
-          `mark incoming connections on this uplink. See "Multiple uplinks" in docs/reference/daemon.md`,
-        ),
-      ),
+      .map(({ address, table }) => finding("published-ports/policy-routed", address, { table })),
   ];
-}
-
-function warning(what: string, Found: string, Advice: string): Finding {
-  return { ...checkOf("published-ports", what), Level: "warning", Found, Advice };
 }

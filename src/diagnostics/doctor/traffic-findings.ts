@@ -1,4 +1,4 @@
-import { checkOf, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
+import { defineFindings, type Finding, listenAdvice, serviceFindings } from "../../api/index.ts";
 import type { ClusterNode } from "../../cluster/index.ts";
 import { type ContainerRegistry, listenersIn, listenProblem } from "../../containers/index.ts";
 import { taskLabel } from "../../core/index.ts";
@@ -6,6 +6,14 @@ import type { Controller, Sandbox } from "../../network/cnm/index.ts";
 import { Services } from "../../services/index.ts";
 import { lossFindings } from "../probes/losses.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
+
+const finding = defineFindings({
+  "container/not-listening": (a: { message: string; noListeners: boolean; isReady: boolean }) => [
+    a.noListeners || a.isReady ? "warning" : "problem",
+    `the container ${a.message}`,
+    listenAdvice,
+  ],
+});
 
 /** Probes the other nodes and reports connectivity problems. On a manager, also checks services. */
 export async function checkTraffic({
@@ -48,11 +56,6 @@ function listenerFindings(sandboxes: readonly Sandbox[]): readonly Finding[] {
     // A container with no listening sockets may still be starting.
     return why === ""
       ? []
-      : {
-          ...checkOf("container", sandbox.containerId),
-          Level: noListeners || isReady ? "warning" : "problem",
-          Found: `the container ${why}`,
-          Advice: listenAdvice,
-        };
+      : finding("container/not-listening", sandbox.containerId, { message: why, noListeners, isReady });
   });
 }

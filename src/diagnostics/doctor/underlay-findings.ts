@@ -1,7 +1,71 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import type { HostFacts, Platform, WireLink } from "../../linux/facts/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
 import type { Underlay } from "../../network/drivers/index.ts";
+
+const finding = defineFindings({
+  "underlay/wireless": () => [
+    "note",
+    "this wireless interface cannot be a macvlan parent or bridge port because access points accept only one MAC address per client",
+    "use the ipvlan driver or a wired interface",
+  ],
+  "underlay/platform-filters-macs": (a: { platform: Platform }) => [
+    "note",
+    `${a.platform}: ${platformRules[a.platform].macs}`,
+    `before you create a macvlan network: ${platformRules[a.platform].macAdvice}`,
+  ],
+  "network-underlay/link-missing": (a: { link: string }) => [
+    "problem",
+    `${a.link} does not exist, so the network has no external connectivity`,
+    "restore the interface. Run `weft drift --repair` to restore anything managed by weft",
+  ],
+  "network-underlay/link-down": (a: { link: string }) => [
+    "problem",
+    `${a.link} is down`,
+    `ip link set ${a.link} up`,
+  ],
+  "network-underlay/no-carrier": (a: { link: string }) => [
+    "warning",
+    `${a.link} has no carrier: the cable is unplugged or the other end is down`,
+    "check the cable and the switch or hypervisor port",
+  ],
+  "network-underlay/link-up": (a: { link: string }) => ["ok", `${a.link} is up`],
+  "network-underlay/wireless-ok": (a: { link: string; role: string }) => [
+    "ok",
+    `${a.link} is a wireless ${a.role}, which this network can use`,
+  ],
+  "network-underlay/wireless-single-mac": (a: { link: string; role: string }) => [
+    "problem",
+    `${a.link} is a wireless ${a.role}. Container traffic is dropped because the access point accepts only one MAC address per client`,
+    "recreate the network with the ipvlan driver or on a wired interface",
+  ],
+  "network-underlay/mtu-too-low": (a: { link: string; mtu: number; networkMtu: number }) => [
+    "problem",
+    `the MTU of ${a.link} (${a.mtu}) is lower than the network MTU (${a.networkMtu}), so large packets are dropped`,
+    `raise the MTU if the switch supports it (ip link set ${a.link} mtu ${a.networkMtu}), or recreate the network with -o com.docker.network.driver.mtu=${a.mtu}`,
+  ],
+  "network-underlay/platform-filters-macs": (a: { platform: Platform }) => [
+    "warning",
+    `${a.platform}: ${platformRules[a.platform].macs}`,
+    platformRules[a.platform].macAdvice,
+  ],
+  "network-underlay/platform-filters-ips": (a: { platform: Platform }) => [
+    "note",
+    `${a.platform}: ${platformRules[a.platform].addresses}`,
+    platformRules[a.platform].ipAdvice ?? "",
+  ],
+  "network-underlay/promiscuous": (a: Promiscuity) => ["ok", promiscuousText(a)],
+  "network-underlay/promiscuous-unneeded": (a: Promiscuity) => [
+    "note",
+    promiscuousText(a),
+    "this network does not currently need promiscuous mode, which uses extra CPU on a busy LAN",
+  ],
+  "network-underlay/promiscuous-off": (a: { link: string }) => [
+    "problem",
+    `off: ${a.link} does not receive frames addressed to containers`,
+    `another process disabled promiscuous mode. Run \`weft drift --repair\` to restore the network's interfaces, or run \`ip link set ${a.link} promisc on\``,
+  ],
+});
 
 /** A network attached to a physical segment. */
 export interface UnderlayNetwork {
@@ -37,25 +101,10 @@ function candidateFindings(facts: UnderlayFacts, platform: Platform | undefined)
   const links = facts.hardwareLinks().flatMap((name) => facts.wireLink(name) ?? []);
   const wireless = links.filter(hasOneMacAddress);
   return [
-    ...wireless.map(
-      (link): Finding => ({
-        ...checkOf("underlay", link.name),
-        Level: "note",
-        Found:
-          "this wireless interface cannot be a macvlan parent or bridge port because access points accept only one MAC address per client",
-        Advice: "use the ipvlan driver or a wired interface",
-      }),
-    ),
+    ...wireless.map((link) => finding("underlay/wireless", link.name)),
     ...(platform === undefined || links.length === 0
       ? []
-      : [
-          {
-            ...checkOf("underlay", "machine"),
-            Level: "note",
-            Found: `${platform}: ${platformRules[platform].macs}`,
-            Advice: `before you create a macvlan network: ${platformRules[platform].macAdvice}`,
-          } satisfies Finding,
-        ]),
+      : [finding("underlay/platform-filters-macs", "machine", { platform })]),
   ];
 }
 
@@ -66,48 +115,21 @@ function networkFindings(
 ): readonly Finding[] {
   const { name, underlay } = network;
   const at = underlay.port ?? underlay.link;
-  const finding = (what: string, Level: Finding["Level"], Found: string, Advice = ""): Finding => ({
-    ...checkOf("network-underlay", `${name}: ${what}`),
-    Level,
-    Found,
-    Advice,
-  });
   const link = facts.wireLink(at);
-  if (link === undefined) {
-    const advice = "restore the interface. Run `weft drift --repair` to restore anything managed by weft";
-    return [
-      finding("link", "problem", `${at} does not exist, so the network has no external connectivity`, advice),
-    ];
-  }
-  const checks: readonly (Pick<Finding, "Level" | "Found" | "Advice"> & { readonly what: string })[] = [
-    linkCheck(link),
-    ...wirelessCheck(link, underlay),
-    ...platformCheck(platform, underlay),
-    ...promiscuousCheck(link, network),
-    ...mtuCheck(link, network),
+  if (link === undefined) return [finding("network-underlay/link-missing", `${name}: link`, { link: at })];
+  return [
+    linkCheck(`${name}: link`, link),
+    ...wirelessCheck(`${name}: wireless`, link, underlay),
+    ...platformCheck(`${name}: machine`, platform, underlay),
+    ...promiscuousCheck(`${name}: promiscuous mode`, link, network),
+    ...mtuCheck(`${name}: MTU`, link, network),
   ];
-  return checks.map(({ what, Level, Found, Advice }) => finding(what, Level, Found, Advice));
 }
 
-type Check = Pick<Finding, "Level" | "Found" | "Advice"> & { readonly what: string };
-
-function linkCheck({ name, up, running }: WireLink): Check {
-  const what = "link";
-  if (!up)
-    return {
-      what,
-      Level: "problem",
-      Found: `${name} is down`,
-      Advice: `ip link set ${name} up`,
-    };
-  if (!running)
-    return {
-      what,
-      Level: "warning",
-      Found: `${name} has no carrier: the cable is unplugged or the other end is down`,
-      Advice: "check the cable and the switch or hypervisor port",
-    };
-  return { what, Level: "ok", Found: `${name} is up`, Advice: "" };
+function linkCheck(subject: string, { name, up, running }: WireLink): Finding {
+  if (!up) return finding("network-underlay/link-down", subject, { link: name });
+  if (!running) return finding("network-underlay/no-carrier", subject, { link: name });
+  return finding("network-underlay/link-up", subject, { link: name });
 }
 
 /**
@@ -119,27 +141,12 @@ function hasOneMacAddress({ wireless }: WireLink): boolean {
   return !wireless.fourAddress;
 }
 
-function wirelessCheck(link: WireLink, { sharesMac }: Underlay): readonly Check[] {
+function wirelessCheck(subject: string, link: WireLink, { sharesMac }: Underlay): readonly Finding[] {
   if (link.wireless === undefined) return [];
-  const what = "wireless";
   const role = link.wireless.role === "unknown" ? "interface" : link.wireless.role;
   if (!hasOneMacAddress(link) || sharesMac === true)
-    return [
-      {
-        what,
-        Level: "ok",
-        Found: `${link.name} is a wireless ${role}, which this network can use`,
-        Advice: "",
-      },
-    ];
-  return [
-    {
-      what,
-      Level: "problem",
-      Found: `${link.name} is a wireless ${role}. Container traffic is dropped because the access point accepts only one MAC address per client`,
-      Advice: "recreate the network with the ipvlan driver or on a wired interface",
-    },
-  ];
+    return [finding("network-underlay/wireless-ok", subject, { link: link.name, role })];
+  return [finding("network-underlay/wireless-single-mac", subject, { link: link.name, role })];
 }
 
 interface PlatformRules {
@@ -226,54 +233,57 @@ const platformRules: Readonly<Record<Platform, PlatformRules>> = {
   },
 };
 
-function platformCheck(platform: Platform | undefined, { sharesMac }: Underlay): readonly Check[] {
+function platformCheck(
+  subject: string,
+  platform: Platform | undefined,
+  { sharesMac }: Underlay,
+): readonly Finding[] {
   if (platform === undefined) return [];
-  const { macs, macAdvice, addresses, ipAdvice = "" } = platformRules[platform];
-  const what = "machine";
-  if (sharesMac !== true)
-    return [{ what, Level: "warning", Found: `${platform}: ${macs}`, Advice: macAdvice }];
-  if (addresses === undefined) return [];
-  return [{ what, Level: "note", Found: `${platform}: ${addresses}`, Advice: ipAdvice }];
+  if (sharesMac !== true) return [finding("network-underlay/platform-filters-macs", subject, { platform })];
+  if (platformRules[platform].addresses === undefined) return [];
+  return [finding("network-underlay/platform-filters-ips", subject, { platform })];
 }
 
-function promiscuousCheck(link: WireLink, { underlay, joined }: UnderlayNetwork): readonly Check[] {
+function promiscuousCheck(
+  subject: string,
+  link: WireLink,
+  { underlay, joined }: UnderlayNetwork,
+): readonly Finding[] {
   const isNeeded = underlay.promiscuous === "always" || (underlay.promiscuous !== undefined && joined);
-  const what = "promiscuous mode";
   const { name, promiscuity, promiscuousFlag, master } = link;
-  if (promiscuity > 0) {
-    const users = [
-      ...(master === undefined ? [] : [`membership in ${master}`]),
-      ...(promiscuousFlag ? ["the promisc flag set by a user or process"] : []),
-    ];
-    const reasons =
-      users.length >= promiscuity
-        ? users
-        : [
-            ...users,
-            `${promiscuity - users.length} other sources, such as a passthru interface, a packet capture, or a NIC with limited address filtering`,
-          ];
-    const Found = `on: ${name} also receives frames addressed to other hosts. Enabled by ${reasons.join("; ")}`;
-    if (isNeeded) return [{ what, Level: "ok", Found, Advice: "" }];
-    const Advice =
-      "this network does not currently need promiscuous mode, which uses extra CPU on a busy LAN";
-    return [{ what, Level: "note", Found, Advice }];
-  }
-  if (!isNeeded) return [];
-  const Found = `off: ${name} does not receive frames addressed to containers`;
-  const Advice =
-    "another process disabled promiscuous mode. Run `weft drift --repair` to restore the network's interfaces, or run `ip link set " +
-    `${name} promisc on\``;
-  return [{ what, Level: "problem", Found, Advice }];
+  const reason = isNeeded ? "network-underlay/promiscuous" : "network-underlay/promiscuous-unneeded";
+  if (promiscuity > 0)
+    return [finding(reason, subject, { link: name, promiscuity, promiscuousFlag, master })];
+  return isNeeded ? [finding("network-underlay/promiscuous-off", subject, { link: name })] : [];
 }
 
-function mtuCheck({ name, mtu }: WireLink, { underlay }: UnderlayNetwork): readonly Check[] {
-  if (underlay.mtu <= mtu) return [];
-  return [
-    {
-      what: "MTU",
-      Level: "problem",
-      Found: `the MTU of ${name} (${mtu}) is lower than the network MTU (${underlay.mtu}), so large packets are dropped`,
-      Advice: `raise the MTU if the switch supports it (ip link set ${name} mtu ${underlay.mtu}), or recreate the network with -o com.docker.network.driver.mtu=${mtu}`,
-    },
+type Promiscuity = {
+  link: string;
+  promiscuity: number;
+  promiscuousFlag: boolean;
+  master: string | undefined;
+};
+
+function promiscuousText({ link, promiscuity, promiscuousFlag, master }: Promiscuity): string {
+  const users = [
+    ...(master === undefined ? [] : [`membership in ${master}`]),
+    ...(promiscuousFlag ? ["the promisc flag set by a user or process"] : []),
   ];
+  const reasons =
+    users.length >= promiscuity
+      ? users
+      : [
+          ...users,
+          `${promiscuity - users.length} other sources, such as a passthru interface, a packet capture, or a NIC with limited address filtering`,
+        ];
+  return `on: ${link} also receives frames addressed to other hosts. Enabled by ${reasons.join("; ")}`;
+}
+
+function mtuCheck(
+  subject: string,
+  { name, mtu }: WireLink,
+  { underlay }: UnderlayNetwork,
+): readonly Finding[] {
+  if (underlay.mtu <= mtu) return [];
+  return [finding("network-underlay/mtu-too-low", subject, { link: name, mtu, networkMtu: underlay.mtu })];
 }

@@ -35,7 +35,7 @@ export function clusterMetrics(
     ...losses.map(({ from, to, channel }) =>
       gauge("probe_lost", "1 for each port that is unreachable between two nodes.", 1, {
         ...{ from: questions.hostnameOf(from), to: questions.hostnameOf(to) },
-        port: portText(records, channel).replace(/,$/, ""),
+        port: portText(records, channel),
       }),
     ),
     ...[...prober.peers].flatMap(([id, { roundTripMs }]) =>

@@ -1,8 +1,22 @@
-import { checkOf, type Finding } from "../../api/index.ts";
+import { defineFindings, type Finding } from "../../api/index.ts";
 import { etcdPort, type NodeRecords } from "../../cluster/index.ts";
 import type { Id } from "../../core/index.ts";
 import { wireguardLink } from "../../linux/kernel/index.ts";
 import type { ProbeChannel, ProbeReport } from "./records.ts";
+
+const finding = defineFindings({
+  "cluster-probes/blocked": (a: {
+    channel: ProbeChannel;
+    port: string;
+    nodes: readonly string[];
+    isDirected: boolean;
+    wireguard: boolean;
+  }) => [
+    "problem",
+    `${a.port}${a.channel === "ESP" ? "," : ""} ${a.isDirected ? `from ${a.nodes.join(" to ")}` : `between ${a.nodes.join(" and ")}`} is blocked`,
+    lossAdvice(a.wireguard ? openLinkAdvice : open)[a.channel],
+  ],
+});
 
 /** Advice for when a firewall drops packets after WireGuard has decrypted them. */
 export const openLinkAdvice = `allow all incoming traffic on ${wireguardLink} in both nodes' firewalls (for example, ufw allow in on ${wireguardLink})`;
@@ -47,7 +61,7 @@ export function portText({ fabric, member }: Names, channel: ProbeChannel): stri
   return {
     tunnel: `${dataPort}/udp`,
     "tunnel TCP": `TCP inside the tunnel on ${dataPort}/udp`,
-    ESP: `ESP, or ${dataPort + 1}/udp inside it,`,
+    ESP: `ESP, or ${dataPort + 1}/udp inside it`,
     "gossip UDP": `${gossipPort}/udp`,
     "gossip TCP": `${gossipPort}/tcp`,
     etcd: `${etcdPort(member?.manager.port ?? 0)}/tcp`,
@@ -56,9 +70,8 @@ export function portText({ fabric, member }: Names, channel: ProbeChannel): stri
 }
 
 /** Describes a loss for the user, naming the port and both nodes. */
-export function lossText(names: Names, { from, to, channel, isDirected }: Loss): string {
-  const ends = [from, to].map((id) => names.node(id)?.hostname ?? id);
-  return `${portText(names, channel)} ${isDirected ? `from ${ends.join(" to ")}` : `between ${ends.sort().join(" and ")}`} is blocked`;
+export function lossText(names: Names, loss: Loss): string {
+  return lossFinding(names, loss).Found;
 }
 
 const open = "allow this traffic in the firewalls on and between both nodes";
@@ -77,10 +90,13 @@ const lossAdvice = (fix: string): Readonly<Record<ProbeChannel, string>> => ({
 
 /** Converts losses to `weft doctor` findings. */
 export function lossFindings(names: Names, losses: readonly Loss[]): readonly Finding[] {
-  return losses.map((loss) => ({
-    ...checkOf("cluster-probes", loss.channel),
-    Level: "problem",
-    Found: lossText(names, loss),
-    Advice: lossAdvice(names.fabric?.wireguardSubnet === undefined ? open : openLinkAdvice)[loss.channel],
-  }));
+  return losses.map((loss) => lossFinding(names, loss));
+}
+
+function lossFinding(names: Names, { from, to, channel, isDirected }: Loss): Finding {
+  const nodes = [from, to].map((id) => names.node(id)?.hostname ?? id);
+  if (!isDirected) nodes.sort();
+  const port = portText(names, channel);
+  const wireguard = names.fabric?.wireguardSubnet !== undefined;
+  return finding("cluster-probes/blocked", channel, { channel, port, nodes, isDirected, wireguard });
 }

@@ -25,6 +25,8 @@ interface Fixture {
 
 const ok: Finding = {
   Code: "cgroups",
+  Reason: "cgroups/test",
+  Args: {},
   Subject: "",
   Check: "cgroups",
   Level: "ok",
@@ -134,6 +136,8 @@ for (const [options, found, isCopied, isInstalled] of [
 
 const problem: Finding = {
   Code: "cgroups",
+  Reason: "cgroups/test",
+  Args: {},
   Subject: "",
   Check: "cgroups",
   Level: "problem",
@@ -213,6 +217,8 @@ test("requires WireGuard support in a WireGuard cluster, and advertises the SSH 
   const finding = {
     ...ok,
     Code: "kernel-feature",
+    Reason: "kernel-feature/test",
+    Args: {},
     Subject: "WireGuard",
     Check: "kernel: WireGuard",
     Level: "note",

@@ -53,6 +53,8 @@ function findings(changes: Partial<Record<keyof Finding, string>>): string {
   return JSON.stringify([
     {
       Code: "kernel-feature",
+      Reason: "kernel-feature/test",
+      Args: {},
       Subject: "WireGuard",
       Check: "kernel: WireGuard",
       Level: "ok",

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ServiceSpec } from "../../../src/api/index.ts";
 import { clusterMetrics } from "../../../src/diagnostics/metrics/cluster-metrics.ts";
+import { lossFindings } from "../../../src/diagnostics/probes/losses.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { MemoryCluster, type MemoryHost } from "../../cluster/simulation/memory-cluster.ts";
 
@@ -38,6 +39,15 @@ test("every node exports its own metrics, and managers add node and service metr
     ...["cluster_quorum 1", "cluster_leader 1", "cluster_nodes ready 2", "cluster_nodes down 1"],
     ...["service_tasks_desired web 3", "service_tasks_running web 2"],
   ]);
+  const losses = [{ from, to, channel: "ESP", isDirected: true } as const];
+  const lost = clusterMetrics(one.node, { ...prober, losses: () => losses }).find(
+    ({ name }) => name === "probe_lost",
+  );
+  assert.equal(lost?.labels?.port, "ESP, or 4790/udp inside it");
+  assert.equal(
+    lossFindings(one.node.records, losses)[0]?.Found,
+    "ESP, or 4790/udp inside it, from host1 to host2 is blocked",
+  );
   const [expiry] = clusterMetrics(two.node, prober);
   const days = ((expiry?.value ?? 0) - one.node.manager.clock.now() / 1000) / 86_400;
   assert.equal(Math.round(days), 90);

@@ -1,9 +1,27 @@
 import type { ContainerSummary, Finding, NodeList, NodePing } from "../../../api/index.ts";
-import { checkOf, nodeFinding, serviceFindings } from "../../../api/status/index.ts";
+import { defineFindings, nodeFinding, serviceFindings } from "../../../api/status/index.ts";
 import { groupBy } from "../../../core/index.ts";
 import { itemId, type Problem } from "../fabric.ts";
 import { nodeName } from "./items.ts";
 import type { DaemonRecords } from "./records.ts";
+
+const finding = defineFindings({
+  "container/restarting": (a: { node: string }) => [
+    "problem",
+    "exited and is waiting to restart",
+    inspectAdvice(a.node),
+  ],
+  "container/unhealthy": (a: { node: string }) => [
+    "problem",
+    "health check is failing",
+    inspectAdvice(a.node),
+  ],
+  "node-connection/failing": (a: { messages: readonly string[] }) => [
+    "problem",
+    a.messages.join("\n"),
+    partitionAdvice,
+  ],
+});
 
 /**
  * Collects problems, most severe first. `weft doctor` checks are slow and infrequent, so node and service
@@ -66,10 +84,7 @@ function unhealthyContainers({ Node, Items, Failure }: NodeList<ContainerSummary
   return Items.filter(
     ({ State, Health }) => Failure === undefined && (State === "restarting" || Health === "unhealthy"),
   ).map(({ Name, State }) => ({
-    ...checkOf("container", Name),
-    Level: "problem",
-    Found: State === "restarting" ? "exited and is waiting to restart" : "health check is failing",
-    Advice: `run weft logs and weft inspect on ${Node} to check the container's output and state`,
+    ...finding(State === "restarting" ? "container/restarting" : "container/unhealthy", Name, { node: Node }),
     about: [itemId("container", Name, Node)],
   }));
 }
@@ -103,16 +118,16 @@ function lossesIn(
       ({ Code, Subject }) => Code === "cluster-probes" && channels.includes(Subject),
     );
     return {
-      ...checkOf("node-connection", names),
-      Level: "problem",
-      Found: messages.join("\n"),
-      Advice: known?.Advice ?? partitionAdvice,
+      ...finding("node-connection/failing", names, { messages }),
+      ...(known && { Advice: known.Advice }),
       about: [both[0].From, both[0].To].sort().map((name) => itemId("node", name)),
       isLoss: true,
     };
   });
 }
 
+const inspectAdvice = (node: string) =>
+  `run weft logs and weft inspect on ${node} to check the container's output and state`;
 const partitionAdvice =
   "check that the two hosts can reach each other and that their firewalls allow the cluster ports. To find where packets are dropped, run a trace between containers on the two hosts";
 

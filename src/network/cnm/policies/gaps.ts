@@ -20,15 +20,78 @@ import type { LocalMember } from "./member.ts";
 import { extraAddressesOf, localMembers, type PoliciesOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 
+const messages = {
+  "previous-network": (a: { network: string; policy: string }) => [
+    `network ${a.network} is unprotected because policy ${a.policy} belongs to a previous network with the same name but a different scope`,
+    "reapply or remove its policies",
+  ],
+  spoofable: (a: { link: string }) => [
+    `other machines on ${a.link} can spoof container addresses`,
+    "if you do not trust them, use a network without a parent interface",
+  ],
+  "lan-option": () => [
+    "policies are not supported on networks with the lan option, because containers can choose their own addresses",
+    "use an overlay network without this option",
+  ],
+  "unsupported-driver": (a: { driver: string }) => [
+    `traffic on ${a.driver} networks bypasses the host firewall`,
+    "use a bridge or an overlay network",
+  ],
+  "no-br-netfilter": () => [
+    "the br_netfilter kernel module, which is required to filter bridge traffic, is not loaded",
+    "run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
+  ],
+  "labels-unknown": (a: { container: string }) => [
+    `${a.container} is isolated because its container engine has not reported its labels`,
+    "check weft engine ls. For Podman, run systemctl enable --now podman.socket",
+  ],
+  "unrestricted-network": (a: { container: string; network: string; directions: readonly string[] }) => [
+    `${a.container} is also on network ${a.network}, where its ${a.directions.join(" and ")} ${a.directions.length > 1 ? "are" : "is"} unrestricted`,
+    "apply a policy to that network too",
+  ],
+  "engine-network": (a: { container: string; network: string }) => [
+    `${a.container} is also on the container engine's network ${a.network}, where policies are not enforced`,
+    "disconnect it from that network",
+  ],
+  "docker-dns": (a: { container: string }) => [
+    `${a.container} can resolve any name through Docker's embedded DNS server, which sends queries from the host`,
+    "to restrict DNS queries too, run the container with weft or Podman",
+  ],
+  "image-label": (a: { container: string; key: string; value: string }) => [
+    `${a.container} inherits the label ${a.key}=${a.value} from its image, and image labels do not grant access`,
+    "use a container label that the image does not set",
+  ],
+  "invalid-addresses": (a: { container: string; error: string }) => [
+    `${a.container} is limited to its assigned addresses (${a.error})`,
+    "recreate it with the label set to a comma-separated list of subnets",
+  ],
+  "uncovered-addresses": (a: { container: string; addresses: readonly string[] }) => [
+    `${a.container} can use ${a.addresses.join(", ")} through its ${allowedAddressesLabel} label, but its policy rules do not cover those addresses`,
+    "match them with cidr in the rules for its peers",
+  ],
+} satisfies Record<string, Message>;
+
 /** An enforcement gap to report to the user. Level `problem` means policies aren't enforced at all. */
 export interface PolicyGap {
   readonly network: string;
   readonly level: "problem" | "warning";
+  readonly reason: keyof typeof messages;
+  readonly args: Args;
   readonly text: string;
   readonly advice: string;
 }
 
-type Finding = Pick<PolicyGap, "text" | "advice">;
+type Finding = Omit<PolicyGap, "network" | "level">;
+type Args = Readonly<Record<string, string | readonly string[]>>;
+/** Declared as a method so that each message can narrow `Args` to its own fields. */
+type Message = { render(args: Args): readonly [text: string, advice: string] }["render"];
+
+function gap<R extends PolicyGap["reason"]>(reason: R, ...rest: Parameters<(typeof messages)[R]>): Finding {
+  const render: Message = messages[reason];
+  const args: Args = rest[0] ?? {};
+  const [text, advice] = render(args);
+  return { reason, args, text, advice };
+}
 
 /** Without br_netfilter, a bridge accepts the setting that sends frames to IP rules but ignores it. */
 export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
@@ -38,10 +101,7 @@ export function hasBridgeNetfilter({ facts }: CnmContext): boolean {
 /** Returns why a network's options rule out policy enforcement on any host, if they do. */
 export function optionBlockerOf(network: Pick<NetworkRecord, "driver" | "options">): Finding | undefined {
   if (network.driver !== "overlay" || !isLan(network)) return undefined;
-  return {
-    text: "policies are not supported on networks with the lan option, because containers can choose their own addresses",
-    advice: "use an overlay network without this option",
-  };
+  return gap("lan-option");
 }
 
 /** Returns why policies cannot be enforced on a local network, or undefined if they can. */
@@ -51,16 +111,9 @@ function blockerOf(context: CnmContext, network: NetworkRecord): Finding | undef
 
 /** Returns why traffic on a driver's networks bypasses this host's firewall rules, if it does. */
 export function driverBlockerOf(context: CnmContext, driver: string): Finding | undefined {
-  if (context.drivers.get(driver)?.bridging === undefined)
-    return {
-      text: `traffic on ${driver} networks bypasses the host firewall`,
-      advice: "use a bridge or an overlay network",
-    };
+  if (context.drivers.get(driver)?.bridging === undefined) return gap("unsupported-driver", { driver });
   if (hasBridgeNetfilter(context)) return undefined;
-  return {
-    text: "the br_netfilter kernel module, which is required to filter bridge traffic, is not loaded",
-    advice: "run modprobe br_netfilter and add the module to /etc/modules-load.d/weft.conf",
-  };
+  return gap("no-br-netfilter");
 }
 
 /** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */
@@ -99,15 +152,14 @@ function previousPolicies(context: CnmContext, network: NetworkRecord): readonly
     scope: network.scope === "local" ? "global" : "local",
   });
   if (previous === undefined) return [];
-  const text = `network ${network.name} is unprotected because policy ${previous.name} belongs to a previous network with the same name but a different scope`;
-  return [{ network: network.name, level: "warning", text, advice: "reapply or remove its policies" }];
+  const found = gap("previous-network", { network: network.name, policy: previous.name });
+  return [{ network: network.name, level: "warning", ...found }];
 }
 
 function bridgeGaps(context: CnmContext, network: NetworkRecord): readonly Finding[] {
   const underlay = driverOf(context, network.driver).underlay?.of(driverNetwork(network));
   if (underlay === undefined) return [];
-  const text = `other machines on ${underlay.port ?? underlay.link} can spoof container addresses`;
-  return [{ text, advice: "if you do not trust them, use a network without a parent interface" }];
+  return [gap("spoofable", { link: underlay.port ?? underlay.link })];
 }
 
 function memberGaps(
@@ -121,13 +173,7 @@ function memberGaps(
     local: { sandbox },
   } = member;
   const policies = policiesOf(network);
-  if (sandbox.labels === undefined)
-    return [
-      {
-        text: `${name} is isolated because its container engine has not reported its labels`,
-        advice: "check weft engine ls. For Podman, run systemctl enable --now podman.socket",
-      },
-    ];
+  if (sandbox.labels === undefined) return [gap("labels-unknown", { container: name })];
   const closed = directions.filter((direction) => isolationOf(policies, member, direction) !== undefined);
   const findings = [...imageLabelGaps(member, policies), ...addressGaps(network, member, closed.length > 0)];
 
@@ -136,21 +182,12 @@ function memberGaps(
       (direction) => isolationOf(policiesOf(other), member, direction) === undefined,
     );
     if (open.length > 0)
-      findings.push({
-        text: `${name} is also on network ${other.name}, where its ${open.join(" and ")} ${open.length > 1 ? "are" : "is"} unrestricted`,
-        advice: "apply a policy to that network too",
-      });
+      findings.push(gap("unrestricted-network", { container: name, network: other.name, directions: open }));
   }
   for (const other of closed.length > 0 ? (sandbox.engineNetworks ?? []) : [])
-    findings.push({
-      text: `${name} is also on the container engine's network ${other}, where policies are not enforced`,
-      advice: "disconnect it from that network",
-    });
+    findings.push(gap("engine-network", { container: name, network: other }));
   if (sandbox.handover === true && nameRulesOf(context, sandbox, policiesOf).others === "refuse")
-    findings.push({
-      text: `${name} can resolve any name through Docker's embedded DNS server, which sends queries from the host`,
-      advice: "to restrict DNS queries too, run the container with weft or Podman",
-    });
+    findings.push(gap("docker-dns", { container: name }));
   return findings;
 }
 
@@ -158,10 +195,7 @@ function imageLabelGaps({ name, local }: LocalMember, policies: readonly Policy[
   const { ofImage = {} } = local.sandbox.labels ?? {};
   return Object.entries(ofImage)
     .filter(([key, value]) => labelsIn(policies).has(`${key}=${value}`))
-    .map(([key, value]) => ({
-      text: `${name} inherits the label ${key}=${value} from its image, and image labels do not grant access`,
-      advice: "use a container label that the image does not set",
-    }));
+    .map(([key, value]) => gap("image-label", { container: name, key, value }));
 }
 
 /** Returns every label used in the policies' selectors, as `KEY=VALUE`. */
@@ -178,21 +212,11 @@ function addressGaps(
   try {
     extraAddresses(sandbox.labels?.given ?? {});
   } catch (error) {
-    return [
-      {
-        text: `${name} is limited to its assigned addresses (${messageOf(error)})`,
-        advice: "recreate it with the label set to a comma-separated list of subnets",
-      },
-    ];
+    return [gap("invalid-addresses", { container: name, error: messageOf(error) })];
   }
   const outside = extraAddressesOf(sandbox).filter(
     (prefix) => sizeOf(prefix) > 1n || !pools.some(({ pool }) => contains(pool, addressPart(prefix))),
   );
   if (!isClosed || outside.length === 0) return [];
-  return [
-    {
-      text: `${name} can use ${outside.join(", ")} through its ${allowedAddressesLabel} label, but its policy rules do not cover those addresses`,
-      advice: "match them with cidr in the rules for its peers",
-    },
-  ];
+  return [gap("uncovered-addresses", { container: name, addresses: outside })];
 }

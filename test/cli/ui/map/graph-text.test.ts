@@ -26,6 +26,8 @@ const fabric: Fabric = {
   problems: [
     {
       Code: "node-connection",
+      Reason: "node-connection/test",
+      Args: {},
       Subject: "",
       Check: "cut",
       Level: "problem",

@@ -94,6 +94,8 @@ test("creates groups for external hosts and for empty networks other than the bu
 test("draws connectivity loss as an edge between nodes, and truncates long port lists", () => {
   const problem = {
     Code: "disk" as const,
+    Reason: "disk/test",
+    Args: {},
     Subject: "",
     Check: "",
     Level: "problem",

@@ -141,7 +141,16 @@ test("renders HTML in names and messages as plain text", () => {
       },
     ],
     doctor: async () => [
-      { Code: "disk", Subject: "", Check: script, Level: "problem", Found: script, Advice: script },
+      {
+        Code: "disk",
+        Reason: "disk/test",
+        Args: {},
+        Subject: "",
+        Check: script,
+        Level: "problem",
+        Found: script,
+        Advice: script,
+      },
     ],
     events: ({ signal }) =>
       openStream([{ ...sampleEvent(1), Actor: { Id: "", Name: script, Attributes: { script } } }], signal),

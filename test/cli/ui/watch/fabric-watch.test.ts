@@ -185,6 +185,8 @@ test("rechecks a new problem with exponential backoff", () => {
       Items: [
         {
           Code: "cluster-quorum",
+          Reason: "cluster-quorum/test",
+          Args: {},
           Subject: "",
           Check: "etcd",
           Level: ++runs < 3 ? "problem" : "ok",

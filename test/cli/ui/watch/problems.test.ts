@@ -1,17 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkOf, type Finding, type NodePing } from "../../../../src/api/index.ts";
+import { type Finding, findingOf, type NodePing } from "../../../../src/api/index.ts";
 import { problemsOf } from "../../../../src/cli/ui/watch/problems.ts";
 import { sampleNode, sampleSummary } from "../../../api/fake-service.ts";
 import { sampleCluster, withFaults } from "../sample-cluster.ts";
 
 const [healthy, faulty] = [sampleCluster(), withFaults(sampleCluster())];
-const finding = (code: Finding["Code"], subject = "", Level: Finding["Level"] = "problem"): Finding => ({
-  ...checkOf(code, subject),
-  Level,
-  Found: "bad",
-  Advice: "mend it",
-});
+const finding = (code: Finding["Code"], subject = "", Level: Finding["Level"] = "problem"): Finding =>
+  findingOf(`${code}/test`, subject, {}, [Level, "bad", "mend it"]);
 const failed = (from: number, to: number, ...Problems: NodePing["Problems"]): NodePing => ({
   From: `node${from}`,
   To: `node${to}`,
