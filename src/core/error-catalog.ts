@@ -236,7 +236,7 @@ export const errorCatalog = {
   POLICY_NOT_FOUND: entry("NotFound", "No policy with this name exists on this host or in its cluster."),
   POLICY_REJECTED: entry(
     "Conflict",
-    "A policy cannot be enforced on its network, or the change would fail a policy test. `details.problems` lists all the reasons.",
+    "A policy cannot be enforced on its network, or the change would fail a policy test. `details.problems` lists all the reasons, and `details.parts` the policy section behind each.",
   ),
   SECRET_NOT_FOUND: entry("NotFound", "No secret or config has this name or ID."),
   SECRET_EXISTS: entry("Conflict", "A secret or config with this name already exists."),

@@ -77,7 +77,7 @@ export class OverlayAttackers {
   /** Each packet gets a new source port so that it matches no conntrack entry. */
   #port = 20_000;
 
-  constructor({ hosts: [one, two], neighbor, outsider: outsider }: OverlayFixture, underlay: FamilyName) {
+  constructor({ hosts: [one, two], neighbor, outsider }: OverlayFixture, underlay: FamilyName) {
     const [host1, host2] = [one.host.netns.path, two.host.netns.path];
     this.#underlay = underlay;
     this.#receivers = {

@@ -64,7 +64,7 @@ test("resolves the selected card to a probe target or explains why there is none
   const networks = {
     local: ["loc"],
     client: ["loc"],
-    dryRun: ["shop_back"],
+    duplicate: ["shop_back"],
     both: ["loc", "shop_back"],
     agent: ["host"],
   };
@@ -92,7 +92,7 @@ test("resolves the selected card to a probe target or explains why there is none
     ["node1", "both@node2", /No suitable address/],
     ["client@node1", "local@node1", /^local$/],
     ["client@node1", "local@node2", /only connected to local networks on node2/],
-    ["shop_app", "twin@node3", /^10.9.9.3$/],
+    ["shop_app", "duplicate@node3", /^10.9.9.3$/],
     ["shop_app", "both@node2", /No suitable address/],
     ["shop_app", "agent@node2", /^192.0.2.2$/],
     ["node1", "agent@node2", /^192.0.2.2$/],
