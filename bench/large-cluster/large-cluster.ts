@@ -111,7 +111,7 @@ class LargeCluster {
     const before = cpuTimeOf(daemon);
     const seconds = await secondsOf(async () => {
       for (let at = 0; at < serviceCount; at++) await this.#createService(replicas);
-      while ((await client.services()).some(({ Settled }) => !Settled)) await setTimeout(2000);
+      while ((await client.services()).some(({ Converged }) => !Converged)) await setTimeout(2000);
     });
     this.#record(
       `${serviceCount * replicas} tasks: time to start, leader CPU time`,
@@ -135,7 +135,7 @@ class LargeCluster {
     killManager(this.#lab, lost);
     this.#managers = [next, ...others];
     const Name = await this.#createService(1);
-    while (!(await next.client.service(Name)).Settled) await setTimeout(100);
+    while (!(await next.client.service(Name)).Converged) await setTimeout(100);
     this.#record("leader killed: time to start a task", since());
     const records = (await this.#fakeNodes.run({ to: "follow" })) - before;
     this.#record(

@@ -311,11 +311,11 @@ export class HostServices implements ServiceOperations {
       VirtualIPs: Object.fromEntries(
         service.virtuals.map(({ network, vips }) => [networks.get(network), vips]),
       ),
-      Settled: service.isSettled,
+      Converged: service.isSettled,
       Stable: service.isStable,
       Warnings: [...service.warnings],
       BoundNodes: boundNodes(manager.store, service),
-      ...compact({ FailedTask: service.failedTask, CrowdedNode: service.crowdedNode }),
+      ...compact({ FailedTask: service.failedTask, AllReplicasOn: service.crowdedNode }),
       ClosedPorts: [...service.closedPorts],
       Problems: [...service.problems],
       ...(update && {

@@ -293,7 +293,7 @@ export const sampleWebService: Service = {
   Running: 2,
   Desired: 3,
   VirtualIPs: { app: ["10.0.0.2"] },
-  Settled: true,
+  Converged: true,
   Stable: true,
   Warnings: [],
   BoundNodes: {},

@@ -32,7 +32,7 @@ test("outcomes of one check have distinct reasons and expose their values", () =
     Spec: { Name: "web" },
     Problems: ["a", "b"],
     ClosedPorts: [],
-    CrowdedNode: "east",
+    AllReplicasOn: "east",
   });
   assert.deepEqual(
     findings.map(({ Code, Reason, Args }) => [Code, Reason, Args]),

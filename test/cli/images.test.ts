@@ -210,7 +210,10 @@ test("service update suggests --force when the image name is unchanged", async (
 
 test("service create suggests --rootfs only when the image is the problem", async () => {
   const suggests = async (service: NonNullable<CliTestOptions["service"]>, flag = "-q") => {
-    const use = { env: { ...anonymous, PATH: "/bin" }, service };
+    const image = () => {
+      throw new WeftError("IMAGE_NOT_FOUND", "x");
+    };
+    const use = { env: { ...anonymous, PATH: "/bin" }, service: { image, ...service } };
     return (await run(`service create ${flag} --name web sh`, use)).stderr.includes("--rootfs / sh");
   };
   for (const details of [{ image: "sh" }, {}]) {
@@ -218,9 +221,10 @@ test("service create suggests --rootfs only when the image is the problem", asyn
     assert.equal(await suggests({ createService }), "image" in details);
   }
   for (const State of ["rejected", "failed"] as const) {
-    const service = async () => ({ ...sampleWebService, Settled: false, Problems: ["x"] });
+    const service = async () => ({ ...sampleWebService, Converged: false, Problems: ["x"] });
     const tasks = async () => [{ ...sampleTask, State, Image: "sh" }];
     assert.equal(await suggests({ service, tasks }), State === "rejected");
+    assert.equal(await suggests({ service, tasks, image: () => sampleImage }), false);
   }
   for (const Image of ["sh", `sh@sha256:${"0".repeat(64)}`]) {
     const Spec = ServiceSpec.parse({ Name: "web", Container: { Command: { Image } } });

@@ -13,12 +13,12 @@ const update = (
 ) => ({
   UpdateStatus: { State, Version, FailedVersion, Message: FailedVersion ? Message : "", Changed: "" },
 });
-const broken = { Settled: false, Problems: ["no node fits"] };
+const broken = { Converged: false, Problems: ["no node fits"] };
 
 /** Each case: the service states observed after creating version 5, and the expected error output. */
 const cases: readonly (readonly [string, readonly Partial<Service>[], string])[] = [
   ["needs no update", [{}], ""],
-  ["completes", [{ ...update("updating", 5), Settled: false }, update("completed", 5)], ""],
+  ["completes", [{ ...update("updating", 5), Converged: false }, update("completed", 5)], ""],
   ["follows a failed update", [update("paused", 4, 4)], ""],
   ["is a no-op after a rollback", [update("rolled-back", 5, 4)], ""],
   ["is not visible yet", [{ Version: 4, ...broken }, {}], ""],
@@ -73,7 +73,7 @@ test("waits for every service to converge, then warns about problems and closed 
   const unsettled = new Set(["web", "db"]);
   const service = async (name: string) =>
     unsettled.delete(name)
-      ? { ...sampleWebService, Settled: false }
+      ? { ...sampleWebService, Converged: false }
       : {
           ...sampleWebService,
           Problems: [`${name} has a problem`],
@@ -90,7 +90,7 @@ test("waits for every service to converge, then warns about problems and closed 
 });
 
 test("doesn't wait for convergence with --detach", async () => {
-  const service = async () => ({ ...sampleWebService, Settled: false, Problems: ["no node fits"] });
+  const service = async () => ({ ...sampleWebService, Converged: false, Problems: ["no node fits"] });
   const { status, stderr } = await weft(["service", "scale", "-d", "web=2"], { service: { service } });
   assert.deepEqual([status, stderr], [0, ""]);
 });

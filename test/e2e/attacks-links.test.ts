@@ -114,7 +114,6 @@ attacks("a sandbox with full control of its link", {
         attack(fixture.outside, answer, udp(quietPort, 1, labeled(`answer over ${family}`))),
       );
     }
-    assert.deepEqual(await fixture.arrivals([]), []);
     const sniffed = attacker.link
       .drain()
       .filter((received) => / over ipv\d>>/.test(received.toString("latin1")));

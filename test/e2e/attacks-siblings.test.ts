@@ -91,18 +91,15 @@ attacks(
         [],
       );
       const hop = { from: attacker.link.mac, to: broadcastMac };
-      attacker.link.send(
-        arp(hop, {
-          operation: "request",
-          sender: attacker.addresses.ipv4,
-          target: accomplice.addresses.ipv4,
-        }),
-      );
-      await fixture.arrivals([]);
-      assert.deepEqual(
-        attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []),
-        [],
-      );
+      // The gateway's reply is the control. A reply from the sibling would arrive before it.
+      for (const target of [accomplice.addresses.ipv4, attacker.gateways.ipv4])
+        attacker.link.send(arp(hop, { operation: "request", sender: attacker.addresses.ipv4, target }));
+      const replies: string[] = [];
+      await until("the gateway replies", () => {
+        replies.push(...attacker.link.drain().flatMap((received) => arpReplySender(received) ?? []));
+        return replies.includes(attacker.gateways.ipv4);
+      });
+      assert.ok(!replies.includes(accomplice.addresses.ipv4));
     },
 
     "reaches its own and its siblings' published ports via the host's addresses": async ({

@@ -100,7 +100,7 @@ async function assertKeepsPort(host: TestHost, owner: string, meanwhile: () => P
     await meanwhile();
     assert.deepEqual(await responders(host), { nat: "task", proxy: "refused" });
     const drifts = (await host.controller.drift()).map(({ drift, usedBy }) => `${drift}: ${usedBy}`);
-    assert.deepEqual([...new Set(drifts)], [`port taken: ${owner}`]);
+    assert.deepEqual([...new Set(drifts)], [`port-taken: ${owner}`]);
   });
   await until("weft has reclaimed the port", async () => (await host.controller.drift()).length === 0);
   await until(

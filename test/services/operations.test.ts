@@ -43,15 +43,15 @@ test("creates, lists, updates, rolls back and removes services, and shows their 
   await services.createService(specOf("web", "front", { Replicas: 2, Labels: { tier: "front" } }));
   await services.createService(specOf("agent", "front", { Mode: "global" }));
   const early = await services.service("web");
-  assert.deepEqual([early.Running, early.Desired, early.Settled], [0, 2, false]);
+  assert.deepEqual([early.Running, early.Desired, early.Converged], [0, 2, false]);
   await fixture.pass(2);
   const names = async (filters: Filters) => (await services.services(filters)).map(({ Spec }) => Spec.Name);
   assert.deepEqual(
     [await names({}), await names({ mode: ["global"] }), await names({ label: ["tier=front"] })],
     [["agent", "web"], ["agent"], ["web"]],
   );
-  for (const { Running, Desired, Settled, VirtualIPs, Problems } of await services.services({}))
-    assert.deepEqual([Running, Desired, Settled, VirtualIPs.front?.length, Problems], [2, 2, true, 1, []]);
+  for (const { Running, Desired, Converged, VirtualIPs, Problems } of await services.services({}))
+    assert.deepEqual([Running, Desired, Converged, VirtualIPs.front?.length, Problems], [2, 2, true, 1, []]);
   assert.deepEqual(
     await during(Readable.from(services.serviceLogs("web", { follow: false, signal })).toArray()),
     [],

@@ -39,7 +39,7 @@ export type Info = z.infer<typeof Info>;
 /** A difference between the host's actual and desired state. */
 export const DriftItem = z
   .strictObject({
-    Drift: z.enum(["missing", "changed", "left over", "interface gone", "port taken"]),
+    Drift: z.enum(["missing", "changed", "left-over", "interface-gone", "port-taken"]),
     Object: z.string(),
     UsedBy: z.array(z.string()).meta({
       description:

@@ -103,6 +103,9 @@ export type Image = z.infer<typeof Image>;
 
 /** Result of removing or pruning images. */
 export const ImageRemoval = z
-  .strictObject({ Untagged: z.array(z.string()), Deleted: z.array(z.string()).meta({ description: "Ids." }) })
+  .strictObject({
+    Untagged: z.array(z.string()),
+    Deleted: z.array(z.string()).meta({ description: "IDs of the deleted images." }),
+  })
   .meta({ id: "ImageRemoval" });
 export type ImageRemoval = z.infer<typeof ImageRemoval>;

@@ -170,7 +170,7 @@ export const Network = z
       .literal(true)
       .optional()
       .meta({ description: "Present if the network's DNS names and VIPs are exposed to this host." }),
-    Absent: z
+    UnavailableReason: z
       .string()
       .optional()
       .meta({ description: "Why this cluster network is unavailable on this node." }),

@@ -186,7 +186,9 @@ export const Service = z
     VirtualIPs: z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "Virtual IPs, keyed by network name." }),
-    Settled: z.boolean().meta({ description: "Whether the latest change has been rolled out to all tasks." }),
+    Converged: z
+      .boolean()
+      .meta({ description: "Whether the latest change has been rolled out to all tasks." }),
     Stable: z
       .boolean()
       .meta({ description: "Whether every running task has been up for longer than the monitor period." }),
@@ -200,7 +202,7 @@ export const Service = z
     BoundNodes: z
       .record(z.string(), z.array(z.string()))
       .meta({ description: "Volumes that pin the service's tasks to a node, keyed by node ID." }),
-    CrowdedNode: z
+    AllReplicasOn: z
       .string()
       .optional()
       .meta({ description: "Set to the node running all replicas when other nodes are also eligible." }),

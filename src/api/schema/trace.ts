@@ -35,7 +35,7 @@ export type TraceRequest = z.infer<typeof TraceRequest>;
 /** Why a probe got no reply. Each cause is explained in docs/reference/diagnostics.md. */
 export const TraceCause = z
   .enum([
-    ...["unknown-name", "no-shared-network", "dead-name-server"],
+    ...["unknown-name", "no-shared-network", "dns-server-unreachable"],
     ...["no-route", "no-free-port", "missing-address", "foreign-source", "unused-address", "stale-mac"],
     ...["no-task", "missing-vip", "missing-mesh-rules"],
     ...["policy", "isolated", "unpublished-port", "firewall", "legacy-firewall", "conntrack-full"],

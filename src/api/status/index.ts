@@ -73,9 +73,9 @@ export function serviceFindings({
   Problems,
   ClosedPorts,
   UpdateStatus,
-  CrowdedNode,
+  AllReplicasOn,
 }: {
-  readonly CrowdedNode?: string | undefined;
+  readonly AllReplicasOn?: string | undefined;
   readonly Spec: Pick<Service["Spec"], "Name">;
   readonly Problems: readonly string[];
   readonly ClosedPorts: readonly PortProblem[];
@@ -91,9 +91,9 @@ export function serviceFindings({
     ...ClosedPorts.slice(0, 1).map(({ Code, Message }) =>
       finding("service/port-closed", Name, { code: Code, message: Message, more: ClosedPorts.length - 1 }),
     ),
-    ...(CrowdedNode === undefined
+    ...(AllReplicasOn === undefined
       ? []
-      : [finding("service/unbalanced", Name, { service: Name, node: CrowdedNode })]),
+      : [finding("service/unbalanced", Name, { service: Name, node: AllReplicasOn })]),
   ];
 }
 

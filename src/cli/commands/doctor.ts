@@ -21,6 +21,8 @@ const listing: Listing<Finding> = {
   columns: [
     { name: "Check", header: "CHECK", value: ({ Check }) => Check },
     { name: "Code", header: "CODE", value: ({ Code }) => Code },
+    { name: "Subject", header: "SUBJECT", value: ({ Subject }) => Subject },
+    { name: "Reason", header: "REASON", value: ({ Reason }) => Reason },
     { name: "Level", header: "LEVEL", value: ({ Level }) => Level },
     { name: "Found", header: "FOUND", value: ({ Found }) => Found },
     { name: "Advice", header: "ADVICE", value: ({ Advice }) => Advice },

@@ -190,7 +190,7 @@ function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Untag images, and remove those with no tags left")
     .argument("<image...>", "Names or IDs")
-    .option("-f, --force", "Remove even if the image has multiple tags or is used by containers")
+    .option("-f, --force", "Remove all tags of an image ID, and untag images that containers use")
     .action((names: readonly string[], { force }: { readonly force?: boolean }) =>
       context.forEach(names, async (name) =>
         printRemoval(context, await context.client.removeImage(name, { force })),

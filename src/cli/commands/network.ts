@@ -36,7 +36,8 @@ const listing: Listing<Network> = {
     {
       name: "Scope",
       header: "SCOPE",
-      value: ({ Scope, Absent }) => (Absent === undefined ? Scope : `${Scope}, not on this node`),
+      value: ({ Scope, UnavailableReason }) =>
+        UnavailableReason === undefined ? Scope : `${Scope}, not on this node`,
     },
     { name: "IPv4", header: "IPV4", value: ({ EnableIPv4 }) => String(EnableIPv4) },
     { name: "IPv6", header: "IPV6", value: ({ EnableIPv6 }) => String(EnableIPv6) },

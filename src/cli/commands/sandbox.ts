@@ -15,8 +15,11 @@ export function sandboxCommand(command: Command, context: CliContext): void {
     command.command("ls").alias("list").description("List bare network namespaces"),
     context,
   );
-  containerInspectCommand(command.command("inspect").description("Show sandbox details as JSON"), context);
-  rmCommand(command.command("rm").alias("remove").description("Remove sandboxes"), context);
+  containerInspectCommand(
+    command.command("inspect").description("Alias for weft container inspect"),
+    context,
+  );
+  rmCommand(command.command("rm").alias("remove").description("Alias for weft container rm"), context);
 }
 
 type CreateOptions = ContainerValues & { readonly netns?: string; readonly pid?: number };

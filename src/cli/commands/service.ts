@@ -24,7 +24,7 @@ import { shorten } from "../text/printable.ts";
 import { addFormatOption } from "../text/template.ts";
 import { addFieldOptions, commandPath, splitAtEquals, type WeftCommand } from "../weft-command.ts";
 import { serviceExecCommand } from "./exec.ts";
-import { imageAndCommand, withRootfsHint } from "./image-or-program.ts";
+import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { printObjects } from "./inspect.ts";
 import { addTaskLogOptions, printTaskLogs, type TaskLogOptions } from "./task-logs.ts";
 import { addTaskListOptions, imageText, portsText, taskListing } from "./tasks.ts";
@@ -73,24 +73,33 @@ function createCommand(command: Command, context: CliContext): void {
       const { Image, Args } = imageAndCommand(args, given.Rootfs);
       const spec = changedSpec({ Name, Mode }, Args, { ...given, ...(Image !== undefined && { Image }) });
       const explain = (problem: unknown) => withRootfsHint(problem, command, args, environment);
-      // An image that the registry resolved has a digest, so it is not a mistaken host binary.
-      const isUnresolved = (image?: string) => image !== undefined && !image.includes("@");
+      // The name may be a mistaken host binary only if no registry gave it a digest and it is not a local image.
+      const isUnknown = async (image?: string) =>
+        image !== undefined &&
+        !image.includes("@") &&
+        context.client.image(image).then(
+          () => false,
+          (error) => isWeftError(error, "IMAGE_NOT_FOUND"),
+        );
       try {
         const Registries = await registryAccess(context, [Image], given);
         const { Id, Version, Warnings } = await context.client.createService({ ...spec, Registries });
         // Only add hints with --detach. Otherwise, waiting will show whether the nodes can pull the image.
         const created =
           given.detach && Image && Warnings.length > 0 ? await context.client.service(Id) : undefined;
-        const last = isUnresolved(created?.Spec.Container.Command.Image) ? Warnings.pop() : undefined;
-        await context.printCreated({ Id, Warnings: last ? [...Warnings, explain(last)] : Warnings });
+        if (
+          (await isUnknown(created?.Spec.Container.Command.Image)) &&
+          hostExecutable(Image ?? "", environment)
+        )
+          Warnings.push(explain(`image ${Image} was not found`));
+        await context.printCreated({ Id, Warnings });
         await waitForServices(context, [{ name: Name, version: Version }], given);
       } catch (cause) {
         if (!(cause instanceof ExitError) && !isWeftError(cause, "INVALID_NAME")) throw cause;
+        const tasks = isWeftError(cause) ? [] : await context.client.tasks(Name).catch(() => []); // only for the hint
         const isAboutImage = isWeftError(cause)
           ? cause.details.image !== undefined
-          : (await context.client.tasks(Name).catch(() => [])).some(
-              (task) => task.State === "rejected" && isUnresolved(task.Image),
-            );
+          : await isUnknown(tasks.find(({ State }) => State === "rejected")?.Image);
         throw new ExitError(1, isAboutImage ? explain(cause) : messageOf(cause), { cause });
       }
     });

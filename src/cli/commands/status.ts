@@ -79,7 +79,7 @@ function statusLines({ Scope, Problems, Nodes, Engines, Networks, Services }: St
       .map(({ Name, Version }) => `${Name} ${Version}`.trim())
       .join(", ");
   const nodes = Nodes.toSorted((a, b) => Number(b.Message !== "") - Number(a.Message !== ""));
-  const services = Services.toSorted((a, b) => Number(a.Settled) - Number(b.Settled));
+  const services = Services.toSorted((a, b) => Number(a.Converged) - Number(b.Converged));
   return [
     ...problemLines(Problems, Nodes),
     ...table(

@@ -99,7 +99,7 @@ function compareTasks(a: Task, b: Task): number {
 /** Evaluates the rollout of `version`. Once the service has settled, problems are only warnings. */
 function rolloutState(service: Service, version: number): RolloutState {
   const {
-    Settled,
+    Converged,
     Stable,
     Problems,
     UpdateStatus: update,
@@ -131,8 +131,8 @@ function rolloutState(service: Service, version: number): RolloutState {
     return failed(
       `version ${service.Version} superseded this change${update?.Message ? ` (${update.Message})` : ""}`,
     );
-  if (!Settled && Problems[0] !== undefined) return failed(Problems[0], service.FailedTask);
-  return { state: Settled && Stable ? "done" : "pending" };
+  if (!Converged && Problems[0] !== undefined) return failed(Problems[0], service.FailedTask);
+  return { state: Converged && Stable ? "done" : "pending" };
 }
 
 /** Returns a callback that shows all tasks and a summary line for the service being waited on. */
@@ -159,8 +159,8 @@ function rowOf(task: Task): ProgressRow {
   return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
-function summaryOf({ Settled, Stable, Spec, Running, Desired, UpdateStatus }: Service): string {
+function summaryOf({ Converged, Stable, Spec, Running, Desired, UpdateStatus }: Service): string {
   const state = UpdateStatus?.State;
   const update = state === "updating" || state === "rolling-back" ? `, ${state}` : "";
-  return `service ${Spec.Name}: ${Running} of ${Desired} tasks running${update}${Settled && !Stable ? ", verifying that they stay up" : ""}`;
+  return `service ${Spec.Name}: ${Running} of ${Desired} tasks running${update}${Converged && !Stable ? ", verifying that they stay up" : ""}`;
 }

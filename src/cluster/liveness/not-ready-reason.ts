@@ -24,8 +24,7 @@ export function notReadyReasonOf(condition: NodeCondition): string {
 
 function reasonOf({ freeBytes, saveFailure, infoFailure, streamFailure, ...times }: NodeCondition): string {
   // Only check the local save error: a manager with a full disk returns the same code.
-  if (freeBytes < minFreeBytes || isWeftError(saveFailure, "DISK_FULL"))
-    return "disk is full. Free up space on the node";
+  if (freeBytes < minFreeBytes || isWeftError(saveFailure, "DISK_FULL")) return "disk is full";
   if (saveFailure !== undefined) return `cannot save cluster state: ${messageOf(saveFailure)}`;
   if (isWeftError(infoFailure, "INVALID_REQUEST"))
     return `node info on the managers is out of date: ${infoFailure.message}`;

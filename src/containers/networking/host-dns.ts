@@ -11,7 +11,7 @@ const finding = defineFindings({
     "problem",
     `the host cannot resolve names under ${weftDomain}`,
     a.hasResolved
-      ? "systemd-resolved is running. To use it, symlink /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf"
+      ? "to use systemd-resolved, symlink /etc/resolv.conf to /run/systemd/resolve/stub-resolv.conf"
       : `start systemd-resolved, or point /etc/resolv.conf at dnsmasq and configure dnsmasq with server=/${weftDomain}/${hostResolver.address}#${hostResolver.port}`,
   ],
   "exposed-network/policies-apply": (a: { network: string; addresses: readonly string[] }) => [

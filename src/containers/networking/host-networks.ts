@@ -241,9 +241,9 @@ export class HostNetworks implements NetworkOperations {
   }
 
   #filterKeys(): FilterKeys<NetworkDocument & { readonly id: string; readonly name: string }> {
-    const dangling = ({ Name, Id, Absent }: NetworkDocument) =>
+    const dangling = ({ Name, Id, UnavailableReason }: NetworkDocument) =>
       !predefined.has(Name) &&
-      (Absent !== undefined || this.#init.controller.network(Id).endpoints().length === 0);
+      (UnavailableReason !== undefined || this.#init.controller.network(Id).endpoints().length === 0);
     return {
       ...identityKeys,
       driver: ({ Driver }, value) => Driver === value,

@@ -58,7 +58,7 @@ export function absentView({ network, reason }: AbsentNetwork): NetworkDocument 
     Options: { ...network.options },
     Labels: { ...network.labels },
     Containers: {},
-    Absent: reason,
+    UnavailableReason: reason,
   };
 }
 

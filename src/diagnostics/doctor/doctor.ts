@@ -108,7 +108,7 @@ const finding = defineFindings({
   "drift/none": () => ["ok", "the host matches the desired state"],
   "drift/detected": (a: { count: number }) => [
     "problem",
-    `${a.count} objects differ from the desired state`,
+    `${a.count} ${a.count === 1 ? "object differs" : "objects differ"} from the desired state`,
     "run `weft drift` to list them, or `weft drift --repair` to repair them",
   ],
 });
@@ -274,7 +274,7 @@ function diskFindings(root: string): readonly Finding[] {
 }
 
 function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
-  const taken = drifts.filter(({ drift }) => drift === "port taken");
+  const taken = drifts.filter(({ drift }) => drift === "port-taken");
   const others = drifts.length - taken.length;
   return [
     ...taken.map(({ identity, usedBy }) => finding("port-conflict/port-taken", identity, { usedBy })),

@@ -35,7 +35,7 @@ export async function checkTraffic({
     ...services.flatMap(({ spec, problems, closedPorts, update, crowdedNode }) =>
       serviceFindings({
         Spec: spec,
-        CrowdedNode: crowdedNode,
+        AllReplicasOn: crowdedNode,
         Problems: problems,
         ClosedPorts: closedPorts,
         UpdateStatus: update && { State: update.state, Message: update.message },

@@ -22,7 +22,7 @@ export type Drift =
       readonly found: KernelObject;
     }
   /** The object is marked as weft's but is not in the desired state. */
-  | { readonly drift: "left over"; readonly identity: Identity; readonly found: KernelObject };
+  | { readonly drift: "left-over"; readonly identity: Identity; readonly found: KernelObject };
 
 /** A read-only view of the desired state. */
 export interface WantedObjects {
@@ -74,7 +74,7 @@ export async function driftOf(
     }
   for (const [identity, { object, marked }] of existing) {
     if (marked && desired.get(identity) === undefined && !isElementOfForeignSet(desired, object))
-      drifts.push({ drift: "left over", identity, found: object });
+      drifts.push({ drift: "left-over", identity, found: object });
   }
   return drifts;
 }

@@ -27,7 +27,7 @@ async function progressOf(line: string, use: CliTestOptions = {}): Promise<strin
         ...sampleWebService,
         Desired: 2,
         Running: polls + 1,
-        Settled: polls > 0 || line.includes("-q"),
+        Converged: polls > 0 || line.includes("-q"),
       }),
       clusterTasks: async () => steps[polls++] ?? [],
     },

@@ -185,7 +185,7 @@ test("a node with a full disk reports unready and gets no new tasks, but keeps i
   fixture.host(2).isDiskFull = true;
   await fixture.serve("more", { Replicas: 3 });
   await fixture.pass(5);
-  assert.equal(fixture.statusOf(2), "unready: disk is full. Free up space on the node");
+  assert.equal(fixture.statusOf(2), "unready: disk is full");
   assert.deepEqual(
     [fixture.tasks()[1], fixture.tasks().flat().length, fixture.backends(2).length],
     [before[1], 6, 5],

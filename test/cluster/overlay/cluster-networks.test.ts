@@ -104,10 +104,10 @@ test("a node reports a missing config-only network consistently and can still re
   const message = `network lan is not available on this node: ${reason}`;
   assert.deepEqual((await create(lan)).Warnings, [message]);
   assert.deepEqual(
-    networks.networks({ driver: ["macvlan"] }).map(({ Absent }) => Absent),
+    networks.networks({ driver: ["macvlan"] }).map(({ UnavailableReason }) => UnavailableReason),
     [reason],
   );
-  assert.equal((await networks.network("lan", { verbose: false })).Absent, reason);
+  assert.equal((await networks.network("lan", { verbose: false })).UnavailableReason, reason);
   assert.throws(() => fixture.host(1).controller.network("lan"), { message });
   assert.deepEqual(
     [

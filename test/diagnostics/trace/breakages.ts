@@ -333,7 +333,7 @@ export const catalog: readonly Breakage[] = [
   {
     name: "a dead name server",
     trace: "e example.org:80",
-    cause: "dead-name-server",
+    cause: "dns-server-unreachable",
     expected: /^e: .*upstream DNS server 198.18.0.77 did not answer/,
   },
 ];

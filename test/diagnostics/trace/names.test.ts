@@ -25,14 +25,14 @@ interface Situation {
 
 const situations: readonly (readonly [Situation, RegExp])[] = [
   [{ lookup: { result: "other family" } }, /^unknown-name: web cannot resolve db to an IPv6 address/],
-  [{ lookup: { result: "silent", queried: [] } }, /^dead-name-server: web has no DNS servers/],
+  [{ lookup: { result: "silent", queried: [] } }, /^dns-server-unreachable: web has no DNS servers/],
   [
     { lookup: { result: "silent" } },
-    /^dead-name-server: web received no response .*trace web 10.0.0.53:53\/udp/,
+    /^dns-server-unreachable: web received no response .*trace web 10.0.0.53:53\/udp/,
   ],
-  [{ lookup: { result: "silent" }, theirs: ["app"] }, /^dead-name-server: web received no response/],
-  [{ lookup: { result: "failed" } }, /^dead-name-server: DNS server 10.0.0.53 failed .*trace web /],
-  [{ lookup: { result: "silent", ...resolver } }, /^dead-name-server: .*trace node1 \[fd00::53\]:53/],
+  [{ lookup: { result: "silent" }, theirs: ["app"] }, /^dns-server-unreachable: web received no response/],
+  [{ lookup: { result: "failed" } }, /^dns-server-unreachable: DNS server 10.0.0.53 failed .*trace web /],
+  [{ lookup: { result: "silent", ...resolver } }, /^dns-server-unreachable: .*trace node1 \[fd00::53\]:53/],
   [{ lookup: { result: "failed", upstream: [] } }, /^unknown-name: No container or service is named db/],
   [{}, /^unknown-name: No container or service is named db/],
   [

@@ -25,9 +25,9 @@ export async function settled(
   await until(
     `${service} has converged`,
     async () => {
-      const { Settled, Desired } = await manager.client.service(service);
+      const { Converged, Desired } = await manager.client.service(service);
       tasks = await runningTasks(manager, service);
-      return Settled && tasks.length === Desired && accept(tasks);
+      return Converged && tasks.length === Desired && accept(tasks);
     },
     () => JSON.stringify(tasks),
   );

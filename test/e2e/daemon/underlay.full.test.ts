@@ -81,7 +81,7 @@ suite("macvlan networks via the daemon and CLI", () => {
       assert.match(await daemon.ok("exec", "box", "ip", "link", "show", "dev", "eth0"), /mtu 4000/);
       assert.deepEqual(await parentOf(daemon, "lan"), { Interface: uplink, Origin: "adopted", MTU: 4000 });
       daemon.netns.exec("ip", "link", "delete", uplink);
-      assert.match((await daemon.weft("drift")).stdout, /interface gone +link host up0 +network lan/);
+      assert.match((await daemon.weft("drift")).stdout, /interface-gone +link host up0 +network lan/);
       daemon.outside.exec("ip", "link", "delete", "sw");
       await joinToSwitch(daemon);
       await daemon.ok("drift", "--repair");

@@ -343,7 +343,7 @@ suite("macvlan", () => {
         host.outside.exec("ip", "link", "delete", switchLink);
         await until(
           "drift reports the missing parent",
-          async () => (await host.controller.drift())[0]?.drift === "interface gone",
+          async () => (await host.controller.drift())[0]?.drift === "interface-gone",
         );
         await joinToSwitch(host);
         await until("no drift remains", async () => (await host.controller.drift()).length === 0);

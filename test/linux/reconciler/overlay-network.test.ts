@@ -20,13 +20,13 @@ const driftCases: readonly (readonly [string, readonly string[]])[] = [
   ],
   [
     "bridge fdb add 02:57:00:00:00:09 dev vx0 dst 192.0.2.2 self",
-    ["left over fdb host vx0 self 02:57:00:00:00:09"],
+    ["left-over fdb host vx0 self 02:57:00:00:00:09"],
   ],
   ["ip neigh del 10.88.0.2 dev ov0", ["missing neighbor host ov0 10.88.0.2"]],
   ["ip neigh replace fd88::2 lladdr 02:57:00:00:00:09 dev ov0", ["changed neighbor host ov0 fd88::2"]],
   [
     "ip neigh add 10.88.0.9 lladdr 02:57:00:00:00:09 dev ov0 protocol 119",
-    ["left over neighbor host ov0 10.88.0.9"],
+    ["left-over neighbor host ov0 10.88.0.9"],
   ],
   ["ip link set vx0 type bridge_slave flood on", ["changed port host vx0"]],
   ["ip link set vx0 type vxlan learning", ["changed link host vx0"]],

@@ -266,7 +266,7 @@ test("reports and repairs every kind of drift", async () => {
       ...[tampered, sysctl("net/ipv4/conf/all/log_martians", "1"), file("hosts", "")].map(
         (one) => `changed ${identityOf(one)}`,
       ),
-      `left over ${identityOf(bridge("left"))}`,
+      `left-over ${identityOf(bridge("left"))}`,
       ...missing.map((one) => `missing ${identityOf(one)}`),
     ].sort(),
   );

@@ -58,12 +58,12 @@ export function explainUnresolved(
   if (upstream === undefined && result === "silent" && !(origin.isHost && owner))
     return queried.length === 0
       ? {
-          cause: "dead-name-server",
+          cause: "dns-server-unreachable",
           verdict: `${name} has no DNS servers in /etc/resolv.conf.`,
           advice: "Add a nameserver entry.",
         }
       : {
-          cause: "dead-name-server",
+          cause: "dns-server-unreachable",
           verdict: `${name} received no response from DNS server ${queried.join(" or ")}.`,
           advice: `Run \`weft trace ${name} ${queried[0]?.includes(":") ? `[${queried[0]}]` : queried[0]}:53/udp\` to find out why.`,
         };
@@ -84,7 +84,7 @@ export function explainUnresolved(
     };
   const [server = ""] = upstream ?? queried;
   return {
-    cause: "dead-name-server",
+    cause: "dns-server-unreachable",
     verdict: upstream
       ? `No container or service is named ${to}, and upstream DNS server ${upstream.join(" or ")} did not answer the query.`
       : `DNS server ${queried.join(" or ")} failed to resolve ${to}.`,
@@ -144,6 +144,6 @@ function notShared(
     verdict: `${name} is on ${list(own)}, and ${text} is on ${list(theirs)}. They do not share a network with DNS service discovery.`,
     advice: open
       ? `To connect them, run \`${connect}\`.`
-      : "Create a network with `weft network create -d overlay NAME` (omit -d on a single host), and connect both to it.",
+      : "Create a network with `weft network create -d overlay NAME` (omit -d overlay on a single host), and connect both to it.",
   };
 }

@@ -20,7 +20,7 @@ export type HostDrift = (Drift | MissingLinkDrift | TakenPortDrift) & {
 
 /** A missing parent interface. weft did not create it and cannot restore it. */
 export interface MissingLinkDrift {
-  readonly drift: "interface gone";
+  readonly drift: "interface-gone";
   /** The identity of the link, such as `link host eth0`. */
   readonly identity: Identity;
   readonly wanted: LinkObject;
@@ -28,7 +28,7 @@ export interface MissingLinkDrift {
 
 /** A published port that another process has taken over. */
 export interface TakenPortDrift {
-  readonly drift: "port taken";
+  readonly drift: "port-taken";
   /** The host port, such as `0.0.0.0:80/tcp`. */
   readonly identity: string;
   readonly wanted: PortBinding;
@@ -45,7 +45,7 @@ export function hostDrifts(context: CnmContext, drifts: readonly Drift[]): reado
     const endpoints = owners.flatMap((owner) => /^endpoint:(.+)/.exec(owner)?.[1] ?? []);
     const wanted = drift.drift === "missing" ? drift.wanted : undefined;
     if (wanted?.kind === "link" && wanted.spec.type === "adopted" && wanted.netns === hostNetns)
-      gone.push({ drift: "interface gone", identity, wanted, usedBy, endpoints });
+      gone.push({ drift: "interface-gone", identity, wanted, usedBy, endpoints });
     else rest.push({ ...drift, usedBy, endpoints });
   }
   return [...gone, ...rest];
@@ -56,7 +56,7 @@ export function lostPortDrifts(context: CnmContext): readonly HostDrift[] {
   return [...context.lostPorts].flatMap(([id, lost]) =>
     [...lost].map(
       ([identity, { binding }]): HostDrift => ({
-        drift: "port taken",
+        drift: "port-taken",
         identity,
         wanted: binding,
         usedBy: [nameOfOwner(context, context.tables.services.get(id) ? serviceOwner(id) : sandboxOwner(id))],
@@ -82,7 +82,7 @@ export function describeDrifts(context: CnmContext, drifts: readonly Drift[]): r
     drifts.flatMap((one) => (one.drift === "missing" ? [one.identity, ...alsoProvides(one.wanted)] : [])),
   );
   const texts = drifts.flatMap((one) => {
-    const object = one.drift === "left over" ? one.found : one.wanted;
+    const object = one.drift === "left-over" ? one.found : one.wanted;
     if (parentsOf(object).some((container) => missing.has(container))) return [];
     const change = one.drift !== "missing" ? one.drift : object.kind === "up" ? "brought down" : "deleted";
     return [`${describeObject(context, one.identity, object)} ${change}`];

@@ -88,7 +88,7 @@ test("recreates child links with the current MTU when their parent reappears", (
       assert.ok(event?.event === "repair-failed");
       assert.equal(event.what, "link eth0");
       const [first] = await world.controller.drift();
-      assert.ok(first?.drift === "interface gone");
+      assert.ok(first?.drift === "interface-gone");
       assert.deepEqual([first.identity, first.usedBy], ["link host eth0", ["network n1", "network n2"]]);
       assert.equal(world.controller.networks().length, 2, "the networks still exist");
       world.hand.addUplink("eth0");
@@ -389,7 +389,7 @@ onBoth("keeps the child links of a renamed parent and reports the old name as mi
   const drifts = (await controller.drift()).map(({ drift, identity }) => [drift, identity]);
   const macvlan = `link ${box.key} eth0`;
   assert.deepEqual(drifts, [
-    ["interface gone", "link host eth0"],
+    ["interface-gone", "link host eth0"],
     ["changed", macvlan],
   ]);
   const unrepaired = (await controller.repair()).map(({ what }) => what);
